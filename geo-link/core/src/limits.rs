@@ -4,7 +4,7 @@
 //! [`ReceiverOptions`](crate::stream::ReceiverOptions) and [`RefillOptions`](crate::link::RefillOptions) instead. Some
 //! bounds depend on others; assertions at the end of this file check that at compile time.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 use node_core::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
@@ -17,6 +17,13 @@ pub const PROTOCOL_VERSION_MIN: u16 = 3;
 
 /// The first version that sends the parts of a life as separate items.
 pub const PARTS_SINCE: u16 = 4;
+
+/// The first version whose bodies may be compressed with a dictionary.
+pub const DICTIONARY_SINCE: u16 = 4;
+
+/// The lengths of the bodies that serve as a dictionary, in bytes; a part of the protocol. Heartbeats are shorter, and
+/// longer bodies have enough repetition of their own.
+pub const DICTIONARY_BYTES: RangeInclusive<usize> = 48..=1_024;
 
 /// Space in a frame for everything except keys and values: the envelope, and the other columns of a batch's body.
 pub const FRAME_OVERHEAD_MAX: usize = 1024 * 1024;
@@ -51,9 +58,8 @@ pub const NAME_BYTES_MAX: usize = 63;
 /// The longest text of a refusal, in bytes; longer texts are truncated.
 pub const REASON_BYTES_MAX: usize = 512;
 
-/// The shortest body that is compressed, in bytes. A heartbeat or one or two records contain hardly any repetition for
-/// LZ4, and each compression clears a table of 16 KiB.
-pub const COMPRESS_BYTES_MIN: usize = 96;
+/// The shortest body that is compressed, in bytes. Shorter ones are mostly heartbeats.
+pub const COMPRESS_BYTES_MIN: usize = *DICTIONARY_BYTES.start();
 
 /// The longest body that is compressed, in bytes. A longer body contains a very large value: compressing it would block
 /// all other links of the thread for 100 ms or more, so it is sent uncompressed.
@@ -131,6 +137,9 @@ pub const ORPHANS_INTERVAL: Duration = Duration::from_secs(1);
 /// How long nothing may arrive from a region before other regions are asked to relay its writes: many heartbeats, and
 /// longer than it takes to re-establish a broken connection.
 pub const DEAF_AFTER: Duration = Duration::from_secs(2);
+
+/// With a slow heartbeat, this many have to be missing as well. Otherwise every idle region would be relayed.
+pub const DEAF_HEARTBEATS: u32 = 4;
 
 /// How long an incoming stream waits for missing owners of slots before it continues without them, and the longest
 /// pause before the connection to an owner is tried again.

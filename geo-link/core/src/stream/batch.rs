@@ -8,37 +8,22 @@
 //! Packing writes the columns, computes xxh3 of the uncompressed body, and compresses it with LZ4 if that makes it
 //! smaller. Since the hash covers the uncompressed body, it also detects errors of the compressor; TLS protects the
 //! transfer. Unpacking reverses these steps and returns a [`Batch`], whose items borrow from the unpacked bytes.
-//! Buffers and the compressor's table are reused.
-
-use std::fmt;
+//! Buffers are reused. An [`Unpacker`] has to get all batches of its connection, in order.
 
 use clock::{Origin, Time};
-use lz4_flex::block::{CompressTable, compress_into_with_table, decompress_into, get_maximum_output_size};
 use node_core::store::Seen;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    limits::{
-        BUFFER_BYTES_KEPT, COMPRESS_BYTES_MAX, COMPRESS_BYTES_MIN, LZ4_RATIO_MAX, PROTOCOL_VERSION,
-        PROTOCOL_VERSION_MIN,
-    },
+    limits::{BUFFER_BYTES_KEPT, DICTIONARY_SINCE, LZ4_RATIO_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN},
     stream::{
         BodyError, BodyWriter, FrameKind, Items, Layout, Malformed, TimeRange,
+        codec::{Dictionary, STORED},
         frame::{put_frame, put_payload, read_payload},
         row::{Row, read_origin},
     },
 };
-
-/// How a body is compressed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub enum Codec {
-    /// Uncompressed.
-    Stored = 0,
-    /// As an LZ4 block.
-    Lz4 = 1,
-}
 
 /// The metadata of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,23 +77,12 @@ pub struct Packed {
 }
 
 /// Packs batches.
+#[derive(Debug, Default)]
 pub struct Packer {
-    /// `None` if batches are not compressed.
-    table: Option<CompressTable>,
+    is_plain: bool,
+    dictionary: Dictionary,
     raw: Vec<u8>,
     compressed: Vec<u8>,
-}
-
-impl Default for Packer {
-    fn default() -> Self {
-        Self { table: Some(CompressTable::large()), raw: Vec::new(), compressed: Vec::new() }
-    }
-}
-
-impl fmt::Debug for Packer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Packer").finish_non_exhaustive()
-    }
 }
 
 impl Packer {
@@ -118,8 +92,8 @@ impl Packer {
     }
 
     /// Creates a packer that does not compress.
-    pub const fn plain() -> Self {
-        Self { table: None, raw: Vec::new(), compressed: Vec::new() }
+    pub fn plain() -> Self {
+        Self { is_plain: true, ..Self::default() }
     }
 
     /// Appends the contents of `body` to `out` as a frame, and empties `body`. The range in `envelope` is ignored; the
@@ -127,10 +101,13 @@ impl Packer {
     pub fn pack(&mut self, envelope: &Envelope, body: &mut BodyWriter, out: &mut Vec<u8>) -> Packed {
         let (count, range, start) = (body.count(), body.range(), out.len());
         body.finish(&mut self.raw);
-        let compressed = self.table.as_mut().and_then(|table| compress(&self.raw, &mut self.compressed, table));
-        let (codec, bytes) = match compressed {
-            Some(compressed) => (Codec::Lz4, compressed),
-            None => (Codec::Stored, &self.raw[..]),
+        if envelope.sequence == 1 || envelope.version < DICTIONARY_SINCE {
+            self.dictionary.clear();
+        }
+        let (codec, bytes) = if self.is_plain {
+            (STORED, &self.raw[..])
+        } else {
+            self.dictionary.compress(&self.raw, &mut self.compressed)
         };
         let wire = Wire(
             envelope.version,
@@ -141,7 +118,7 @@ impl Packer {
             count as u32,
             range.first.ntp64(),
             range.last.ntp64(),
-            codec as u8,
+            codec,
             self.raw.len() as u32,
             xxh3_64(&self.raw),
             envelope.sent.ntp64(),
@@ -156,20 +133,10 @@ impl Packer {
     }
 }
 
-/// Compresses the body to an LZ4 block. Returns `None` if its size is outside the limits or compression does not make
-/// it smaller.
-fn compress<'a>(raw: &[u8], out: &'a mut Vec<u8>, table: &mut CompressTable) -> Option<&'a [u8]> {
-    if !(COMPRESS_BYTES_MIN..=COMPRESS_BYTES_MAX).contains(&raw.len()) {
-        return None;
-    }
-    out.resize(out.len().max(get_maximum_output_size(raw.len())), 0);
-    let length = compress_into_with_table(raw, out, table).ok()?;
-    (length < raw.len()).then_some(&out[..length])
-}
-
 /// Unpacks batches, and reuses one buffer for them.
 #[derive(Debug, Default)]
 pub struct Unpacker {
+    dictionary: Dictionary,
     raw: Vec<u8>,
 }
 
@@ -221,7 +188,7 @@ impl Unpacker {
             return Err(Malformed::RawLength(raw_bytes));
         }
         let mut raw = std::mem::take(&mut self.raw);
-        expand(codec, body, raw_bytes, &mut raw)?;
+        self.dictionary.expand(codec, body, raw_bytes, &mut raw)?;
         if xxh3_64(&raw) != hash {
             return Err(Malformed::Checksum);
         }
@@ -242,24 +209,6 @@ impl Unpacker {
         self.raw = batch.raw;
         give_back(&mut self.raw);
     }
-}
-
-/// Restores the uncompressed body, whose length was checked before.
-fn expand(codec: u8, body: &[u8], raw_bytes: usize, raw: &mut Vec<u8>) -> Result<(), Malformed> {
-    raw.clear();
-    if codec == Codec::Stored as u8 {
-        if body.len() != raw_bytes {
-            return Err(Malformed::RawLength(raw_bytes));
-        }
-        raw.extend_from_slice(body);
-        return Ok(());
-    }
-    if codec != Codec::Lz4 as u8 {
-        return Err(Malformed::Codec(codec));
-    }
-    raw.resize(raw_bytes, 0);
-    let length = decompress_into(body, raw).map_err(|error| Malformed::Compression(error.to_string()))?;
-    if length == raw_bytes { Ok(()) } else { Err(Malformed::RawLength(raw_bytes)) }
 }
 
 /// The size of a frame's length and kind.

@@ -281,3 +281,30 @@ fn range_that_hides_a_future_stamp_is_refused() {
     let hash = xxhash_rust::xxh3::xxh3_64(&raw);
     assert!(matches!(refused(&lie(0, raw.len() as u32, hash, 1, &raw)), Malformed::Body(_)));
 }
+
+/// Sends one record in each batch, with heartbeats in between, on a new connection. Returns the sizes of the records'
+/// frames.
+fn sizes_one_by_one(packer: &mut Packer, version: u16) -> Vec<usize> {
+    let (mut unpacker, Envelope { origin, sent: time, .. }) = (Unpacker::new(), envelope());
+    let send = |sequence: u64| {
+        let value = format!(r#"{{"user":{sequence},"name":"Ada Lovelace","active":true,"roles":["author","editor"]}}"#);
+        let state = OwnedState::Value(value.into_bytes(), None);
+        let record = Owned::Record { key: b"user".to_vec(), stamp: Stamp { time, origin }, state };
+        let item = if sequence % 2 == 1 { record.item() } else { FeedItem::Watermark { origin, time } };
+        let (mut body, mut frame) = (BodyWriter::new(), Vec::new());
+        body.push(&item);
+        packer.pack(&Envelope { version, sequence, ..envelope() }, &mut body, &mut frame);
+        assert_eq!(unpacker.unpack(payload(&frame), RAW_MAX).unwrap().items().collect::<Vec<_>>(), [Ok(item)]);
+        (sequence % 2 == 1).then_some(frame.len())
+    };
+    (1..=5).filter_map(send).collect()
+}
+
+#[test]
+fn short_body_refers_to_the_one_before_on_its_connection_if_the_peer_can_read_that() {
+    let mut packer = Packer::new();
+    let sizes = sizes_one_by_one(&mut packer, PROTOCOL_VERSION);
+    assert!(sizes[1..].iter().all(|size| size + 70 < sizes[0]), "{sizes:?}");
+    assert_eq!(sizes_one_by_one(&mut packer, PROTOCOL_VERSION), sizes);
+    assert_eq!(sizes_one_by_one(&mut packer, 3), [sizes[0]; 3]);
+}

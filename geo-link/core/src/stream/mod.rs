@@ -7,6 +7,7 @@
 mod batch;
 mod body;
 mod checksums;
+mod codec;
 mod ends;
 mod frame;
 mod pace;
@@ -14,7 +15,7 @@ mod receiver;
 mod row;
 mod sender;
 
-pub use batch::{Batch, Codec, Envelope, Packed, Packer, Unpacker};
+pub use batch::{Batch, Envelope, Packed, Packer, Unpacker};
 pub use body::{BodyError, BodyWriter, Items, Layout, TimeRange};
 pub use checksums::Audit;
 pub use ends::{Next, ReceivingEnd, SendingEnd, Sink, Source, StreamEnd};
