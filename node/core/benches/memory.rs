@@ -2,7 +2,7 @@
 //! 100, and reads from the system how much the process grew.
 //!
 //! `cargo bench -p meridian-node-core --bench memory` prints the resident bytes per entry beyond key and
-//! value, and their parts, without and with an expiry on every key.
+//! value, and their parts, without and with an expiry on every key, and for tombstones.
 //! `KEYS=1000000` in the environment sets another number of keys.
 
 use std::{env, fs, io, process::Command};
@@ -16,8 +16,8 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 const KEYS: usize = 5_000_000;
 const KEY_BYTES: usize = 16;
-/// The bytes of a value, and whether it expires.
-const CASES: [(usize, bool); 3] = [(32, false), (100, false), (100, true)];
+/// The bytes of a value, and whether it expires. Without bytes the key is deleted.
+const CASES: [(usize, bool); 4] = [(32, false), (100, false), (100, true), (0, false)];
 /// Tells a child process the index of its case.
 const CASE: &str = "CASE";
 /// The defaults of the product.
@@ -52,14 +52,16 @@ fn measure(keys: usize, (length, expires): (usize, bool)) -> io::Result<()> {
         log += stripe.log_bytes();
     }
     let entries = store.lock(0).entries_bytes();
-    let entries_there = store.lock(0).census().values;
+    let census = store.lock(0).census();
+    let entries_there = census.values + census.tombstones;
     let block = entries as f64 / entries_there as f64;
     let header = if expires { 24.0 } else { 16.0 };
-    println!("{keys} values of {length} bytes, {}", if expires { "each with an expiry" } else { "none expires" });
+    let kind = if length == 0 { "tombstones".to_owned() } else { format!("values of {length} bytes") };
+    println!("{keys} {kind}{}", if expires { ", each with an expiry" } else { "" });
     println!("  resident beyond key and value  {overhead:6.2} bytes per entry");
     println!("    header                       {header:6.2}");
     println!("    rounding to a size class     {:6.2}", block - header - payload);
-    println!("    table                        {:6.2}", per_entry(used) - block);
+    println!("    table, queue of tombstones   {:6.2}", per_entry(used) - block);
     println!("    room in pages                {:6.2}", per_entry(idle));
     println!("    ring of the log              {:6.2}", per_entry(log));
     println!("    rest                         {:6.2}", per_entry(grown) - per_entry(used + idle + log));
@@ -77,11 +79,16 @@ fn fill(keys: usize, length: usize, expires: bool) -> Store {
         hash_seed: 7,
     };
     let store = Store::new(&options);
+    store.settings().set_tombstone_budget(usize::MAX);
     let (value, expiry) = (vec![b'v'; length], expires.then(|| Expiry::at_unix_ms(NOON.unix_ms() + 3_600_000)));
     for number in 0..keys {
         let key = format!("key:{number:012}");
         let at = store.address(key.as_bytes());
-        let written = store.lock(store.stripe_of(at.slot)).write(at, key.as_bytes(), &value, expiry, NOON);
+        let mut stripe = store.lock(store.stripe_of(at.slot));
+        let written = match length {
+            0 => stripe.delete(at, key.as_bytes(), NOON).map(drop),
+            _ => stripe.write(at, key.as_bytes(), &value, expiry, NOON).map(drop),
+        };
         written.expect("the heap has room for all entries");
     }
     store

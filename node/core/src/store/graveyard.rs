@@ -8,7 +8,7 @@
 //!
 //! Where there are fills, a tombstone also stays until its hold is over: see `fills`.
 //!
-//! The graveyard is a queue in the order of arrival, with 16 bytes per item. Items name keys by hash, as in the log.
+//! The graveyard is a queue in the order of arrival, with 8 bytes per item. Items name keys by hash, as in the log.
 //! The order is nearly that of stamps: for local deletes it is exact, and a marker whose value is older than the
 //! frontier never enters the queue. An item whose key has been written since is skipped.
 
@@ -19,12 +19,33 @@ use clock::Stamp;
 use super::{
     entry::Entry,
     heap::Handle,
-    log::{Item, Subject},
     record::{Kind, Record, State},
     settings::Sabotage,
-    stripe::{Address, Stripe},
+    stripe::{Address, KeyHash, Stripe},
 };
 use crate::slot::Slot;
+
+/// What an entry takes of its slot's table on average, in bytes.
+const BUCKET_BYTES: usize = 8;
+
+/// Names a tombstone or marker. Its stamp is in the entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Item {
+    slot: Slot,
+    hash: KeyHash,
+    /// Tells the entry from later ones of its key. A later one that matches by chance is judged by its own stamp, so it
+    /// only delays the items behind it.
+    check: u16,
+}
+
+const _: () = assert!(size_of::<Item>() == 8);
+
+impl Item {
+    const fn new(Address { slot, hash }: Address, stamp: Stamp) -> Self {
+        // The greatest prime of 16 bits: all bits of the time count.
+        Self { slot, hash, check: (stamp.time.ntp64() % 65_521) as u16 }
+    }
+}
 
 /// The tombstones and markers that wait to be forgotten.
 #[derive(Debug)]
@@ -41,17 +62,12 @@ impl Graveyard {
 
     /// Returns the bytes that count against the budget.
     pub(super) fn bytes(&self) -> usize {
-        self.entry_bytes + self.queue.len() * size_of::<Item>()
+        self.entry_bytes + self.queue.len() * (size_of::<Item>() + BUCKET_BYTES)
     }
 
     /// Adds an entry, whose bytes are counted already, as the newest.
-    pub(super) fn take_in(&mut self, item: Item) {
-        self.queue.push_back(item);
-    }
-
-    /// Removes the items whose stamp is `gone`.
-    pub(super) fn remove_where(&mut self, gone: impl Fn(Stamp) -> bool) {
-        self.queue.retain(|item| !gone(item.stamp()));
+    pub(super) fn take_in(&mut self, at: Address, stamp: Stamp) {
+        self.queue.push_back(Item::new(at, stamp));
     }
 
     pub(super) fn queue_bytes(&self) -> usize {
@@ -66,8 +82,9 @@ impl Stripe {
         let forgettable = self.forgettable();
         for _ in 0..items_max {
             let Some(item) = self.graveyard.queue.front() else { break };
-            let passed = item.stamp().time <= forgettable;
-            if !passed && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
+            let waits =
+                self.buried(*item).is_some_and(|handle| Entry::at(&self.heap, handle).newest().time > forgettable);
+            if waits && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
                 self.shrink_queue();
                 return false;
             }
@@ -86,7 +103,7 @@ impl Stripe {
             self.publish();
             return;
         }
-        self.graveyard.queue.push_back(Item::key(at.slot, at.hash, stamp));
+        self.graveyard.take_in(at, stamp);
         self.publish();
         while self.settings.tombstone_bytes() > self.settings.tombstone_budget() && !self.graveyard.queue.is_empty() {
             self.forget_oldest();
@@ -133,14 +150,17 @@ impl Stripe {
 
     fn forget_oldest(&mut self) {
         let Some(item) = self.graveyard.queue.pop_front() else { return };
-        let Subject::Key(slot, hash) = item.subject() else { return };
-        let buried = self.table(slot).with_hash(hash).find(|handle| {
-            let held = Entry::at(&self.heap, *handle);
-            held.kind() != Kind::Value && held.newest() == item.stamp()
-        });
-        if let Some(handle) = buried {
-            self.forget(slot, handle);
+        if let Some(handle) = self.buried(item) {
+            self.forget(item.slot, handle);
         }
+    }
+
+    /// Returns the entry that an item names, unless its key was written since.
+    fn buried(&self, item: Item) -> Option<Handle> {
+        self.table(item.slot).with_hash(item.hash).find(|handle| {
+            let held = Entry::at(&self.heap, *handle);
+            held.kind() != Kind::Value && Item::new(self.address(item.slot, held.key()), held.newest()) == item
+        })
     }
 
     /// Releases memory after a burst of deletes.

@@ -240,11 +240,11 @@ impl Stripe {
                 entry::set_stamp(&mut self.heap, handle, stamp);
             }
             self.table_mut(slot).newest = stamp.time;
-            let item = Item::key(slot, self.hash_of(handle), stamp);
+            let hash = self.hash_of(handle);
             if Entry::at(&self.heap, handle).kind() != Kind::Value {
-                self.graveyard.take_in(item);
+                self.graveyard.take_in(Address { slot, hash }, stamp);
             }
-            self.append(item);
+            self.append(Item::key(slot, hash, stamp));
         }
     }
 
@@ -299,14 +299,13 @@ impl Stripe {
         dropped
     }
 
-    /// Lowers to `limit` everything that lies in the future, except records and floors, and forgets the log and
-    /// graveyard items whose stamp is `gone`. New stamps have the origin `life` from here on.
+    /// Lowers to `limit` everything that lies in the future, except records and floors, and forgets the log
+    /// items whose stamp is `gone`. New stamps have the origin `life` from here on.
     fn lower_times(&mut self, life: Origin, limit: Time, gone: impl Fn(Stamp) -> bool) {
         self.hlc = Hlc::new(life, self.hlc.last().min(limit));
         self.seen.lower(limit);
         self.heard.lower(limit);
-        self.log.forget(limit, &gone);
-        self.graveyard.remove_where(gone);
+        self.log.forget(limit, gone);
     }
 
     /// Returns the latest time under the horizon that was stamped here or heard of.
