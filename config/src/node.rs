@@ -162,6 +162,8 @@ pub struct Node {
     pub disk_delay: Duration,
     /// Refuses writes of clients, for a region that only follows the others.
     pub read_only: bool,
+    /// Whether workers use io_uring where the system allows it.
+    pub io_uring: bool,
     /// The number of worker threads. `None` means one per core. See [`Node::worker_count`].
     pub workers: Option<u16>,
 }
@@ -191,6 +193,7 @@ impl Default for Node {
             dir: None,
             disk_delay: Duration::ZERO,
             read_only: false,
+            io_uring: true,
             workers: None,
         }
     }

@@ -23,6 +23,24 @@ pub const OUTPUT_KEPT_BYTES: usize = 2 * OUTPUT_FLUSH_BYTES;
 /// are freed.
 pub const OUTPUTS_KEPT: usize = 64;
 
+/// A worker moves its sockets to io_uring when this many connections are ready together.
+pub const RING_BUSY_FROM: usize = 8;
+
+/// It moves them back after this many calls in a row for fewer than half as many. Each move takes a system call.
+pub const RING_CALM_CALLS: u32 = 64;
+
+/// The most bytes that pass through io_uring in one read or write. Policy: more take a system call of their own.
+pub const RING_BUFFER_BYTES: usize = 16 * 1024;
+
+/// A worker's buffers for such reads; a power of two. Policy: without a free one, a read takes its own system call.
+pub const RING_BUFFERS: u16 = 64;
+
+/// The most sockets whose requests go to the kernel in one call. Policy: the others go with the next.
+pub const RING_SOCKETS_PER_CALL: usize = 128;
+
+/// The completions that fit into their queue. Policy: the kernel keeps further ones until there is room.
+pub const RING_COMPLETIONS: u32 = 4_096;
+
 /// Turns that a worker takes before it polls its sockets again. Larger than tokio's 61, because a turn of a connection
 /// is two polls. With a hundred active connections, more frequent polling finds little and costs system calls.
 pub const EVENT_INTERVAL: u32 = 256;

@@ -147,7 +147,7 @@ fn server(text: &mut Text<'_>) {
         ("redis_mode", &if clustered { "cluster" } else { "standalone" }),
         ("os", &format_args!("{} {}", std::env::consts::OS, std::env::consts::ARCH)),
         ("arch_bits", &usize::BITS),
-        ("multiplexing_api", &"epoll"),
+        ("multiplexing_api", &if server.has_ring.load(Relaxed) { "io_uring" } else { "epoll" }),
         ("process_id", &std::process::id()),
         ("run_id", &server.run_id),
         ("tcp_port", &port),

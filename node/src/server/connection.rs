@@ -6,9 +6,10 @@
 //! from the worker's pool. So a connection that waits for its client holds no buffer at all. Only the rest of an
 //! incomplete request is copied, and that copy is freed when the request is complete.
 //!
-//! A turn makes two system calls, however many commands it has. It writes only after all other connections that were
-//! ready have had their turn ([`yield_to_ready_connections`]). The keys that the commands of a pipeline will read are
-//! fetched into the processor's cache together beforehand ([`prefetch`](node_core::store::Store::prefetch)).
+//! A turn makes two system calls, however many commands it has; on a [`ring`](super::ring) many turns share one. It
+//! writes only after all other connections that were ready have had their turn ([`yield_to_ready_connections`]). The
+//! keys that the commands of a pipeline will read are fetched into the processor's cache together beforehand
+//! ([`prefetch`](node_core::store::Store::prefetch)).
 //!
 //! # Back-pressure
 //! When the replies of a turn exceed [`OUTPUT_FLUSH_BYTES`], the connection writes them before it executes the next
@@ -108,7 +109,12 @@ impl Connection {
                 Next::Close => break,
             };
             if !output.is_empty() {
-                yield_to_ready_connections(&worker.yielded).await;
+                if let Some(ring) = worker.ring.get() {
+                    self.stream = self.stream.follow_load(ring, Rc::strong_count(&worker.yielded))?;
+                }
+                if !self.stream.is_batched(output.len()) {
+                    yield_to_ready_connections(&worker.yielded).await;
+                }
                 if !worker.may_acknowledge(&mut self.session) {
                     break;
                 }
@@ -120,7 +126,11 @@ impl Connection {
                 break;
             }
         }
-        poll_fn(|cx| Pin::new(&mut self.stream).poll_shutdown(cx)).await
+        poll_fn(|cx| match Pin::new(&mut self.stream).poll_shutdown(cx) {
+            Poll::Pending if self.session.client.is_closing() => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
+            polled => polled,
+        })
+        .await
     }
 
     /// Waits for bytes, and executes the requests that they complete. Messages that were posted to the client come

@@ -11,6 +11,8 @@ pub(crate) mod acceptor;
 mod connection;
 pub(crate) mod execute;
 mod proxy;
+#[cfg_attr(not(target_os = "linux"), path = "ring/absent.rs")]
+mod ring;
 mod routed;
 pub(crate) mod session;
 mod stream;
@@ -99,6 +101,8 @@ pub(crate) struct Server {
     pub(crate) config_file: Option<String>,
     /// Whether the node serves clients: it has started and is not stopping.
     pub(crate) ready: AtomicBool,
+    /// Whether workers use io_uring.
+    pub(crate) has_ring: AtomicBool,
     /// Whether the next round of housekeeping checks the certificates.
     pub(crate) renew_certificates: AtomicBool,
     /// Cancelled when the node is asked to stop. It hands over to a replica first.
@@ -147,6 +151,7 @@ impl Server {
             file_limit: process::file_limit(),
             links: Links::default(),
             ready: AtomicBool::new(false),
+            has_ring: AtomicBool::new(false),
             renew_certificates: AtomicBool::new(false),
             ending: CancellationToken::new(),
             stopping: CancellationToken::new(),

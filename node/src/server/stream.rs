@@ -6,6 +6,7 @@
 use std::{
     io,
     pin::Pin,
+    rc::Rc,
     task::{Context, Poll},
 };
 
@@ -15,11 +16,36 @@ use tokio::{
 };
 use tokio_rustls::server::TlsStream;
 
+use super::ring::{self, Ring};
+
 /// The socket of a client.
 pub(crate) enum Stream {
     Plain(TcpStream),
+    /// Plain, on io_uring.
+    Ring(ring::Socket),
     /// Boxed, since its state takes a kilobyte, which plain connections do not need.
     Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    /// Moves a plain socket to the ring if the worker is busy, and back if it is not.
+    #[inline]
+    pub(super) fn follow_load(self, ring: &Rc<Ring>, waiting: usize) -> io::Result<Self> {
+        Ok(match (self, ring.is_busy(waiting)) {
+            (Self::Plain(stream), true) => Self::Ring(ring.clone().attach(stream.into_std()?)),
+            (Self::Ring(mut socket), false) => match ring::detach(&mut socket) {
+                Some(stream) => Self::Plain(TcpStream::from_std(stream)?),
+                None => Self::Ring(socket),
+            },
+            (stream, _) => stream,
+        })
+    }
+
+    /// Returns whether a reply of this length waits for those of other connections by itself.
+    #[inline]
+    pub(super) fn is_batched(&self, bytes: usize) -> bool {
+        matches!(self, Self::Ring(socket) if ring::is_batched(socket, bytes))
+    }
 }
 
 impl AsyncRead for Stream {
@@ -27,6 +53,7 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Ring(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
         }
     }
@@ -37,6 +64,7 @@ impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Ring(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
@@ -45,6 +73,7 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(_) => Poll::Ready(Ok(())),
+            Self::Ring(stream) => Pin::new(stream).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
@@ -52,6 +81,7 @@ impl AsyncWrite for Stream {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Ring(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }

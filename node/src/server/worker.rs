@@ -4,10 +4,10 @@
 //! await.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     io,
     rc::Rc,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use node_core::{resp::Pipeline, store::Address};
@@ -24,6 +24,7 @@ use super::{
     acceptor::Arrival,
     connection::Connection,
     proxy::{Proxied, Upstreams},
+    ring::Ring,
     session::Session,
     stream::Stream,
 };
@@ -45,6 +46,8 @@ pub(crate) struct Worker {
     pub(super) ahead: RefCell<(Pipeline, Vec<Address>)>,
     /// Each connection that lets the others have their turns before it writes holds a clone.
     pub(super) yielded: Rc<()>,
+    /// Serves the plain sockets under load, if there is one.
+    pub(super) ring: OnceCell<Rc<Ring>>,
     /// Unused buffers for replies. The last one was used most recently.
     outputs: RefCell<Vec<Vec<u8>>>,
     /// Measures the duration of commands. It is cheaper than the node's clock and unrelated to it.
@@ -66,8 +69,7 @@ impl Worker {
             .enable_all()
             .event_interval(EVENT_INTERVAL)
             .build_local(LocalOptions::default())?;
-        runtime.block_on(Rc::new(Self::new(server, index)).serve(arrivals));
-        Ok(())
+        runtime.block_on(Rc::new(Self::new(server, index)).serve(arrivals))
     }
 
     /// Creates a worker without connections.
@@ -81,6 +83,7 @@ impl Worker {
             outputs: RefCell::default(),
             ahead: RefCell::default(),
             yielded: Rc::new(()),
+            ring: OnceCell::new(),
             long_ticks: stats::long_ticks(&ticks),
             ticks,
             unsampled: Cell::new(0),
@@ -89,7 +92,11 @@ impl Worker {
         }
     }
 
-    async fn serve(self: Rc<Self>, mut arrivals: mpsc::Receiver<Arrival>) {
+    async fn serve(self: Rc<Self>, mut arrivals: mpsc::Receiver<Arrival>) -> io::Result<()> {
+        let mut driver = JoinSet::new();
+        if let Some(ring) = self.open_ring() {
+            driver.spawn_local(self.ring.get_or_init(|| ring).clone().drive());
+        }
         let mut connections = JoinSet::new();
         let mut copier = JoinSet::new();
         if self.index == 0 && !self.server.config.hotkeys.proxy_max_age.is_zero() {
@@ -102,6 +109,7 @@ impl Worker {
                     None => break,
                 },
                 Some(ended) = connections.join_next() => self.note_end(ended),
+                Some(failed) = driver.join_next() => match failed?? {},
             }
         }
         let drained = timeout(DRAIN_MAX, async {
@@ -113,6 +121,18 @@ impl Worker {
             tracing::warn!(connections = connections.len(), "closing connections that did not finish in time");
             connections.shutdown().await;
         }
+        Ok(())
+    }
+
+    /// Returns the ring for plain sockets, if it is configured and the system allows it.
+    fn open_ring(&self) -> Option<Rc<Ring>> {
+        let ring = self.server.config.node.io_uring.then(Ring::new)?;
+        match &ring {
+            Ok(_) => self.server.has_ring.store(true, Relaxed),
+            Err(error) if self.index == 0 => tracing::info!(%error, "io_uring is not available, so workers use epoll"),
+            Err(_) => {}
+        }
+        ring.ok()
     }
 
     fn note_end(&self, ended: Result<io::Result<()>, JoinError>) {

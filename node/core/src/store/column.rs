@@ -7,16 +7,20 @@
 //! microseconds. It returns to runs as soon as all slots agree.
 
 use clock::Time;
+use smallvec::{SmallVec, smallvec};
 
 /// The number of runs above which a column stores one time per slot. At about this number, finding a run costs as much
 /// as everything that follows.
 const RUNS_MAX: usize = 128;
 
+/// Most columns have one run. Stored inline, it saves each watermark a cache miss in each stripe.
+type RunList = SmallVec<[(usize, Time); 1]>;
+
 /// How far one origin is seen in each slot. See the module documentation.
 #[derive(Clone, Debug)]
 pub(super) enum Column {
     /// The end of each run and its time. Neighbouring runs have different times, and the last run ends with the slots.
-    Runs(Vec<(usize, Time)>),
+    Runs(RunList),
     /// One time per slot.
     Slots(Box<[Time]>),
 }
@@ -24,7 +28,7 @@ pub(super) enum Column {
 impl Column {
     /// Creates a column in which nothing is seen.
     pub(super) fn new(slots: usize) -> Self {
-        Self::Runs(vec![(slots, Time::ZERO)])
+        Self::Runs(smallvec![(slots, Time::ZERO)])
     }
 
     /// Returns the time of one slot.
@@ -52,7 +56,7 @@ impl Column {
                 times[first..end].iter_mut().for_each(|entry| *entry = (*entry).max(time));
                 let all_agree = end - first == times.len() && times.iter().all(|entry| *entry == times[0]);
                 if all_agree {
-                    *self = Self::Runs(vec![(times.len(), times[0])]);
+                    *self = Self::Runs(smallvec![(times.len(), times[0])]);
                 }
                 is_news
             }
@@ -115,6 +119,7 @@ impl Column {
     pub(super) fn least(&self, first: usize, end: usize) -> Option<Time> {
         match self {
             Self::Slots(times) => times[first..end].iter().copied().min(),
+            Self::Runs(runs) if runs.len() == 1 && first < end => Some(runs[0].1),
             Self::Runs(_) => self.runs(first, end).map(|(_, time)| time).min(),
         }
     }
@@ -199,7 +204,7 @@ fn raise_whole(runs: &mut [(usize, Time)], place: usize, first: usize, end: usiz
 }
 
 /// Splits a run so that one begins at `index`, unless that is the end. Returns the place of the run that begins there.
-fn split_at(runs: &mut Vec<(usize, Time)>, index: usize) -> usize {
+fn split_at(runs: &mut RunList, index: usize) -> usize {
     let place = runs.partition_point(|(end, _)| *end <= index);
     let begins = place.checked_sub(1).map_or(0, |former| runs[former].0);
     if begins == index || place == runs.len() {
@@ -314,6 +319,6 @@ mod tests {
         (0..SLOTS).step_by(2).for_each(|index| _ = column.raise(index, index + 1, time(index as u64 + 1)));
         assert!(SLOTS / 2 > RUNS_MAX && matches!(column, Column::Slots(_)));
         column.raise(0, SLOTS, time(1_000));
-        assert!(matches!(&column, Column::Runs(runs) if *runs == [(SLOTS, time(1_000))]));
+        assert!(matches!(&column, Column::Runs(runs) if runs[..] == [(SLOTS, time(1_000))]));
     }
 }
