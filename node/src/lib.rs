@@ -41,6 +41,7 @@ mod service;
 mod slowlog;
 mod state;
 mod stats;
+mod ticks;
 mod tracking;
 mod transaction;
 

@@ -11,6 +11,8 @@
 use std::{
     fs::{self, File},
     io,
+    os::unix::fs::FileExt,
+    sync::LazyLock,
     time::Duration,
 };
 
@@ -92,12 +94,18 @@ impl SpareFiles {
 
 /// Returns how many bytes of memory the process holds: its resident set.
 pub(crate) fn resident_bytes() -> u64 {
-    field_kib("/proc/self/status", "VmRSS:") * 1_024
+    // Housekeeping asks in every round, also when no file can be opened.
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut line = [0; 64];
+    let length = STATM.as_ref().and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or_default();
+    let pages = str::from_utf8(&line[..length]).ok().and_then(|line| line.split(' ').nth(1)?.parse::<u64>().ok());
+    pages.unwrap_or_default() * rustix::param::page_size() as u64
 }
 
-/// Returns how many bytes of memory the machine has.
+/// Returns how many bytes of memory the machine had at the first call.
 pub(crate) fn machine_bytes() -> u64 {
-    field_kib("/proc/meminfo", "MemTotal:") * 1_024
+    static KIB: LazyLock<u64> = LazyLock::new(|| field_kib("/proc/meminfo", "MemTotal:"));
+    *KIB * 1_024
 }
 
 /// Returns the processor time so far, in user mode and in the kernel.

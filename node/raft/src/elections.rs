@@ -31,7 +31,7 @@ use openraft::{
     Raft, ServerState,
     raft::{VoteRequest, VoteResponse},
 };
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
     limits::{BALLOT, ELECTION, ELECTION_CHECK_INTERVAL, WITNESS_WAIT},
@@ -99,11 +99,10 @@ pub(super) struct Elections {
 impl Elections {
     /// Stands for election whenever no leader is heard, until Raft has ended. If the disk fails, ends Raft.
     pub(super) async fn run(self) {
-        let mut looks = interval(ELECTION_CHECK_INTERVAL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut pause = Duration::ZERO;
         let (mut wait, mut attempts, mut heard) = (self.draw(), 0, self.heard.state().at);
         loop {
-            looks.tick().await;
+            sleep(std::mem::replace(&mut pause, ELECTION_CHECK_INTERVAL)).await;
             if self.promises.failure().is_some() {
                 _ = self.raft.shutdown().await;
                 return;
@@ -119,7 +118,9 @@ impl Elections {
                 (wait, attempts, heard) = (self.draw(), 0, last);
             }
             let Some(ballot) = self.ballot() else { continue };
-            if !ballot.is_sole() && last.elapsed() < wait + ballot.leader_timeout(self.promises.pace()) {
+            let left = (wait + ballot.leader_timeout(self.promises.pace())).saturating_sub(last.elapsed());
+            if !ballot.is_sole() && !left.is_zero() {
+                pause = pause.min(left);
                 continue;
             }
             let patience = patience(self.promises.pace(), attempts);

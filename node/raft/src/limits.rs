@@ -16,8 +16,8 @@ pub const HEARTBEAT: Duration = Duration::from_millis(50);
 /// additional time: see `elections`.
 pub const ELECTION: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(400));
 
-/// How often a node checks whether it should stand for election.
-pub const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(25);
+/// The longest pause between two checks whether this node should stand for election; shorter than any election timeout.
+pub const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How much longer a voting gateway waits before it stands for election, so that every node has its turn first.
 pub const WITNESS_WAIT: Duration = Duration::from_secs(1);

@@ -25,7 +25,7 @@ use raft::ControlPlane;
 use tokio::{
     sync::{Notify, futures::Notified, mpsc, oneshot, watch},
     task::JoinSet,
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +40,7 @@ use crate::{
     admin::metrics::names,
     limits::{CHANGE_MAX, FIND_INTERVAL, REPORTS_WAITING},
     server::Server,
+    ticks::ticks,
 };
 
 /// The parts that a node agent uses.
@@ -225,8 +226,7 @@ impl NodeAgent {
 
     /// Sends reports to the leader until `shutdown`.
     pub(crate) async fn report_on(&self, shutdown: &CancellationToken) {
-        let mut due = interval(self.parts.server.config.cluster.report_every);
-        due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut due = ticks(self.parts.server.config.cluster.report_every);
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,

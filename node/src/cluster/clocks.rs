@@ -20,7 +20,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::agent::NodeAgent;
-use crate::limits::{CLOCK_ASK_INTERVAL, CLOCK_ASK_MAX, RENEWAL_MAX, SLEEP_CHECK_INTERVAL, TURN_PAUSE};
+use crate::{
+    limits::{CLOCK_ASK_INTERVAL, CLOCK_ASK_MAX, RENEWAL_MAX, SLEEP_CHECK_INTERVAL, TURN_PAUSE},
+    ticks::ticks,
+};
 
 impl NodeAgent {
     /// Compares this node's clock with the other nodes, and its monotonic clock with its wall clock, until `shutdown`.
@@ -32,8 +35,7 @@ impl NodeAgent {
     async fn notice_sleep(&self, shutdown: &CancellationToken) {
         let (cluster, mut jumps) = (&self.parts.cluster, self.parts.cluster.watch_jumps());
         let length = self.parts.server.config.cluster.lease;
-        let mut looks = interval(SLEEP_CHECK_INTERVAL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut looks = ticks(SLEEP_CHECK_INTERVAL);
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -72,6 +74,7 @@ impl NodeAgent {
 
     async fn compare_with_others(&self, shutdown: &CancellationToken) {
         let mut clocks = Clocks::default();
+        // Not together with other timers: queues would blur the measurement.
         let mut due = interval(CLOCK_ASK_INTERVAL);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -13,12 +13,14 @@ use raft::{ControlPlane, Proposed};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
-    time::{MissedTickBehavior, interval},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::gateways::Gateways;
-use crate::limits::{ROUND_INTERVAL, SETTLE_INTERVAL};
+use crate::{
+    limits::{ROUND_INTERVAL, SETTLE_INTERVAL},
+    ticks::ticks,
+};
 
 /// A report, and the channel for its answer.
 pub(crate) struct Reported {
@@ -44,10 +46,8 @@ impl ControlLoop {
         let mut waiting: Vec<Waiting> = Vec::new();
         let (mut proposals, mut settling) = (JoinSet::new(), JoinSet::new());
         let (mut maps, mut leadership) = (self.plane.map(), self.plane.leadership());
-        let mut settlements = interval(SETTLE_INTERVAL);
-        let mut rounds = interval(ROUND_INTERVAL);
-        settlements.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut settlements = ticks(SETTLE_INTERVAL);
+        let mut rounds = ticks(ROUND_INTERVAL);
         loop {
             let leads = self.controller.term().is_some();
             tokio::select! {

@@ -34,7 +34,7 @@ use node_core::cluster::{
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
-use crate::limits::GATEWAY_RECHECK;
+use crate::{limits::GATEWAY_RECHECK, ticks::ticks};
 
 /// See the head of this file.
 pub(crate) struct Gateways {
@@ -196,9 +196,10 @@ impl Gateways {
     /// Waits until a stream to this region should no longer use this gateway. After [`Standing::Gone`] the stream has
     /// to be closed; after [`Standing::Outranked`] it may end in good order, at a suitable time.
     pub(crate) async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Standing {
+        let mut checks = ticks(GATEWAY_RECHECK);
         loop {
             match self.standing(region, gateway) {
-                Standing::Right => sleep(GATEWAY_RECHECK).await,
+                Standing::Right => _ = checks.tick().await,
                 displaced => return displaced,
             }
         }

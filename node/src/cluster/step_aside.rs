@@ -23,19 +23,21 @@ use node_core::cluster::{
     NodeId,
     member::{Declined, limits::SUCCESSION_MAX},
 };
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::NodeAgent;
-use crate::limits::{LEAVE_PAUSE, MARK_CHECK_INTERVAL, MARK_OVERDUE, STEP_ASIDE_PAUSE};
+use crate::{
+    limits::{LEAVE_PAUSE, MARK_CHECK_INTERVAL, MARK_OVERDUE, STEP_ASIDE_PAUSE},
+    ticks::ticks,
+};
 
 impl NodeAgent {
     /// Hands over when the mark of the clock cannot be persisted, and when this node is shutting down. Runs until
     /// `shutdown`.
     pub(crate) async fn step_aside(&self, shutdown: &CancellationToken) {
         let server = &self.parts.server;
-        let mut looks = interval(MARK_CHECK_INTERVAL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut looks = ticks(MARK_CHECK_INTERVAL);
         let (mut overdue_since, mut tried_at) = (None, None);
         loop {
             tokio::select! {

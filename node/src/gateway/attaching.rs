@@ -30,11 +30,14 @@ use node_core::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{ATTACH_INTERVAL, ATTACH_PATIENCE, SEEDS_AFTER};
+use crate::{
+    limits::{ATTACH_INTERVAL, ATTACH_PATIENCE, SEEDS_AFTER},
+    ticks::ticks,
+};
 
 /// The task that attaches a gateway to the nodes of its region. See the module documentation.
 pub(super) struct Attaching {
@@ -112,8 +115,7 @@ impl Attaching {
 
     /// Attaches until `shutdown` is cancelled, then announces that this gateway leaves.
     pub(super) async fn run(self, shutdown: CancellationToken) {
-        let mut due = interval(ATTACH_INTERVAL);
-        due.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut due = ticks(ATTACH_INTERVAL);
         let mut calls = FuturesUnordered::new();
         loop {
             tokio::select! {

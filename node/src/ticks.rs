@@ -1,0 +1,17 @@
+//! Timers that fire together.
+//!
+//! Waking a thread costs more than most periodic work. So timers fire at multiples of their period in wall time: one
+//! wake-up serves all timers of a thread, and the reports of all nodes reach the leader within one round.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+
+/// Creates a timer that fires at once, and then at each multiple of `period`. Setting the wall clock does not move it.
+pub(crate) fn ticks(period: Duration) -> Interval {
+    let (now, wall) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let past = Duration::from_nanos_u128(wall.as_nanos() % period.as_nanos());
+    let mut ticks = interval_at(now.checked_sub(past).unwrap_or(now), period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks
+}
