@@ -173,6 +173,12 @@ impl Now {
         self.wall.unix_ms()
     }
 
+    /// Returns the next multiple of `interval` in monotonic time. Timers that use it share their wake-ups.
+    pub fn next_tick(self, interval: Duration) -> Duration {
+        let past = self.monotonic.as_nanos().checked_rem(interval.as_nanos()).unwrap_or_default();
+        self.monotonic + interval - Duration::from_nanos_u128(past)
+    }
+
     /// Returns this reading with both clocks moved on by `duration`. Simulations use it to advance time.
     #[must_use]
     pub const fn after(self, duration: Duration) -> Self {

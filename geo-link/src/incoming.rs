@@ -147,7 +147,7 @@ impl Sink for Link<'_> {
             let item = self.stream.vet(receiver, store, &matrix, item.map_err(Malformed::from)?)?;
             changes.add(store, item, |change| self.take(receiver, id, change, now))?;
         }
-        changes.end(|change| self.take(receiver, id, change, now))
+        changes.end(store, |change| self.take(receiver, id, change, now))
     }
 
     fn applied(&mut self, applied: Applied) {

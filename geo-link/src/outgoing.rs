@@ -172,8 +172,8 @@ impl<C> Source for Link<'_, C> {
     }
 
     fn handle_event(&mut self, event: SenderEvent, sender: &mut Sender) {
-        // Shows events at once.
-        self.published = None;
+        // Shows events at once, except the regular reports.
+        self.published = self.published.filter(|_| matches!(event, SenderEvent::Reported { .. }));
         let is_admitted = handle_sender_event(&event, self.peer.peer.id, sender, &self.region.store);
         match event {
             SenderEvent::Greeted { origin, .. } if is_admitted => self.greeted(origin),
@@ -249,7 +249,9 @@ impl<C> Link<'_, C> {
             status.clock_offset_seconds = estimate.map(|estimate| estimate.offset.seconds());
             status.slots_waiting = slots_waiting;
             status.backlog_records = feed.map_or(0, |feed| feed.backlog(&self.region.store));
-            status.records_to_go = feed.map_or(0, |feed| feed.records_to_go(&self.region.store));
+            status.records_to_go = feed
+                .filter(|_| status.backlog_records > 0 || slots_waiting > 0)
+                .map_or(0, |feed| feed.records_to_go(&self.region.store));
             status.window_bytes = sender.in_flight_bytes();
         });
     }

@@ -188,7 +188,8 @@ pub(crate) fn peers(configured: &[config::Peer]) -> Vec<Peer> {
 fn link_options(config: &NodeConfig) -> LinkOptions {
     let gateway = &config.gateway;
     LinkOptions {
-        heartbeat: gateway.heartbeat,
+        // The peer ends a link that is silent for the timeout.
+        heartbeat: gateway.heartbeat.min(LinkOptions::default().timeout / 2),
         window_bytes: gateway.window.as_usize(),
         batch_bytes: gateway.batch.as_usize(),
         batch_delay: gateway.batch_delay,

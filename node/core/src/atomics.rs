@@ -4,7 +4,7 @@
 //! order of threads.
 
 pub(crate) use std::sync::atomic::{
-    AtomicBool, AtomicU64,
+    AtomicU64,
     Ordering::{Acquire, Relaxed, Release, SeqCst},
     fence,
 };

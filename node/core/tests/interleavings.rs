@@ -5,7 +5,7 @@
 /// The modules below use this as `crate::atomics`.
 mod atomics {
     pub(crate) use loom::sync::atomic::{
-        AtomicBool, AtomicU64,
+        AtomicU64,
         Ordering::{Acquire, Relaxed, Release, SeqCst},
         fence,
     };
@@ -112,11 +112,11 @@ impl Log {
     /// Reads until the log has this length. After a lost wake-up it would wait forever, which loom reports as a
     /// deadlock.
     fn read(&self, until: u64, asks_first: bool) {
+        let mut checked = None;
         loop {
-            if asks_first {
-                self.news.ask();
-            }
-            if *self.length.lock().unwrap() == until {
+            let request = asks_first.then(|| self.news.ask());
+            let is_quiet = request.is_some() && std::mem::replace(&mut checked, request) == request;
+            if !is_quiet && *self.length.lock().unwrap() == until {
                 return;
             }
             if !asks_first {

@@ -66,7 +66,7 @@ pub struct Links<E> {
     /// Whether [`LinksEvent::Complete`] was returned, or the store was complete from the start.
     told_complete: bool,
     wishes_changed: bool,
-    /// What was seen in all slots, and when that was computed, in monotonic time.
+    /// What was seen in all slots, and until when that is used, in monotonic time.
     row: Option<(Duration, Seen)>,
     heartbeat: Duration,
 }
@@ -222,18 +222,22 @@ impl<E> Links<E> {
 
     /// Returns the regions from which nothing arrives.
     pub fn deaf(&self, now: Now) -> BTreeSet<RegionId> {
-        self.peers.iter().filter(|(_, peer)| peer.hearing.is_deaf(now)).map(|(region, _)| *region).collect()
+        self.peers
+            .iter()
+            .filter(|(_, peer)| peer.hearing.is_deaf(now, self.heartbeat))
+            .map(|(region, _)| *region)
+            .collect()
     }
 
-    /// Returns what the store has seen in all its slots, at most half a heartbeat old.
+    /// Returns what the store has seen in all its slots, computed once between two heartbeats.
     pub fn row(&mut self, store: &Store, now: Now) -> Seen {
-        if let Some((at, row)) = &self.row
-            && now.monotonic < *at + self.heartbeat / 2
+        if let Some((until, row)) = &self.row
+            && now.monotonic < *until
         {
             return row.clone();
         }
         let row = store.seen_minima(now);
-        self.row = Some((now.monotonic, row.clone()));
+        self.row = Some((now.next_tick(self.heartbeat), row.clone()));
         row
     }
 
@@ -368,12 +372,20 @@ mod tests {
     }
 
     #[test]
-    fn row_is_computed_twice_per_heartbeat() {
+    fn idle_region_with_a_slow_heartbeat_is_not_relayed() {
+        let heartbeat = 2 * DEAF_AFTER;
+        let links = Links::<()>::new(&store(), [region(2)], RefillOptions::default(), heartbeat, now(Duration::ZERO));
+        assert_eq!(links.deaf(now(3 * heartbeat)), BTreeSet::new());
+        assert_eq!(links.deaf(now(4 * heartbeat)), BTreeSet::from([region(2)]));
+    }
+
+    #[test]
+    fn row_is_computed_once_per_heartbeat() {
         let store = store();
         let mut links = links(&store);
         let own = |links: &mut Links<_>, since| links.row(&store, now(since)).at(store.origin());
         let first = own(&mut links, HEARTBEAT);
-        assert_eq!(own(&mut links, HEARTBEAT * 5 / 4), first);
-        assert!(own(&mut links, HEARTBEAT * 3 / 2) > first);
+        assert_eq!(own(&mut links, HEARTBEAT * 7 / 4), first);
+        assert!(own(&mut links, HEARTBEAT * 2) > first);
     }
 }

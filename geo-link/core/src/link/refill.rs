@@ -35,7 +35,7 @@ use std::{
     time::Duration,
 };
 
-use clock::{Now, Origin, RegionId, Time};
+use clock::{Incarnation, Now, Origin, RegionId, Time};
 use node_core::{slot::SlotSet, store::Store};
 
 use crate::{link::LinkId, stream::Want};
@@ -332,7 +332,8 @@ impl Refill {
 
     /// Returns the streams of a region.
     fn streams_of(&self, region: RegionId) -> impl Iterator<Item = &Stream> {
-        self.streams.values().filter(move |stream| stream.id.region() == region)
+        let from_first = self.streams.range(Origin::new(region, Incarnation::new(0))..).map(|(_, stream)| stream);
+        from_first.take_while(move |stream| stream.id.region() == region)
     }
 
     /// Returns for how many of the `wanted` slots no stream of the region speaks, among the streams for which `counts`

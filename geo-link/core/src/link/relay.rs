@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clock::Now;
 
-use crate::limits::DEAF_AFTER;
+use crate::limits::{DEAF_AFTER, DEAF_HEARTBEATS};
 
 /// When data last arrived from a region, on any of its streams.
 ///
@@ -27,8 +27,8 @@ impl LastHeard {
         self.last = self.last.max(at);
     }
 
-    /// Returns whether nothing has arrived for [`DEAF_AFTER`].
-    pub(crate) fn is_deaf(&self, now: Now) -> bool {
-        now.monotonic >= self.last + DEAF_AFTER
+    /// Returns whether nothing has arrived for [`DEAF_AFTER`], and for [`DEAF_HEARTBEATS`] of this length.
+    pub(crate) fn is_deaf(&self, now: Now, heartbeat: Duration) -> bool {
+        now.monotonic >= self.last + DEAF_AFTER.max(heartbeat * DEAF_HEARTBEATS)
     }
 }

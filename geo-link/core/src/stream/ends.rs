@@ -16,7 +16,7 @@ use crate::{
     limits::{FRAMES_PER_TURN, GREETING_BYTES_MAX, ITEMS_PER_TURN, MARK_RECHECK},
     stream::{
         Applied, Batch, BodyError, Inbox, Items, Malformed, Packed, Receiver, ReceiverEvent, Refusal, Sender,
-        SenderEvent, Want, sender::next_tick,
+        SenderEvent, Want,
     },
 };
 
@@ -166,7 +166,7 @@ impl SendingEnd {
         }
         source.prepare(sender, now)?;
         if now.monotonic >= self.report_at {
-            self.report_at = next_tick(now, source.report(sender, now));
+            self.report_at = now.next_tick(source.report(sender, now));
         }
         let sent = out.and_then(|out| {
             if let Some(feed) = self.feed.as_mut().filter(|_| sender.poll_items(now)) {
@@ -181,7 +181,7 @@ impl SendingEnd {
     /// Looks for news in the log, or else requests a wake-up by it. Returns whether the stream waits for that wake-up;
     /// the shell then calls this again.
     pub fn listen(&mut self, store: &Store, now: Now) -> bool {
-        let Some(feed) = self.feed.as_ref().filter(|_| self.sender.wants_news()) else { return false };
+        let Some(feed) = self.feed.as_mut().filter(|_| self.sender.wants_news()) else { return false };
         if self.sender.is_busy() || feed.listen(store) {
             self.sender.handle_news(now);
         }

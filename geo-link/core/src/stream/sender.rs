@@ -436,7 +436,7 @@ impl Sender {
         self.is_busy = is_soon && records >= BUSY_RECORDS;
         if polled == Polled::Drained {
             let heartbeat = self.options.heartbeat;
-            self.heartbeat_due = if records == 0 { next_tick(now, heartbeat) } else { now.monotonic + heartbeat };
+            self.heartbeat_due = if records == 0 { now.next_tick(heartbeat) } else { now.monotonic + heartbeat };
         }
         self.due = if polled == Polled::More { now.monotonic } else { self.heartbeat_due };
     }
@@ -695,12 +695,6 @@ impl Sender {
         let nanos = u64::try_from(half.as_nanos()).unwrap_or(u64::MAX);
         half + Duration::from_nanos(entropy % nanos.max(1))
     }
-}
-
-/// Returns the next multiple of `interval` in monotonic time. So one wake-up serves all idle streams of a process.
-pub(super) fn next_tick(now: Now, interval: Duration) -> Duration {
-    let past = now.monotonic.as_nanos().checked_rem(interval.as_nanos()).unwrap_or_default();
-    now.monotonic + interval - Duration::from_nanos(past as u64)
 }
 
 /// The most times that a pause is doubled; by then it is above any configured maximum.

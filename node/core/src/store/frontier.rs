@@ -367,11 +367,11 @@ impl Matrix {
 
     /// Returns `seen`, raised to the births of the current speakers, since there are no stamps up to a birth.
     pub fn with_births(&self, seen: &Seen) -> Seen {
-        let mut raised = seen.clone();
-        for origin in self.live_origins() {
-            raised.advance(origin, self.birth(origin));
-        }
-        raised
+        joined(seen, &self.live_births())
+    }
+
+    fn live_births(&self) -> Seen {
+        self.live_origins().map(|origin| (origin, self.birth(origin))).collect()
     }
 
     /// Returns the origins that speak, sorted by region.
@@ -386,24 +386,25 @@ impl Matrix {
             return Time::ZERO;
         }
         let others = self.regions.iter().filter(|(region, _)| **region != self.own);
+        let births = self.live_births();
         // Each row with the slots that it is about.
-        let own_row = (self.with_births(own_seen), owned.cloned().unwrap_or_else(SlotSet::all));
+        let own_row = (joined(own_seen, &births), owned.cloned().unwrap_or_else(SlotSet::all));
         let reported = others.flat_map(|(_, speakers)| speakers.values());
-        let reported =
-            reported.map(|speaker| (self.with_births(&speaker.seen), speaker.slots.intersection(&own_row.1)));
+        let reported = reported.map(|speaker| (joined(&speaker.seen, &births), speaker.slots.intersection(&own_row.1)));
         let reported: Vec<_> = reported.collect();
         let rows: Vec<_> = std::iter::once(own_row).chain(reported).collect();
         let is_comparable = self.is_of_single_nodes(owned);
-        let origins: BTreeSet<Origin> =
-            rows.iter().flat_map(|(seen, _)| seen.iter().map(|(origin, _)| origin)).collect();
+        let mut all = Seen::new();
+        rows.iter().for_each(|(seen, _)| all.join(seen));
         let mut frontier = None;
-        for origin in origins {
+        for (origin, _) in all.iter() {
             // A row says nothing about an origin that speaks for none of its slots.
             let spoken_for = self.spoken_for(origin);
             let is_about = |slots: &SlotSet| spoken_for.is_none_or(|of| of.meets(slots));
             let about = rows.iter().filter(|(_, slots)| is_about(slots)).map(|(seen, _)| seen);
             // Rows that do not list a silent origin have seen everything of it that the other rows list.
-            let listed = about.clone().filter_map(|seen| seen.listed(origin)).max().filter(|_| spoken_for.is_none());
+            let listed =
+                spoken_for.is_none().then(|| about.clone().filter_map(|seen| seen.listed(origin)).max()).flatten();
             let times = about.map(|seen| listed.map_or(seen.at(origin), |listed| seen.at(origin).min(listed)));
             let times: Vec<_> = times.collect();
             let (Some(least), Some(most)) = (times.iter().min().copied(), times.iter().max().copied()) else {
@@ -442,6 +443,12 @@ impl Matrix {
         self.speakers(region).for_each(|(_, spoken_for)| left.subtract(spoken_for));
         left.is_empty()
     }
+}
+
+fn joined(one: &Seen, other: &Seen) -> Seen {
+    let mut joined = one.clone();
+    joined.join(other);
+    joined
 }
 
 /// Returns whether one life came after another one of its region; each is given with its birth. If so many lives may

@@ -20,7 +20,7 @@ use super::{
     stripe::{Address, Stripe},
 };
 use crate::{
-    limits::KEPT_MAX,
+    limits::{KEPT_MAX, PREFETCHED_KEYS},
     slot::{Slot, SlotRange, SlotSet},
 };
 
@@ -274,12 +274,15 @@ impl Intake {
 }
 
 /// Finds the changes in a feed: consecutive records and parts that one script, transaction or command has written to
-/// one stripe, and which therefore have one stamp.
+/// one stripe, and which therefore have one stamp. It collects a few, so that their keys can be prefetched together.
 #[derive(Debug, Default)]
-pub struct Changes<'i>(Vec<FeedItem<'i>>);
+pub struct Changes<'i> {
+    items: Vec<FeedItem<'i>>,
+    keys: Vec<Address>,
+}
 
 impl<'i> Changes<'i> {
-    /// Adds an item. If it is not part of the last change, passes that one to `apply` first.
+    /// Adds an item. May first pass earlier changes to `apply`, one by one.
     ///
     /// # Errors
     /// That of `apply`.
@@ -287,28 +290,37 @@ impl<'i> Changes<'i> {
         &mut self,
         store: &Store,
         item: FeedItem<'i>,
-        apply: impl FnOnce(&[FeedItem<'i>]) -> Result<(), E>,
+        apply: impl FnMut(&[FeedItem<'i>]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let place = |item: &FeedItem<'_>| item.stamp().zip(item.slot().map(|slot| store.stripe_of(slot)));
-        let is_one = self.0.last().is_some_and(|last| place(last).is_some() && place(last) == place(&item));
-        if !is_one {
-            self.end(apply)?;
+        if self.items.len() >= PREFETCHED_KEYS && !self.items.last().is_some_and(|last| are_one(store, last, &item)) {
+            self.end(store, apply)?;
         }
-        self.0.push(item);
+        if let FeedItem::Record { slot, record } = &item {
+            self.keys.push(store.address_in(*slot, record.key));
+        }
+        self.items.push(item);
         Ok(())
     }
 
-    /// Passes the last change to `apply`, if there is one.
+    /// Passes the remaining changes to `apply`, one by one.
     ///
     /// # Errors
     /// That of `apply`.
-    pub fn end<E>(&mut self, apply: impl FnOnce(&[FeedItem<'i>]) -> Result<(), E>) -> Result<(), E> {
-        if !self.0.is_empty() {
-            apply(&self.0)?;
-            self.0.clear();
+    pub fn end<E>(&mut self, store: &Store, apply: impl FnMut(&[FeedItem<'i>]) -> Result<(), E>) -> Result<(), E> {
+        if store.gains_by_prefetch(&self.keys) {
+            store.prefetch(&self.keys);
         }
+        self.items.chunk_by(|one, next| are_one(store, one, next)).try_for_each(apply)?;
+        self.items.clear();
+        self.keys.clear();
         Ok(())
     }
+}
+
+/// Returns whether two consecutive items belong to one change.
+fn are_one(store: &Store, one: &FeedItem<'_>, next: &FeedItem<'_>) -> bool {
+    let place = |item: &FeedItem<'_>| item.stamp().zip(item.slot().map(|slot| store.stripe_of(slot)));
+    place(one).is_some() && place(one) == place(next)
 }
 
 #[cfg(test)]
@@ -388,7 +400,7 @@ mod tests {
                     let record = crate::store::Record { key, stamp: *stamp, state };
                     changes.add(&copy, FeedItem::Record { slot: *slot, record }, &mut take).unwrap();
                 }
-                changes.end(&mut take).unwrap();
+                changes.end(&copy, &mut take).unwrap();
             }
             has_ended.store(true, Relaxed);
         });

@@ -119,10 +119,13 @@ impl Store {
     /// Returns the ended lives that are listed here, in the order of the latest time known of each.
     fn ended_lives(&self, matrix: &Matrix) -> Vec<(Time, Origin)> {
         let mut ends: BTreeMap<Origin, Time> = BTreeMap::new();
+        let live: Vec<_> = matrix.live_origins().collect();
         for index in 0..self.stripes() {
             let stripe = self.lock(index);
             for table in [&stripe.seen, &stripe.heard] {
-                for origin in table.origins().filter(|origin| *origin != stripe.rest() && !matrix.is_live(*origin)) {
+                for origin in
+                    table.origins().filter(|origin| *origin != stripe.rest() && live.binary_search(origin).is_err())
+                {
                     let end = ends.entry(origin).or_default();
                     *end = table.maximum(origin).max(*end);
                 }

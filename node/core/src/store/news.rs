@@ -5,27 +5,29 @@
 //! stripe's lock, and only then waits. A writer appends and checks the flag under that same lock: if its append came
 //! after the reader's check, so did its own check of the flag.
 
-use crate::atomics::{AtomicBool, Relaxed, SeqCst};
+use crate::atomics::{AtomicU64, Relaxed, SeqCst};
 
-/// The flag. See the module documentation.
+/// The flag is the lowest bit of a count of its changes. See the module documentation.
 #[derive(Debug)]
-pub(crate) struct News(AtomicBool);
+pub(crate) struct News(AtomicU64);
 
 impl News {
     /// Creates the flag; no reader waits.
     pub(crate) fn new() -> Self {
-        Self(AtomicBool::new(false))
+        Self(AtomicU64::new(0))
     }
 
-    /// Requests a wake-up at the next append.
-    pub(crate) fn ask(&self) {
-        self.0.store(true, SeqCst);
+    /// Requests a wake-up at the next append. Returns the number of the request, which stays the same until an append
+    /// takes it. So a reader needs to check the logs only once for each number.
+    pub(crate) fn ask(&self) -> u64 {
+        self.0.fetch_or(1, SeqCst) | 1
     }
 
     /// Returns whether the caller has to wake the readers: a reader has asked, and no other caller has taken on the
     /// wake-up.
     #[inline]
     pub(crate) fn take(&self) -> bool {
-        self.0.load(Relaxed) && self.0.swap(false, SeqCst)
+        let request = self.0.load(Relaxed);
+        request & 1 == 1 && self.0.compare_exchange(request, request + 1, SeqCst, SeqCst).is_ok()
     }
 }

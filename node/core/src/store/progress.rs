@@ -26,14 +26,15 @@ impl Store {
                 }
             }
         }
+        let covered: Vec<_> =
+            minima.iter().map(|(origin, _)| covers.live.get(origin).unwrap_or(&covers.silent)).collect();
         let mut base = Time::MAX;
         for index in 0..self.stripes() {
             let mut stripe = self.lock(index);
             // An origin that is never listed is seen as far as all unlisted ones.
             let rest = stripe.rest();
             base = stripe.seen().least(rest, covers.silent.ranges()).map_or(base, |least| least.min(base));
-            for (origin, least) in &mut minima {
-                let slots = covers.live.get(origin).unwrap_or(&covers.silent);
+            for ((origin, least), slots) in minima.iter_mut().zip(&covered) {
                 let here = if *origin == own {
                     Some(stripe.watermark(now.wall))
                 } else {

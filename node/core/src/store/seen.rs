@@ -78,7 +78,7 @@ impl Seen {
         self.raise_base(other.base);
         let mut place = 0;
         for (origin, time) in other.iter() {
-            place += self.listed[place..].partition_point(|(known, _)| *known < origin);
+            place += self.listed[place..].iter().take_while(|(known, _)| *known < origin).count();
             match self.listed.get_mut(place).filter(|(known, _)| *known == origin) {
                 Some((_, seen)) => *seen = (*seen).max(time),
                 None => self.listed.insert(place, (origin, time)),

@@ -101,7 +101,7 @@ impl Sink for Feeding<'_> {
             let seen = receiver.sender_seen();
             changes.add(store, item, |change| self.inflow.intake.take_change(store, change, seen, now))?;
         }
-        changes.end(|change| self.inflow.intake.take_change(store, change, receiver.sender_seen(), now))?;
+        changes.end(store, |change| self.inflow.intake.take_change(store, change, receiver.sender_seen(), now))?;
         Ok(())
     }
 

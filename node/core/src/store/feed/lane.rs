@@ -49,11 +49,8 @@ pub(super) struct Lane {
     /// Slots whose next completed scan is whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
-    /// Everything up to these times was sent: what this stripe stamped and, if the feed reports other origins, what the
-    /// stripe has seen of them.
-    pub(super) settled: Seen,
-    /// The entry of `settled` for the stamps of this stripe.
-    pub(super) watermark: Time,
+    /// Everything that this stripe has stamped up to here was sent.
+    pub(super) watermark: Option<Stamp>,
     /// What this stripe has seen of others in the covered slots, and the version of `seen` that this was computed from.
     pub(super) minima: (u64, Seen),
 }
@@ -81,8 +78,7 @@ impl Lane {
             queued: SlotSet::new(),
             reset: BTreeSet::new(),
             scan: None,
-            settled: Seen::new(),
-            watermark: Time::ZERO,
+            watermark: None,
             minima: (u64::MAX, Seen::new()),
         }
     }
@@ -94,11 +90,14 @@ impl Lane {
         if context.reports_others() && self.minima.0 != stripe.seen().version() {
             self.minima = (stripe.seen().version(), context.minima(stripe.seen(), own));
         }
-        self.settled.clone_from(&self.minima.1);
-        self.watermark = stripe.watermark(context.now.wall.max(reached));
-        // This also holds if the node owns no slot: it tells the consumer that it has everything.
-        self.settled.advance(own, self.watermark);
-        self.watermark
+        let time = stripe.watermark(context.now.wall.max(reached));
+        self.watermark = Some(Stamp { time, origin: own });
+        time
+    }
+
+    /// Returns whether the stripe has nothing left to send.
+    pub(super) fn is_drained(&self, stripe: &Stripe) -> bool {
+        self.position >= stripe.log.end() && self.scan.is_none() && self.waiting.is_empty()
     }
 
     /// Returns the slots whose scan is not complete.
@@ -187,7 +186,8 @@ impl Lane {
     /// The records that were dropped on arrival left only a reset item in the log, and the ring may have dropped that.
     pub(super) fn queue_under_floor(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
         let minima = seen.minima_in(stripe.slots());
-        for origin in stripe.seen().origins().filter(|origin| is_sent(*origin)) {
+        let highest = stripe.tables.iter().map(|table| table.floor.time).max().unwrap_or_default();
+        for origin in stripe.seen().origins().filter(|origin| is_sent(*origin) && minima.at(*origin) < highest) {
             let is_under = |slot| seen.at(slot, origin) < stripe.floor(slot).time;
             self.queue_newer(stripe.seen(), seen, &minima, origin, is_under);
         }

@@ -28,23 +28,17 @@
 //! base, the time up to which all unlisted origins are seen. It is sent as the watermark of an origin that no record
 //! uses.
 //!
-//! # The slots of a watermark
-//! In a region of one node a watermark is about all slots. In a cluster an origin speaks for some slots, and a node
-//! knows only about those that it owns. A feed names these slots ([`FeedItem::Speaks`]) before it says anything about
-//! them, and again when they, or the map, have changed. A feed to another region is about the slots that its node owned
-//! when the feed began and still owns. When a slot moves away, the feed stops reporting it before any of its data is
-//! dropped here. A slot that has moved in since needs a new feed, which is made when the consumer has reported what it
-//! has seen there ([`Feed::lacks_slots`]).
-//!
 //! ```text
 //! lane       walks one stripe: its log, and the scans of its slots
 //! context    decides what the consumer is sent
 //! items      turns entries into items, as far as their reach allows
+//! watermarks says how far everything was sent, and for which slots
 //! ```
 
 mod context;
 mod items;
 mod lane;
+mod watermarks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,11 +50,11 @@ use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use self::{
     context::{Context, is_stamped_by},
     lane::Lane,
+    watermarks::Cover,
 };
 use super::{
     Store,
     fills::Fill,
-    frontier::Matrix,
     log::LogPosition,
     record::{Part, Record},
     same,
@@ -243,19 +237,9 @@ pub struct Feed {
     has_begun: bool,
     /// The lane that is next.
     turn: usize,
+    /// The request for a wake-up after which the logs last had no news, and whether it was for own writes only.
+    quiet: Option<(bool, u64)>,
     slots_scanned: u64,
-}
-
-/// The slots that statements about an origin concern.
-#[derive(Debug)]
-struct Cover {
-    slots: Arc<SlotSet>,
-    /// Whether the consumer was told.
-    is_told: bool,
-    /// For the sender's own origin: the epoch of the map by which it last spoke for the slots. The claim is sent again
-    /// when the epoch rises, since another node may have claimed one of the slots by a later map and withdrawn that
-    /// claim.
-    epoch: u64,
 }
 
 impl Feed {
@@ -294,8 +278,8 @@ impl Feed {
         if self.has_begun && !regions.is_subset(&self.relayed) {
             return false;
         }
-        let is_new = |origin: Origin| regions.contains(&origin.region()) && !self.has_begun;
-        for (index, lane) in self.lanes.iter_mut().enumerate() {
+        let is_new = |origin: Origin| regions.contains(&origin.region());
+        for (index, lane) in self.lanes.iter_mut().enumerate().filter(|_| !self.has_begun) {
             let stripe = store.lock(index);
             lane.queue_lost(&stripe, is_new, &self.seen);
             lane.queue_under_floor(&stripe, is_new, &self.seen);
@@ -361,6 +345,7 @@ impl Feed {
             is_watermark_due: false,
             has_begun: false,
             turn: 0,
+            quiet: None,
             slots_scanned: 0,
         }
     }
@@ -408,15 +393,22 @@ impl Feed {
         let base = matrix.base_of(self.consumer.region()).filter(|_| self.consumer.region() != store.origin().region());
         self.seen.advance_base(&SlotRange::ALL, base.unwrap_or(Time::ZERO));
         let mut all_ended: BTreeMap<Origin, SlotSet> = BTreeMap::new();
+        // The origins of the stripe before, if none of them has ended. Most stripes list the same.
+        let mut live = Vec::new();
         for (index, lane) in self.lanes.iter_mut().enumerate() {
             let stripe = store.lock(index);
+            let origins = || stripe.seen().origins().chain(stripe.heard.origins());
+            if origins().eq(live.iter().copied()) {
+                continue;
+            }
+            live = origins().collect();
             let minima = self.seen.minima_in(stripe.slots());
-            let origins = stripe.seen().origins().chain(stripe.heard.origins());
-            for origin in origins.filter(|origin| !is_stamped_by(self.consumer, *origin)) {
+            for origin in origins().filter(|origin| !is_stamped_by(self.consumer, *origin)) {
                 let ended = all_ended.entry(origin).or_insert_with(|| matrix.ended(origin));
                 if ended.is_empty() {
                     continue;
                 }
+                live.clear();
                 let queued = self.ended.get(&origin);
                 let among = lane.wanted_of(ended, stripe.slots());
                 lane.queue_newer_among(&among, stripe.seen(), &self.seen, &minima, origin, |_| true);
@@ -526,17 +518,18 @@ impl Feed {
                 bytes += taken;
                 taken
             };
-            let read = lane.tail(stripe, &context, &self.seen, &mut emit);
-            let scanned = lane.scan(stripe, &context, &mut self.seen, &mut emit);
-            if read == 0 && scanned.is_none() {
-                let watermark = lane.settle(stripe, &context, self.reached);
-                self.reached = self.reached.max(watermark);
+            if !lane.is_drained(stripe) {
+                let read = lane.tail(stripe, &context, &self.seen, &mut emit);
+                let scanned = lane.scan(stripe, &context, &mut self.seen, &mut emit);
+                looks += 1 + read + scanned.unwrap_or(0);
+                self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
+            }
+            if lane.is_drained(stripe) {
+                self.reached = self.reached.max(lane.settle(stripe, &context, self.reached));
                 idle += 1;
             } else {
                 idle = 0;
-                looks += 1 + read + scanned.unwrap_or(0);
             }
-            self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
             self.turn = (self.turn + 1) % self.lanes.len();
             if idle == self.lanes.len() && !is_level {
                 // A new primary's clocks run ahead of the wall clock for a while, each by itself. One more round makes
@@ -553,86 +546,6 @@ impl Feed {
             self.queue_orphans(store);
         }
         is_all
-    }
-
-    /// Returns whether all stripes have the same watermark.
-    fn is_level(&self) -> bool {
-        self.lanes.iter().all(|lane| lane.watermark == self.reached)
-    }
-
-    /// Emits the watermarks that hold for all stripes: always for the own origin, since that is the heartbeat, and for
-    /// others if they have advanced.
-    fn emit_watermarks(&mut self, own: Origin, emit: &mut impl FnMut(&FeedItem<'_>) -> usize) {
-        let mut lanes = self.lanes.iter();
-        let Some(mut settled) = lanes.next().map(|lane| lane.settled.clone()) else { return };
-        lanes.for_each(|lane| settled.meet(&lane.settled));
-        let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(self.consumer, *origin) && *time < Time::MAX;
-        self.told = self.told.with(|origin, time| settled.listed(origin).map(|_| time));
-        for (origin, time) in settled.iter().filter(is_said) {
-            if origin == own || time > self.told.at(origin) {
-                self.told.advance(origin, time);
-                match self.covers.get(&origin) {
-                    Some(cover) if origin.incarnation() == Incarnation::UNBORN => {
-                        cover.slots.ranges().iter().for_each(|slots| self.seen.advance_base(slots, time));
-                    }
-                    Some(cover) => self.seen.advance_all(cover.slots.ranges(), origin, time),
-                    None => self.seen.advance(&SlotRange::ALL, origin, time),
-                }
-                emit(&FeedItem::Watermark { origin, time });
-            }
-        }
-    }
-
-    /// Stops covering the slots that this node has given up, and announces the slots that watermarks are about from
-    /// here on. Returns the bytes that the announcement took.
-    fn follow_owned(&mut self, store: &Store, matrix: &Matrix, emit: &mut impl FnMut(&FeedItem<'_>) -> usize) -> usize {
-        let (owned, own, epoch) = (store.owned(), store.origin(), store.claim().epoch);
-        let is_as_before = |(changes, slots): &(u64, Option<Arc<SlotSet>>)| {
-            *changes == matrix.changes() && same(slots.as_ref(), owned.as_ref())
-        };
-        if !self.followed.as_ref().is_some_and(is_as_before) {
-            self.make_covers(matrix, own, owned.as_ref(), epoch);
-            self.followed = Some((matrix.changes(), owned));
-        }
-        if let Some(cover) = self.covers.get_mut(&own).filter(|cover| cover.epoch < epoch) {
-            (cover.epoch, cover.is_told) = (epoch, false);
-        }
-        let mut bytes = 0;
-        for (origin, cover) in self.covers.iter_mut().filter(|(_, cover)| !cover.is_told) {
-            cover.is_told = true;
-            let epoch = if *origin == own { epoch } else { 0 };
-            bytes += emit(&FeedItem::Speaks { origin: *origin, epoch, slots: cover.slots.clone() });
-        }
-        bytes
-    }
-
-    fn make_covers(&mut self, matrix: &Matrix, own: Origin, owned: Option<&Arc<SlotSet>>, epoch: u64) {
-        if self.owned.is_some() && !same(self.owned.as_ref(), owned) {
-            let left = self.slots.as_ref().zip(owned).map(|(slots, owned)| Arc::new(slots.intersection(owned)));
-            self.lanes.iter_mut().for_each(|lane| lane.keep_only(left.as_ref()));
-            (self.slots, self.owned) = (left, owned.cloned());
-        }
-        // This restriction also applies to replicas: records that this origin stamped during an earlier ownership may
-        // still arrive in a slot that is not owned.
-        let about = self.slots.as_ref().or(owned).cloned();
-        let rest = Origin::new(own.region(), Incarnation::UNBORN);
-        let told_of = matrix.live_origins().chain([rest]).filter(|origin| match self.scope {
-            _ if *origin == own => about.is_some(),
-            Scope::Everything => true,
-            Scope::Region(_) => *origin != rest && self.relayed.contains(&origin.region()),
-        });
-        for origin in told_of {
-            let slots = matrix.cover(origin, about.as_deref());
-            let before = self.covers.get(&origin);
-            if before.is_none_or(|cover| *cover.slots != slots) {
-                // A watermark is about all slots unless the consumer is told otherwise.
-                let is_told = before.is_none() && slots == SlotSet::all();
-                let cover = Cover { slots: Arc::new(slots), is_told, epoch };
-                self.covers.insert(origin, cover);
-                self.told = self.told.iter().filter(|(told, _)| *told != origin).collect();
-                self.lanes.iter_mut().for_each(|lane| lane.minima.0 = u64::MAX);
-            }
-        }
     }
 
     /// Returns how many slots still wait for a scan.
@@ -678,13 +591,15 @@ impl Feed {
     }
 
     /// Requests a [wake-up](Store::on_append) by the next news. Returns whether there is some already.
-    pub fn listen(&self, store: &Store) -> bool {
-        if self.carries_only_own(store) {
-            store.settings.own_news.ask()
-        } else {
-            store.settings.news.ask()
+    pub fn listen(&mut self, store: &Store) -> bool {
+        let is_own = self.carries_only_own(store);
+        let request = Some((is_own, if is_own { &store.settings.own_news } else { &store.settings.news }.ask()));
+        if self.quiet == request {
+            return self.slots_waiting() > 0;
         }
-        self.has_news(store)
+        let has_news = self.has_news(store);
+        self.quiet = request.filter(|_| !has_news);
+        has_news
     }
 
     /// Returns how many items of the log were read, including those that were dropped before this reader could read
