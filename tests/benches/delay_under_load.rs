@@ -9,7 +9,7 @@
 //! beyond the one-way delay.
 //!
 //! ```text
-//! cargo bench -p meridian-tests --bench delay_under_load [-- WRITES_PER_SECOND [SECONDS]]
+//! cargo bench -p meridian-tests --bench delay_under_load [-- WRITES_PER_SECOND [SECONDS] --node-set=KEY=VALUE]
 //! ```
 //! It asserts nothing.
 
@@ -23,7 +23,6 @@ use std::{
 };
 
 use anyhow::Result;
-use meridian_tests::Lab;
 use serde_json::json;
 use steady::{Way, load, ways};
 
@@ -38,7 +37,7 @@ fn main() -> Result<()> {
     let mut numbers = env::args().skip(1).filter_map(|argument| argument.parse().ok());
     let rate: u32 = numbers.next().unwrap_or(RATE);
     let seconds: u32 = numbers.next().unwrap_or(SECONDS);
-    let lab = Lab::start(&[])?;
+    let lab = steady::lab(&[])?;
     // These two regions are 100 ms apart; the third is 150 and 50 ms away from them.
     let [third, from, to] = &lab.regions[..] else { anyhow::bail!("the default lab has three regions") };
     let ways = ways(from, to)?;

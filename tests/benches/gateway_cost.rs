@@ -8,7 +8,7 @@
 //! The cost per record falls with the rate, because batches are larger.
 //!
 //! ```text
-//! cargo bench -p meridian-tests --bench gateway_cost [-- SECONDS]
+//! cargo bench -p meridian-tests --bench gateway_cost [-- SECONDS --node-set=KEY=VALUE]
 //! ```
 //! It asserts nothing.
 
@@ -22,11 +22,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use meridian_tests::{CpuTime, Gateway, Lab, Node, pin};
+use meridian_tests::{CpuTime, Gateway, Node, pin};
 use steady::{Way, load, ways};
 
 /// The measured rates, in writes per second.
-const RATES: [u32; 6] = [5_000, 20_000, 50_000, 100_000, 200_000, 250_000];
+const RATES: [u32; 6] = [1_000, 5_000, 20_000, 50_000, 100_000, 250_000];
 /// How long each rate is measured, by default.
 const SECONDS: u32 = 10;
 /// The core of the gateways and the writer, and the core of all other processes.
@@ -35,7 +35,7 @@ const CORES: [usize; 2] = [1, 0];
 fn main() -> Result<()> {
     let seconds = env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(SECONDS);
     let shape = ["--regions=us-east,eu-west", "--primaries=2", "--replicas=0", "--gateways=1", "--wan=none"];
-    let lab = Lab::start(&shape)?;
+    let lab = steady::lab(&shape)?;
     let [from, to] = &lab.regions[..] else { anyhow::bail!("the lab does not have two regions") };
     let (ways, gateway) = (ways(from, to)?, &from.gateways[0]);
     let way = ways.first().context("no primary")?;

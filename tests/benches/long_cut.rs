@@ -40,7 +40,7 @@ fn main() -> Result<()> {
     let mut numbers = env::args().skip(1).filter_map(|argument| argument.parse().ok());
     let rate = numbers.next().map_or(RATE, |rate: u64| rate as u32);
     let seconds = numbers.next().unwrap_or(SECONDS);
-    let lab = Lab::start(&[])?;
+    let lab = steady::lab(&[])?;
     let [from, to, _] = &lab.regions[..] else { anyhow::bail!("the default lab has three regions") };
     let ways = ways(from, to)?;
     let (ending, written) = (AtomicBool::new(false), AtomicU64::new(0));

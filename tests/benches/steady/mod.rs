@@ -8,10 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use meridian_tests::{Member, Node, Region, members};
+use meridian_tests::{Lab, Member, Node, Region, members};
 use node_core::slot::Slot;
 
-/// How many writes one pipeline has at least.
+/// How many writes one pipeline has at least, unless the rate allows to send them one by one.
 const PIPELINE: u32 = 20;
 /// How many pipelines are sent per second at most.
 const PIPELINES_PER_SECOND: u32 = 1_000;
@@ -49,6 +49,12 @@ pub(crate) fn ways<'l>(from: &'l Region, to: &'l Region) -> Result<Vec<Way<'l>>>
     primaries.map(way).collect()
 }
 
+/// Starts a lab of this shape, with the `--node-set=KEY=VALUE` arguments of the bench.
+pub(crate) fn lab(shape: &[&str]) -> Result<Lab> {
+    let settings: Vec<_> = std::env::args().filter(|argument| argument.starts_with("--node-set=")).collect();
+    Lab::start(&shape.iter().copied().chain(settings.iter().map(String::as_str)).collect::<Vec<_>>())
+}
+
 fn slot(key: &str) -> u16 {
     Slot::of(key.as_bytes()).number()
 }
@@ -63,7 +69,7 @@ pub(crate) fn load(
 ) -> Result<()> {
     let mut connection = way.source.connect()?;
     let (began, mut count) = (Instant::now(), 0_u32);
-    let at_once = PIPELINE.max(rate / PIPELINES_PER_SECOND);
+    let at_once = if rate <= PIPELINES_PER_SECOND { 1 } else { PIPELINE.max(rate / PIPELINES_PER_SECOND) };
     while !ending.load(Relaxed) {
         let due = began + Duration::from_secs_f64(f64::from(count) / f64::from(rate));
         thread::sleep(due.saturating_duration_since(Instant::now()));
