@@ -290,7 +290,8 @@ mod tests {
 
         #[test]
         fn any_changed_byte_is_noticed(mark: u64, at in 0usize..44, byte: u8) {
-            let mut content = State { mark: Time::from_ntp64(mark), incarnation: Incarnation::FIRST }.encode().into_bytes();
+            let mut content =
+                State { mark: Time::from_ntp64(mark), incarnation: Incarnation::FIRST }.encode().into_bytes();
             if content[at] != byte {
                 content[at] = byte;
                 prop_assert!(State::decode(&content).is_err());

@@ -279,7 +279,9 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_times_from_a_peer_never_panic(exchanges in proptest::collection::vec(proptest::array::uniform5(0u64..), 1..20)) {
+        fn arbitrary_times_from_a_peer_never_panic(
+            exchanges in proptest::collection::vec(proptest::array::uniform5(0u64..), 1..20)
+        ) {
             let mut skew = Skew::new();
             for [asked, received, answered, returned, at] in exchanges {
                 let [asked, received, answered, returned] = [asked, received, answered, returned].map(Time::from_ntp64);

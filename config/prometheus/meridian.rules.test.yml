@@ -423,7 +423,7 @@ tests:
               description: "The shard has one replica less than it should. If its primary fails now, writes that no other replica or region has are lost."
               runbook: "`meridian cluster status` says whether the replica answers at all. If it does, its log says why it is not fed; if not, start it: it comes back by itself."
 
-  - name: who is a primary no more says nothing of its former replicas
+  - name: a former primary reports nothing about its former replicas
     interval: 5s
     input_series:
       - series: meridian_replica_up{instance="a:7101", replica="r1"}

@@ -70,7 +70,10 @@ pub(crate) fn hints(own: &Process, others: &[(&Path, &Process)]) -> Vec<String> 
 /// Returns what looks wrong about the rules for key prefixes. Both are normal while rules or regions are being changed.
 fn prefix_hints(own: &Process, others: &[(&Path, &Process)]) -> Vec<String> {
     let Process::Node(node) = own else { return Vec::new() };
-    let differs = |other: &Process| matches!(other, Process::Node(other) if Prefix::common(&other.prefixes) != Prefix::common(&node.prefixes));
+    let differs = |other: &Process| match other {
+        Process::Node(other) => Prefix::common(&other.prefixes) != Prefix::common(&node.prefixes),
+        _ => false,
+    };
     let differing = others.iter().find(|(_, other)| differs(other));
     let differing = differing.map(|(path, _)| format!("{} has other [[prefix]] rules", path.display()));
     let named = node.prefixes.iter().flat_map(|rule| &rule.regions).flatten();

@@ -21,11 +21,11 @@ pub struct Problem {
     message: String,
     label: Option<String>,
     help: Option<String>,
-    place: Place,
+    place: Source,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+enum Source {
     Nowhere,
     Path(String),
     Span(Range<usize>),
@@ -34,13 +34,13 @@ enum Place {
 impl Problem {
     /// Creates a problem. The message says what is wrong, as a sentence without a full stop.
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), label: None, help: None, place: Place::Nowhere }
+        Self { message: message.into(), label: None, help: None, place: Source::Nowhere }
     }
 
     /// Sets the dotted path of the faulty key, such as `peer.0.id`.
     #[must_use]
     pub fn at(self, path: impl Into<String>) -> Self {
-        Self { place: Place::Path(path.into()), ..self }
+        Self { place: Source::Path(path.into()), ..self }
     }
 
     /// Sets the text next to the arrow.
@@ -56,7 +56,7 @@ impl Problem {
     }
 
     pub(crate) fn at_span(self, span: Range<usize>) -> Self {
-        Self { place: Place::Span(span), ..self }
+        Self { place: Source::Span(span), ..self }
     }
 
     /// Returns the message, in one line.
@@ -117,9 +117,9 @@ impl Problems {
             .iter()
             .map(|problem| {
                 let (span, setter) = match &problem.place {
-                    Place::Nowhere => (None, None),
-                    Place::Span(span) => (Some(span.clone()), None),
-                    Place::Path(path) => match self.setter(path) {
+                    Source::Nowhere => (None, None),
+                    Source::Span(span) => (Some(span.clone()), None),
+                    Source::Path(path) => match self.setter(path) {
                         Some(setter) => (None, Some(setter.to_owned())),
                         None => (document.and_then(|document| document.locate(path)), None),
                     },

@@ -130,7 +130,9 @@ async fn serve(
 ) {
     let greeted = tokio::select! {
         () = shutdown.cancelled() => return,
-        greeted = timeout(door.timeout(), handshake(door, credentials, stream)) => greeted.unwrap_or(Err(Refused::Timeout)),
+        greeted = timeout(door.timeout(), handshake(door, credentials, stream)) => {
+            greeted.unwrap_or(Err(Refused::Timeout))
+        }
     };
     match greeted {
         Ok((stream, names)) => {

@@ -92,7 +92,10 @@ impl OutMetrics {
 impl InMetrics {
     fn new(from: &str, to: &str) -> Self {
         let (from, to) = (from.to_owned(), to.to_owned());
-        let records = |outcome: &'static str| counter!(names::LINK_RECORDS_TOTAL, "from" => from.clone(), "to" => to.clone(), "outcome" => outcome);
+        let records = |outcome: &'static str| {
+            let labels = [("from", from.clone()), ("to", to.clone()), ("outcome", outcome.to_owned())];
+            counter!(names::LINK_RECORDS_TOTAL, &labels)
+        };
         Self {
             bytes: BytesMetrics::new(&from, &to),
             delay: histogram!(names::REPLICATION_DELAY_SECONDS, "from" => from.clone(), "to" => to.clone()),
@@ -118,7 +121,10 @@ impl InMetrics {
 
 impl BytesMetrics {
     pub(crate) fn new(from: &str, to: &str) -> Self {
-        let bytes = |kind: &'static str| counter!(names::LINK_BYTES_TOTAL, "from" => from.to_owned(), "to" => to.to_owned(), "kind" => kind);
+        let bytes = |kind: &'static str| {
+            let labels = [("from", from.to_owned()), ("to", to.to_owned()), ("kind", kind.to_owned())];
+            counter!(names::LINK_BYTES_TOTAL, &labels)
+        };
         Self { raw: bytes("raw"), wire: bytes("wire") }
     }
 

@@ -70,7 +70,10 @@ pub enum TlsError {
     #[error("the authorities cannot be used: {0}")]
     Authorities(String),
     /// The certificate does not contain the name of this region.
-    #[error("the certificate must be for the DNS name {wanted}; it is for {}", if .found.is_empty() { "none".to_owned() } else { .found.join(", ") })]
+    #[error(
+        "the certificate must be for the DNS name {wanted}; it is for {}",
+        if .found.is_empty() { "none".to_owned() } else { .found.join(", ") }
+    )]
     WrongName {
         /// The name of the region.
         wanted: String,

@@ -119,7 +119,7 @@ impl Housekeeping {
         }
         self.server.tracking.follow_lease(self.server.cluster.has_lease(now.monotonic), &self.server.clients);
         self.server.pause.expire(now.monotonic);
-        self.server.store.settings().set_keeps_expired(self.server.pause.who() != Paused::Nobody);
+        self.server.store.settings().set_keeps_expired(self.server.pause.scope() != Paused::Nobody);
         self.measure(now.monotonic);
         // Keeps `was_complete` current.
         self.server.links.is_complete();

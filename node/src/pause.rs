@@ -28,7 +28,7 @@ pub(crate) enum Paused {
 /// The state of CLIENT PAUSE. See the module documentation.
 #[derive(Debug)]
 pub(crate) struct Pause {
-    who: AtomicU8,
+    scope: AtomicU8,
     /// When the pause ends, on the monotonic clock.
     end: Mutex<Duration>,
     changed: Notify,
@@ -36,7 +36,7 @@ pub(crate) struct Pause {
 
 impl Default for Pause {
     fn default() -> Self {
-        Self { who: AtomicU8::new(Paused::Nobody as u8), end: Mutex::default(), changed: Notify::new() }
+        Self { scope: AtomicU8::new(Paused::Nobody as u8), end: Mutex::default(), changed: Notify::new() }
     }
 }
 
@@ -44,8 +44,8 @@ impl Pause {
     /// Returns which commands are paused. A pause whose time is over still counts until [`expire`](Self::expire) is
     /// called.
     #[inline]
-    pub(crate) fn who(&self) -> Paused {
-        match self.who.load(Relaxed) {
+    pub(crate) fn scope(&self) -> Paused {
+        match self.scope.load(Relaxed) {
             0 => Paused::Nobody,
             1 => Paused::Writes,
             _ => Paused::All,
@@ -53,21 +53,21 @@ impl Pause {
     }
 
     /// Begins a pause, or extends the current one in scope and time, as Redis does.
-    pub(crate) fn begin(&self, who: Paused, end: Duration) {
+    pub(crate) fn begin(&self, scope: Paused, end: Duration) {
         let mut until = self.end.lock().unwrap_or_else(PoisonError::into_inner);
-        *until = if self.who() == Paused::Nobody { end } else { end.max(*until) };
-        self.who.store(self.who().max(who) as u8, Relaxed);
+        *until = if self.scope() == Paused::Nobody { end } else { end.max(*until) };
+        self.scope.store(self.scope().max(scope) as u8, Relaxed);
     }
 
     /// Ends the pause, if there is one.
     pub(crate) fn end(&self) {
-        self.who.store(Paused::Nobody as u8, Relaxed);
+        self.scope.store(Paused::Nobody as u8, Relaxed);
         self.changed.notify_waiters();
     }
 
     /// Ends the pause if its time is over.
     pub(crate) fn expire(&self, now: Duration) {
-        if self.who() != Paused::Nobody && self.left(now).is_zero() {
+        if self.scope() != Paused::Nobody && self.left(now).is_zero() {
             self.end();
         }
     }
@@ -77,7 +77,7 @@ impl Pause {
         loop {
             let changed = self.changed.notified();
             self.expire(now());
-            if self.who() == Paused::Nobody {
+            if self.scope() == Paused::Nobody {
                 return;
             }
             // After the timeout the loop checks again, because the pause may have been extended.

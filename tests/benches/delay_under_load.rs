@@ -24,7 +24,7 @@ use std::{
 
 use anyhow::Result;
 use serde_json::json;
-use steady::{Way, load, ways};
+use steady::{Route, load, routes};
 
 /// Writes per second on all primaries together, by default.
 const RATE: u32 = 20_000;
@@ -40,14 +40,14 @@ fn main() -> Result<()> {
     let lab = steady::lab(&[])?;
     // These two regions are 100 ms apart; the third is 150 and 50 ms away from them.
     let [third, from, to] = &lab.regions[..] else { anyhow::bail!("the default lab has three regions") };
-    let ways = ways(from, to)?;
+    let routes = routes(from, to)?;
     let one_way = lab.wan.delay_ms(&from.name, &to.name)?;
     let (ending, written) = (AtomicBool::new(false), AtomicU64::new(0));
     thread::scope(|scope| {
-        let share = rate / ways.len() as u32;
+        let share = rate / routes.len() as u32;
         let (ending, written) = (&ending, &written);
         let loads: Vec<_> =
-            ways.iter().map(|way| scope.spawn(move || load(way, share, plain, ending, written))).collect();
+            routes.iter().map(|route| scope.spawn(move || load(route, share, plain, ending, written))).collect();
         println!("{} -> {}, {one_way} ms one way, {rate} writes/s; ms beyond", from.name, to.name);
         println!("{:<44} {:>9} {:>8} {:>8} {:>8}", "", "writes/s", "p50", "p99", "max");
         let phases = [
@@ -62,7 +62,7 @@ fn main() -> Result<()> {
                 lab.wan.change(&from.name, &third.name, &change)?;
             }
             let (began, before) = (Instant::now(), written.load(Relaxed));
-            let delays = probe(&ways, phase, PROBES * seconds)?;
+            let delays = probe(&routes, phase, PROBES * seconds)?;
             let per_second = (written.load(Relaxed) - before) as f64 / began.elapsed().as_secs_f64();
             let beyond = |share: f64| {
                 let index = ((delays.len() - 1) as f64 * share) as usize;
@@ -78,9 +78,9 @@ fn main() -> Result<()> {
 }
 
 /// Returns the delays of probes at all primaries, in ascending order.
-fn probe(ways: &[Way<'_>], phase: usize, count: u32) -> Result<Vec<Duration>> {
+fn probe(routes: &[Route<'_>], phase: usize, count: u32) -> Result<Vec<Duration>> {
     let delays = thread::scope(|scope| {
-        let probes: Vec<_> = ways.iter().map(|way| scope.spawn(move || probe_one(way, phase, count))).collect();
+        let probes: Vec<_> = routes.iter().map(|route| scope.spawn(move || probe_one(route, phase, count))).collect();
         probes.into_iter().map(|probe| probe.join().expect("a probe does not panic")).collect::<Result<Vec<_>>>()
     })?;
     let mut delays: Vec<_> = delays.into_iter().flatten().collect();
@@ -88,9 +88,9 @@ fn probe(ways: &[Way<'_>], phase: usize, count: u32) -> Result<Vec<Duration>> {
     Ok(delays)
 }
 
-fn probe_one(way: &Way<'_>, phase: usize, count: u32) -> Result<Vec<Duration>> {
-    let key = |index: u32| way.key(&format!("probe:{phase}:{index}"));
-    let (mut writer, mut reader) = (way.source.connect()?, way.target.connect()?);
+fn probe_one(route: &Route<'_>, phase: usize, count: u32) -> Result<Vec<Duration>> {
+    let key = |index: u32| route.key(&format!("probe:{phase}:{index}"));
+    let (mut writer, mut reader) = (route.source.connect()?, route.target.connect()?);
     thread::scope(|scope| {
         let writing = scope.spawn(|| {
             let began = Instant::now();

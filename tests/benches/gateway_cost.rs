@@ -23,7 +23,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use meridian_tests::{CpuTime, Gateway, Node, pin};
-use steady::{Way, load, ways};
+use steady::{Route, load, routes};
 
 /// The measured rates, in writes per second.
 const RATES: [u32; 6] = [1_000, 5_000, 20_000, 50_000, 100_000, 250_000];
@@ -37,9 +37,9 @@ fn main() -> Result<()> {
     let shape = ["--regions=us-east,eu-west", "--primaries=2", "--replicas=0", "--gateways=1", "--wan=none"];
     let lab = steady::lab(&shape)?;
     let [from, to] = &lab.regions[..] else { anyhow::bail!("the lab does not have two regions") };
-    let (ways, gateway) = (ways(from, to)?, &from.gateways[0]);
-    let way = ways.first().context("no primary")?;
-    let pids = [way.source.pid, gateway.pid, to.gateways[0].pid, way.target.pid];
+    let (routes, gateway) = (routes(from, to)?, &from.gateways[0]);
+    let route = routes.first().context("no primary")?;
+    let pids = [route.source.pid, gateway.pid, to.gateways[0].pid, route.target.pid];
     for pid in [gateway.pid, to.gateways[0].pid, std::process::id()] {
         pin(pid, CORES[0])?;
     }
@@ -47,7 +47,7 @@ fn main() -> Result<()> {
     for pid in nodes.chain(lab.wan_pid) {
         pin(pid, CORES[1])?;
     }
-    let now = || Costs::now(pids, gateway, way.target);
+    let now = || Costs::now(pids, gateway, route.target);
     let idle = {
         let before = now()?;
         thread::sleep(Duration::from_secs(seconds.into()));
@@ -61,7 +61,7 @@ fn main() -> Result<()> {
     );
     for rate in RATES {
         let (before, began) = (now()?, Instant::now());
-        let Load { written, lasted, behind } = write(way, rate, seconds)?;
+        let Load { written, lasted, behind } = write(route, rate, seconds)?;
         let elapsed = began.elapsed().as_secs_f64();
         let Costs { times, bytes, records } = now()?.since(before);
         let of_load = [0, 1, 2, 3].map(|place| (times[place] - per_second[place] * elapsed) * 1e6 / records);
@@ -82,26 +82,27 @@ struct Load {
 }
 
 /// Writes at this rate for this long, and waits until everything has arrived.
-fn write(way: &Way<'_>, rate: u32, seconds: u32) -> Result<Load> {
+fn write(route: &Route<'_>, rate: u32, seconds: u32) -> Result<Load> {
     let (ending, written) = (AtomicBool::new(false), AtomicU64::new(0));
     let value = |index: u32| {
         let padding = index.wrapping_mul(0x9E37_79B9);
         format!(
-            "{{\"user_id\":{index:07},\"name\":\"user-{index:07}\",\"session\":\"{padding:08x}\",\"active\":true,\"roles\":[\"a\",\"b\"]}}"
+            "{{\"user_id\":{index:07},\"name\":\"user-{index:07}\",\"session\":\"{padding:08x}\",\"active\":true,\
+             \"roles\":[\"a\",\"b\"]}}"
         )
     };
     let began = Instant::now();
     thread::scope(|scope| {
         let (ending, written) = (&ending, &written);
-        let load = scope.spawn(move || load(way, rate, value, ending, written));
+        let load = scope.spawn(move || load(route, rate, value, ending, written));
         thread::sleep(Duration::from_secs(seconds.into()));
         ending.store(true, Relaxed);
         load.join().expect("a load does not panic")
     })?;
     let (lasted, last) = (began.elapsed(), Instant::now());
-    let marker = way.key("marker");
-    way.source.run::<()>(&["SET", &marker, &rate.to_string()])?;
-    way.target.until_result(&["GET", &marker], &Some(rate.to_string()))?;
+    let marker = route.key("marker");
+    route.source.run::<()>(&["SET", &marker, &rate.to_string()])?;
+    route.target.until_result(&["GET", &marker], &Some(rate.to_string()))?;
     Ok(Load { written: written.load(Relaxed), lasted, behind: last.elapsed() })
 }
 

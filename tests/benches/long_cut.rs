@@ -23,7 +23,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use meridian_tests::{Lab, Region};
-use steady::{Way, load, ways};
+use steady::{Route, load, routes};
 
 /// Writes per second on all primaries together, by default.
 const RATE: u32 = 5_000;
@@ -42,14 +42,14 @@ fn main() -> Result<()> {
     let seconds = numbers.next().unwrap_or(SECONDS);
     let lab = steady::lab(&[])?;
     let [from, to, _] = &lab.regions[..] else { anyhow::bail!("the default lab has three regions") };
-    let ways = ways(from, to)?;
+    let routes = routes(from, to)?;
     let (ending, written) = (AtomicBool::new(false), AtomicU64::new(0));
     thread::scope(|scope| {
-        let share = rate / ways.len() as u32;
+        let share = rate / routes.len() as u32;
         let (ending, written) = (&ending, &written);
         let loads: Vec<_> =
-            ways.iter().map(|way| scope.spawn(move || load(way, share, plain, ending, written))).collect();
-        let measured = measure(&lab, (from, to), &ways, seconds, written);
+            routes.iter().map(|route| scope.spawn(move || load(route, share, plain, ending, written))).collect();
+        let measured = measure(&lab, (from, to), &routes, seconds, written);
         ending.store(true, Relaxed);
         loads.into_iter().try_for_each(|load| load.join().expect("a load does not panic"))?;
         measured
@@ -59,7 +59,7 @@ fn main() -> Result<()> {
 fn measure(
     lab: &Lab,
     (from, to): (&Region, &Region),
-    ways: &[Way<'_>],
+    routes: &[Route<'_>],
     seconds: u64,
     written: &AtomicU64,
 ) -> Result<()> {
@@ -79,23 +79,23 @@ fn measure(
     }
     lab.wan.heal()?;
     let healed = Instant::now();
-    for way in ways {
-        way.source.run::<()>(&["SET", &marker(way), "healed"])?;
+    for route in routes {
+        route.source.run::<()>(&["SET", &marker(route), "healed"])?;
     }
     while greatest_lag(to, &from.name)? > CAUGHT_UP_SECONDS {
         anyhow::ensure!(healed.elapsed() < PATIENCE, "not caught up after {PATIENCE:?}");
         thread::sleep(Duration::from_millis(50));
     }
-    for way in ways {
-        way.target.until_result(&["GET", &marker(way)], &Some("healed".to_owned()))?;
+    for route in routes {
+        route.target.until_result(&["GET", &marker(route)], &Some("healed".to_owned()))?;
     }
     println!("  caught up {:.1?} after the cut was healed", healed.elapsed());
     Ok(())
 }
 
 /// Returns a key that is written after the cut.
-fn marker(way: &Way<'_>) -> String {
-    way.key("marker")
+fn marker(route: &Route<'_>) -> String {
+    route.key("marker")
 }
 
 /// Returns the greatest lag behind a region, in seconds, as the primaries of another region report it.

@@ -20,7 +20,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, fail_over, is_missing, node_js, of_one_node, python, until, with_lab};
 
-use self::{Expected::Lacks, Language::*, Way::*};
+use self::{Access::*, Expected::Lacks, Language::*};
 
 /// A server answers so when a script calls a command that does not exist. Redis does not name the command there either.
 const IN_SCRIPT: &str = "Unknown Redis command called from script";
@@ -88,7 +88,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
 /// What is expected of a feature.
 enum Expected {
     /// It works in these ways.
-    Works(&'static [Way]),
+    Works(&'static [Access]),
     /// It needs values of this type, or channels. Its error contains these words.
     Lacks(&'static str, &'static str),
 }
@@ -99,7 +99,7 @@ const PLAIN: Expected = Expected::Works(&[Node, Proxy]);
 
 impl Expected {
     /// Returns whether the feature is tried in this way. What is missing is missing in all ways.
-    fn is_tried(&self, way: Way) -> bool {
+    fn is_tried(&self, way: Access) -> bool {
         match self {
             Self::Works(ways) => ways.contains(&way),
             Lacks(..) => way == Node,
@@ -121,7 +121,7 @@ impl Expected {
 
 /// How a library connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Access {
     /// As a plain client, to a region of one node.
     Node,
     /// As a plain client, to the proxy port of a region with several shards.
@@ -195,7 +195,7 @@ fn cluster(replicas: &str) -> [&str; 5] {
 }
 
 /// Runs all features in these ways, and compares the results with the table.
-fn check(ways: &[(Way, &str)]) -> Result<()> {
+fn check(ways: &[(Access, &str)]) -> Result<()> {
     let mut wrong = Vec::new();
     // One language after another: their programs are short of processor time, and so would be the nodes.
     for language in [Python, NodeJs, Php].into_iter().filter(|language| !language.is_missing()) {
@@ -209,7 +209,7 @@ fn check(ways: &[(Way, &str)]) -> Result<()> {
 }
 
 /// Runs the features of one language in one way, and returns what is not as expected.
-fn failures(language: Language, way: Way, address: &str) -> Vec<String> {
+fn failures(language: Language, way: Access, address: &str) -> Vec<String> {
     let tried = FEATURES.iter().filter(|(of, _, expected)| *of == language && expected.is_tried(way));
     let mut program = language.program(way, address);
     if way != Node {
@@ -245,7 +245,7 @@ fn run(program: &mut Command) -> Result<BTreeMap<String, Option<String>>> {
 struct Holders(Child, PathBuf);
 
 impl Holders {
-    fn start(way: Way, address: &str, dir: &Path) -> Result<Self> {
+    fn start(way: Access, address: &str, dir: &Path) -> Result<Self> {
         let log = dir.join(format!("holders-{way}.log"));
         let mut command = python();
         command.arg(folder().join("python/holders.py")).env("ADDRESS", address).env("WAY", way.to_string());
@@ -279,7 +279,7 @@ fn folder() -> PathBuf {
 
 impl Language {
     /// Returns the program that runs the features of this language.
-    fn program(self, way: Way, address: &str) -> Command {
+    fn program(self, way: Access, address: &str) -> Command {
         let (mut command, program) = match self {
             Python => (python(), "python/main.py"),
             NodeJs => (node_js(), "node/main.js"),
@@ -309,7 +309,7 @@ impl Language {
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Node => "node",

@@ -209,8 +209,8 @@ pub enum InvalidAddress {
     Peer,
     /// Not an address to announce.
     #[error(
-        "not an address to announce: write a name or an IP address, such as \"node-1.eu-west.example\", and a port only if \
-         it is mapped, such as \"203.0.113.7:7001\""
+        "not an address to announce: write a name or an IP address, such as \"node-1.eu-west.example\", and a port \
+         only if it is mapped, such as \"203.0.113.7:7001\""
     )]
     Announced,
 }

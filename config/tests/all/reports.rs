@@ -93,7 +93,8 @@ error: `memory.lfu_decay_time` is not a number of whole minutes
 
 #[test]
 fn inconsistent_values_are_shown_at_their_position() {
-    let text = "[region]\nid = 1\n\n[node]\ndir = \"state\"\n\n[[peer]]\nregion = \"eu-west\"\nid = 1\naddr = \"eu-west.example:7203\"\n";
+    let text = "[region]\nid = 1\n\n[node]\ndir = \"state\"\n\n[[peer]]\nregion = \"eu-west\"\nid = 1\n\
+     addr = \"eu-west.example:7203\"\n";
     assert_shown(
         &report(text),
         "

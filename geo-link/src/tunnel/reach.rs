@@ -133,7 +133,10 @@ impl PeerRoute {
 
 impl RouteMetrics {
     pub(super) fn new(to: &str) -> Self {
-        let bytes = |direction: &'static str| counter!(names::TUNNEL_BYTES_TOTAL, "to" => to.to_owned(), "direction" => direction);
+        let bytes = |direction: &'static str| {
+            let labels = [("to", to.to_owned()), ("direction", direction.to_owned())];
+            counter!(names::TUNNEL_BYTES_TOTAL, &labels)
+        };
         Self {
             out_bytes: bytes("out"),
             in_bytes: bytes("in"),

@@ -80,19 +80,19 @@ impl From<Rejected> for CallError {
     }
 }
 
-type Answer = Result<Bytes, CallError>;
+type CallResult = Result<Bytes, CallError>;
 
 /// A request that is waiting to be sent.
 pub(super) struct Call {
     frame: Box<dyn FnOnce(Version) -> Result<Vec<u8>, CallError> + Send>,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<CallResult>,
 }
 
 impl Call {
     /// Creates a call, whose frame is built for the version of the peer, and the receiver of its answer.
     pub(super) fn new(
         frame: impl FnOnce(Version) -> Result<Vec<u8>, CallError> + Send + 'static,
-    ) -> (Self, oneshot::Receiver<Answer>) {
+    ) -> (Self, oneshot::Receiver<CallResult>) {
         let (answer, answered) = oneshot::channel();
         (Self { frame: Box::new(frame), answer }, answered)
     }
@@ -100,7 +100,7 @@ impl Call {
     /// Returns the frame for a peer of this version, and the sender for its answer. Returns `None` if there is nothing
     /// to send: the caller gave up while the peer was dialled, or the frame cannot be built and the caller was told
     /// why.
-    fn for_version(self, version: Version) -> Option<(Vec<u8>, oneshot::Sender<Answer>)> {
+    fn for_version(self, version: Version) -> Option<(Vec<u8>, oneshot::Sender<CallResult>)> {
         if self.answer.is_closed() {
             return None;
         }
@@ -262,7 +262,7 @@ struct WaitingCalls {
 }
 
 struct WaitingCall {
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<CallResult>,
     since: Instant,
     _room: OwnedSemaphorePermit,
 }
@@ -274,7 +274,7 @@ impl Waiting {
     }
 
     /// Assigns a number to a call as soon as there is room for it, and returns its frame.
-    async fn enter(&self, mut frame: Vec<u8>, answer: oneshot::Sender<Answer>) -> Bytes {
+    async fn enter(&self, mut frame: Vec<u8>, answer: oneshot::Sender<CallResult>) -> Bytes {
         let room = self.room.clone().acquire_owned().await.expect("the semaphore is never closed");
         let mut calls = self.calls();
         let number = calls.next;

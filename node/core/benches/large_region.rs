@@ -40,7 +40,8 @@ fn main() {
             .expect("the region becomes quiet");
         let (packets, gossip, failover) = (packets / size, gossip / size as u32, region.fail_over());
         println!(
-            "{size:>5}{map_kb:>8.1}{founding:>10.1?}{met:>8}s{packets:>16}{gossip:>15.1?}{leader:>10.1?}{failover:>10.2?}"
+            "{size:>5}{map_kb:>8.1}{founding:>10.1?}{met:>8}s{packets:>16}{gossip:>15.1?}{leader:>10.1?}\
+             {failover:>10.2?}"
         );
     }
 }

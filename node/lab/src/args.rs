@@ -19,11 +19,21 @@ pub struct LabArgs {
     pub(super) regions: Vec<RegionName>,
 
     /// The number of primaries of each region, which share its slots
-    #[arg(long, value_name = "N", default_value = "2", value_parser = value_parser!(u16).range(1..=i64::from(limits::NODES_MAX)))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "2",
+        value_parser = value_parser!(u16).range(1..=i64::from(limits::NODES_MAX))
+    )]
     pub(super) primaries: u16,
 
     /// The number of replicas of each primary
-    #[arg(long, value_name = "N", default_value = "1", value_parser = value_parser!(u16).range(0..i64::from(limits::NODES_MAX)))]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value = "1",
+        value_parser = value_parser!(u16).range(0..i64::from(limits::NODES_MAX))
+    )]
     pub(super) replicas: u16,
 
     /// The number of gateway processes of each region, by default 1. A region of one node (--primaries 1 --replicas 0)

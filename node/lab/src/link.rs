@@ -153,7 +153,8 @@ mod tests {
     fn receives(state: &str, streams: usize, lag: f64) -> Option<Status> {
         let up = streams > 0;
         status(&format!(
-            r#"{{"out": [], "in": [{{"from": "a", "up": {up}, "state": "{state}", "streams": {streams}, "lag_seconds": {lag},
+            r#"{{"out": [], "in": [{{"from": "a", "up": {up}, "state": "{state}", "streams": {streams},
+                "lag_seconds": {lag},
                 "last_error": "gone"}}]}}"#
         ))
     }

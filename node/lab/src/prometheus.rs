@@ -118,7 +118,10 @@ mod tests {
 
     #[test]
     fn critical_alerts_come_first() {
-        let alert = |name: &str, severity: &str, state: &str| json!({"labels": {"alertname": name, "severity": severity}, "annotations": {"summary": "it is so"}, "state": state});
+        let alert = |name: &str, severity: &str, state: &str| {
+            let labels = json!({"alertname": name, "severity": severity});
+            json!({"labels": labels, "annotations": {"summary": "it is so"}, "state": state})
+        };
         let answer = json!({"data": {"alerts": [
             alert("A", "warning", "firing"), alert("B", "critical", "firing"), alert("C", "critical", "pending"),
         ]}});

@@ -2,8 +2,8 @@
 //!
 //! The delay of the WAN is shown next to the lag of each link, since only both together are meaningful: a lag of 160 ms
 //! is as good as possible over a distance of 150 ms, but not over 50 ms. Everything here is a function of a plan and a
-//! snapshot; [`terminal`](operator::terminal) has the screen itself. If the terminal is too low to show every node, each
-//! region is a single line. If it is too low for that, one line sums up everything.
+//! snapshot; [`terminal`](operator::terminal) has the screen itself. If the terminal is too low to show every node,
+//! each region is a single line. If it is too low for that, one line sums up everything.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -141,10 +141,12 @@ mod tests {
         };
         let nodes = vec![
             status(
-                r#"{"from": "eu-west", "up": false, "state": "down", "streams": 0, "lag_seconds": 12.3, "last_error": "timed out"}"#,
+                r#"{"from": "eu-west", "up": false, "state": "down", "streams": 0, "lag_seconds": 12.3,
+                    "last_error": "timed out"}"#,
             ),
             status(
-                r#"{"from": "us-east", "up": true, "state": "streaming", "streams": 1, "lag_seconds": 0.0534, "last_error": null}"#,
+                r#"{"from": "us-east", "up": true, "state": "streaming", "streams": 1, "lag_seconds": 0.0534,
+                    "last_error": null}"#,
             ),
         ];
         let wan = r#"[{"from": "us-east", "to": "eu-west", "delay_ms": 50, "state": "up"},

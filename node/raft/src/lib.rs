@@ -28,7 +28,8 @@
 //! openraft spawns its tasks on the runtime in which [`ControlPlane::start`] is called, and keeps track of them.
 //! [`ControlPlane::shutdown`] ends them and waits until the file is closed.
 //!
-//! The large futures are boxed. An `async fn` is compiled in the package that awaits it, with all of openraft behind it.
+//! The large futures are boxed. An `async fn` is compiled in the package that awaits it, with all of openraft behind
+//! it.
 
 mod elections;
 mod format;

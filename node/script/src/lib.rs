@@ -9,7 +9,7 @@
 //! * Doubles have the fewest digits that identify them, as everywhere in Meridian.
 //! * What makes Redis crash or hang is an error here, for example `error({})`.
 //!
-//! Who executes commands and keeps the list of scripts is not the concern of this crate: a [`Host`] does the first, and
+//! This crate neither executes commands nor keeps the list of scripts: a [`Host`] does the first, and
 //! [`Script`] and [`Library`] are values that can be kept and shared. Each worker thread has an [`Interpreter`] of its
 //! own.
 //!

@@ -54,8 +54,8 @@ impl Hash for ScriptId {
 impl Script {
     /// Reads the header and computes the digest. The text is not compiled yet.
     ///
-    /// The digest of a short script costs about as much as running it. So whoever gets the same text again and again
-    /// should keep the result.
+    /// The digest of a short script costs about as much as running it. So a caller that gets the same text again and
+    /// again should keep the result.
     ///
     /// # Errors
     /// [`ScriptError`] with Redis's text if the header is not one that Redis 7.0 accepts.

@@ -29,7 +29,7 @@ use geo_link::{
 use node_core::cluster::{
     ClusterMap, NodeId,
     control::{Attach, GatewayState, Response},
-    gateways::{Attachment, Gateways as Known, Standing},
+    gateways::{Attachment, Gateways as Known, Suitability},
 };
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
@@ -189,17 +189,17 @@ impl Gateways {
     }
 
     /// Returns whether a stream to this region should keep using this gateway.
-    pub(crate) fn standing(&self, region: RegionId, gateway: &Attachment) -> Standing {
-        self.known().standing(self.now(), region, gateway)
+    pub(crate) fn suitability(&self, region: RegionId, gateway: &Attachment) -> Suitability {
+        self.known().suitability(self.now(), region, gateway)
     }
 
-    /// Waits until a stream to this region should no longer use this gateway. After [`Standing::Gone`] the stream has
-    /// to be closed; after [`Standing::Outranked`] it may end in good order, at a suitable time.
-    pub(crate) async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Standing {
+    /// Waits until a stream to this region should no longer use this gateway. After [`Suitability::Gone`] the stream
+    /// has to be closed; after [`Suitability::Outranked`] it may end in good order, at a suitable time.
+    pub(crate) async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Suitability {
         let mut checks = ticks(GATEWAY_RECHECK);
         loop {
-            match self.standing(region, gateway) {
-                Standing::Right => _ = checks.tick().await,
+            match self.suitability(region, gateway) {
+                Suitability::Right => _ = checks.tick().await,
                 displaced => return displaced,
             }
         }
@@ -242,7 +242,7 @@ impl Gateways {
     }
 
     async fn until_gone(&self, region: RegionId, gateway: &Attachment) {
-        while self.standing(region, gateway) != Standing::Gone {
+        while self.suitability(region, gateway) != Suitability::Gone {
             sleep(GATEWAY_RECHECK).await;
         }
     }

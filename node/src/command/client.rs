@@ -270,13 +270,13 @@ pub(super) fn replies(call: Context<'_, '_, '_>) -> Done {
 pub(super) fn pause(call: Context<'_, '_, '_>) -> Done {
     let ms = number::parse_i64(&call.args[2]).ok_or(Failure::text("ERR timeout is not an integer or out of range"))?;
     let ms = u64::try_from(ms).map_err(|_| Failure::text("ERR timeout is negative"))?;
-    let who = match call.args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
+    let scope = match call.args.get(3).map(<[u8]>::to_ascii_lowercase).as_deref() {
         None | Some(b"all") => Paused::All,
         Some(b"write") => Paused::Writes,
         Some(_) => return Err(Failure::text("ERR CLIENT PAUSE mode must be WRITE or ALL")),
     };
     let end = call.keyspace.now().monotonic.saturating_add(Duration::from_millis(ms));
-    call.server().pause.begin(who, end);
+    call.server().pause.begin(scope, end);
     call.server().store.settings().set_keeps_expired(true);
     call.reply.ok();
     Ok(())

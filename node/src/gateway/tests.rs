@@ -19,7 +19,7 @@ use node_core::{
     cluster::{
         Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run,
         control::{Attach, Request, Response},
-        gateways::{Attachment, Standing},
+        gateways::{Attachment, Suitability},
     },
     slot::{SLOTS, SlotRange},
 };
@@ -172,7 +172,7 @@ async fn a_gateway_that_dies_is_replaced_by_another() {
     let mut through = node.gateways.connect_through(EU).await.unwrap();
     let first = through.gateway.name.clone();
     assert_eq!(node.gateways.choose(EU).unwrap().name, first);
-    assert_eq!(node.gateways.standing(EU, &through.gateway), Standing::Right);
+    assert_eq!(node.gateways.suitability(EU, &through.gateway), Suitability::Right);
     let dies = gateways.iter_mut().find(|gateway| gateway.as_ref().is_some_and(|(name, _)| *name == first)).unwrap();
     dies.take().unwrap().1.stop().await;
     assert_eq!(through.stream.read_to_end(&mut Vec::new()).await.unwrap(), 0);
@@ -180,15 +180,15 @@ async fn a_gateway_that_dies_is_replaced_by_another() {
     let mut next = node.gateways.connect_through(EU).await.unwrap();
     assert_ne!(next.gateway.name, first);
     assert_eq!(echoed(&mut next.stream, b"records").await, b"records");
-    assert_eq!(node.gateways.until_displaced(EU, &through.gateway).await, Standing::Gone);
+    assert_eq!(node.gateways.until_displaced(EU, &through.gateway).await, Suitability::Gone);
     // The first gateway returns as a new process and is the first choice again. The stream may stay where it is for a
     // while.
     let _back = world.gateway(&first, &nodes, &eu.address).await;
     until("the first gateway is back", async || node.gateways.choose(EU).is_some_and(|gateway| gateway.name == first))
         .await;
-    assert_eq!(node.gateways.standing(EU, &through.gateway), Standing::Gone);
+    assert_eq!(node.gateways.suitability(EU, &through.gateway), Suitability::Gone);
     assert_eq!(echoed(&mut next.stream, b"records").await, b"records");
-    assert_eq!(node.gateways.until_displaced(EU, &next.gateway).await, Standing::Outranked);
+    assert_eq!(node.gateways.until_displaced(EU, &next.gateway).await, Suitability::Outranked);
 }
 
 #[tokio::test]
@@ -224,7 +224,7 @@ async fn a_frozen_gateway_is_abandoned_after_its_silence() {
     let mut through = node.gateways.connect_through(EU).await.unwrap();
     assert_ne!(through.gateway.name, best.name);
     assert_eq!(echoed(&mut through.stream, b"records").await, b"records");
-    assert_eq!(node.gateways.until_displaced(EU, &best).await, Standing::Gone);
+    assert_eq!(node.gateways.until_displaced(EU, &best).await, Suitability::Gone);
 }
 
 const US: RegionId = RegionId::MIN;

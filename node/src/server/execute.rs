@@ -302,7 +302,7 @@ impl Worker {
         if Waiting::is_for(command) && self.must_wait(session, command, args) {
             return Admission::Later;
         }
-        match self.server.pause.who() {
+        match self.server.pause.scope() {
             Paused::Nobody => Admission::Yes,
             Paused::Writes if !(writes || scripted) => Admission::Yes,
             // Otherwise no client could end the pause.

@@ -44,11 +44,11 @@ struct Chunk<T> {
     /// The bytes that the receiver is missing and that are sent again: the whole chunk, or the lost segment.
     missing: usize,
     payload: T,
-    place: Place,
+    place: Position,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Position {
     Travelling,
     TravellingAgain,
     Arrived,
@@ -118,7 +118,7 @@ impl<T> Flow<T> {
 
     /// Sends a chunk and returns its number.
     pub(super) fn push(&mut self, size: usize, payload: T) -> u64 {
-        self.chunks.push_back(Chunk { size, missing: size, payload, place: Place::Travelling });
+        self.chunks.push_back(Chunk { size, missing: size, payload, place: Position::Travelling });
         self.first + (self.chunks.len() - 1) as u64
     }
 
@@ -133,10 +133,10 @@ impl<T> Flow<T> {
         let index = self.index(number);
         let last = self.chunks.len() == index + 1;
         let chunk = &mut self.chunks[index];
-        let again = chunk.place == Place::TravellingAgain;
+        let again = chunk.place == Position::TravellingAgain;
         let followed = !last || lost.is_some_and(|missing| missing < chunk.missing);
         chunk.missing = lost.unwrap_or(0);
-        chunk.place = if lost.is_some() { Place::Lost } else { Place::Arrived };
+        chunk.place = if lost.is_some() { Position::Lost } else { Position::Arrived };
         self.lost += usize::from(lost.is_some());
         if again {
             return Verdict { retry_after: self.settle_retransmission(at, lost.is_some()), stalled: false };
@@ -176,9 +176,9 @@ impl<T> Flow<T> {
     pub(super) fn retransmit(&mut self, mut send: impl FnMut(u64, usize)) {
         let Some(recovery) = &mut self.recovery else { return };
         let most = if recovery.timeouts == 0 { usize::MAX } else { 1 };
-        let lost = (self.first..).zip(&mut self.chunks).filter(|(_, chunk)| chunk.place == Place::Lost);
+        let lost = (self.first..).zip(&mut self.chunks).filter(|(_, chunk)| chunk.place == Position::Lost);
         for (number, chunk) in lost.take(most) {
-            chunk.place = Place::TravellingAgain;
+            chunk.place = Position::TravellingAgain;
             self.lost -= 1;
             recovery.outstanding += 1;
             send(number, chunk.missing);
@@ -187,12 +187,12 @@ impl<T> Flow<T> {
 
     /// Returns whether the oldest chunk has arrived.
     pub(super) fn finish_feed(&self) -> bool {
-        self.chunks.front().is_some_and(|chunk| chunk.place == Place::Arrived)
+        self.chunks.front().is_some_and(|chunk| chunk.place == Position::Arrived)
     }
 
     /// Takes the oldest chunk if it has arrived.
     pub(super) fn take_arrived(&mut self) -> Option<(usize, T)> {
-        let chunk = self.chunks.pop_front_if(|chunk| chunk.place == Place::Arrived)?;
+        let chunk = self.chunks.pop_front_if(|chunk| chunk.place == Position::Arrived)?;
         self.first += 1;
         self.established = true;
         Some((chunk.size, chunk.payload))

@@ -11,19 +11,20 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use sim_wan::model::{Bounds, Delay, Event, LineSettings, Network, Way};
+//! use sim_wan::model::{Bounds, Delay, Direction, Event, LineSettings, Network};
 //!
 //! let mut network = Network::new(7, Bounds::default());
 //! let there = network.add_line("us-east", "eu-west", LineSettings::with_delay(Delay::from_ms(50.0)?))?;
 //! let back = network.add_line("eu-west", "us-east", LineSettings::with_delay(Delay::from_ms(50.0)?))?;
 //!
 //! let connection = network.open(there, back)?;
-//! network.send(Duration::ZERO, connection, Way::There, 5, "hello")?;
+//! network.send(Duration::ZERO, connection, Direction::There, 5, "hello")?;
 //!
 //! let now = network.poll_timeout().expect("a chunk is on its way");
 //! assert_eq!(now, Duration::from_millis(50));
-//! assert_eq!(network.poll(now), Some(Event::Delivered { connection, way: Way::There, size: 5, payload: "hello" }));
-//! network.release(connection, Way::There, 5);
+//! let delivered = Event::Delivered { connection, way: Direction::There, size: 5, payload: "hello" };
+//! assert_eq!(network.poll(now), Some(delivered));
+//! network.release(connection, Direction::There, 5);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
@@ -38,7 +39,7 @@ use std::fmt;
 
 pub use frame::Frame;
 pub use line::{Bounds, Line, LineEvent, LineStats, OpenError, Room, SendError};
-pub use network::{AddLineError, Change, CloseReason, Event, InvalidChange, LineId, LinkView, Network, Way};
+pub use network::{AddLineError, Change, CloseReason, Direction, Event, InvalidChange, LineId, LinkView, Network};
 pub use schedule::{Schedule, storm};
 pub use settings::{Delay, InvalidSetting, LineChange, LineSettings, Loss, Rate, State};
 

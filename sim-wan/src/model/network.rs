@@ -52,10 +52,10 @@ struct Crossing {
 }
 
 impl Crossing {
-    fn line(self, way: Way) -> LineId {
+    fn line(self, way: Direction) -> LineId {
         match way {
-            Way::There => self.there,
-            Way::Back => self.back,
+            Direction::There => self.there,
+            Direction::Back => self.back,
         }
     }
 }
@@ -73,14 +73,14 @@ impl LineId {
 
 /// A direction, as seen from the opener of the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Way {
+pub enum Direction {
     /// From the opener to the other side.
     There,
     /// From the other side to the opener.
     Back,
 }
 
-impl Way {
+impl Direction {
     /// Returns the opposite direction.
     #[must_use]
     pub const fn reverse(self) -> Self {
@@ -99,7 +99,7 @@ pub enum Event<T> {
         /// The connection of the chunk.
         connection: ConnectionId,
         /// Its direction.
-        way: Way,
+        way: Direction,
         /// The size that was given to `send`, in bytes.
         size: usize,
         /// The payload that was sent.
@@ -297,7 +297,7 @@ impl<T> Network<T> {
     }
 
     /// Returns whether `connection` may send in this direction at `now`: see [`Line::room`].
-    pub fn room(&self, now: Duration, connection: ConnectionId, way: Way) -> Room {
+    pub fn room(&self, now: Duration, connection: ConnectionId, way: Direction) -> Room {
         match self.connections.get(&connection) {
             Some(crossing) => self.lines[crossing.line(way).0].line.room(now, connection),
             None => Room::Closed,
@@ -312,7 +312,7 @@ impl<T> Network<T> {
         &mut self,
         now: Duration,
         connection: ConnectionId,
-        way: Way,
+        way: Direction,
         size: usize,
         payload: T,
     ) -> Result<(), SendError<T>> {
@@ -323,7 +323,7 @@ impl<T> Network<T> {
     }
 
     /// Records that the receiver has taken a delivered chunk: see [`Line::release`].
-    pub fn release(&mut self, connection: ConnectionId, way: Way, size: usize) {
+    pub fn release(&mut self, connection: ConnectionId, way: Direction, size: usize) {
         if let Some(crossing) = self.connections.get(&connection) {
             self.lines[crossing.line(way).0].line.release(connection, size);
         }
@@ -390,10 +390,10 @@ impl<T> Network<T> {
         timeouts.filter_map(|(index, named)| Some((named.line.poll_timeout()?, LineId(index)))).min()
     }
 
-    fn way_over(&self, connection: ConnectionId, line: LineId) -> Way {
+    fn way_over(&self, connection: ConnectionId, line: LineId) -> Direction {
         match self.connections.get(&connection) {
-            Some(crossing) if crossing.there == line => Way::There,
-            _ => Way::Back,
+            Some(crossing) if crossing.there == line => Direction::There,
+            _ => Direction::Back,
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::{any, prop, prop_assert_eq, proptest};
 
-use super::{AddLineError, Change, CloseReason, Event, InvalidChange, LineId, Network, Way};
+use super::{AddLineError, Change, CloseReason, Direction, Event, InvalidChange, LineId, Network};
 use crate::model::{Bounds, ConnectionId, Delay, LineChange, LineSettings, Loss, OpenError, Room, SendError, State};
 
 const REGIONS: [&str; 3] = ["ap", "eu", "us"];
@@ -43,12 +43,12 @@ fn each_way_crosses_its_own_line() {
     let connection = open(&mut network, "us", "eu").unwrap();
     let slow = LineChange { delay: Some(Delay::from_ms(30.0).unwrap()), ..LineChange::default() };
     network.change(&change("eu", "us", slow)).unwrap();
-    network.send(ms(0), connection, Way::Back, 1, "back").unwrap();
-    network.send(ms(0), connection, Way::There, 1, "there").unwrap();
+    network.send(ms(0), connection, Direction::Back, 1, "back").unwrap();
+    network.send(ms(0), connection, Direction::There, 1, "there").unwrap();
     let delivered = |way, payload| Some(Event::Delivered { connection, way, size: 1, payload });
     assert_eq!(network.poll_timeout(), Some(ms(10)));
-    assert_eq!(network.poll(ms(30)), delivered(Way::There, "there"));
-    assert_eq!(network.poll(ms(30)), delivered(Way::Back, "back"));
+    assert_eq!(network.poll(ms(30)), delivered(Direction::There, "there"));
+    assert_eq!(network.poll(ms(30)), delivered(Direction::Back, "back"));
     assert_eq!(network.poll_timeout(), None);
 }
 
@@ -87,14 +87,14 @@ fn change_of_an_unknown_link_or_region_lists_the_known_ones() {
 fn reset_of_one_line_closes_its_connections_in_both_directions() {
     let mut network = network(1);
     let [hit, other] = [open(&mut network, "us", "eu").unwrap(), open(&mut network, "us", "ap").unwrap()];
-    network.send(ms(0), hit, Way::There, 1, ()).unwrap();
+    network.send(ms(0), hit, Direction::There, 1, ()).unwrap();
     network.change(&change("eu", "us", LineChange::state(State::Reset))).unwrap();
     assert_eq!(network.poll_timeout(), Some(Duration::ZERO));
     assert_eq!(network.poll(ms(0)), Some(Event::Closed { connection: hit, reason: CloseReason::Reset }));
     assert_eq!(network.poll(ms(100)), None);
-    assert_eq!(network.send(ms(0), hit, Way::There, 1, ()), Err(SendError::Closed(())));
-    assert_eq!(network.room(ms(0), hit, Way::Back), Room::Closed);
-    assert!(matches!(network.room(ms(0), other, Way::There), Room::Now(_)));
+    assert_eq!(network.send(ms(0), hit, Direction::There, 1, ()), Err(SendError::Closed(())));
+    assert_eq!(network.room(ms(0), hit, Direction::Back), Room::Closed);
+    assert!(matches!(network.room(ms(0), other, Direction::There), Room::Now(_)));
     assert_eq!(open(&mut network, "us", "eu"), Err(OpenError::Reset));
     assert_eq!(open(&mut network, "eu", "us"), Err(OpenError::Reset));
     assert_eq!(network.stats().map(|link| link.detail.connections).sum::<usize>(), 2);
@@ -106,7 +106,7 @@ fn scheduled_changes_come_before_arrivals_at_the_same_moment() {
     let connection = open(&mut network, "us", "eu").unwrap();
     network.schedule(ms(10), &Change::Partition(vec!["us".to_owned()])).unwrap();
     network.schedule(ms(500), &Change::Heal).unwrap();
-    network.send(ms(0), connection, Way::There, 1, ()).unwrap();
+    network.send(ms(0), connection, Direction::There, 1, ()).unwrap();
     assert_eq!(network.poll_timeout(), Some(ms(10)));
     assert_eq!(network.poll(ms(10)), None);
     assert_eq!(states(&network).len(), 4);
@@ -125,7 +125,7 @@ fn poll_after_a_jump_makes_each_change_at_its_own_time() {
         network.schedule(ms(15), &change("us", "eu", LineChange::state(State::Blackhole))).unwrap();
         network.schedule(ms(25), &Change::Heal).unwrap();
         for at in [0, 10, 20] {
-            network.send(ms(at), connection, Way::There, 1, at).unwrap();
+            network.send(ms(at), connection, Direction::There, 1, at).unwrap();
         }
     }
     while let Some(now) = stepped.poll_timeout() {
@@ -171,7 +171,7 @@ proptest! {
             for (number, (after, connection, there, size)) in sends.iter().enumerate() {
                 now += ms(*after);
                 events.extend(std::iter::from_fn(|| network.poll(now)));
-                let way = if *there { Way::There } else { Way::Back };
+                let way = if *there { Direction::There } else { Direction::Back };
                 network.send(now, connections[*connection], way, *size, number).unwrap();
             }
             while let Some(at) = network.poll_timeout() {

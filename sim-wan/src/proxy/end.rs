@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     limits::{READ_BLOCK, READ_ROOM_MIN},
-    model::{Frame, Way},
+    model::{Direction, Frame},
     topology::Target,
 };
 
@@ -41,7 +41,7 @@ use crate::{
 pub(super) struct End<'a> {
     connection: &'a Connection,
     /// The direction of the data that is read from this end's socket.
-    out: Way,
+    out: Direction,
     inbox: Inbox,
 }
 
@@ -61,7 +61,7 @@ impl From<Gone> for Broken {
 }
 
 impl<'a> End<'a> {
-    pub(super) fn new(connection: &'a Connection, out: Way, inbox: Inbox) -> Self {
+    pub(super) fn new(connection: &'a Connection, out: Direction, inbox: Inbox) -> Self {
         Self { connection, out, inbox }
     }
 
@@ -118,7 +118,7 @@ impl<'a> End<'a> {
 }
 
 /// Copies from the socket into the line, no faster than the line accepts data.
-async fn read_socket(connection: &Connection, way: Way, mut reader: ReadHalf<'_>) -> Result<(), Broken> {
+async fn read_socket(connection: &Connection, way: Direction, mut reader: ReadHalf<'_>) -> Result<(), Broken> {
     let mut block = BytesMut::new();
     loop {
         let most = connection.room(way).await?;
@@ -149,7 +149,7 @@ async fn read_chunk(reader: &mut ReadHalf<'_>, block: &mut BytesMut, most: usize
 /// Copies from the line into the socket. Releases each packet once the kernel has taken it.
 async fn write_socket(
     connection: &Connection,
-    way: Way,
+    way: Direction,
     inbox: &mut Inbox,
     mut writer: WriteHalf<'_>,
 ) -> Result<(), Broken> {

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::alarm::Alarm;
 use crate::model::{
-    Change, ConnectionId, Event, Frame, InvalidChange, LineId, Network, OpenError, Room, SendError, Way,
+    Change, ConnectionId, Direction, Event, Frame, InvalidChange, LineId, Network, OpenError, Room, SendError,
 };
 
 /// A packet that crosses a line between two sockets.
@@ -61,10 +61,10 @@ struct PerWay<T> {
 }
 
 impl<T> PerWay<T> {
-    fn of(&self, way: Way) -> &T {
+    fn of(&self, way: Direction) -> &T {
         match way {
-            Way::There => &self.there,
-            Way::Back => &self.back,
+            Direction::There => &self.there,
+            Direction::Back => &self.back,
         }
     }
 }
@@ -173,7 +173,7 @@ impl Connection {
     }
 
     /// Waits until the line accepts more data, and returns how many bytes.
-    pub(super) async fn room(&self, way: Way) -> Result<usize, Gone> {
+    pub(super) async fn room(&self, way: Direction) -> Result<usize, Gone> {
         loop {
             let (room, now) = {
                 let exchange = self.hub.lock();
@@ -191,7 +191,7 @@ impl Connection {
     }
 
     /// Sends a packet. Waits for room if the line is full.
-    pub(super) async fn send(&self, way: Way, mut packet: Packet) -> Result<(), Gone> {
+    pub(super) async fn send(&self, way: Direction, mut packet: Packet) -> Result<(), Gone> {
         loop {
             let (sent, next) = {
                 let mut exchange = self.hub.lock();
@@ -212,7 +212,7 @@ impl Connection {
     }
 
     /// Records that the receiving end has processed a packet of this size.
-    pub(super) fn release(&self, way: Way, size: usize) {
+    pub(super) fn release(&self, way: Direction, size: usize) {
         self.hub.lock().network.release(self.id, way, size);
         self.door.released.of(way).notify_one();
     }

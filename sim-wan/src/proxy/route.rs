@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::{end::End, hub::Hub, socket::Socket};
 use crate::{
     limits::ACCEPT_REST,
-    model::{LineId, Way},
+    model::{Direction, LineId},
     topology::Target,
 };
 
@@ -67,8 +67,8 @@ async fn try_carry(route: &Route, client: TcpStream) -> io::Result<()> {
     };
     let both_ends = async {
         tokio::join!(
-            End::new(&connection, Way::There, at_client).run_client(client),
-            End::new(&connection, Way::Back, at_target).run_target(&route.target),
+            End::new(&connection, Direction::There, at_client).run_client(client),
+            End::new(&connection, Direction::Back, at_target).run_target(&route.target),
         )
     };
     tokio::select! {

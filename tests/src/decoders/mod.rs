@@ -89,7 +89,10 @@ fn parse_requests(bytes: &[u8], piece: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
             let mut pipeline = node_core::resp::Pipeline::default();
             let short = pipeline.read(&buffer, &Limits::DEFAULT).next();
             if let Some((args, end)) = short {
-                let is_same = matches!(Parser::new().parse(&buffer, &Limits::DEFAULT), Ok(Parsed::Request { args: slow, consumed }) if consumed == end && slow.iter().eq(args.iter()));
+                let is_same = match Parser::new().parse(&buffer, &Limits::DEFAULT) {
+                    Ok(Parsed::Request { args: slow, consumed }) => consumed == end && slow.iter().eq(args.iter()),
+                    _ => false,
+                };
                 assert!(is_same, "the fast path reads another request than the parser");
             }
             let (taken, is_whole) = match parser.parse(&buffer, &LIMITS) {

@@ -75,7 +75,7 @@ fn primary_that_hung_for_longer_than_its_lease_refuses_writes() {
     with_lab(CLUSTER, |lab| {
         let region = &lab.regions[0];
         for turn in 0..tries()? {
-            let mut lost = Lost::begin(region, turn, "hang")?;
+            let mut lost = LostWrites::begin(region, turn, "hang")?;
             let stopped = Instant::now();
             let frozen = Frozen::freeze(region.nodes[lost.victim.place].pid)?;
             until_accepted(&region.nodes[lost.heir.place], &lost.probe)?;
@@ -108,7 +108,7 @@ fn primary_that_is_cut_off_one_way_refuses_writes_after_its_lease_ends() {
         for turn in 0..tries()?.max(2) {
             let (is_mute, region) = (turn % 2 == 0, &machines.region);
             let what = if is_mute { "its packets are lost" } else { "packets to it are lost" };
-            let mut lost = Lost::begin(region, turn, "cut")?;
+            let mut lost = LostWrites::begin(region, turn, "cut")?;
             let victim = [lost.victim.place];
             let others: Vec<_> = (0..region.nodes.len()).filter(|place| !victim.contains(place)).collect();
             let (from, to) = if is_mute { (&victim[..], &others[..]) } else { (&others[..], &victim[..]) };
@@ -203,7 +203,7 @@ fn manual_failover_loses_no_write_and_refuses_no_command() {
 
 /// A primary that is about to be lost without dying, with a load on the region and a client that stays connected to the
 /// primary.
-struct Lost {
+struct LostWrites {
     victim: Seat,
     heir: Seat,
     load: Load,
@@ -214,7 +214,7 @@ struct Lost {
     client: TcpStream,
 }
 
-impl Lost {
+impl LostWrites {
     fn begin(region: &Region, turn: usize, name: &str) -> Result<Self> {
         let (victim, heir) = shard(region, turn % 2)?;
         let load = Load::start(&region.addresses(), &format!("{name}{turn}"), WRITERS, KEYS_EACH, Promise::Replicated);

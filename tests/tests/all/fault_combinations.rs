@@ -40,7 +40,7 @@ enum Fault {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Site {
     Primary,
     Replica,
     Gateway,
@@ -49,13 +49,13 @@ enum Place {
 
 /// A fault, its place, and its region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct FaultAt(Fault, Place, &'static str);
+struct FaultAt(Fault, Site, &'static str);
 
 use Fault::{CutBoth, CutIn, CutOut, Kill, Slow, Stop};
-use Place::{Gateway, Primary, Region, Replica};
+use Site::{Gateway, Primary, Region, Replica};
 
 const FAULTS: [Fault; 6] = [Kill, Stop, CutIn, CutOut, CutBoth, Slow];
-const PLACES: [Place; 4] = [Primary, Replica, Gateway, Region];
+const PLACES: [Site; 4] = [Primary, Replica, Gateway, Region];
 
 /// Pairs of faults that happen at the same time.
 const PAIRS: [[FaultAt; 2]; 5] = [
@@ -212,7 +212,7 @@ impl fmt::Display for FaultAt {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Site {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Primary => "primary",

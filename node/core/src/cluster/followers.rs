@@ -2,8 +2,8 @@
 //!
 //! A primary keeps this for its replicas, and once more for the primaries that take slots from it. A follower has
 //! everything *until* a time once it has acknowledged a batch that ended in a watermark of that time: then it has
-//! applied every record that this primary stamped up to that time, in every slot. A replica reports the same time to the
-//! leader. So the time that WAIT relies on also decides which replica becomes the successor.
+//! applied every record that this primary stamped up to that time, in every slot. A replica reports the same time to
+//! the leader. So the time that WAIT relies on also decides which replica becomes the successor.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -87,7 +87,7 @@ pub enum AttachRefused {
 
 /// Whether a stream should stay at its gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Suitability {
     /// The stream is at the right gateway.
     Right,
     /// Another gateway is better and has settled: move the stream when convenient.
@@ -185,16 +185,16 @@ impl Gateways {
     }
 
     /// Returns whether a stream to this region should stay at this gateway.
-    pub fn standing(&self, now: Duration, region: RegionId, gateway: &Attachment) -> Standing {
+    pub fn suitability(&self, now: Duration, region: RegionId, gateway: &Attachment) -> Suitability {
         let mut leading = self.leading(now, region);
         let is_it =
             |known: &&Known| known.attachment.name == gateway.name && known.attachment.instance == gateway.instance;
-        let Some(own) = leading.find(is_it) else { return Standing::Gone };
+        let Some(own) = leading.find(is_it) else { return Suitability::Gone };
         let own = self.weight(region, own);
         let is_better = |known: &Known| {
             now >= known.since + GATEWAY_SETTLED && !known.is_aside_for(now, region) && self.weight(region, known) > own
         };
-        if self.leading(now, region).any(is_better) { Standing::Outranked } else { Standing::Right }
+        if self.leading(now, region).any(is_better) { Suitability::Outranked } else { Suitability::Right }
     }
 
     /// Returns all live gateways by name, each with whether it is put aside.
@@ -270,7 +270,7 @@ mod tests {
 
     use clock::RegionId;
 
-    use super::{AttachRefused, Attachment, Gateways, Standing};
+    use super::{AttachRefused, Attachment, Gateways, Suitability};
     use crate::{
         cluster::{Id, NodeId},
         limits::{
@@ -360,7 +360,7 @@ mod tests {
         assert_eq!(gateways.handle_attach(half, gateway("a")), Ok(false));
         assert_eq!(gateways.live(GATEWAY_SILENCE_MAX - Duration::from_nanos(1)).count(), 2);
         assert_eq!(names(&gateways.ranked(GATEWAY_SILENCE_MAX, region(2))), ["a"]);
-        assert_eq!(gateways.standing(GATEWAY_SILENCE_MAX, region(2), &gateway("b")), Standing::Gone);
+        assert_eq!(gateways.suitability(GATEWAY_SILENCE_MAX, region(2), &gateway("b")), Suitability::Gone);
         assert_eq!(gateways.live(half + GATEWAY_SILENCE_MAX).count(), 0);
     }
 
@@ -407,16 +407,16 @@ mod tests {
         let (mut now, step) = (Duration::ZERO, GATEWAY_SILENCE_MAX / 4);
         while now < GATEWAY_SETTLED {
             attach(&mut gateways, now);
-            assert_eq!(gateways.standing(now, region(2), &best), Standing::Right);
-            assert_eq!(gateways.standing(now, region(2), &other), Standing::Right);
+            assert_eq!(gateways.suitability(now, region(2), &best), Suitability::Right);
+            assert_eq!(gateways.suitability(now, region(2), &other), Suitability::Right);
             now += step;
         }
         attach(&mut gateways, now);
-        assert_eq!(gateways.standing(now, region(2), &best), Standing::Right);
-        assert_eq!(gateways.standing(now, region(2), &other), Standing::Outranked);
+        assert_eq!(gateways.suitability(now, region(2), &best), Suitability::Right);
+        assert_eq!(gateways.suitability(now, region(2), &other), Suitability::Outranked);
         gateways.handle_failed_connection(now, &best, Some(region(2)));
-        assert_eq!(gateways.standing(now, region(2), &other), Standing::Right);
-        assert_eq!(gateways.standing(now, region(9), &other), Standing::Gone);
+        assert_eq!(gateways.suitability(now, region(2), &other), Suitability::Right);
+        assert_eq!(gateways.suitability(now, region(9), &other), Suitability::Gone);
     }
 
     #[test]
@@ -430,7 +430,7 @@ mod tests {
         gateways.handle_failed_connection(now, &gateway("a"), None);
         assert_eq!(gateways.handle_attach(now, other.clone()), Ok(true));
         assert_eq!(gateways.ranked(now, region(2)), [&other]);
-        assert_eq!(gateways.standing(now, region(2), &gateway("a")), Standing::Gone);
+        assert_eq!(gateways.suitability(now, region(2), &gateway("a")), Suitability::Gone);
         assert_eq!(gateways.handle_attach(now, gateway("a")), Err(AttachRefused::Name));
         assert_eq!(gateways.handle_attach(now + GATEWAY_SILENCE_MAX, gateway("a")), Ok(true));
     }

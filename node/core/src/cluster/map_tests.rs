@@ -322,7 +322,8 @@ proptest! {
             }
         }
         let holds_data = |id| {
-            map.shard(ShardId(id)).is_some_and(|shard| map.node(shard.primary).is_some_and(|node| node.run == shard.run))
+            map.shard(ShardId(id))
+                        .is_some_and(|shard| map.node(shard.primary).is_some_and(|node| node.run == shard.run))
         };
         let can_be_prepared = holds_data(0) && holds_data(1) && !is_outdated;
         let outcome = map.apply(&prepare([7], begun.0));

@@ -116,7 +116,8 @@ mod tests {
     proptest! {
         #[test]
         fn owners_behave_like_one_owner_per_slot(
-            steps in proptest::collection::vec((0..3_u16, proptest::collection::vec((0..60_u16, 1..9_u16), 1..5)), 0..20),
+            steps in
+                proptest::collection::vec((0..3_u16, proptest::collection::vec((0..60_u16, 1..9_u16), 1..5)), 0..20),
         ) {
             let (mut owners, mut plain) = (Owners::default(), vec![None; usize::from(SLOTS)]);
             for (to, ranges) in steps {
@@ -126,7 +127,8 @@ mod tests {
                 slots.iter().for_each(|slot| plain[usize::from(slot.number())] = Some(ShardId(to)));
                 prop_assert_eq!(Slot::all().map(|slot| owners.of(slot)).collect::<Vec<_>>(), plain.clone());
                 for owner in [None, Some(ShardId(0)), Some(ShardId(1)), Some(ShardId(2))] {
-                    let theirs: Vec<_> = Slot::all().filter(|slot| plain[usize::from(slot.number())] == owner).collect();
+                    let theirs: Vec<_> =
+                        Slot::all().filter(|slot| plain[usize::from(slot.number())] == owner).collect();
                     prop_assert_eq!(owners.slots(owner).iter().collect::<Vec<_>>(), theirs);
                 }
                 let sent: Vec<_> = owners.clone().into();

@@ -106,7 +106,8 @@ proptest! {
         follow(&before, &after);
         prop_assert!(moved(&after) <= share_rounded_up(joiner, &shares) + TWO_PERCENT);
         // No slots move between the other shards, except for a few that are due to changed rounding.
-        let others = after.steps().iter().filter(|step| step.to != joiner.shard).map(|step| step.slots.len()).sum::<usize>();
+        let others =
+            after.steps().iter().filter(|step| step.to != joiner.shard).map(|step| step.slots.len()).sum::<usize>();
         prop_assert!(others < shares.len());
     }
 

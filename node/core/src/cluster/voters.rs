@@ -208,7 +208,8 @@ mod tests {
         ) {
             let mut map = map(shards, nodes);
             let ids: Vec<NodeId> = map.nodes().map(|(id, _)| id).collect();
-            let those = |bits: u16| ids.iter().enumerate().filter(move |(index, _)| bits >> index & 1 == 1).map(|(_, id)| *id);
+            let those =
+                |bits: u16| ids.iter().enumerate().filter(move |(index, _)| bits >> index & 1 == 1).map(|(_, id)| *id);
             for node in those(failed).collect::<Vec<_>>() {
                 map.apply(&MapCommand::Failed { node, run: Run(1) }).unwrap();
             }

@@ -190,7 +190,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn part_selects_range(value in proptest::collection::vec(any::<u8>(), 0..20), start: i64, end: i64, small in 0..40_i64) {
+        fn part_selects_range(
+            value in proptest::collection::vec(any::<u8>(), 0..20),
+            start: i64,
+            end: i64,
+            small in 0..40_i64
+        ) {
             part(&value, start, end);
             let (start, length) = (small - 20, value.len() as i64);
             let expected: Vec<u8> = (0..length)

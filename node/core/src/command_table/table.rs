@@ -54,7 +54,8 @@ const NODES_SPECIAL: &[&str] = &["nondeterministic_output", "request_policy:all_
 
 macro_rules! table {
     ($(
-        $id:ident $name:literal $arity:literal [$($flag:ident)*] [$($category:ident)*] $group:ident $keys:ident $tips:ident
+        $id:ident $name:literal $arity:literal [$($flag:ident)*] [$($category:ident)*]
+        $group:ident $keys:ident $tips:ident
             $since:literal $complexity:literal $syntax:literal $summary:literal;
     )*) => {
         /// The id of a command: its index in [`TABLE`], without gaps. Containers and subcommands have one each.
@@ -423,7 +424,8 @@ table! {
         "2.6.0" "Depends on the script" "script numkeys:integer [key:key]... [arg]..." "Runs a Lua script";
     EvalRo "eval_ro" -3 [READONLY NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING]
         Scripting RUN_READING NO_TIPS
-        "7.0.0" "Depends on the script" "script numkeys:integer [key:key]... [arg]..." "Runs a Lua script that only reads";
+        "7.0.0" "Depends on the script" "script numkeys:integer [key:key]... [arg]..."
+        "Runs a Lua script that only reads";
     Evalsha "evalsha" -3 [NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING] Scripting RUN NO_TIPS
         "2.6.0" "Depends on the script" "sha1 numkeys:integer [key:key]... [arg]..."
         "Runs a Lua script that the node knows by its digest";
@@ -432,7 +434,8 @@ table! {
         "7.0.0" "Depends on the script" "sha1 numkeys:integer [key:key]... [arg]..."
         "Runs a Lua script that the node knows by its digest and that only reads";
     Fcall "fcall" -3 [NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING] Scripting RUN NO_TIPS
-        "7.0.0" "Depends on the function" "function numkeys:integer [key:key]... [arg]..." "Calls a function of a library";
+        "7.0.0" "Depends on the function" "function numkeys:integer [key:key]... [arg]..."
+        "Calls a function of a library";
     FcallRo "fcall_ro" -3 [READONLY NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING]
         Scripting RUN_READING NO_TIPS
         "7.0.0" "Depends on the function" "function numkeys:integer [key:key]... [arg]..."
@@ -493,7 +496,8 @@ table! {
     ClusterDelslots "cluster|delslots" -3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "slot:integer..." "Refused: `meridian cluster rebalance` moves slots";
     ClusterDelslotsrange "cluster|delslotsrange" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "7.0.0" "O(1)" "range=(start-slot:integer end-slot:integer)..." "Refused: `meridian cluster rebalance` moves slots";
+        "7.0.0" "O(1)" "range=(start-slot:integer end-slot:integer)..."
+        "Refused: `meridian cluster rebalance` moves slots";
     ClusterFailover "cluster|failover" -2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "[options=(FORCE | TAKEOVER)]" "Makes this replica the primary of its shard";
     ClusterFlushslots "cluster|flushslots" 2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
@@ -575,17 +579,20 @@ table! {
         "Returns what CACHE GET does for each key";
     CacheMset "cache|mset" -6 [WRITE DENYOOM MOVABLEKEYS] [STRING] Cache RUN NO_TIPS
         "0.2.0" "O(N), where N is the number of keys"
-        "numkeys:integer key:key... fill=(token value)... [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
+        "numkeys:integer key:key... fill=(token value)... [expiration=(EX seconds:integer | PX milliseconds:integer \
+         | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
         "Fills several keys, each unless it has changed since its token was issued";
     CacheRelease "cache|release" 4 [WRITE FAST] [STRING] Cache MERGE_SECOND NO_TIPS
         "0.2.0" "O(1)" "key:key token" "Gives a token back, so that another reader fills the key";
     CacheSet "cache|set" -5 [WRITE DENYOOM] [STRING] Cache MERGE_SECOND NO_TIPS
         "0.2.0" "O(1)"
-        "key:key token value [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
+        "key:key token value [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT \
+         unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
         "Fills a key, unless it has changed since the token was issued";
     CacheSetnull "cache|setnull" -4 [WRITE DENYOOM] [STRING] Cache MERGE_SECOND NO_TIPS
         "0.2.0" "O(1)"
-        "key:key token [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
+        "key:key token [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT unix-time-seconds:unix-time \
+         | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
         "Notes that there is no row for a key, unless it has changed since the token was issued";
 
     Region "region" -2 [] [] Region NO_KEYS NO_TIPS
@@ -601,7 +608,8 @@ table! {
         "Returns the latest writes that lost against a concurrent write, or deletes that list";
     RegionDigest "region|digest" -6 [READONLY ADMIN NO_MULTI] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of keys in the slots, some thousand at a time"
-        "first-slot:integer last-slot:integer at-ms:integer cursor:integer [parts=(SPAN slots:integer | BUCKETS buckets:integer)]"
+        "first-slot:integer last-slot:integer at-ms:integer cursor:integer [parts=(SPAN slots:integer | BUCKETS \
+         buckets:integer)]"
         "Returns digests of slots of this node, for a comparison with another region";
     RegionFetch "region|fetch" 3 [READONLY ADMIN] [] Region LOOK_SECOND NO_TIPS
         "0.1.0" "O(1)" "key:key" "Returns the record of a key: its stamp, its state, its expiry and its value";
@@ -612,7 +620,8 @@ table! {
     RegionLimit "region|limit" 4 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.2.0" "O(1)" "name bytes-per-second:integer" "Limits the rate at which this region sends to another one";
     RegionMerge "region|merge" -5 [WRITE ADMIN NO_MULTI] [] Region MERGE_SECOND NO_TIPS
-        "0.1.0" "O(1)" "key:key stamp state=(TOMBSTONE | EVICTED | held=(VALUE value [PXAT unix-time-milliseconds:unix-time]))"
+        "0.1.0" "O(1)"
+        "key:key stamp state=(TOMBSTONE | EVICTED | held=(VALUE value [PXAT unix-time-milliseconds:unix-time]))"
         "Merges a record as if another region had sent it";
     RegionPause "region|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.2.0" "O(1)" "name [by]" "Pauses the links to a region, which remains a member";

@@ -244,7 +244,10 @@ proptest! {
     }
 
     #[test]
-    fn key_indexes_lie_within_the_request(row in 0..TABLE.len(), words in proptest::collection::vec("[-0-9]{1,2}", 0..9)) {
+    fn key_indexes_lie_within_the_request(
+        row in 0..TABLE.len(),
+        words in proptest::collection::vec("[-0-9]{1,2}", 0..9)
+    ) {
         let args: ArgsBuf = words.iter().collect();
         assert!(TABLE[row].key_indexes(args.as_args()).all(|index| 0 < index && index < words.len()));
     }

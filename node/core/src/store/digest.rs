@@ -275,12 +275,15 @@ mod tests {
     proptest! {
         #[test]
         fn digest_does_not_depend_on_order_or_hash_seed(
-            (entries, shuffled) in entries().prop_flat_map(|entries| (Just(entries.clone()), Just(entries).prop_shuffle())),
+            (entries, shuffled) in
+                entries().prop_flat_map(|entries| (Just(entries.clone()), Just(entries).prop_shuffle())),
             span in 1..5_000_u16,
         ) {
             let (one, other) = (store(1), store(2));
             entries.iter().for_each(|(key, bytes, time)| apply(&one, &key.to_le_bytes(), stamp(*time), value(bytes)));
-            shuffled.iter().for_each(|(key, bytes, time)| apply(&other, &key.to_le_bytes(), stamp(*time), value(bytes)));
+            for (key, bytes, time) in &shuffled {
+                apply(&other, &key.to_le_bytes(), stamp(*time), value(bytes));
+            }
             let of = |store| digests(store, SlotRange::ALL, Parts::Slots(span)).0;
             prop_assert_eq!(of(&one), of(&other));
             prop_assert_eq!(of_everything(&one).count() as usize, entries.len());

@@ -414,7 +414,9 @@ mod tests {
             for ((key, old), (other, new)) in before.iter().zip(&after) {
                 prop_assert_eq!((key, old.1, &old.2), (other, new.1, &new.2));
                 match old.0.time > NOW {
-                    true => prop_assert!(new.0.time > NOW && new.0.time.ntp64() < NOW.ntp64() + 100 && new.0.origin == origin(1, 1)),
+                    true => prop_assert!(
+                        new.0.time > NOW && new.0.time.ntp64() < NOW.ntp64() + 100 && new.0.origin == origin(1, 1)
+                    ),
                     false => prop_assert_eq!(old.0, new.0),
                 }
             }

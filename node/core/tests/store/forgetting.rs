@@ -120,8 +120,8 @@ fn a_region_comes_back_from_the_future_and_takes_nothing_with_it() {
     }
     let Seeds { first, count, .. } = seeds;
     println!(
-        "{worlds} worlds that drift, new ones from seed {first}: {pristine} pristine, {lossy} lossy, {restamped} records \
-         restamped"
+        "{worlds} worlds that drift, new ones from seed {first}: {pristine} pristine, {lossy} lossy, {restamped} \
+         records restamped"
     );
     assert!(count < SEEDS_THAT_DRIFT || restamped > 0, "no record was ever stamped in the future");
 }

@@ -54,7 +54,8 @@ fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
         8 => (keys(), size(), proptest::option::weighted(0.3, 1..60_u64))
             .prop_map(|(key, size, expires_ms)| Step::Write { key, size, expires_ms }),
         4 => keys().prop_map(Step::Delete),
-        1 => (keys(), proptest::option::of(0..60_u64)).prop_map(|(key, expires_ms)| Step::SetExpiry { key, expires_ms }),
+        1 => (keys(), proptest::option::of(0..60_u64))
+            .prop_map(|(key, expires_ms)| Step::SetExpiry { key, expires_ms }),
         2 => (keys(), size(), size()).prop_map(|(key, offset, size)| Step::Overwrite { key, offset, size }),
         6 => (keys(), 2..5_u8, 0..200_u64, 0..3_u8)
             .prop_map(|(key, region, at_ms, kind)| Step::Apply { key, region, at_ms, kind }),

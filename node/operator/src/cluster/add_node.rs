@@ -41,7 +41,13 @@ pub struct AddNodeArgs {
     shard: Option<u16>,
 
     /// The weight of the new shard, in percent of an ordinary shard's
-    #[arg(long, value_name = "PERCENT", default_value_t = ORDINARY, value_parser = value_parser!(u16).range(1..=i64::from(WEIGHT_MAX)), conflicts_with_all = ["replica_of", "shard"])]
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        default_value_t = ORDINARY,
+        value_parser = value_parser!(u16).range(1..=i64::from(WEIGHT_MAX)),
+        conflicts_with_all = ["replica_of", "shard"]
+    )]
     weight: u16,
 
     #[command(flatten)]

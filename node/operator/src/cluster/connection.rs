@@ -147,7 +147,11 @@ pub enum OperateError {
     #[error("{0} is in no cluster yet: see `meridian cluster create`")]
     NotFounded(String),
     /// Some nodes did not learn of a change in time.
-    #[error("the change is made, but after {} s these nodes do not know of it: {}", limits::KNOWN_MAX.as_secs(), .0.join(", "))]
+    #[error(
+        "the change is made, but after {} s these nodes do not know of it: {}",
+        limits::KNOWN_MAX.as_secs(),
+        .0.join(", ")
+    )]
     NotKnown(Vec<String>),
 }
 

@@ -32,7 +32,12 @@ pub struct CreateArgs {
     replicas: u16,
 
     /// The weight of each shard, in percent of an ordinary shard's, in the order of the shards
-    #[arg(long, value_name = "A,B,C", value_delimiter = ',', value_parser = value_parser!(u16).range(1..=i64::from(WEIGHT_MAX)))]
+    #[arg(
+        long,
+        value_name = "A,B,C",
+        value_delimiter = ',',
+        value_parser = value_parser!(u16).range(1..=i64::from(WEIGHT_MAX))
+    )]
     weights: Vec<u16>,
 
     #[command(flatten)]
@@ -95,7 +100,8 @@ fn plan(founding: &Founding) -> Plan {
             "weight": shard.weight,
             "slots": shard.slots.to_string(),
             "primary": table::node_json(shard.nodes[0].id, &shard.nodes[0].addresses),
-            "replicas": shard.nodes[1..].iter().map(|node| table::node_json(node.id, &node.addresses)).collect::<Vec<_>>(),
+            "replicas":
+                shard.nodes[1..].iter().map(|node| table::node_json(node.id, &node.addresses)).collect::<Vec<_>>(),
         })
     });
     let shards: Vec<_> = shards.collect();

@@ -25,7 +25,11 @@ pub(crate) const ORDINARY: u16 = 100;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LayoutError {
     /// The number of nodes is not a multiple of the shard size.
-    #[error("{nodes} nodes cannot be divided into shards of {size} (a primary and {}); name {}", replicas(.size - 1), nearest(*.nodes, *.size))]
+    #[error(
+        "{nodes} nodes cannot be divided into shards of {size} (a primary and {}); name {}",
+        replicas(.size - 1),
+        nearest(*.nodes, *.size)
+    )]
     Uneven {
         /// The number of nodes.
         nodes: usize,

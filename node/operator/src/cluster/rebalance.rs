@@ -192,7 +192,10 @@ pub(super) fn step_lines(steps: &[Step]) -> impl Iterator<Item = Line> {
 
 /// Describes the moves for a program.
 pub(super) fn steps_json(steps: &[Step]) -> Vec<Value> {
-    let step = |Step { slots, from, to }: &Step| json!({ "from": from.0, "to": to.0, "count": slots.len(), "slots": slots.to_string() });
+    let step = |Step { slots, from, to }: &Step| {
+        let count = slots.len();
+        json!({ "from": from.0, "to": to.0, "count": count, "slots": slots.to_string() })
+    };
     steps.iter().map(step).collect()
 }
 

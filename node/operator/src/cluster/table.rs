@@ -48,7 +48,10 @@ pub(super) fn count(number: usize, one: &str, many: &str) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FindError {
     /// No node matches.
-    #[error("there is no node {0}: give its id, the first {min} digits of it or more, or its address", min = limits::ID_DIGITS_MIN)]
+    #[error(
+        "there is no node {0}: give its id, the first {min} digits of it or more, or its address",
+        min = limits::ID_DIGITS_MIN
+    )]
     Nobody(String),
     /// Several nodes match.
     #[error("there are {1} nodes whose id begins with {0}: give more of it")]

@@ -201,7 +201,8 @@ mod tests {
     fn a_region_is_as_far_behind_as_its_slowest_primary() {
         let node = |up: bool, lag: f64, slots: u64| {
             json!({ "links": {
-                "in": [{ "from": "eu-west", "up": up, "state": "cloning", "lag_seconds": lag, "clone": { "slots": slots, "of": 8_192 } }],
+                "in": [{ "from": "eu-west", "up": up, "state": "cloning", "lag_seconds": lag,
+                     "clone": { "slots": slots, "of": 8_192 } }],
                 "out": [{ "to": "eu-west", "up": true, "state": "tailing", "rtt_seconds": lag / 10.0 }],
             } })
         };

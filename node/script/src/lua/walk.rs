@@ -2,7 +2,7 @@
 //!
 //! The walk needs no recursion, so the depth of a value does not matter to the stack of the thread. What the encoders
 //! need is the value at the current place, and what comes next. Nothing can change a table meanwhile, which Lua demands
-//! of those who read one key after the other.
+//! of scripts that read one key after the other.
 
 #![allow(unsafe_code, reason = "Lua is a C library; the rules are in the header of the module `lua`")]
 

@@ -242,7 +242,7 @@ impl Replication {
                 shared.mark.until_covers(start).await;
                 if let Some(Ahead { records, slots, .. }) = life.lead(&shared.store, start, shared) {
                     shared.mark.allow_going_back();
-                    tracing::warn!(records, slots, origin = %life.origin, "records with stamps in the future were restamped");
+                    tracing::warn!(records, slots, origin = %life.origin, "records from the future were restamped");
                 }
                 if let Some(links) = &shared.links {
                     links.begin_life(&self.ending, &mut self.connections);

@@ -17,7 +17,7 @@ use std::{
 use bus::BusStream;
 use clock::RegionId;
 use geo_link::{Connect, Streams};
-use node_core::cluster::{InboundStream, gateways::Standing};
+use node_core::cluster::{InboundStream, gateways::Suitability};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     task::JoinSet,
@@ -124,13 +124,13 @@ impl Connect for RegionRoute {
 /// A stream that breaks when it should no longer use its gateway.
 struct Guarded {
     stream: BusStream,
-    displaced: Pin<Box<dyn Future<Output = Standing> + Send>>,
+    displaced: Pin<Box<dyn Future<Output = Suitability> + Send>>,
 }
 
 impl AsyncRead for Guarded {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.displaced.as_mut().poll(cx) {
-            Poll::Ready(Standing::Outranked) => {
+            Poll::Ready(Suitability::Outranked) => {
                 Poll::Ready(Err(io::Error::other("another gateway is better at present")))
             }
             Poll::Ready(_) => Poll::Ready(Err(io::Error::other("the gateway is gone"))),

@@ -106,7 +106,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn texts_survive_a_dump(texts in proptest::collection::vec(proptest::collection::vec(0..=255_u8, 0..99), 0..4)) {
+        fn texts_survive_a_dump(
+            texts in proptest::collection::vec(proptest::collection::vec(0..=255_u8, 0..99), 0..4)
+        ) {
             prop_assert_eq!(read(&write(texts.iter().map(Vec::as_slice))), Some(texts));
         }
 
@@ -119,7 +121,8 @@ mod tests {
     #[test]
     fn dump_of_redis_is_read() {
         let dump = include_bytes!("redis-7.0.dump");
-        let text = "#!lua name=lib1\nredis.register_function('f1', function(keys, args) return {keys[1], args[1]} end)\n\
+        let text = "#!lua name=lib1\n\
+         redis.register_function('f1', function(keys, args) return {keys[1], args[1]} end)\n\
                     redis.register_function{function_name='f2', callback=function() return 2 end, flags={'no-writes'}, \
                     description='two'}";
         assert_eq!(read(dump), Some(vec![text.as_bytes().to_vec()]));

@@ -18,7 +18,7 @@ use node_core::{
 
 use super::{
     plan::{Join, Part, Request, Target, encode},
-    upstream::Answer,
+    upstream::UpstreamReply,
 };
 use crate::command::Failure;
 
@@ -154,7 +154,7 @@ fn part(commands: Vec<Queued>, writes: bool) -> Part {
 /// Writes the reply of a transaction from the replies of its parts. Returns `None`, and may have written something, if
 /// a node has sent anything but the replies of its commands.
 pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protocol: Protocol) -> Option<()> {
-    let mut pieces = Vec::<(usize, usize, Answer)>::new();
+    let mut pieces = Vec::<(usize, usize, UpstreamReply)>::new();
     for part in parts {
         let answer = part.answer.as_ref()?;
         if answer.value == Value::Null {
@@ -171,7 +171,7 @@ pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protoco
                 let element = Decoder::default().decode(rest).ok()?;
                 let bytes = rest[..element.consumed].to_vec();
                 rest = &rest[element.consumed..];
-                Answer { bytes, value: element.value? }
+                UpstreamReply { bytes, value: element.value? }
             };
             pieces.push((command.place, command.piece, reply));
         }
@@ -189,7 +189,7 @@ pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protoco
 }
 
 /// Returns the bytes of an array without its header.
-fn elements(answer: &Answer) -> Option<&[u8]> {
+fn elements(answer: &UpstreamReply) -> Option<&[u8]> {
     let header = answer.bytes.iter().position(|byte| *byte == b'\n')?;
     matches!(answer.value, Value::Array(_)).then(|| &answer.bytes[header + 1..])
 }
@@ -202,7 +202,7 @@ mod tests {
         resp::{ArgsBuf, Protocol, Value, value::Decoder},
     };
 
-    use super::{super::upstream::Answer, join};
+    use super::{super::upstream::UpstreamReply, join};
     use crate::server::proxy::plan::{Join, Request};
 
     /// Returns the request for a transaction of these commands, whose keys all belong to one shard.
@@ -218,9 +218,9 @@ mod tests {
         Request::transaction(queued.into_iter(), [].into_iter(), true, &ClusterMap::new())
     }
 
-    fn answer(bytes: &str) -> Option<Answer> {
+    fn answer(bytes: &str) -> Option<UpstreamReply> {
         let value = Decoder::default().decode(bytes.as_bytes()).unwrap().value.unwrap();
-        Some(Answer { bytes: bytes.as_bytes().to_vec(), value })
+        Some(UpstreamReply { bytes: bytes.as_bytes().to_vec(), value })
     }
 
     fn joined(request: &Request) -> String {
@@ -260,7 +260,9 @@ mod tests {
         request.follow_up();
         request.parts[0].answer = answer("-OOM full\r\n");
         request.follow_up();
-        let Some(Answer { value: Value::Error(why), .. }) = &request.parts[1].answer else { panic!("not refused") };
+        let Some(UpstreamReply { value: Value::Error(why), .. }) = &request.parts[1].answer else {
+            panic!("not refused")
+        };
         assert!(why.starts_with(b"EXECABORT ") && why.ends_with(b"OOM full"));
         let reply = joined(&request);
         assert!(reply.starts_with("*3\r\n-OOM full\r\n-EXECABORT ") && reply.ends_with("-OOM full\r\n"), "{reply}");

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     plan::{Join, Part, Request, Target},
-    upstream::{Answer, Batch, Broken},
+    upstream::{Batch, Broken, UpstreamReply},
 };
 use crate::{
     command::stamp,
@@ -45,7 +45,7 @@ type Redirections = BTreeMap<Slot, Redirection>;
 /// The result of sending a batch to a node.
 struct Outcome<'a> {
     address: &'a str,
-    answers: Vec<Answer>,
+    answers: Vec<UpstreamReply>,
     broken: Option<Broken>,
 }
 
@@ -208,7 +208,7 @@ impl Part {
     /// Processes the answers to this part.
     fn settle(
         &mut self,
-        answers: Vec<Answer>,
+        answers: Vec<UpstreamReply>,
         address: &str,
         broken: Option<&Broken>,
         redirections: &Redirections,
@@ -248,7 +248,7 @@ impl Part {
     pub(super) fn give_up(&mut self) {
         let mut bytes = Vec::new();
         Reply::new(&mut bytes, Protocol::Resp2).error(&self.refusal);
-        self.answer = Some(Answer { bytes, value: Value::Error(self.refusal.clone().into_bytes()) });
+        self.answer = Some(UpstreamReply { bytes, value: Value::Error(self.refusal.clone().into_bytes()) });
     }
 }
 
@@ -282,7 +282,7 @@ mod tests {
         slot::Slot,
     };
 
-    use super::{Answer, Redirection, Redirections, keep_order};
+    use super::{Redirection, Redirections, UpstreamReply, keep_order};
     use crate::server::proxy::plan::Request;
 
     fn request(key: &str) -> Request {
@@ -290,8 +290,8 @@ mod tests {
         Request::on_slot(Slot::of(key.as_bytes()), words.as_args(), false)
     }
 
-    fn answer(value: Value) -> Answer {
-        Answer { bytes: Vec::new(), value }
+    fn answer(value: Value) -> UpstreamReply {
+        UpstreamReply { bytes: Vec::new(), value }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use node_core::{
 use super::{
     exec,
     plan::{Join, Request},
-    upstream::Answer,
+    upstream::UpstreamReply,
 };
 
 const UNEXPECTED: &str = "ERR another node sent an unexpected type of reply";
@@ -27,8 +27,8 @@ impl Request {
         if !self.answers {
             return;
         }
-        let answers: Vec<&Answer> = self.parts.iter().filter_map(|part| part.answer.as_ref()).collect();
-        let is_error = |answer: &&&Answer| matches!(answer.value, Value::Error(_));
+        let answers: Vec<&UpstreamReply> = self.parts.iter().filter_map(|part| part.answer.as_ref()).collect();
+        let is_error = |answer: &&&UpstreamReply| matches!(answer.value, Value::Error(_));
         match &self.join {
             Join::Transaction(joins) if !answers.iter().all(|answer| is_error(&answer)) => {
                 let start = output.len();
@@ -59,7 +59,7 @@ impl Request {
 impl Join {
     pub(super) fn write(
         &self,
-        answers: &[&Answer],
+        answers: &[&UpstreamReply],
         output: &mut Vec<u8>,
         protocol: Protocol,
     ) -> Result<(), Unexpected> {
@@ -120,9 +120,9 @@ fn elements(value: &Value) -> Result<&[Value], Unexpected> {
     if let Value::Array(elements) = value { Ok(elements) } else { Err(Unexpected) }
 }
 
-fn integers(answers: &[&Answer]) -> Result<Vec<i64>, Unexpected> {
+fn integers(answers: &[&UpstreamReply]) -> Result<Vec<i64>, Unexpected> {
     let integer =
-        |answer: &&Answer| if let Value::Integer(number) = answer.value { Ok(number) } else { Err(Unexpected) };
+        |answer: &&UpstreamReply| if let Value::Integer(number) = answer.value { Ok(number) } else { Err(Unexpected) };
     answers.iter().map(integer).collect()
 }
 

@@ -21,7 +21,7 @@ use node_core::{
     slot::{Slot, SlotSet},
 };
 
-use super::{cache::Patience, exec::Queued, upstream::Answer};
+use super::{cache::Patience, exec::Queued, upstream::UpstreamReply};
 use crate::{command::Failure, limits::FORWARD_SILENCE_MAX};
 
 /// A request that other nodes answer.
@@ -50,7 +50,7 @@ pub(super) struct Part {
     pub(super) writes: bool,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
-    pub(super) answer: Option<Answer>,
+    pub(super) answer: Option<UpstreamReply>,
     /// Why the part was not carried out so far: an error without its leading `-`.
     pub(super) refusal: String,
 }

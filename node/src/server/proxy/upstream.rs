@@ -36,7 +36,7 @@ pub(super) struct Upstream(RespClient<TcpStream>);
 
 /// One reply: its bytes and its value.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(super) struct UpstreamReply {
     pub(super) bytes: Vec<u8>,
     pub(super) value: Value,
 }
@@ -71,7 +71,7 @@ impl Worker {
         address: &str,
         protocol: Protocol,
         batch: &Batch,
-        answers: &mut Vec<Answer>,
+        answers: &mut Vec<UpstreamReply>,
     ) -> Result<(), Broken> {
         let pool = self.upstreams.pool(address, protocol);
         let permit = timeout(FORWARD_MAX, pool.permits.acquire()).await;
@@ -177,12 +177,12 @@ impl Upstream {
         !self.0.has_input() && peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    async fn exchange(&mut self, batch: &Batch, bytes_max: usize, answers: &mut Vec<Answer>) -> io::Result<()> {
+    async fn exchange(&mut self, batch: &Batch, bytes_max: usize, answers: &mut Vec<UpstreamReply>) -> io::Result<()> {
         let limits = ReplyLimits { bytes_max, silence_max: batch.silence_max };
         let mut bytes = Vec::new();
         let receive = |received: Received<'_>| match received {
             Received::Bytes(more) => bytes.extend_from_slice(more),
-            Received::Reply(value) => answers.push(Answer { bytes: std::mem::take(&mut bytes), value }),
+            Received::Reply(value) => answers.push(UpstreamReply { bytes: std::mem::take(&mut bytes), value }),
         };
         self.0.exchange(&batch.bytes, batch.replies, limits, receive).await
     }

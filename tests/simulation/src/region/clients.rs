@@ -12,7 +12,7 @@ use node_core::slot::Slot;
 use rand::RngExt;
 use scenario::linearizable::Action;
 
-use super::{Event, Region, What, load::Load, process::Turn, raft::Who};
+use super::{Event, Region, What, load::Load, process::Turn, raft::ProcessId};
 
 /// The keys of a single region, each in a slot of its own.
 pub(crate) const KEYS: [&[u8]; 4] = [b"alpha", b"beta", b"gamma", b"delta"];
@@ -100,7 +100,7 @@ pub(crate) struct Client {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnderWay {
     pub(super) request: Request,
-    sent_to: Who,
+    sent_to: ProcessId,
     pub(super) called: Duration,
     /// The result of the write, while `WAIT` is in progress.
     answered: Option<Action>,
@@ -176,9 +176,9 @@ impl Region {
     }
 
     /// Tells all clients that wait for this process that it has ended.
-    pub(crate) fn lose_all_at(&mut self, who: Who) {
+    pub(crate) fn lose_all_at(&mut self, pid: ProcessId) {
         for client in 0..self.clients.len() {
-            if let Some(one) = self.clients[client].under_way.filter(|one| one.sent_to == who) {
+            if let Some(one) = self.clients[client].under_way.filter(|one| one.sent_to == pid) {
                 self.lose(client, one.request.attempt);
             }
         }

@@ -11,7 +11,7 @@ use rand::RngExt;
 use super::{
     Asked, Event, Region, What,
     process::REPORTS,
-    raft::{Proposer, Who},
+    raft::{ProcessId, Proposer},
 };
 
 /// How long a node must be silent before others suspect it.
@@ -89,17 +89,17 @@ impl Region {
     /// Lets the controller of the leader decide.
     fn govern(&mut self, index: usize) {
         let process = &mut self.processes[index];
-        let (who, now) = ((index, process.node.run), process.clock.at(self.now));
+        let (pid, now) = ((index, process.node.run), process.clock.at(self.now));
         let Some(term) = process.controller.term() else { return };
         if let Some(command) = process.controller.poll_command(now.monotonic, now.wall) {
-            self.after_ms(3, Event::Append(Some(Proposer::Controller(who, term)), command));
+            self.after_ms(3, Event::Append(Some(Proposer::Controller(pid, term)), command));
         }
     }
 
     /// Proposes a command to the current leader.
     pub(crate) fn append(&mut self, proposer: Option<Proposer>, command: MapCommand) {
         let is_in_term = match proposer {
-            Some(Proposer::Controller(who, term)) => self.raft.leader == who && self.raft.term == term,
+            Some(Proposer::Controller(pid, term)) => self.raft.leader == pid && self.raft.term == term,
             Some(Proposer::Member((index, _), _) | Proposer::Node((index, _))) => {
                 !self.is_cut(index, self.raft.leader.0)
             }
@@ -250,7 +250,7 @@ impl Region {
         self.cut_off.is_some_and(|(one, _)| one == index)
     }
 
-    fn is_running(&self, (index, run): Who) -> bool {
+    fn is_running(&self, (index, run): ProcessId) -> bool {
         let process = &self.processes[index];
         process.node.run == run && process.is_up && !process.is_stopped
     }

@@ -16,7 +16,7 @@ use super::{
     clients::{Outcome, Request},
     feeds::Frame,
     process::Turn,
-    raft::{Proposer, Who},
+    raft::{ProcessId, Proposer},
 };
 
 /// An event of a region.
@@ -24,7 +24,7 @@ pub(crate) enum Event {
     /// An event for a process. It waits while the process is stopped, and is dropped if the process has ended.
     For(usize, Run, What),
     /// A frame on a connection between two processes.
-    Frame(Who, u64, Box<Frame>),
+    Frame(ProcessId, u64, Box<Frame>),
     Ask(usize),
     TryAgain(usize, u64),
     Patience(usize, u64),
@@ -64,7 +64,7 @@ pub(crate) enum What {
     /// The slots of other shards are dropped, as this map says.
     Drop(WorkId, SlotSet, Arc<ClusterMap>),
     /// The member of another node asks for something; `Worked` is the reply.
-    Asked(Who, WorkId, Box<MemberRequest>),
+    Asked(ProcessId, WorkId, Box<MemberRequest>),
     Leadership,
     Outcome(Term, usize),
     Reported(Report, Duration),
@@ -87,9 +87,9 @@ pub(crate) enum What {
 /// A report that waits for a reply.
 #[derive(Clone, Copy)]
 pub(crate) struct Asked {
-    pub(crate) by: Who,
+    pub(crate) by: ProcessId,
     pub(crate) at: Duration,
-    pub(crate) leader: Who,
+    pub(crate) leader: ProcessId,
     pub(crate) term: Term,
     pub(crate) map: usize,
 }

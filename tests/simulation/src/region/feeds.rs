@@ -15,7 +15,7 @@ use node_core::{
 };
 use rand::RngExt;
 
-use super::{Process, Region, What, raft::Who};
+use super::{Process, Region, What, raft::ProcessId};
 use crate::{Broken, parcel::Parcel};
 
 /// How long a connection may be without a reply before it counts as lost.
@@ -39,14 +39,14 @@ pub(crate) struct Source {
 
 /// The end of a connection that receives data.
 pub(crate) struct Sink {
-    from: Who,
+    from: ProcessId,
     inflow: Inflow,
 }
 
 /// A frame on a connection.
 pub(crate) enum Frame {
     /// To the sink: the source, and its purpose.
-    Opening { from: Who, origin: Origin, epoch: Epoch, purpose: Purpose },
+    Opening { from: ProcessId, origin: Origin, epoch: Epoch, purpose: Purpose },
     /// To the source: what the sink needs, and the origin under which the sink writes.
     Want { whole: bool, seen: SeenTable, consumer: Origin },
     /// To the source: the sink does not expect this feed.
@@ -187,14 +187,14 @@ impl Region {
 
     /// Handles a frame from a connection.
     pub(crate) fn receive(&mut self, index: usize, connection: u64, frame: Frame) {
-        let who = (index, self.processes[index].node.run);
+        let pid = (index, self.processes[index].node.run);
         match frame {
             Frame::Opening { from, origin, epoch, purpose } => {
                 let inflow = Inflow::accept(&self.processes[index].assignment, self.processes[from.0].node.id, purpose);
                 let greeted = inflow.and_then(|mut inflow| inflow.handle_greeting(origin, epoch).then_some(inflow));
-                let Some(inflow) = greeted else { return self.transmit(who, from, connection, Frame::Refused) };
+                let Some(inflow) = greeted else { return self.transmit(pid, from, connection, Frame::Refused) };
                 self.processes[index].sinks.insert(connection, Sink { from, inflow });
-                self.tend_sink(who, connection);
+                self.tend_sink(pid, connection);
             }
             Frame::Want { whole, seen, consumer } => self.start_feed(index, connection, whole, seen, consumer),
             Frame::Refused => {
@@ -204,7 +204,7 @@ impl Region {
                     source.heard = self.now.saturating_sub(SILENCE);
                 }
             }
-            Frame::Batch { parcels, saw, settled } => self.apply(who, connection, &parcels, &saw, settled),
+            Frame::Batch { parcels, saw, settled } => self.apply(pid, connection, &parcels, &saw, settled),
             Frame::Applied(settled) => self.applied(index, connection, settled),
         }
     }
@@ -225,16 +225,16 @@ impl Region {
 
     fn tend_sinks(&mut self, index: usize) {
         let process = &self.processes[index];
-        let (who, connections) = ((index, process.node.run), process.sinks.keys().copied().collect::<Vec<_>>());
-        connections.into_iter().for_each(|connection| self.tend_sink(who, connection));
+        let (pid, connections) = ((index, process.node.run), process.sinks.keys().copied().collect::<Vec<_>>());
+        connections.into_iter().for_each(|connection| self.tend_sink(pid, connection));
     }
 
     /// Ends a connection, or tells its source what the sink needs, if either is due.
-    fn tend_sink(&mut self, who: Who, connection: u64) {
-        let process = &mut self.processes[who.0];
+    fn tend_sink(&mut self, pid: ProcessId, connection: u64) {
+        let process = &mut self.processes[pid.0];
         let Some(Sink { from, inflow }) = process.sinks.get_mut(&connection) else { return };
         if inflow.is_ended_by(process.drops) {
-            return self.refuse(who, connection);
+            return self.refuse(pid, connection);
         }
         let (store, now) = (&process.store, process.clock.at(self.now));
         let (whole, seen) = match (inflow.poll_need(store, process.drops, now, host!(process)), &inflow.purpose) {
@@ -245,18 +245,18 @@ impl Region {
                 store.clear_slots(&moving.slots);
                 (true, SeenTable::new(SlotRange::ALL))
             }
-            (Some(Need::Nothing), _) => return self.refuse(who, connection),
+            (Some(Need::Nothing), _) => return self.refuse(pid, connection),
         };
         if self.broken == Some(Broken::TakesParts) && matches!(inflow.purpose, Purpose::Move(_)) {
             inflow.handle_watermark(store, host!(process));
         }
         let (from, consumer) = (*from, store.origin());
-        self.transmit(who, from, connection, Frame::Want { whole, seen, consumer });
+        self.transmit(pid, from, connection, Frame::Want { whole, seen, consumer });
     }
 
-    fn refuse(&mut self, who: Who, connection: u64) {
-        if let Some(sink) = self.processes[who.0].sinks.remove(&connection) {
-            self.transmit(who, sink.from, connection, Frame::Refused);
+    fn refuse(&mut self, pid: ProcessId, connection: u64) {
+        if let Some(sink) = self.processes[pid.0].sinks.remove(&connection) {
+            self.transmit(pid, sink.from, connection, Frame::Refused);
         }
     }
 
@@ -268,12 +268,12 @@ impl Region {
         source.feed = Some(source.outflow.target.purpose.feed(&process.store, consumer, whole, seen));
     }
 
-    fn apply(&mut self, who: Who, connection: u64, parcels: &[Parcel], saw: &Seen, settled: Option<Settled>) {
-        let process = &mut self.processes[who.0];
+    fn apply(&mut self, pid: ProcessId, connection: u64, parcels: &[Parcel], saw: &Seen, settled: Option<Settled>) {
+        let process = &mut self.processes[pid.0];
         let now = process.clock.at(self.now);
         let Some(Sink { from, inflow }) = process.sinks.get_mut(&connection) else { return };
         if inflow.is_replaced(host!(process)) {
-            return self.refuse(who, connection);
+            return self.refuse(pid, connection);
         }
         inflow.handle_report(&process.store, saw);
         let loses = inflow.purpose == Purpose::Follow && self.broken == Some(Broken::ReplicaLosesRecords);
@@ -286,7 +286,7 @@ impl Region {
             inflow.handle_watermark(&process.store, host!(process));
         }
         let from = *from;
-        self.transmit(who, from, connection, Frame::Applied(settled));
+        self.transmit(pid, from, connection, Frame::Applied(settled));
     }
 
     fn applied(&mut self, index: usize, connection: u64, settled: Option<Settled>) {

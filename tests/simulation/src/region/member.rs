@@ -19,7 +19,7 @@ use rand::RngExt;
 use super::{
     Event, Region, What,
     process::{DRIFT_MAX, Process},
-    raft::{Proposer, Who},
+    raft::{ProcessId, Proposer},
 };
 use crate::Broken;
 
@@ -193,7 +193,7 @@ impl Region {
     }
 
     /// Handles the request of another node's member.
-    pub(crate) fn asked(&mut self, index: usize, by: Who, work: WorkId, request: Request) {
+    pub(crate) fn asked(&mut self, index: usize, by: ProcessId, work: WorkId, request: Request) {
         match request {
             Request::Succeed => {
                 self.member(index, Member::handle_succession);
@@ -223,7 +223,7 @@ impl Region {
         self.member(index, |member, node| member.handle_hand_over(node, id, to));
     }
 
-    fn take_slots(&mut self, index: usize, by: Who, offer: &Offer) -> OfferReply {
+    fn take_slots(&mut self, index: usize, by: ProcessId, offer: &Offer) -> OfferReply {
         let was_unconfirmed = self.processes[index].member.transfers().is_unconfirmed();
         let answer = self.member(index, |member, node| member.handle_offer(node, offer));
         if answer == OfferReply::Taken {

@@ -11,7 +11,7 @@ use rand::RngExt;
 use super::{
     Event, Process, Region, What,
     events::Asked,
-    raft::{Proposer, Who},
+    raft::{ProcessId, Proposer},
 };
 use crate::Broken;
 
@@ -23,10 +23,10 @@ impl Region {
     pub(super) fn distort(&mut self, event: Event) -> Option<Event> {
         let Some(broken) = self.broken else { return Some(event) };
         let event = match event {
-            Event::Append(Some(Proposer::Controller(who, _)), command)
+            Event::Append(Some(Proposer::Controller(pid, _)), command)
                 if matches!(broken, Broken::ProposesInAnyTerm | Broken::IgnoresTerms) =>
             {
-                Event::Append(Some(Proposer::Controller(who, self.raft.term)), command)
+                Event::Append(Some(Proposer::Controller(pid, self.raft.term)), command)
             }
             Event::Confirm(asked) if broken == Broken::IgnoresTerms => {
                 Event::Confirm(Asked { term: self.raft.term, ..asked })
@@ -42,7 +42,7 @@ impl Region {
         Some(event)
     }
 
-    fn is_awake(&self, (index, run): Who) -> bool {
+    fn is_awake(&self, (index, run): ProcessId) -> bool {
         let process = &self.processes[index];
         process.is_up && !process.is_stopped && process.node.run == run
     }

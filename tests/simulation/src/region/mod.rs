@@ -7,8 +7,8 @@
 //! In calm weather no process fails. An operator changes primaries and moves slots, and every key is strictly
 //! linearizable. In stormy weather processes also end, hang for longer than a lease, or are cut off, but only one at a
 //! time, because a shard with a single replica survives only one failure. A third weather tests slots that have just
-//! moved: the replicas of their new shard are away when its primary fails ([`Region::with_replicas_away`]). A fourth adds
-//! unrest to the storm: leaders are deposed for no reason, and messages are late or lost ([`Region::restless`]).
+//! moved: the replicas of their new shard are away when its primary fails ([`Region::with_replicas_away`]). A fourth
+//! adds unrest to the storm: leaders are deposed for no reason, and messages are late or lost ([`Region::restless`]).
 //!
 //! A region can be alone ([`Region::alone`]) and judge itself, or it is one of several linked regions that a
 //! [`World`](crate::World) runs.
@@ -66,7 +66,7 @@ use self::{
     events::{Asked, Event, What},
     feeds::Frame,
     primaries::may_change_primary,
-    raft::{Raft, Who},
+    raft::{ProcessId, Raft},
     register::History,
     unrest::DISTURB_MS,
     weather::FAULT_MS,
@@ -519,7 +519,7 @@ impl Region {
     }
 
     /// Sends a message that may be lost.
-    pub(crate) fn send(&mut self, from: usize, to: Who, what: What) {
+    pub(crate) fn send(&mut self, from: usize, to: ProcessId, what: What) {
         if self.is_cut(from, to.0) {
             return;
         }
@@ -530,7 +530,7 @@ impl Region {
     }
 
     /// Sends a frame over a connection. If the frame cannot be sent, the connection breaks.
-    pub(crate) fn transmit(&mut self, from: Who, to: Who, connection: u64, frame: Frame) {
+    pub(crate) fn transmit(&mut self, from: ProcessId, to: ProcessId, connection: u64, frame: Frame) {
         if self.is_cut(from.0, to.0) {
             self.lost.insert(connection);
         }

@@ -30,7 +30,7 @@ use super::{
     load::Wrote,
     member::HOLD_BUDGET,
     members::peers,
-    raft::Who,
+    raft::ProcessId,
 };
 use crate::Broken;
 
@@ -78,7 +78,7 @@ pub(crate) struct Process {
     /// The true time of the next look of the member.
     pub(crate) looks_at: Option<Duration>,
     /// Requests of other nodes that the member has not answered yet, and how many there were.
-    pub(crate) asked: BTreeMap<RequestId, (Who, WorkId)>,
+    pub(crate) asked: BTreeMap<RequestId, (ProcessId, WorkId)>,
     pub(crate) requests: u64,
     /// The epoch of the slots that were offered last.
     pub(crate) offered: Option<Epoch>,

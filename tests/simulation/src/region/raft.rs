@@ -5,12 +5,12 @@ use std::{collections::VecDeque, sync::Arc};
 use node_core::cluster::{ClusterMap, MapCommand, Run, Term, member::WorkId};
 
 /// A process of a node: the index of the node, and its run.
-pub(crate) type Who = (usize, Run);
+pub(crate) type ProcessId = (usize, Run);
 
 /// The log, and the current leader.
 pub(crate) struct Raft {
     pub(crate) term: Term,
-    pub(crate) leader: Who,
+    pub(crate) leader: ProcessId,
     /// All versions of the map.
     pub(crate) maps: Vec<Arc<ClusterMap>>,
     /// The index of the map at which the term's first entry was committed; `None` until then.
@@ -33,16 +33,16 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy)]
 pub(crate) enum Proposer {
     /// The controller of the leader, in this term.
-    Controller(Who, Term),
+    Controller(ProcessId, Term),
     /// The member of a node.
-    Member(Who, WorkId),
+    Member(ProcessId, WorkId),
     /// Another part of a node, which does not need the outcome.
-    Node(Who),
+    Node(ProcessId),
 }
 
 impl Raft {
     /// Creates the log of a new cluster.
-    pub(crate) fn new(founded: ClusterMap, leader: Who) -> Self {
+    pub(crate) fn new(founded: ClusterMap, leader: ProcessId) -> Self {
         let maps = vec![Arc::new(founded)];
         Self { term: Term(1), leader, maps, ready: Some(0), log: VecDeque::new(), appended: 0 }
     }
@@ -59,7 +59,7 @@ impl Raft {
 
     /// Elects a new leader, which has the first `kept` of the uncommitted entries. Returns the number of its own first
     /// entry, and the proposers of the lost entries.
-    pub(crate) fn elect(&mut self, leader: Who, kept: usize) -> (u64, Vec<Proposer>) {
+    pub(crate) fn elect(&mut self, leader: ProcessId, kept: usize) -> (u64, Vec<Proposer>) {
         let lost = self.log.drain(kept..).filter_map(|entry| entry.proposer).collect();
         (self.term, self.leader, self.ready) = (Term(self.term.0 + 1), leader, None);
         (self.append(None, None), lost)

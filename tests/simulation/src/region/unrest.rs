@@ -10,7 +10,7 @@ use rand::RngExt;
 
 use super::{
     Event, Process, Region, What,
-    raft::{Proposer, Who},
+    raft::{ProcessId, Proposer},
     weather::ProcessFault,
 };
 use crate::Broken;
@@ -73,7 +73,7 @@ impl Region {
     }
 
     /// Sends a message between two nodes. A report may go to a former leader that does not know of its successor.
-    pub(super) fn send_in_unrest(&mut self, from: usize, to: Who, what: What) {
+    pub(super) fn send_in_unrest(&mut self, from: usize, to: ProcessId, what: What) {
         if self.random.random_ratio(1, 30) {
             return;
         }
@@ -105,7 +105,7 @@ impl Region {
         }
     }
 
-    fn former_leader(&self) -> Option<Who> {
+    fn former_leader(&self) -> Option<ProcessId> {
         let is_former = |process: &Process| process.controller.term().is_some_and(|term| term != self.raft.term);
         let index = self.processes.iter().position(is_former)?;
         Some((index, self.processes[index].node.run))

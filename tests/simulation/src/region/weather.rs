@@ -165,13 +165,13 @@ impl Region {
         self.faults += 1;
         self.has_changed = true;
         self.injure(index);
-        let who = (index, self.processes[index].node.run);
+        let pid = (index, self.processes[index].node.run);
         match ailment {
             ProcessFault::Ends => {
                 note!(self, "{index} ends");
                 self.processes[index].is_up = false;
                 self.waiting.retain(|(other, ..)| *other != index);
-                self.lose_all_at(who);
+                self.lose_all_at(pid);
             }
             ProcessFault::Stops => {
                 note!(self, "{index} is stopped");
@@ -183,7 +183,7 @@ impl Region {
             }
         }
         self.silent.insert(index, self.now);
-        if self.raft.leader == who {
+        if self.raft.leader == pid {
             self.after_ms(900, Event::Elect);
         }
         self.after(time, Event::Heal(index));

@@ -12,7 +12,7 @@ use geo_link_core::{
     stream::{Hello, Inbox, Malformed, Refusal},
 };
 use rand::{Rng, RngExt};
-use sim_wan::model::{ConnectionId, Frame, Way};
+use sim_wan::model::{ConnectionId, Direction, Frame};
 
 use super::{EndId, Event, LOCAL, World, alarm::Alarm, members::no_peer, wires::Held};
 use crate::region::{Clock, Region};
@@ -159,7 +159,7 @@ impl World {
         let Some(to) = self.wires.get(&connection).map(|wire| wire.to) else { return };
         let gateway = &self.gateways[to];
         if !gateway.is_up {
-            return self.send(connection, Way::Back, Frame::Reset);
+            return self.send(connection, Direction::Back, Frame::Reset);
         }
         let (options, now) = (self.split_options(gateway.region), gateway.clock.at(self.now));
         let id = self.next_end();
@@ -169,7 +169,7 @@ impl World {
         if let Some(wire) = self.wires.get_mut(&connection) {
             wire.split = Some(id);
         }
-        self.send(connection, Way::Back, Frame::Accept);
+        self.send(connection, Direction::Back, Frame::Accept);
         self.rest_split(id);
     }
 
@@ -288,7 +288,7 @@ impl World {
         let mut out = std::mem::take(&mut self.out);
         it.split.poll_transmit(now, &mut out);
         if let Some(out) = self.take_written(out) {
-            self.send(it.connection, Way::Back, Frame::Data(out));
+            self.send(it.connection, Direction::Back, Frame::Data(out));
         }
     }
 

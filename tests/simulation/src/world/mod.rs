@@ -48,7 +48,7 @@ use node_core::store::Forgetting;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use scenario::history::{Operation, Place};
-use sim_wan::model::{Bounds, ConnectionId, Delay, Event as Carried, Frame, LineId, LineSettings, Network, Way};
+use sim_wan::model::{Bounds, ConnectionId, Delay, Direction, Event as Carried, Frame, LineId, LineSettings, Network};
 
 pub use self::verdict::Verdict;
 use self::{
@@ -230,7 +230,7 @@ enum Event {
     /// An operator continues with this step of the plan for the last region.
     Member(usize),
     /// A line may accept more bytes from a socket.
-    Socket(ConnectionId, Way),
+    Socket(ConnectionId, Direction),
 }
 
 impl World {

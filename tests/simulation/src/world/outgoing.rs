@@ -13,7 +13,7 @@ use node_core::{
     store::{Feed, Store},
 };
 use rand::{Rng, RngExt};
-use sim_wan::model::{ConnectionId, Frame, Way};
+use sim_wan::model::{ConnectionId, Direction, Frame};
 
 use super::{BATCH_BYTES, EndId, Event, NAMES, TIMEOUT, World, alarm::Alarm, inbound::Inbound, wires::Wire};
 use crate::{Broken, region::Process};
@@ -204,7 +204,7 @@ impl World {
                 self.regions[region].superseded(index, by);
             }
             if let (Some(out), Some(connection)) = (self.take_written(out), end.connection) {
-                self.send(connection, Way::There, Frame::Data(out));
+                self.send(connection, Direction::There, Frame::Data(out));
             }
             worked.is_err()
         } else {
@@ -249,7 +249,7 @@ impl World {
         let there = there[self.random.random_range(0..there.len())];
         let connection = self.network.open(self.lines[&(region, to)], self.lines[&(to, region)]).ok()?;
         self.wires.insert(connection, Wire::new(id, through, there));
-        self.send(connection, Way::There, Frame::Open);
+        self.send(connection, Direction::There, Frame::Open);
         self.after(TIMEOUT, Event::DialTimeout(id, connection));
         Some(connection)
     }

@@ -33,7 +33,7 @@ pub struct Verdict {
 }
 
 /// The state of a key: its stamp, its value, and when it expires.
-type Standing = Option<(Stamp, u64, i64)>;
+type KeyState = Option<(Stamp, u64, i64)>;
 
 impl World {
     /// Returns whether all streams are up and every primary is complete, as far as the primaries know.
@@ -98,19 +98,19 @@ impl World {
 
     fn are_equal(&self) -> bool {
         keys().all(|(_, name)| {
-            let mut standing = self.members().map(|place| self.standing(&self.regions[place], name));
+            let mut standing = self.members().map(|place| self.suitability(&self.regions[place], name));
             let first = standing.next().flatten();
             standing.all(|other| other == first)
         })
     }
 
     /// Returns the state of a key at the primary of its slot.
-    pub(super) fn standing(&self, region: &Region, name: &[u8]) -> Standing {
-        self.standing_at(region.owner(name)?, name)
+    pub(super) fn suitability(&self, region: &Region, name: &[u8]) -> KeyState {
+        self.key_state_at(region.owner(name)?, name)
     }
 
     /// Returns the state of a key at a node.
-    pub(super) fn standing_at(&self, process: &Process, name: &[u8]) -> Standing {
+    pub(super) fn key_state_at(&self, process: &Process, name: &[u8]) -> KeyState {
         let (store, wall) = (&process.store, process.clock.at(self.now).wall);
         let at = store.address(name);
         let mut stripe = store.lock(store.stripe_of(at.slot));
@@ -146,7 +146,7 @@ impl World {
         let places: Vec<Place> = (0..self.regions.len()).map(|place| Place(place as u8)).collect();
         let last = |(key, name): (Key, &'static [u8])| {
             self.regions.iter().zip(&places).map(move |(region, place)| {
-                let standing = self.standing(region, name);
+                let standing = self.suitability(region, name);
                 let found = standing.map(|(_, number, _)| found(number));
                 Last { region: *place, key, found, expires_ms: standing.map_or(-1, |(.., expires)| expires) }
             })

@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use sim_wan::model::{ConnectionId, Frame, Room, SendError, Way};
+use sim_wan::model::{ConnectionId, Direction, Frame, Room, SendError};
 
 use super::{EndId, Event, LOCAL, World};
 
@@ -41,11 +41,11 @@ impl Wire {
         Self { outgoing: Some(end), split: None, through, to, sockets: Default::default() }
     }
 
-    const fn socket(&mut self, way: Way) -> &mut Socket {
+    const fn socket(&mut self, way: Direction) -> &mut Socket {
         let [there, back] = &mut self.sockets;
         match way {
-            Way::There => there,
-            Way::Back => back,
+            Direction::There => there,
+            Direction::Back => back,
         }
     }
 
@@ -59,7 +59,7 @@ impl Wire {
 #[derive(Debug)]
 pub(super) struct Held {
     connection: ConnectionId,
-    way: Way,
+    way: Direction,
     frame: Frame<Vec<u8>>,
     /// Whether the frame has already crossed the network.
     has_crossed: bool,
@@ -67,16 +67,16 @@ pub(super) struct Held {
 
 impl World {
     /// Sends a frame from the primary or from the remote gateway.
-    pub(super) fn send(&mut self, connection: ConnectionId, way: Way, frame: Frame<Vec<u8>>) {
+    pub(super) fn send(&mut self, connection: ConnectionId, way: Direction, frame: Frame<Vec<u8>>) {
         let Some(wire) = self.wires.get(&connection) else { return };
         let gateway = wire.through;
-        if way == Way::There && self.gateways[gateway].is_stopped {
+        if way == Direction::There && self.gateways[gateway].is_stopped {
             return self.gateways[gateway].held.push(Held { connection, way, frame, has_crossed: false });
         }
         self.cross(connection, way, frame);
     }
 
-    fn cross(&mut self, connection: ConnectionId, way: Way, frame: Frame<Vec<u8>>) {
+    fn cross(&mut self, connection: ConnectionId, way: Direction, frame: Frame<Vec<u8>>) {
         let Some(wire) = self.wires.get_mut(&connection) else { return };
         let waiting = &mut wire.socket(way).waiting;
         if frame == Frame::Reset {
@@ -87,7 +87,7 @@ impl World {
     }
 
     /// Sends what waits at one end of a connection, as far as the line accepts it.
-    fn empty_socket(&mut self, connection: ConnectionId, way: Way) {
+    fn empty_socket(&mut self, connection: ConnectionId, way: Direction) {
         let Some(wire) = self.wires.get_mut(&connection) else { return };
         let socket = wire.socket(way);
         while let Some(frame) = socket.waiting.pop_front() {
@@ -110,24 +110,24 @@ impl World {
     }
 
     /// Continues to send what waits, when the line may accept more.
-    pub(super) fn look_at_socket(&mut self, connection: ConnectionId, way: Way) {
+    pub(super) fn look_at_socket(&mut self, connection: ConnectionId, way: Direction) {
         let Some(wire) = self.wires.get_mut(&connection) else { return };
         wire.socket(way).is_due = false;
-        let end = wire.outgoing.filter(|_| way == Way::There);
+        let end = wire.outgoing.filter(|_| way == Direction::There);
         self.empty_socket(connection, way);
         end.into_iter().for_each(|end| self.wake_outgoing_at(end, self.now));
     }
 
     /// Delivers a frame that has crossed the network.
-    pub(super) fn deliver(&mut self, connection: ConnectionId, way: Way, frame: Frame<Vec<u8>>) {
+    pub(super) fn deliver(&mut self, connection: ConnectionId, way: Direction, frame: Frame<Vec<u8>>) {
         let Some(wire) = self.wires.get(&connection) else { return };
-        let gateway = if way == Way::There { wire.to } else { wire.through };
+        let gateway = if way == Direction::There { wire.to } else { wire.through };
         if self.gateways[gateway].is_stopped {
             return self.gateways[gateway].held.push(Held { connection, way, frame, has_crossed: true });
         }
         match way {
-            Way::There => self.deliver_there(connection, frame),
-            Way::Back => self.deliver_back(connection, frame),
+            Direction::There => self.deliver_there(connection, frame),
+            Direction::Back => self.deliver_back(connection, frame),
         }
     }
 
@@ -174,7 +174,7 @@ impl World {
     pub(super) fn close_outgoing_end(&mut self, connection: ConnectionId) {
         let Some(wire) = self.wires.get_mut(&connection) else { return };
         wire.outgoing = None;
-        self.send(connection, Way::There, Frame::End);
+        self.send(connection, Direction::There, Frame::End);
         self.forget_if_over(connection);
     }
 
@@ -182,7 +182,7 @@ impl World {
     pub(super) fn close_split_end(&mut self, connection: ConnectionId) {
         let Some(wire) = self.wires.get_mut(&connection) else { return };
         wire.split = None;
-        self.send(connection, Way::Back, Frame::End);
+        self.send(connection, Direction::Back, Frame::End);
         self.forget_if_over(connection);
     }
 
@@ -209,7 +209,7 @@ impl World {
             if let Some(end) = self.wires.get_mut(&connection).and_then(|wire| wire.outgoing.take()) {
                 self.after(LOCAL, Event::Broken(end, connection));
             }
-            self.cross(connection, Way::There, Frame::Reset);
+            self.cross(connection, Direction::There, Frame::Reset);
             self.forget_if_over(connection);
         }
         let to: Vec<_> = self.wires.iter().filter(|(_, wire)| wire.to == gateway).map(|(id, _)| *id).collect();
@@ -217,7 +217,7 @@ impl World {
             if let Some(split) = self.wires.get_mut(&connection).and_then(|wire| wire.split.take()) {
                 self.end_split(split);
             }
-            self.cross(connection, Way::Back, Frame::Reset);
+            self.cross(connection, Direction::Back, Frame::Reset);
             self.forget_if_over(connection);
         }
     }

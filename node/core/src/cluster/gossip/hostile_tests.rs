@@ -79,7 +79,9 @@ fn check(gossip: &mut Gossip) {
 
 proptest! {
     #[test]
-    fn any_bytes_are_accepted_or_refused(messages in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..200), 1..20)) {
+    fn any_bytes_are_accepted_or_refused(
+        messages in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..200), 1..20)
+    ) {
         let mut gossip = process();
         for bytes in messages {
             drop(gossip.handle_message(Duration::ZERO, &bytes));
@@ -88,7 +90,9 @@ proptest! {
     }
 
     #[test]
-    fn gossip_stays_bounded_after_any_packets(packets in proptest::collection::vec((packets(), 0..300_u64, any::<usize>(), any::<u8>()), 1..60)) {
+    fn gossip_stays_bounded_after_any_packets(
+        packets in proptest::collection::vec((packets(), 0..300_u64, any::<usize>(), any::<u8>()), 1..60)
+    ) {
         let mut gossip = process();
         let mut now = Duration::ZERO;
         for (packet, pause, place, byte) in packets {

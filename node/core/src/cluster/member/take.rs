@@ -132,8 +132,8 @@ impl Member {
         }
     }
 
-    /// Handles the outcome of a proposal. The command is repeated until the map shows the change, so it may be sent once
-    /// more than needed.
+    /// Handles the outcome of a proposal. The command is repeated until the map shows the change, so it may be sent
+    /// once more than needed.
     pub(super) fn taking_worked(&mut self, now: Duration, outcome: Outcome) {
         self.taking.proposing = None;
         self.taking.again.get_or_insert(now + CONFIRMED_MAX);

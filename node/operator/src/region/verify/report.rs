@@ -102,7 +102,8 @@ pub(super) fn json(findings: &Findings, regions: &[Region], traffic: &Traffic, l
     let keys = regions.iter().zip(&findings.keys);
     json!({
         "agree": findings.agree(),
-        "keys": keys.map(|(region, keys)| (region.identity.name.clone(), json!(keys))).collect::<serde_json::Map<_, _>>(),
+        "keys":
+            keys.map(|(region, keys)| (region.identity.name.clone(), json!(keys))).collect::<serde_json::Map<_, _>>(),
         "slots_differing": findings.slots(),
         "keys_differing": findings.differences.len(),
         "is_cut": findings.is_cut,

@@ -46,7 +46,7 @@ impl World {
                     let id = region.make.id;
                     return Err(format!("{id} holds {held:?} of {key}, but {greatest:?} was written"));
                 }
-                let standing = self.standing(region, greatest.name).filter(|(stamp, ..)| *stamp == greatest.stamp);
+                let standing = self.suitability(region, greatest.name).filter(|(stamp, ..)| *stamp == greatest.stamp);
                 if let Some((_, number, _)) = standing.filter(|(_, number, _)| Some(*number) != greatest.value) {
                     return Err(format!("{key} has the value {number} instead of {greatest:?}"));
                 }

@@ -11,9 +11,9 @@ impl World {
             let map = region.raft.map();
             for (key, name) in keys() {
                 let Some((shard, primary)) = map.owner(Slot::of(name)).zip(region.owner(name)) else { continue };
-                let held = self.standing_at(primary, name);
+                let held = self.key_state_at(primary, name);
                 for (node, _) in map.replicas(shard) {
-                    let found = self.standing_at(&region.processes[region.index_of(node)], name);
+                    let found = self.key_state_at(&region.processes[region.index_of(node)], name);
                     if found != held {
                         let id = region.make.id;
                         return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));
