@@ -35,7 +35,7 @@ const PROCESS_BYTES: usize = 64 * 1024 * 1024;
 
 /// Entries begin to give way when this much of that room is left, because other memory use grows faster than memory can
 /// be returned.
-const YIELD_MARGIN: usize = 20 * 1024 * 1024;
+const YIELD_MARGIN: usize = 16 * 1024 * 1024;
 
 /// The default log has at most one record for this many bytes of the limit, and so takes 1/32 of it. At its full length
 /// it would cost a cache of 80 MB a quarter of its entries.
