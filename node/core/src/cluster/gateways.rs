@@ -19,8 +19,8 @@
 //!
 //! # Moving streams
 //! When a better gateway appears, a working stream stays where it is until that gateway has been there for
-//! [`GATEWAY_SETTLED`], so that streams do not follow a gateway that comes and goes. [`Gateways::standing`] says when
-//! to move.
+//! [`GATEWAY_SETTLED`], so that streams do not follow a gateway that comes and goes. [`Gateways::suitability`] says
+//! when to move.
 //!
 //! # Names
 //! A gateway is identified by the name in its configuration file, so one that restarts gets its former streams back.
@@ -30,7 +30,7 @@
 //!
 //! # Methods
 //! Input: [`handle_attach`](Gateways::handle_attach), [`handle_failed_connection`](Gateways::handle_failed_connection).
-//! Queries, each for a given time: [`ranked`](Gateways::ranked), [`standing`](Gateways::standing),
+//! Queries, each for a given time: [`ranked`](Gateways::ranked), [`suitability`](Gateways::suitability),
 //! [`live`](Gateways::live). There is no timer: queries skip silent gateways, and the next attachment removes them.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
