@@ -55,7 +55,7 @@ fn measure(keys: usize, (length, expires): (usize, bool)) -> io::Result<()> {
     let census = store.lock(0).census();
     let entries_there = census.values + census.tombstones;
     let block = entries as f64 / entries_there as f64;
-    let header = if expires { 24.0 } else { 16.0 };
+    let header = if expires { 20.0 } else { 16.0 };
     let kind = if length == 0 { "tombstones".to_owned() } else { format!("values of {length} bytes") };
     println!("{keys} {kind}{}", if expires { ", each with an expiry" } else { "" });
     println!("  resident beyond key and value  {overhead:6.2} bytes per entry");

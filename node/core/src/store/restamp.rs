@@ -230,17 +230,22 @@ impl Stripe {
             let table = self.table_mut(*slot);
             table.newest = limit.max(table.floor.time);
         }
-        for (_, slot, handle) in entries {
+        for (_, slot, mut handle) in entries {
             let stamp = self.hlc.issue(limit, Time::ZERO);
             // If the life itself lies in the future, it gets the new stamp together with its parts. Otherwise only the
             // part gets it.
             let begins = Entry::at(&self.heap, handle).stamp().time > horizon;
             entry::set_end_stamp(&mut self.heap, handle, stamp);
+            let hash = self.hash_of(handle);
             if begins {
-                entry::set_stamp(&mut self.heap, handle, stamp);
+                let former = handle;
+                self.uncount(slot, former);
+                handle = entry::set_stamp(&mut self.heap, former, stamp);
+                self.table_mut(slot).exchange(hash, former, handle);
+                self.count(slot, handle);
+                self.publish();
             }
             self.table_mut(slot).newest = stamp.time;
-            let hash = self.hash_of(handle);
             if Entry::at(&self.heap, handle).kind() != Kind::Value {
                 self.graveyard.take_in(Address { slot, hash }, stamp);
             }
@@ -344,7 +349,8 @@ mod tests {
     use crate::{
         slot::{Slot, SlotRange},
         store::{
-            Feed, FeedItem, Intake, Kind, Outcome, Polled, Record, Scope, Seen, SeenTable, State, Store, StoreOptions,
+            Expiry, Feed, FeedItem, Intake, Kind, Outcome, Polled, Record, Scope, Seen, SeenTable, State, Store,
+            StoreOptions,
         },
     };
 
@@ -381,6 +387,16 @@ mod tests {
     fn stamp(time: u64, origin: Origin) -> Stamp {
         let time = if time > NOW.ntp64() { time << 32 } else { time };
         Stamp { time: Time::from_ntp64(time), origin }
+    }
+
+    #[test]
+    fn restamping_keeps_an_expiry_that_is_years_ahead() {
+        let (store, ahead) = (store(), stamp(100_000_000, origin(2, 0)));
+        let state = State::Value { bytes: b"v", expiry: Some(Expiry::at_unix_ms(ahead.time.unix_ms() + 5)) };
+        apply(&store, b"k", ahead, state);
+        assert_eq!(store.restamp(Restamping { life: origin(1, 1), birth: NOW }, NOW).records, 1);
+        let at = store.address(b"k");
+        assert_eq!(store.lock(store.stripe_of(at.slot)).record(at, b"k").unwrap().state, state);
     }
 
     proptest! {

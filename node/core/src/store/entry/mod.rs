@@ -7,15 +7,17 @@
 //!       6 .. 14  time of the stamp
 //!      14 .. 16  narrow: length of the key (7 bits), of the value (9 bits)
 //!   or 14 .. 22  wide: length of the key (32 bits), of the value (32 bits)
-//!      then 8    expiry, milliseconds since the Unix epoch, if it expires
+//!      then 4    narrow: expiry in milliseconds after the stamp, if it expires
+//!        or 8    wide: expiry in milliseconds since the Unix epoch, if it expires
 //!      then 10   stamp of the expiry, if that was changed after the life had begun
 //!      then      key, value
 //!      then 21   terms, if it is a fill that was made with a token
 //! ```
 //!
-//! A compressed value has a kind of its own, is always wide, and begins with its plain length (32 bits).
+//! An entry is narrow if its lengths fit, and any expiry is within 49 days of its stamp. A compressed value has a kind
+//! of its own, is always wide, and begins with its plain length (32 bits).
 //!
-//! A short key and value cost 16 bytes beyond their own size, 24 with an expiry, and 34 once the expiry was changed.
+//! A short key and value cost 16 bytes beyond their own size, 20 with an expiry, and 30 once the expiry was changed.
 //! All numbers are little-endian. A stamp of the expiry that is not above the stamp of the life has no meaning: the
 //! life began with its expiry.
 //!
@@ -58,7 +60,7 @@ const NARROW_END: usize = LENGTHS + 2;
 /// The bits of narrow lengths that belong to the key.
 const NARROW_KEY_BITS: u32 = 7;
 const WIDE_END: usize = LENGTHS + 8;
-const EXPIRY_SIZE: usize = 8;
+
 const STAMP_SIZE: usize = Stamp::SIZE;
 
 /// The expiry of a life after its latest change.
@@ -143,8 +145,8 @@ impl<'a> Entry<'a> {
     /// Returns the terms of a fill that has them.
     pub(super) fn terms(self) -> Option<Terms> {
         (self.0[0] & TERMS != 0).then(|| {
-            let (key, value, end) = self.lengths();
-            Terms::from_bytes(self.array(end + self.end_size() + key + value))
+            let (key, value, start) = self.lengths();
+            Terms::from_bytes(self.array(start + key + value))
         })
     }
 
@@ -159,17 +161,18 @@ impl<'a> Entry<'a> {
     }
 
     fn end_stamp(self) -> usize {
-        let (_, _, end) = self.lengths();
-        end + if self.expires() { EXPIRY_SIZE } else { 0 }
+        header_size(self.0[0] & !CHANGED)
     }
 
     #[inline]
     fn stamp_at(self, at: usize) -> Stamp {
         let origin = u16::from_le_bytes(self.array(at));
-        Stamp {
-            time: Time::from_ntp64(u64::from_le_bytes(self.array(at + 2))),
-            origin: Origin::from_bits(origin).expect("only valid stamps are stored"),
-        }
+        Stamp { time: self.time_at(at), origin: Origin::from_bits(origin).expect("only valid stamps are stored") }
+    }
+
+    #[inline]
+    fn time_at(self, stamp: usize) -> Time {
+        Time::from_ntp64(u64::from_le_bytes(self.array(stamp + 2)))
     }
 
     pub(super) fn version(self) -> Version {
@@ -184,14 +187,18 @@ impl<'a> Entry<'a> {
 
     #[inline]
     pub(super) fn expiry(self) -> Option<Expiry> {
-        let (_, _, end) = self.lengths();
-        self.expires().then(|| Expiry::at_unix_ms(u64::from_le_bytes(self.array(end))))
+        self.expires().then(|| {
+            Expiry::at_unix_ms(if self.0[0] & WIDE == 0 {
+                self.time_at(STAMP).unix_ms() + u64::from(u32::from_le_bytes(self.array(NARROW_END)))
+            } else {
+                u64::from_le_bytes(self.array(WIDE_END))
+            })
+        })
     }
 
     #[inline(always)]
     pub(super) fn key(self) -> &'a [u8] {
-        let (key, _, end) = self.lengths();
-        let start = end + self.end_size();
+        let (key, _, start) = self.lengths();
         &self.0[start..start + key]
     }
 
@@ -221,7 +228,7 @@ impl<'a> Entry<'a> {
     /// Returns the bytes of the block that are in use.
     pub(super) fn size(self) -> usize {
         let (key, value, end) = self.lengths();
-        end + self.end_size() + key + value + self.terms().map_or(0, |_| Terms::SIZE)
+        end + key + value + self.terms().map_or(0, |_| Terms::SIZE)
     }
 
     #[inline]
@@ -251,12 +258,13 @@ impl<'a> Entry<'a> {
     /// Returns the bytes of a wide copy with another kind and another value.
     fn with_value(self, kind: u8, value: &[u8]) -> Vec<u8> {
         let (key, former, end) = self.lengths();
-        let (start, lengths) =
-            (end + self.end_size() + key, [key, value.len()].map(|length| (length as u32).to_le_bytes()));
+        let (start, lengths) = (end + key, [key, value.len()].map(|length| (length as u32).to_le_bytes()));
+        let expiry = self.expiry().map(|expiry| expiry.unix_ms().to_le_bytes());
         let mut copy = [
             &self.0[..LENGTHS],
             lengths.as_flattened(),
-            &self.0[end..start],
+            expiry.as_slice().as_flattened(),
+            &self.0[self.end_stamp()..start],
             value,
             &self.0[start + former..self.size()],
         ]
@@ -268,7 +276,7 @@ impl<'a> Entry<'a> {
     #[inline]
     fn stored_value(self) -> &'a [u8] {
         let (key, value, end) = self.lengths();
-        let start = end + self.end_size() + key;
+        let start = end + key;
         &self.0[start..start + value]
     }
 
@@ -284,6 +292,12 @@ impl<'a> Entry<'a> {
     fn has_shape_of(self, length: usize, expires: bool) -> bool {
         let flags = if expires { EXPIRES } else { 0 };
         self.0[0] & (KIND_MASK | EXPIRES | CHANGED) == kind_bits(Kind::Value) | flags && self.lengths().1 == length
+    }
+
+    /// Returns whether the form of the header can hold this expiry with this stamp.
+    #[inline]
+    fn can_hold(self, stamp: Stamp, expiry: Option<Expiry>) -> bool {
+        is_near(stamp, expiry) || self.0[0] & WIDE != 0
     }
 
     /// Returns whether the entry is a value that has not expired.
@@ -314,22 +328,16 @@ impl<'a> Entry<'a> {
         self.0[0] & EXPIRES != 0
     }
 
-    /// Returns the number of bytes between the lengths and the key.
-    #[inline]
-    const fn end_size(self) -> usize {
-        end_size(self.0[0])
-    }
-
-    /// Returns the lengths of key and value, and the end of the header's fixed part.
+    /// Returns the lengths of key and value, and the end of the header.
     #[inline]
     fn lengths(self) -> (usize, usize, usize) {
         let header: [u8; NARROW_END] = self.array(0);
         if header[0] & WIDE == 0 {
             let both = usize::from(u16::from_le_bytes([header[LENGTHS], header[LENGTHS + 1]]));
-            (both % (1 << NARROW_KEY_BITS), both >> NARROW_KEY_BITS, NARROW_END)
+            (both % (1 << NARROW_KEY_BITS), both >> NARROW_KEY_BITS, header_size(header[0]))
         } else {
             let key = u32::from_le_bytes(self.array(LENGTHS)) as usize;
-            (key, u32::from_le_bytes(self.array(LENGTHS + 4)) as usize, WIDE_END)
+            (key, u32::from_le_bytes(self.array(LENGTHS + 4)) as usize, header_size(header[0]))
         }
     }
 
@@ -339,10 +347,17 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Returns the number of bytes that the expiry and its stamp take, according to the flags.
+/// Returns the number of bytes before the key, according to the flags.
+#[inline(always)]
+const fn header_size(flags: u8) -> usize {
+    let (fixed, expiry) = if flags & WIDE == 0 { (NARROW_END, size_of::<u32>()) } else { (WIDE_END, size_of::<u64>()) };
+    fixed + (flags & EXPIRES != 0) as usize * expiry + (flags & CHANGED != 0) as usize * STAMP_SIZE
+}
+
+/// Returns whether an expiry fits the narrow form.
 #[inline]
-const fn end_size(flags: u8) -> usize {
-    (flags & EXPIRES != 0) as usize * EXPIRY_SIZE + (flags & CHANGED != 0) as usize * STAMP_SIZE
+fn is_near(stamp: Stamp, expiry: Option<Expiry>) -> bool {
+    expiry.is_none_or(|expiry| u32::try_from(expiry.unix_ms().wrapping_sub(stamp.time.unix_ms())).is_ok())
 }
 
 const fn kind_bits(kind: Kind) -> u8 {

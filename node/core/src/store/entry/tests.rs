@@ -3,7 +3,7 @@
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-use super::{End, Entry, replace, replace_in_place, restamp_in_place, set_end, store, touch, value_mut};
+use super::{End, Entry, replace, replace_in_place, restamp_in_place, set_end, set_stamp, store, touch, value_mut};
 use crate::store::{
     heap::Heap,
     record::{Expiry, Record, State},
@@ -13,7 +13,33 @@ fn stamp(time: u64) -> Stamp {
     Stamp { time: Time::from_ntp64(time), origin: Origin::new(RegionId::MAX, Incarnation::new(77)) }
 }
 
+/// Milliseconds whose differences lie around the limits of a narrow expiry.
+const TIMES: [u64; 6] = [0, 1_000, 2_000, (1 << 32) + 999, (1 << 32) + 1_000, 1 << 40];
+
 proptest! {
+    #[test]
+    fn near_and_far_expiries_survive_every_change(steps in proptest::collection::vec([0..6_usize, 0..6, 0..6], 1..30)) {
+        let of = |stamp, expiry| Record { key: b"k", stamp, state: State::Value { bytes: b"value", expiry } };
+        let (mut heap, mut life, mut expiry) = (Heap::new(), stamp(0), None);
+        let mut handle = store(&mut heap, &of(life, expiry), 0).unwrap();
+        for [step, time, end] in steps {
+            let (next, end) = (stamp(Time::from_unix_ms(TIMES[time]).ntp64()), Some(Expiry::at_unix_ms(TIMES[end])));
+            match step {
+                0 if replace_in_place(&mut heap, handle, next, b"value", end) => (life, expiry) = (next, end),
+                1 if restamp_in_place(&mut heap, handle, next, 5) => life = next,
+                2 => (handle, life) = (set_stamp(&mut heap, handle, next), next),
+                3 => (handle, expiry) = (set_end(&mut heap, handle, End { expiry: end, stamp: next }).unwrap(), end),
+                4 => (handle, life, expiry) = (store(&mut heap, &of(next, end), 0).unwrap(), next, end),
+                _ => {}
+            }
+            let entry = Entry::at(&heap, handle);
+            prop_assert_eq!(entry.record(), of(life, expiry));
+            let (compressed, mut buffer) = (entry.compressed(), Vec::new());
+            let plain = Entry(&compressed).plain(&mut buffer);
+            prop_assert_eq!((plain.record(), plain.end()), (entry.record(), entry.end()));
+        }
+    }
+
     #[test]
     fn stored_record_is_read_back_unchanged(
         key in proptest::collection::vec(any::<u8>(), 0..400),
@@ -100,6 +126,16 @@ proptest! {
         } else {
             prop_assert_eq!(Entry::at(&heap, handle).record(), record);
         }
+    }
+}
+
+#[test]
+fn expiry_within_49_days_takes_four_bytes() {
+    let mut heap = Heap::new();
+    for (ms, header) in [(0, 20), ((1 << 32) - 1, 20), (1 << 32, 30)] {
+        let state = State::Value { bytes: b"", expiry: Some(Expiry::at_unix_ms(ms)) };
+        let handle = store(&mut heap, &Record { key: b"", stamp: stamp(1), state }, 0).unwrap();
+        assert_eq!(Entry::at(&heap, handle).size(), header);
     }
 }
 

@@ -3,8 +3,8 @@
 use clock::Stamp;
 
 use super::{
-    ACCESS, CHANGED, COMPRESSED, EXPIRES, EXPIRY_SIZE, End, Entry, FILL, KIND_MASK, LENGTHS, NARROW_END,
-    NARROW_KEY_BITS, PARTIAL, STAMP, STAMP_SIZE, TERMS, WIDE, WIDE_END, end_size, kind_bits,
+    ACCESS, CHANGED, COMPRESSED, EXPIRES, End, Entry, FILL, KIND_MASK, LENGTHS, NARROW_END, NARROW_KEY_BITS, PARTIAL,
+    STAMP, STAMP_SIZE, TERMS, WIDE, WIDE_END, header_size, is_near, kind_bits,
 };
 use crate::store::{
     fills::{Fill, Terms},
@@ -105,13 +105,11 @@ pub(in crate::store) fn replace(
 pub(in crate::store) fn set_end(heap: &mut Heap, handle: Handle, end: End) -> Result<Handle, HeapFull> {
     let entry = Entry::at(heap, handle);
     let flags = entry.0[0];
-    if flags & CHANGED != 0 && entry.expires() == end.expiry.is_some() {
-        let ((_, _, expiry), stamp) = (entry.lengths(), entry.end_stamp());
+    if flags & CHANGED != 0 && entry.expires() == end.expiry.is_some() && entry.can_hold(entry.stamp(), end.expiry) {
+        let (life, at) = (entry.stamp(), entry.end_stamp());
         let block = heap.bytes_mut(handle);
-        if let Some(at) = end.expiry {
-            block[expiry..stamp].copy_from_slice(&at.unix_ms().to_le_bytes());
-        }
-        write_stamp_at(block, stamp, end.stamp);
+        write_life(block, life, end.expiry);
+        write_stamp_at(block, at, end.stamp);
         return Ok(handle);
     }
     let (key, value, access) = (entry.key().to_vec(), entry.stored_value().to_vec(), entry.access());
@@ -124,7 +122,7 @@ pub(in crate::store) fn set_end(heap: &mut Heap, handle: Handle, end: End) -> Re
     let mut layout = Layout::of(&record, Some(end));
     layout.flags |= flags & PARTIAL;
     if entry.is_compressed() {
-        layout.size += if layout.flags & WIDE == 0 { WIDE_END - NARROW_END } else { 0 };
+        layout.size += header_size(layout.flags | WIDE) - header_size(layout.flags);
         layout.flags = layout.flags & !KIND_MASK | COMPRESSED | WIDE;
     }
     put(heap, handle, &layout, &record, access)
@@ -154,17 +152,12 @@ pub(in crate::store) fn replace_in_place(
 ) -> bool {
     let block = heap.bytes_mut(handle);
     let entry = Entry(block);
-    if !entry.has_shape_of(value.len(), expiry.is_some()) {
+    if !entry.has_shape_of(value.len(), expiry.is_some()) || !entry.can_hold(stamp, expiry) {
         return false;
     }
     let (key, _, end) = entry.lengths();
-    write_stamp(block, stamp);
-    let mut start = end + key;
-    if let Some(expiry) = expiry {
-        block[end..end + EXPIRY_SIZE].copy_from_slice(&expiry.unix_ms().to_le_bytes());
-        start += EXPIRY_SIZE;
-    }
-    block[start..start + value.len()].copy_from_slice(value);
+    write_life(block, stamp, expiry);
+    block[end + key..][..value.len()].copy_from_slice(value);
     true
 }
 
@@ -185,25 +178,35 @@ pub(in crate::store) fn touch(heap: &mut Heap, handle: Handle, after: impl FnOnc
 /// only in place; returns `false` if that is not possible. The caller then writes into [`value_mut`].
 pub(in crate::store) fn restamp_in_place(heap: &mut Heap, handle: Handle, stamp: Stamp, length: usize) -> bool {
     let entry = Entry::at(heap, handle);
-    if entry.is_compressed() {
+    let expiry = entry.expiry();
+    if entry.is_compressed() || !entry.can_hold(stamp, expiry) {
         return false;
     }
     let (_, old, end) = entry.lengths();
     if length != old {
         let wide = entry.0[0] & WIDE != 0;
-        let size = end + entry.end_size() + entry.key().len() + length;
+        let size = end + entry.key().len() + length;
         if !wide || u32::try_from(length).is_err() || !heap.resize_large(handle, size) {
             return false;
         }
         heap.bytes_mut(handle)[LENGTHS + 4..WIDE_END].copy_from_slice(&(length as u32).to_le_bytes());
     }
-    write_stamp(heap.bytes_mut(handle), stamp);
+    write_life(heap.bytes_mut(handle), stamp, expiry);
     true
 }
 
-/// Replaces the stamp of the life at `handle`.
-pub(in crate::store) fn set_stamp(heap: &mut Heap, handle: Handle, stamp: Stamp) {
-    write_stamp(heap.bytes_mut(handle), stamp);
+/// Lowers the stamp of the life at `handle`. Returns the block, which is another if the expiry needs the wide form now.
+/// If the heap has no room for that, the life expires early: 49 days after the stamp.
+pub(in crate::store) fn set_stamp(heap: &mut Heap, mut handle: Handle, stamp: Stamp) -> Handle {
+    let entry = Entry::at(heap, handle);
+    let expiry = entry.expiry();
+    if !entry.can_hold(stamp, expiry)
+        && let Ok(wide) = store_copy(heap, &entry.with_value(kind_bits(entry.kind()), entry.value()))
+    {
+        heap.release(std::mem::replace(&mut handle, wide));
+    }
+    write_life(heap.bytes_mut(handle), stamp, expiry);
+    handle
 }
 
 /// Replaces the stamp of the part at `handle`, if there is one.
@@ -219,7 +222,7 @@ pub(in crate::store) fn set_end_stamp(heap: &mut Heap, handle: Handle, stamp: St
 pub(in crate::store) fn value_mut(heap: &mut Heap, handle: Handle) -> &mut [u8] {
     let entry = Entry::at(heap, handle);
     let (key, value, end) = entry.lengths();
-    let start = end + entry.end_size() + key;
+    let start = end + key;
     &mut heap.bytes_mut(handle)[start..start + value]
 }
 
@@ -240,12 +243,13 @@ impl Layout {
             State::Evicted => (Kind::Evicted, 0, None),
         };
         let expiry = end.map_or(expiry, |end| end.expiry);
-        let narrow = record.key.len() < 1 << NARROW_KEY_BITS && value < 1 << (u16::BITS - NARROW_KEY_BITS);
+        let narrow = record.key.len() < 1 << NARROW_KEY_BITS
+            && value < 1 << (u16::BITS - NARROW_KEY_BITS)
+            && is_near(record.stamp, expiry);
         let expires = if expiry.is_some() { EXPIRES } else { 0 };
         let changed = if end.is_some() { CHANGED } else { 0 };
         let flags = kind_bits(kind) | if narrow { 0 } else { WIDE } | expires | changed;
-        let header = if narrow { NARROW_END } else { WIDE_END } + end_size(flags);
-        Self { flags, size: header + record.key.len() + value, expiry, end }
+        Self { flags, size: header_size(flags) + record.key.len() + value, expiry, end }
     }
 
     fn write(&self, block: &mut [u8], record: &Record<'_>, access: u32) {
@@ -256,24 +260,18 @@ impl Layout {
         let block = &mut block[..self.size];
         block[0] = self.flags;
         write_access(block, access);
-        write_stamp(block, record.stamp);
-        let mut end = if self.flags & WIDE == 0 {
+        write_life(block, record.stamp, self.expiry);
+        if self.flags & WIDE == 0 {
             let both = (value.len() << NARROW_KEY_BITS | record.key.len()) as u16;
             block[LENGTHS..NARROW_END].copy_from_slice(&both.to_le_bytes());
-            NARROW_END
         } else {
             // Keys and values are bounded far below 4 GiB before they get here.
             block[LENGTHS..LENGTHS + 4].copy_from_slice(&(record.key.len() as u32).to_le_bytes());
             block[LENGTHS + 4..WIDE_END].copy_from_slice(&(value.len() as u32).to_le_bytes());
-            WIDE_END
-        };
-        if let Some(expiry) = self.expiry {
-            block[end..end + EXPIRY_SIZE].copy_from_slice(&expiry.unix_ms().to_le_bytes());
-            end += EXPIRY_SIZE;
         }
+        let end = header_size(self.flags);
         if let Some(changed) = self.end {
-            write_stamp_at(block, end, changed.stamp);
-            end += STAMP_SIZE;
+            write_stamp_at(block, end - STAMP_SIZE, changed.stamp);
         }
         let (key, rest) = block[end..].split_at_mut(record.key.len());
         key.copy_from_slice(record.key);
@@ -287,9 +285,17 @@ fn write_access(block: &mut [u8], access: u32) {
     block[ACCESS..STAMP].copy_from_slice(&[a, b, c]);
 }
 
-#[inline]
-fn write_stamp(block: &mut [u8], stamp: Stamp) {
+/// Writes the stamp of the life and the expiry, which may depend on it, as the flags of the block say.
+#[inline(always)]
+fn write_life(block: &mut [u8], stamp: Stamp, expiry: Option<Expiry>) {
     write_stamp_at(block, STAMP, stamp);
+    let Some(expiry) = expiry.map(Expiry::unix_ms) else { return };
+    if block[0] & WIDE == 0 {
+        let after = u32::try_from(expiry.saturating_sub(stamp.time.unix_ms())).unwrap_or(u32::MAX);
+        block[NARROW_END..][..size_of::<u32>()].copy_from_slice(&after.to_le_bytes());
+    } else {
+        block[WIDE_END..][..size_of::<u64>()].copy_from_slice(&expiry.to_le_bytes());
+    }
 }
 
 #[inline]
