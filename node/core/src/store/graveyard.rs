@@ -81,14 +81,17 @@ impl Stripe {
     pub fn collect(&mut self, items_max: usize) -> bool {
         let forgettable = self.forgettable();
         for _ in 0..items_max {
-            let Some(item) = self.graveyard.queue.front() else { break };
-            let waits =
-                self.buried(*item).is_some_and(|handle| Entry::at(&self.heap, handle).newest().time > forgettable);
+            let Some(&item) = self.graveyard.queue.front() else { break };
+            let buried = self.buried(item);
+            let waits = buried.is_some_and(|handle| Entry::at(&self.heap, handle).newest().time > forgettable);
             if waits && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
                 self.shrink_queue();
                 return false;
             }
-            self.forget_oldest();
+            self.graveyard.queue.pop_front();
+            if let Some(handle) = buried {
+                self.forget(item.slot, handle);
+            }
             self.publish();
         }
         self.shrink_queue();
