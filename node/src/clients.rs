@@ -218,6 +218,7 @@ pub(crate) struct Client {
     /// Capacity of the buffers that hold these bytes.
     input_held: AtomicUsize,
     output_held: AtomicUsize,
+    ring_held: AtomicUsize,
     /// The buffers of all clients.
     buffers: Arc<Buffers>,
     pub(crate) no_evict: AtomicBool,
@@ -259,6 +260,7 @@ impl Client {
             unsent_bytes: AtomicUsize::new(0),
             input_held: AtomicUsize::new(0),
             output_held: AtomicUsize::new(0),
+            ring_held: AtomicUsize::new(0),
             buffers,
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
@@ -317,6 +319,12 @@ impl Client {
         self.note_held(&self.output_held, held);
     }
 
+    /// Records the capacity of the buffer in which io_uring keeps replies while the socket is full.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn note_stalled(&self, held: usize) {
+        self.note_held(&self.ring_held, held);
+    }
+
     #[inline]
     fn note_held(&self, of: &AtomicUsize, bytes: usize) {
         let before = of.load(Relaxed);
@@ -329,7 +337,7 @@ impl Client {
 
     /// Returns the capacity of the client's buffers, in bytes.
     pub(crate) fn buffer_bytes(&self) -> usize {
-        self.input_held.load(Relaxed) + self.output_held.load(Relaxed)
+        self.input_held.load(Relaxed) + self.output_held.load(Relaxed) + self.ring_held.load(Relaxed)
     }
 
     /// Records whether the client waits for something outside of its control.

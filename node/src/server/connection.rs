@@ -110,7 +110,8 @@ impl Connection {
             };
             if !output.is_empty() {
                 if let Some(ring) = worker.ring.get() {
-                    self.stream = self.stream.follow_load(ring, Rc::strong_count(&worker.yielded))?;
+                    ring.note_waiting(Rc::strong_count(&worker.yielded));
+                    self.stream = self.stream.follow_load(ring, &self.session.client)?;
                 }
                 if !self.stream.is_batched(output.len()) {
                     yield_to_ready_connections(&worker.yielded).await;

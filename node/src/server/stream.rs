@@ -7,6 +7,7 @@ use std::{
     io,
     pin::Pin,
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -17,6 +18,7 @@ use tokio::{
 use tokio_rustls::server::TlsStream;
 
 use super::ring::{self, Ring};
+use crate::clients::Client;
 
 /// The socket of a client.
 pub(crate) enum Stream {
@@ -30,9 +32,9 @@ pub(crate) enum Stream {
 impl Stream {
     /// Moves a plain socket to the ring if the worker is busy, and back if it is not.
     #[inline]
-    pub(super) fn follow_load(self, ring: &Rc<Ring>, waiting: usize) -> io::Result<Self> {
-        Ok(match (self, ring.is_busy(waiting)) {
-            (Self::Plain(stream), true) => Self::Ring(ring.clone().attach(stream.into_std()?)),
+    pub(super) fn follow_load(self, ring: &Rc<Ring>, client: &Arc<Client>) -> io::Result<Self> {
+        Ok(match (self, ring.is_busy()) {
+            (Self::Plain(stream), true) => Self::Ring(ring.clone().attach(stream.into_std()?, client.clone())),
             (Self::Ring(mut socket), false) => match ring::detach(&mut socket) {
                 Some(stream) => Self::Plain(TcpStream::from_std(stream)?),
                 None => Self::Ring(socket),

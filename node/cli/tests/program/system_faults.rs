@@ -176,6 +176,15 @@ fn a_node_with_a_full_disk_can_be_stopped() {
 }
 
 #[test]
+fn io_uring_can_be_switched_off() {
+    let node = Node::start("exec $NODE", "io_uring = false\n");
+    let mut client = node.connect();
+    client.request("INFO server", &[]);
+    let line = std::iter::repeat_with(|| client.line()).find(|line| line.starts_with("multiplexing_api"));
+    assert_eq!(line.unwrap(), "multiplexing_api:epoll");
+}
+
+#[test]
 fn clients_cannot_use_up_the_files_that_a_node_needs_itself() {
     let node = Node::start("ulimit -n 200 && exec $NODE", "dir = \"state\"\n");
     assert_eq!(node.logged("maxclients is lowered"), 1, "{}", node.log());

@@ -1,6 +1,8 @@
 //! Stands in for the ring on systems other than Linux.
 
-use std::{convert::Infallible, io, rc::Rc};
+use std::{convert::Infallible, io, rc::Rc, sync::Arc};
+
+use crate::clients::Client;
 
 pub(super) type Socket = tokio::io::Empty;
 
@@ -11,11 +13,15 @@ impl Ring {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub(super) const fn is_busy(&self, _: usize) -> bool {
+    pub(super) const fn note_waiting(&self, _: usize) {
         match *self {}
     }
 
-    pub(super) fn attach(self: Rc<Self>, _: std::net::TcpStream) -> Socket {
+    pub(super) const fn is_busy(&self) -> bool {
+        match *self {}
+    }
+
+    pub(super) fn attach(self: Rc<Self>, _: std::net::TcpStream, _: Arc<Client>) -> Socket {
         match *self {}
     }
 

@@ -29,6 +29,7 @@ use std::{
     net::{Shutdown, TcpStream},
     os::fd::AsRawFd,
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
@@ -37,7 +38,10 @@ use tokio::task::yield_now;
 
 use self::queue::{Completion, Filled, Queue};
 pub(super) use self::socket::{Socket, detach, is_batched};
-use crate::limits::{OUTPUTS_KEPT, RING_BUFFER_BYTES, RING_BUSY_FROM, RING_CALM_CALLS, RING_SOCKETS_PER_CALL};
+use crate::{
+    clients::Client,
+    limits::{OUTPUTS_KEPT, RING_BUFFER_BYTES, RING_BUSY_FROM, RING_CALM_CALLS, RING_SOCKETS_PER_CALL},
+};
 
 /// See the module documentation.
 pub(super) struct Ring {
@@ -60,6 +64,7 @@ struct Shared {
 /// The state of one socket.
 struct State {
     stream: TcpStream,
+    client: Arc<Client>,
     /// The task of the connection.
     waker: Waker,
     input: Input,
@@ -111,20 +116,25 @@ impl Ring {
         Ok(Rc::new(Self { shared: RefCell::new(shared) }))
     }
 
-    /// Returns whether sockets belong on the ring. `waiting` connections outside of it have replies to write.
+    /// Notes that so many connections outside of the ring have replies to write.
     #[inline]
-    pub(super) fn is_busy(&self, waiting: usize) -> bool {
-        let mut shared = self.shared.borrow_mut();
+    pub(super) fn note_waiting(&self, waiting: usize) {
         if waiting >= RING_BUSY_FROM {
-            shared.busy_for = RING_CALM_CALLS;
+            self.shared.borrow_mut().busy_for = RING_CALM_CALLS;
         }
-        shared.busy_for > 0
+    }
+
+    /// Returns whether sockets belong on the ring.
+    #[inline]
+    pub(super) fn is_busy(&self) -> bool {
+        self.shared.borrow().busy_for > 0
     }
 
     /// Takes over a socket, which must not block.
-    pub(super) fn attach(self: Rc<Self>, stream: TcpStream) -> Socket {
+    pub(super) fn attach(self: Rc<Self>, stream: TcpStream, client: Arc<Client>) -> Socket {
         let number = self.shared.borrow_mut().sockets.insert(State {
             stream,
+            client,
             waker: Waker::noop().clone(),
             input: Input::Idle,
             filled: None,
@@ -208,6 +218,7 @@ impl Shared {
         }
         if socket.output == Output::Full {
             (socket.output, socket.requests) = (Output::Requested, socket.requests + 1);
+            socket.client.note_stalled(socket.unsent.capacity());
             queue.await_room(number, file);
         } else if socket.output == Output::Free && !socket.unsent.is_empty() {
             (socket.output, socket.requests) = (Output::Requested, socket.requests + 1);
@@ -245,7 +256,10 @@ impl Shared {
                     self.spare.push(bytes);
                 }
             }
-            Completion::Room => socket.output = Output::Free,
+            Completion::Room => {
+                socket.output = Output::Free;
+                socket.client.note_stalled(0);
+            }
             Completion::Cancelled => {}
         }
         if socket.output == Output::Free && mem::take(&mut socket.awaits_output) {

@@ -1,6 +1,6 @@
 //! Tests of sockets on a real ring. They skip where the system has none.
 
-use std::{net, rc::Rc, time::Duration};
+use std::{net, rc::Rc, sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use socket2::SockRef;
@@ -14,6 +14,7 @@ use tokio::{
 
 use super::{Output, Ring, Socket};
 use crate::{
+    clients,
     limits::{RING_BUFFER_BYTES, RING_BUFFERS, RING_BUSY_FROM, RING_CALM_CALLS},
     server::{
         connection::Connection,
@@ -42,8 +43,9 @@ fn with_ring(test: impl AsyncFnOnce(&Rc<Ring>)) {
 
 /// Returns a socket that is soon full, and its client.
 fn pair(ring: &Rc<Ring>) -> (Socket, TcpStream) {
+    thread_local!(static OWNER: Arc<clients::Client> = Client::of(&lone_worker()).session.client);
     let (socket, client) = connected();
-    (ring.clone().attach(socket), client)
+    (ring.clone().attach(socket, OWNER.with(Arc::clone)), client)
 }
 
 fn connected() -> (net::TcpStream, TcpStream) {
@@ -111,6 +113,20 @@ fn accepted_bytes_reach_a_slow_client_while_the_connection_does_something_else()
         let mut received = vec![0; sent.len()];
         client.read_exact(&mut received).await.unwrap();
         assert!(received == sent);
+    });
+}
+
+#[test]
+fn bytes_for_a_full_socket_count_as_buffers_of_its_client() {
+    with_ring(async |ring| {
+        let (mut socket, mut client) = pair(ring);
+        let held = || ring.shared.borrow().sockets[0].client.buffer_bytes();
+        let mut sent = fill(&mut socket).await;
+        yield_now().await;
+        let unsent = ring.shared.borrow().sockets[0].unsent.len();
+        assert!(unsent > 0 && held() >= unsent);
+        client.read_exact(&mut sent).await.unwrap();
+        assert_eq!(held(), 0);
     });
 }
 
