@@ -200,3 +200,19 @@ fn link_options(config: &NodeConfig) -> LinkOptions {
         ..LinkOptions::default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{NodeConfig, link_options};
+
+    #[test]
+    fn slow_heartbeat_is_still_sent_within_the_timeout() {
+        for (configured, used) in [(50, 50), (2_500, 2_500), (60_000, 2_500)] {
+            let mut config = NodeConfig::default();
+            config.gateway.heartbeat = Duration::from_millis(configured);
+            assert_eq!(link_options(&config).heartbeat, Duration::from_millis(used));
+        }
+    }
+}
