@@ -47,8 +47,10 @@ impl Pause {
     pub(crate) fn scope(&self) -> Paused {
         match self.scope.load(Relaxed) {
             0 => Paused::Nobody,
-            1 => Paused::Writes,
-            _ => Paused::All,
+            scope => {
+                std::hint::cold_path();
+                if scope == 1 { Paused::Writes } else { Paused::All }
+            }
         }
     }
 

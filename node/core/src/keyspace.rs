@@ -62,9 +62,15 @@ impl<'s> Keyspace<'s> {
     pub fn on<T>(&mut self, key: &[u8], act: impl FnOnce(&mut Stripe, Address) -> T) -> T {
         let at = match self.known {
             Some((known, at)) if std::ptr::eq(known, key) => at,
-            _ => self.store.address(key),
+            _ => self.address(key),
         };
         self.at(at, act)
+    }
+
+    // Not inlined: most commands know their address.
+    #[inline(never)]
+    fn address(&self, key: &[u8]) -> Address {
+        self.store.address(key)
     }
 
     /// Calls `act` with the stripe of a key whose address is known.

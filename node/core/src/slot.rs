@@ -23,7 +23,7 @@ pub struct Slot(u16);
 
 impl Slot {
     /// Returns the slot of a key.
-    #[inline]
+    #[inline(always)]
     pub fn of(key: &[u8]) -> Self {
         Self(checksum(hashed_part(key)) % SLOTS)
     }
@@ -360,7 +360,7 @@ impl fmt::Debug for SlotSet {
 /// Returns the [`CRC16`] of a key. The crate takes what is left after blocks of 16 bytes one by one, each byte waiting
 /// for the one before, and that is most of a usual key. This checksum begins at zero, so its first bytes are
 /// independent.
-#[inline]
+#[inline(always)]
 fn checksum(key: &[u8]) -> u16 {
     static TABLES: [[u16; 256]; 16] = *CRC16.table();
     let sum =

@@ -194,14 +194,16 @@ impl Worker {
         // Commands on keys never report the statistics, so their calls can be counted later, in batches.
         if failed || command.keys.is_empty() || !turn.run.takes(ended.saturating_sub(began)) {
             let nanos = self.ticks.delta_as_nanos(began, ended);
-            self.note(session, command, args, nanos, failed.then(|| &output[start..]), turn);
+            self.stats.note_call(command.id, nanos, failed);
+            if failed || nanos >= turn.note_from_nanos {
+                self.note(session, command, args, nanos, failed.then(|| &output[start..]), turn);
+            }
         }
         Flow::Next
     }
 
-    /// Records a single call: it took long, or failed with this reply, or the next command may read the statistics.
-    // Not inlined, so that the many calls that do not need it stay fast.
-    #[inline(never)]
+    /// Records a call that was slow, or failed with this reply.
+    #[cold]
     fn note(
         &self,
         session: &Session,
@@ -211,7 +213,6 @@ impl Worker {
         failure: Option<&[u8]>,
         turn: &Turn<'_>,
     ) {
-        self.stats.note_call(command.id, nanos, failure.is_some());
         if let Some(failure) = failure {
             self.server.stats.note_error(failure);
         }

@@ -273,19 +273,14 @@ impl<'a> Reply<'a> {
 
     #[inline(always)]
     fn header(&mut self, kind: u8, number: usize) {
-        let digit = |of: usize| b'0' + (of % 10) as u8;
+        let Some(line) = SHORT_HEADERS.get(number) else { return self.long_header(kind, number) };
+        let end = self.out.len() + usize::from(line[7]);
         // The length is a constant, so that appending is a store and not a call.
-        match number {
-            0..10 => self.out.extend_from_slice(&[kind, digit(number), b'\r', b'\n']),
-            10..100 => self.out.extend_from_slice(&[kind, digit(number / 10), digit(number), b'\r', b'\n']),
-            100..1_000 => {
-                let digits = [digit(number / 100), digit(number / 10), digit(number)];
-                self.out.extend_from_slice(&[kind, digits[0], digits[1], digits[2], b'\r', b'\n']);
-            }
-            _ => self.long_header(kind, number),
-        }
+        self.out.extend_from_slice(&(u64::from_le_bytes(*line) | u64::from(kind)).to_le_bytes());
+        self.out.truncate(end);
     }
 
+    #[inline(never)]
     fn long_header(&mut self, kind: u8, number: impl itoa::Integer) {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(number).as_bytes();
@@ -319,6 +314,22 @@ impl<'a> Reply<'a> {
 const HEADER_BYTES_MAX: usize = 23;
 /// The format of a verbatim string, part of its payload.
 const VERBATIM_TEXT: &[u8] = b"txt:";
+
+/// The header for each number below 1,000: a zero in place of the kind, the digits and the line end. The last byte is
+/// the length of all that.
+static SHORT_HEADERS: [[u8; 8]; 1_000] = {
+    let (mut lines, mut number) = ([[0; 8]; 1_000], 0);
+    while number < lines.len() {
+        let [a, b, c] = [b'0' + (number / 100) as u8, b'0' + (number / 10 % 10) as u8, b'0' + (number % 10) as u8];
+        lines[number] = match number {
+            0..10 => [0, c, b'\r', b'\n', 0, 0, 0, 4],
+            10..100 => [0, b, c, b'\r', b'\n', 0, 0, 5],
+            _ => [0, a, b, c, b'\r', b'\n', 0, 6],
+        };
+        number += 1;
+    }
+    lines
+};
 
 #[cfg(test)]
 mod tests {

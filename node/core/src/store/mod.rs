@@ -214,13 +214,13 @@ impl Store {
     }
 
     /// Returns the address of `key`.
-    #[inline]
+    #[inline(always)]
     pub fn address(&self, key: &[u8]) -> Address {
         self.address_in(Slot::of(key), key)
     }
 
     /// Returns the address of `key`, which belongs to `slot`.
-    #[inline]
+    #[inline(always)]
     pub fn address_in(&self, slot: Slot, key: &[u8]) -> Address {
         Address { slot, hash: KeyHash::of(&self.hasher, key) }
     }

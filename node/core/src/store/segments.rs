@@ -102,7 +102,7 @@ impl Segments {
 
     /// Returns the entry with this hash that is `wanted`.
     #[inline(always)]
-    pub(super) fn find(&self, hash: KeyHash, wanted: impl Fn(Handle) -> bool) -> Option<Handle> {
+    pub(super) fn find(&self, hash: KeyHash, wanted: impl FnMut(Handle) -> bool) -> Option<Handle> {
         self.at(hash.prefix()).table.find(hash, wanted)
     }
 

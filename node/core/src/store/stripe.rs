@@ -348,10 +348,10 @@ impl Stripe {
     /// Returns the key's value, or else its fill, unless it has expired. An expired value is dropped on the way.
     #[inline(always)]
     pub(super) fn find_value(&mut self, at: Address, key: &[u8], now: Time) -> Option<Handle> {
-        match self.table(at.slot).find(&self.heap, at.hash, key) {
-            Some(handle) if Entry::at(&self.heap, handle).is_lasting() => Some(handle),
+        match self.table(at.slot).find_entry(&self.heap, at.hash, key) {
+            Some((handle, held)) if held.is_lasting() => Some(handle),
             None if !self.fills.are_used() => None,
-            record => self.find_passing_value(at, key, record, now),
+            record => self.find_passing_value(at, key, record.map(|(handle, _)| handle), now),
         }
     }
 

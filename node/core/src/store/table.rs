@@ -87,11 +87,19 @@ impl SlotTable {
     /// Returns the entry with the record of `key`.
     #[inline(always)]
     pub(super) fn find(&self, heap: &Heap, hash: KeyHash, key: &[u8]) -> Option<Handle> {
-        self.entries.find(
+        self.find_entry(heap, hash, key).map(|(handle, _)| handle)
+    }
+
+    /// As [`find`](Self::find), with the bytes of the entry.
+    #[inline(always)]
+    pub(super) fn find_entry<'h>(&self, heap: &'h Heap, hash: KeyHash, key: &[u8]) -> Option<(Handle, Entry<'h>)> {
+        let mut last = None;
+        let found = self.entries.find(
             hash,
             #[inline(always)]
-            |handle| Entry::fetch(heap, handle).is_record_of(key),
-        )
+            |handle| last.insert(Entry::fetch(heap, handle)).is_record_of(key),
+        );
+        found.zip(last)
     }
 
     /// Begins to load the buckets for a hash.

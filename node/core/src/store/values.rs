@@ -238,8 +238,8 @@ impl Stripe {
     /// Returns a key's entry, if there is one, and a stamp for the write that follows.
     #[inline(always)]
     fn issue_for(&mut self, at: Address, key: &[u8], now: Time) -> (Option<Handle>, Stamp) {
-        let found = self.table(at.slot).find(&self.heap, at.hash, key);
-        let held = found.map_or(Stamp::ZERO, |handle| Entry::at(&self.heap, handle).newest());
+        let found = self.table(at.slot).find_entry(&self.heap, at.hash, key);
+        let (found, held) = found.map_or((None, Stamp::ZERO), |(handle, held)| (Some(handle), held.newest()));
         (found, self.issue(at.slot, held, now))
     }
 }

@@ -266,12 +266,13 @@ impl Heap {
     /// Begins to load the start of a block.
     #[inline]
     pub(super) fn prefetch(&self, handle: Handle) {
-        let bytes = self.bytes(handle);
-        let last =
-            self.pages.get(handle.page()).map_or(PREFETCHED_BYTES, |page| PREFETCHED_BYTES.min(page.block.into())) - 1;
-        let bytes = &bytes[..=last];
-        for at in [0, cpu::LINE.min(last), (2 * cpu::LINE).min(last), last] {
-            cpu::prefetch(&bytes[at]);
+        let (bytes, block) = match self.pages.get(handle.page()) {
+            Some(page) => (&page.bytes[page.offset(handle)..], usize::from(page.block)),
+            None => (&self.large[handle.large_index()][..], PREFETCHED_BYTES),
+        };
+        let bytes = &bytes[..block.min(PREFETCHED_BYTES)];
+        for byte in [bytes.first(), bytes.get(cpu::LINE), bytes.get(2 * cpu::LINE), bytes.last()] {
+            byte.into_iter().for_each(cpu::prefetch);
         }
     }
 
