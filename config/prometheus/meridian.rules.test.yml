@@ -1,7 +1,7 @@
-# Cases of the rules: promtool test rules meridian.rules.test.yml
+# Tests of the rules: promtool test rules meridian.rules.test.yml
 #
-# Time runs in steps of 5s, as it is scraped. Notation of promtool: `0x11` is twelve samples of 0, `0+5x11` grows by 5,
-# `_` is a missed scrape, `stale` is a series that ended.
+# Time advances in steps of 5s, the scrape interval. In promtool's notation, `0x11` is twelve samples of 0, `0+5x11`
+# grows by 5, `_` is a missed scrape, and `stale` is a series that ended.
 rule_files:
   - meridian.rules.yml
 
@@ -22,7 +22,7 @@ tests:
             exp_annotations: &lag_warning
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicationLagHigh.md"
               summary: "eu-west is 1.5s behind us-east"
-              description: &stale_reads "Writes made in us-east reach eu-west later than 1s after they were made. Reads in eu-west may be that stale; nothing is lost."
+              description: &stale_reads "Writes made in us-east reach eu-west after more than 1s. Reads in eu-west may be that stale; nothing is lost."
               runbook: &find_the_bottleneck "If meridian_link_up of this link is 0, see MeridianLinkDown. Otherwise compare the rate of meridian_link_bytes_total with the bandwidth between the regions: at the limit, writes outrun the link; far below it, look at CPU and eviction in eu-west."
 
   - name: the worst of several gateways counts
@@ -43,7 +43,7 @@ tests:
         exp_samples:
           - { labels: 'meridian:replication_lag_seconds:max{from="us-east", to="eu-west"}', value: 1.5 }
 
-  - name: a short burst and an ordinary lag are no alert
+  - name: a short burst and an ordinary lag raise no alert
     interval: 5s
     input_series:
       - series: meridian_replication_lag_seconds{from="us-east", to="eu-west"}
@@ -82,8 +82,8 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicationLagHigh.md"
               summary: "eu-west is 55s behind us-east"
-              description: "Writes made in us-east reach eu-west later than 30s after they were made. Until then, deletes are kept as tombstones. Beyond their budget, eu-west will lose entries."
-              runbook: "As for the warning. Watch meridian_tombstones against memory.tombstone_budget and raise it if it would run out before the link is back. Do not restart nodes: that increases the amount of missing data."
+              description: "Writes made in us-east reach eu-west after more than 30s. Until then, deletes are kept as tombstones. If those exceed their budget, eu-west will lose entries."
+              runbook: "Follow the steps for the warning. Compare meridian_tombstones with memory.tombstone_budget, and raise the budget if it would run out before the link is back. Do not restart nodes: that increases the amount of missing data."
 
   - name: a link that is down for 10s is critical, and only that one
     interval: 5s
@@ -101,10 +101,10 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianLinkDown.md"
               summary: "The link from us-east to eu-west is down"
-              description: "No gateway has held a connection for 10s. Both regions still serve reads and writes; eu-west no longer sees what us-east writes."
-              runbook: "Read the log of the gateways of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from eu-west to the gateway of us-east and back. The link resumes by itself; nothing needs to be restarted."
+              description: "No gateway has had a connection for 10s. Both regions still serve reads and writes; eu-west no longer sees what us-east writes."
+              runbook: "Read the gateway logs of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from eu-west to the gateway of us-east and back. The link resumes by itself; nothing needs to be restarted."
 
-  - name: a link that another gateway holds, and one that came back at once, are not down
+  - name: a link that is up at another gateway, and one that came back at once, are not down
     interval: 5s
     input_series:
       - series: meridian_link_up{from="us-east", to="eu-west", instance="a"}
@@ -131,10 +131,10 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianClockSkew.md"
               summary: "The clocks of us:7102 and eu-west differ by 300ms"
-              description: "At clock.max_drift (500ms unless configured) the link between them holds. Until then the clock that is ahead wins conflicts that it should lose."
-              runbook: "Run `chronyc tracking` (or `timedatectl`) on both sides and correct the wrong one. If it differs from several peers, it is us:7102."
+              description: "At clock.max_drift (500ms unless configured) the link between them is held. Until then the clock that is ahead wins conflicts that it should lose."
+              runbook: "Run `chronyc tracking` (or `timedatectl`) on both sides and correct the wrong one. If this fires for several peers, the wrong clock is on us:7102."
 
-  - name: a clock that is off by more than 500ms is critical soon
+  - name: a clock that is off by more than 500ms soon becomes critical
     interval: 5s
     input_series:
       - series: meridian_clock_offset_seconds{instance="us:7102", peer="eu-west"}
@@ -148,10 +148,10 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianClockSkew.md"
               summary: "The clocks of us:7102 and eu-west differ by 600ms"
-              description: "This is above the default of clock.max_drift: records stamped that far ahead are not applied, so the link holds and its lag grows. Nothing is dropped."
-              runbook: "Correct the wrong clock (`chronyc makestep` sets it at once). The link continues by itself when the clocks agree. Do not raise max_drift to get rid of this: the wrong clock would win every conflict."
+              description: "This is above the default of clock.max_drift: records stamped that far ahead are not applied, so the link is held and its lag grows. Nothing is dropped."
+              runbook: "Correct the wrong clock (`chronyc makestep` sets it at once). The link continues by itself when the clocks agree. Do not raise max_drift to silence this alert: the wrong clock would win every conflict."
 
-  - name: clocks that agree, and one bad estimate, are no alert
+  - name: clocks that agree, and one bad estimate, raise no alert
     interval: 5s
     input_series:
       - series: meridian_clock_offset_seconds{instance="us:7102", peer="eu-west"}
@@ -160,7 +160,7 @@ tests:
       - { eval_time: 35s, alertname: MeridianClockSkew }
       - { eval_time: 1m, alertname: MeridianClockSkew }
 
-  - name: forgetting early is a warning at once, and is over five minutes after it ends
+  - name: forgetting early is a warning at once, and resolves five minutes after it stops
     interval: 5s
     input_series:
       - series: meridian_forgotten_early_total{instance="us:7102"}
@@ -178,7 +178,7 @@ tests:
               runbook: "Find the region that is behind (meridian_replication_lag_seconds) and repair its link first. If there are simply many deletes, raise memory.tombstone_budget."
       - { eval_time: 10m10s, alertname: MeridianForgottenEarly }
 
-  - name: a restart, which sets the counter back to zero, is no forgetting
+  - name: a restart, which resets the counter, does not count as forgetting
     interval: 5s
     input_series:
       - series: meridian_forgotten_early_total{instance="us:7102"}
@@ -198,7 +198,7 @@ tests:
         exp_alerts:
           - { exp_labels: { severity: warning, instance: "us:7102" }, exp_annotations: *forgotten }
 
-  - name: regions that differ are a warning until they do not
+  - name: regions that differ are a warning until they agree
     interval: 5s
     input_series:
       - series: meridian_slots_differing{instance="eu:7202", from="us-east", to="eu-west"}
@@ -216,11 +216,11 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionsDiffer.md"
               summary: "eu-west differs from us-east in 2 slots"
-              description: "Both were compared twice; neither has changed in between, and nothing was on its way. Reads in the two regions differ."
+              description: "Both were compared twice; neither has changed in between, and nothing was in transit. Reads in the two regions return different values."
               runbook: "`meridian region verify` names the keys, and with --repair it corrects them. This should not happen: keep the logs and report it."
       - { eval_time: 2m30s, alertname: MeridianRegionsDiffer }
 
-  - name: regions that differ where something was evicted are as they should be
+  - name: regions that differ after an eviction raise no alert
     interval: 5s
     input_series:
       - series: meridian_slots_differing{instance="eu:7202", from="us-east", to="eu-west"}
@@ -232,7 +232,7 @@ tests:
     alert_rule_test:
       - { eval_time: 1m, alertname: MeridianRegionsDiffer }
 
-  - name: a certificate warns two weeks before its end, is critical two days before it, and is quiet once it was renewed
+  - name: a certificate is a warning two weeks before expiry, critical two days before, and silent after renewal
     interval: 5m
     input_series:
       - series: meridian_certificate_end_timestamp_seconds{instance="us:7302", purpose="links"}
@@ -246,25 +246,25 @@ tests:
           - exp_labels: { severity: warning, instance: "eu:7302", purpose: bus }
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md"
-              summary: "The certificate of eu:7302 for bus ends in 2d 0h 5m 0s"
+              summary: "The certificate of eu:7302 for bus expires in 2d 0h 5m 0s"
               description: &ends "After that, no new connection can use it. Open connections continue until something breaks them, and then cannot be restored."
               runbook: &renew "Replace the files of the certificate and its key. They are read within seconds, and nothing needs to be restarted."
       - eval_time: 20m
         alertname: MeridianCertificateEnds
         exp_alerts:
           - exp_labels: { severity: warning, instance: "us:7302", purpose: links }
-            exp_annotations: { summary: "The certificate of us:7302 for links ends in 13d 23h 50m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
+            exp_annotations: { summary: "The certificate of us:7302 for links expires in 13d 23h 50m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
           - exp_labels: { severity: warning, instance: "eu:7302", purpose: bus }
-            exp_annotations: { summary: "The certificate of eu:7302 for bus ends in 1d 23h 50m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
+            exp_annotations: { summary: "The certificate of eu:7302 for bus expires in 1d 23h 50m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
           - exp_labels: { severity: critical, instance: "eu:7302", purpose: bus }
-            exp_annotations: { summary: "The certificate of eu:7302 for bus ends in 1d 23h 50m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
+            exp_annotations: { summary: "The certificate of eu:7302 for bus expires in 1d 23h 50m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
       - eval_time: 40m
         alertname: MeridianCertificateEnds
         exp_alerts:
           - exp_labels: { severity: warning, instance: "eu:7302", purpose: bus }
-            exp_annotations: { summary: "The certificate of eu:7302 for bus ends in 1d 23h 30m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
+            exp_annotations: { summary: "The certificate of eu:7302 for bus expires in 1d 23h 30m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
           - exp_labels: { severity: critical, instance: "eu:7302", purpose: bus }
-            exp_annotations: { summary: "The certificate of eu:7302 for bus ends in 1d 23h 30m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
+            exp_annotations: { summary: "The certificate of eu:7302 for bus expires in 1d 23h 30m 0s", description: *ends, runbook: *renew, runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md" }
 
   - name: a process that does not answer for 15s is critical
     interval: 5s
@@ -285,7 +285,7 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNodeDown.md"
               summary: "us:7102 does not answer"
               description: "Prometheus could not read the metrics of this process for 15s: it is down, hung, or cut off."
-              runbook: "Ask its /health/live from the same host. If the process is gone, its log says why; in a region with replicas, another node has already taken over. Start it again."
+              runbook: "Request its /health/live from the same host. If the process is gone, its log says why; in a region with replicas, another node has already taken over. Start it again."
 
   - name: no target at all is critical
     interval: 5s
@@ -304,7 +304,7 @@ tests:
               description: "There is no target of the job `meridian`, so no other alert can fire."
               runbook: "Look at the Targets page of Prometheus: the job was renamed or its service discovery finds nothing."
 
-  - name: a target that is down is a target
+  - name: a target that is down still counts as a target
     interval: 5s
     input_series:
       - series: up{job="meridian", instance="us:7102"}
@@ -312,7 +312,7 @@ tests:
     alert_rule_test:
       - { eval_time: 2m, alertname: MeridianNothingScraped }
 
-  - name: the lag of a link that vanishes with its gateway is missed, although the link itself cannot say so
+  - name: a lag metric that vanishes with its gateway is reported as missing
     interval: 5s
     input_series:
       - series: up{job="meridian", instance="eu:7202"}
@@ -321,7 +321,7 @@ tests:
         values: 0.1x3 stale
       - series: meridian_link_up{from="us-east", to="eu-west", instance="eu:7202"}
         values: 1x3 stale
-      # The other end still counts on it.
+      # The other end still reports the link.
       - series: meridian_link_up{from="us-east", to="eu-west", instance="us:7102"}
         values: 1x3 0x20
       - series: meridian_clock_offset_seconds{peer="us-east", instance="eu:7202"}
@@ -338,10 +338,10 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMetricMissing.md"
               summary: "meridian_replication_lag_seconds is no longer reported for us-east to eu-west"
               description: &gone "It was reported within the last 6h. Alerts that depend on it cannot fire."
-              runbook: &find "For a link, see whether any gateway of the region that it leads to is up. For a process that answers, compare its version and its /metrics with those of another."
+              runbook: &find "For a link, check whether any gateway of the receiving region is up. For a process that answers, compare its version and its /metrics with those of another."
       - { eval_time: 50s, alertname: MeridianReplicationLagHigh }
 
-  - name: what a process that answers no longer reports is missed
+  - name: a metric that a running process no longer exports is reported as missing
     interval: 5s
     input_series:
       - series: up{job="meridian", instance="eu:7202"}
@@ -369,7 +369,7 @@ tests:
               description: *gone
               runbook: *find
 
-  - name: what another gateway took over, and one missed scrape, are not missing
+  - name: metrics that another gateway took over, and one missed scrape, raise no alert
     interval: 5s
     input_series:
       - series: meridian_replication_lag_seconds{from="us-east", to="eu-west", instance="a"}
@@ -420,7 +420,7 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicaDown.md"
               summary: "a:7101 does not feed its replica r1"
-              description: "The shard has one replica less than it should. If its primary fails now, writes that no other replica or region has are lost."
+              description: "The shard has one replica fewer than it should. If its primary fails now, writes that no other replica or region has are lost."
               runbook: "`meridian cluster status` says whether the replica answers at all. If it does, its log says why it is not fed; if not, start it: it comes back by itself."
 
   - name: a former primary reports nothing about its former replicas
@@ -452,7 +452,7 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicaLagHigh.md"
               summary: "replica r1 of a:7101 is 12s behind"
-              description: "If the primary fails now, writes of that time are lost. Writes that WAIT has confirmed are safe."
+              description: "If the primary fails now, writes from that period are lost. Writes that WAIT has confirmed are safe."
               runbook: "Look at the CPU and the network of the replica. A replica that has just joined or restarted copies everything first, and catches up by itself."
 
   - name: a primary without a lease for 10s is critical, a replica has none
@@ -507,9 +507,9 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNoGateway.md"
               summary: "no gateway is attached to primary a:7101"
               description: "Its writes reach no other region, and it receives none from them. Clients are still served."
-              runbook: "If all primaries of the region say so, no gateway runs: start one (`meridian gateway`). If one does, look at the network between it and the gateways, and at the gateways' logs: they name certificates that the bus refuses."
+              runbook: "If this fires for all primaries of the region, no gateway is running: start one (`meridian gateway`). If it fires for only one, look at the network between it and the gateways, and at the gateways' logs: they name certificates that the bus refuses."
 
-  - name: a node that goes by an old map for a minute is a warning of its region
+  - name: a node that uses an old map for a minute is a warning for its region
     interval: 5s
     input_series:
       - series: meridian_cluster_epoch{instance="a:7101", region="us-east"}
@@ -529,7 +529,7 @@ tests:
               description: "A node has missed a change for a minute. It may redirect clients to the wrong node, which redirects them again. It cannot accept writes for slots of other nodes."
               runbook: "The node with the smallest meridian_cluster_epoch is cut off from the leader, or overloaded."
 
-  - name: what belongs to a region or a replica that was removed is not missed
+  - name: metrics of a removed region or replica are not reported as missing
     interval: 5s
     input_series:
       - series: up{job="meridian", instance="us:7102"}
@@ -553,7 +553,7 @@ tests:
       - { eval_time: 4m, alertname: MeridianReplicaDown }
       - { eval_time: 1m, alertname: MeridianLinkDown }
 
-  - name: one environment that is well does not speak for another with regions of the same names
+  - name: a healthy environment does not hide alerts of another with the same region names
     interval: 5s
     input_series:
       - series: meridian_link_up{from="us-east", to="eu-west", instance="a", env="production"}
@@ -578,8 +578,8 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianLinkDown.md"
               summary: "The link from us-east to eu-west is down"
-              description: "No gateway has held a connection for 10s. Both regions still serve reads and writes; eu-west no longer sees what us-east writes."
-              runbook: "Read the log of the gateways of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from eu-west to the gateway of us-east and back. The link resumes by itself; nothing needs to be restarted."
+              description: "No gateway has had a connection for 10s. Both regions still serve reads and writes; eu-west no longer sees what us-east writes."
+              runbook: "Read the gateway logs of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from eu-west to the gateway of us-east and back. The link resumes by itself; nothing needs to be restarted."
       - eval_time: 30s
         alertname: MeridianRegionsDiffer
         exp_alerts:
@@ -587,10 +587,10 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionsDiffer.md"
               summary: "eu-west differs from us-east in 1 slots"
-              description: "Both were compared twice; neither has changed in between, and nothing was on its way. Reads in the two regions differ."
+              description: "Both were compared twice; neither has changed in between, and nothing was in transit. Reads in the two regions return different values."
               runbook: "`meridian region verify` names the keys, and with --repair it corrects them. This should not happen: keep the logs and report it."
 
-  - name: the alerts of a link that is paused are silent, until it has been for four hours
+  - name: a paused link raises no alert for the first four hours
     interval: 1m
     input_series:
       - series: meridian_link_up{from="us-east", to="eu-west", instance="a"}
@@ -610,10 +610,10 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianLinkPaused.md"
               summary: "The link from us-east to eu-west has been paused for 4h 1m 0s"
-              description: "An operator has paused it, and its other alerts are silent. The regions do not see each other's writes by this link."
+              description: "An operator has paused it, and its other alerts are silent. The regions do not see each other's writes through this link."
               runbook: "`meridian region status` shows the command that paused it. If the maintenance is over: `meridian region resume`."
 
-  - name: a certificate that was replaced by one that cannot work is a warning
+  - name: a certificate that was replaced by an unusable one is a warning
     interval: 1m
     input_series:
       - series: meridian_certificate_refusals_total{instance="a", purpose="links"}
@@ -629,10 +629,10 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateRefused.md"
               summary: "a refuses its new certificate for links"
-              description: "The new files cannot work, so the process still uses the former certificate. When that ends, connections fail."
-              runbook: "The log of the process says what is wrong, and with which file; so does `meridian config check` for its configuration."
+              description: "The new files are unusable, so the process still uses the previous certificate. When that expires, connections fail."
+              runbook: "The log of the process names the file and the problem. `meridian config check` reports the same for its configuration."
 
-  - name: one of two gateways that vanishes is a warning of its region
+  - name: the loss of one of two gateways is a warning for its region
     interval: 5s
     input_series:
       - series: meridian_cluster_gateways_lost{instance="a", region="us-east"}
@@ -650,5 +650,5 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianGatewayLost.md"
               summary: "1 of the gateways of us-east failed and did not return"
-              description: "Links continue through the other gateways, of which there is now one less."
-              runbook: "`meridian cluster status` says which one. Start it again; its log says why it ended. One that is gone for good is forgotten after an hour."
+              description: "Links continue through the remaining gateways."
+              runbook: "`meridian cluster status` says which one. Start it again; its log says why it ended. A gateway that does not return is forgotten after an hour."

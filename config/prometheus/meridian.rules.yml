@@ -1,17 +1,17 @@
 # Alert and recording rules of Meridian.
 #
-# A link is an ordered pair of regions. Its lag is measured where the records arrive: how many seconds the region `to` is
-# behind `from`, also when nobody writes, and while the link is down. Several processes of a region may export the same
-# link. The rules take the greatest lag, and a link is up if any process reports it as up.
+# A link is an ordered pair of regions. Its lag is measured where the records arrive: how many seconds the region `to`
+# is behind `from`. It is defined even without writes, and while the link is down. Several processes of a region may
+# export the same link. The rules take the greatest lag, and a link is up if any process reports it as up.
 #
-# Labels that distinguish processes of one region are dropped by name (`without (instance, pod, ...)`), all others are
+# Labels that distinguish processes of one region are dropped by name (`without (instance, pod, ...)`); all others are
 # kept. So production and staging may have regions of the same names in one Prometheus if another label, such as `env`,
 # distinguishes them.
 #
 # An alert on a metric cannot fire when the metric is gone. Other alerts fire then: MeridianMetricMissing,
 # MeridianNodeDown and MeridianNothingScraped.
 #
-# `runbook_url` leads to a page for each alert: what it means, what to look at, what to do. The pages are in the folder
+# `runbook_url` links to a page for each alert: what it means, what to look at, what to do. The pages are in the folder
 # `alerts` beside this file; `meridian config new --alert-pages URL` writes the rules with another address for them.
 #
 # Look at a `warning` today, and at a `critical` alert now. Both fire where both apply; let Alertmanager inhibit:
@@ -51,11 +51,11 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.to }} is {{ humanizeDuration $value }} behind {{ $labels.from }}"
-          description: "Writes made in {{ $labels.from }} reach {{ $labels.to }} later than 1s after they were made. Reads in {{ $labels.to }} may be that stale; nothing is lost."
+          description: "Writes made in {{ $labels.from }} reach {{ $labels.to }} after more than 1s. Reads in {{ $labels.to }} may be that stale; nothing is lost."
           runbook: "If meridian_link_up of this link is 0, see MeridianLinkDown. Otherwise compare the rate of meridian_link_bytes_total with the bandwidth between the regions: at the limit, writes outrun the link; far below it, look at CPU and eviction in {{ $labels.to }}."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicationLagHigh.md"
 
-      # Users notice half a minute in every region.
+      # In any region, users notice a lag of half a minute.
       - alert: MeridianReplicationLagHigh
         expr: meridian:replication_lag_seconds:max > 30 unless meridian:link_paused_timestamp_seconds:max
         for: 15s
@@ -63,8 +63,8 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.to }} is {{ humanizeDuration $value }} behind {{ $labels.from }}"
-          description: "Writes made in {{ $labels.from }} reach {{ $labels.to }} later than 30s after they were made. Until then, deletes are kept as tombstones. Beyond their budget, {{ $labels.to }} will lose entries."
-          runbook: "As for the warning. Watch meridian_tombstones against memory.tombstone_budget and raise it if it would run out before the link is back. Do not restart nodes: that increases the amount of missing data."
+          description: "Writes made in {{ $labels.from }} reach {{ $labels.to }} after more than 30s. Until then, deletes are kept as tombstones. If those exceed their budget, {{ $labels.to }} will lose entries."
+          runbook: "Follow the steps for the warning. Compare meridian_tombstones with memory.tombstone_budget, and raise the budget if it would run out before the link is back. Do not restart nodes: that increases the amount of missing data."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicationLagHigh.md"
 
       - alert: MeridianLinkDown
@@ -74,8 +74,8 @@ groups:
           severity: critical
         annotations:
           summary: "The link from {{ $labels.from }} to {{ $labels.to }} is down"
-          description: "No gateway has held a connection for 10s. Both regions still serve reads and writes; {{ $labels.to }} no longer sees what {{ $labels.from }} writes."
-          runbook: "Read the log of the gateways of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from {{ $labels.to }} to the gateway of {{ $labels.from }} and back. The link resumes by itself; nothing needs to be restarted."
+          description: "No gateway has had a connection for 10s. Both regions still serve reads and writes; {{ $labels.to }} no longer sees what {{ $labels.from }} writes."
+          runbook: "Read the gateway logs of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from {{ $labels.to }} to the gateway of {{ $labels.from }} and back. The link resumes by itself; nothing needs to be restarted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianLinkDown.md"
 
       # Longer than most maintenance. Deletes are kept for the other region meanwhile, and their memory is limited.
@@ -85,14 +85,14 @@ groups:
           severity: warning
         annotations:
           summary: "The link from {{ $labels.from }} to {{ $labels.to }} has been paused for {{ humanizeDuration $value }}"
-          description: "An operator has paused it, and its other alerts are silent. The regions do not see each other's writes by this link."
+          description: "An operator has paused it, and its other alerts are silent. The regions do not see each other's writes through this link."
           runbook: "`meridian region status` shows the command that paused it. If the maintenance is over: `meridian region resume`."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianLinkPaused.md"
 
   - name: meridian-nodes
     interval: 5s
     rules:
-      # Half of the default of max_drift, so that there is time to act before a link holds.
+      # Half of the default of max_drift, so that there is time to act before a link is held.
       - alert: MeridianClockSkew
         expr: abs(meridian_clock_offset_seconds) > 0.25
         for: 30s
@@ -100,8 +100,8 @@ groups:
           severity: warning
         annotations:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ humanizeDuration $value }}"
-          description: "At clock.max_drift (500ms unless configured) the link between them holds. Until then the clock that is ahead wins conflicts that it should lose."
-          runbook: "Run `chronyc tracking` (or `timedatectl`) on both sides and correct the wrong one. If it differs from several peers, it is {{ $labels.instance }}."
+          description: "At clock.max_drift (500ms unless configured) the link between them is held. Until then the clock that is ahead wins conflicts that it should lose."
+          runbook: "Run `chronyc tracking` (or `timedatectl`) on both sides and correct the wrong one. If this fires for several peers, the wrong clock is on {{ $labels.instance }}."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianClockSkew.md"
 
       - alert: MeridianClockSkew
@@ -111,8 +111,8 @@ groups:
           severity: critical
         annotations:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.peer }} differ by {{ humanizeDuration $value }}"
-          description: "This is above the default of clock.max_drift: records stamped that far ahead are not applied, so the link holds and its lag grows. Nothing is dropped."
-          runbook: "Correct the wrong clock (`chronyc makestep` sets it at once). The link continues by itself when the clocks agree. Do not raise max_drift to get rid of this: the wrong clock would win every conflict."
+          description: "This is above the default of clock.max_drift: records stamped that far ahead are not applied, so the link is held and its lag grows. Nothing is dropped."
+          runbook: "Correct the wrong clock (`chronyc makestep` sets it at once). The link continues by itself when the clocks agree. Do not raise max_drift to silence this alert: the wrong clock would win every conflict."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianClockSkew.md"
 
       - alert: MeridianForgottenEarly
@@ -125,8 +125,8 @@ groups:
           runbook: "Find the region that is behind (meridian_replication_lag_seconds) and repair its link first. If there are simply many deletes, raise memory.tombstone_budget."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianForgottenEarly.md"
 
-      # Regions also differ after evictions, and after deletes that were forgotten early. That is expected, so the alert is
-      # silent then.
+      # Regions also differ after evictions, and after deletes that were forgotten early. That is expected, so the alert
+      # is silent then.
       - alert: MeridianRegionsDiffer
         expr: >-
           max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_slots_differing) > 0
@@ -136,7 +136,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.to }} differs from {{ $labels.from }} in {{ printf \"%.0f\" $value }} slots"
-          description: "Both were compared twice; neither has changed in between, and nothing was on its way. Reads in the two regions differ."
+          description: "Both were compared twice; neither has changed in between, and nothing was in transit. Reads in the two regions return different values."
           runbook: "`meridian region verify` names the keys, and with --repair it corrects them. This should not happen: keep the logs and report it."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionsDiffer.md"
 
@@ -146,7 +146,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The certificate of {{ $labels.instance }} for {{ $labels.purpose }} ends in {{ humanizeDuration $value }}"
+          summary: "The certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires in {{ humanizeDuration $value }}"
           description: "After that, no new connection can use it. Open connections continue until something breaks them, and then cannot be restored."
           runbook: "Replace the files of the certificate and its key. They are read within seconds, and nothing needs to be restarted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md"
@@ -156,7 +156,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The certificate of {{ $labels.instance }} for {{ $labels.purpose }} ends in {{ humanizeDuration $value }}"
+          summary: "The certificate of {{ $labels.instance }} for {{ $labels.purpose }} expires in {{ humanizeDuration $value }}"
           description: "After that, no new connection can use it. Open connections continue until something breaks them, and then cannot be restored."
           runbook: "Replace the files of the certificate and its key. They are read within seconds, and nothing needs to be restarted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md"
@@ -167,8 +167,8 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses its new certificate for {{ $labels.purpose }}"
-          description: "The new files cannot work, so the process still uses the former certificate. When that ends, connections fail."
-          runbook: "The log of the process says what is wrong, and with which file; so does `meridian config check` for its configuration."
+          description: "The new files are unusable, so the process still uses the previous certificate. When that expires, connections fail."
+          runbook: "The log of the process names the file and the problem. `meridian config check` reports the same for its configuration."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateRefused.md"
 
       - alert: MeridianNodeDown
@@ -179,7 +179,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "Prometheus could not read the metrics of this process for 15s: it is down, hung, or cut off."
-          runbook: "Ask its /health/live from the same host. If the process is gone, its log says why; in a region with replicas, another node has already taken over. Start it again."
+          runbook: "Request its /health/live from the same host. If the process is gone, its log says why; in a region with replicas, another node has already taken over. Start it again."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNodeDown.md"
 
       - alert: MeridianNothingScraped
@@ -193,8 +193,9 @@ groups:
           runbook: "Look at the Targets page of Prometheus: the job was renamed or its service discovery finds nothing."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNothingScraped.md"
 
-      # A metric of the last six hours is gone although another process still reports its counterpart: the other end of the
-      # link, or `up`. So removed regions and nodes cause no alert. MeridianNodeDown covers a whole process.
+      # A metric was reported in the last six hours and is now gone, although another process still reports its
+      # counterpart: the other end of the link, or `up`. So removed regions and nodes cause no alert. MeridianNodeDown
+      # covers a whole process.
       - alert: MeridianMetricMissing
         expr: >-
           label_replace(
@@ -223,14 +224,14 @@ groups:
         annotations:
           summary: "{{ $labels.metric }} is no longer reported{{ with $labels.to }} for {{ $labels.from }} to {{ . }}{{ end }}{{ with $labels.instance }} by {{ . }}{{ end }}{{ with $labels.peer }} for its peer {{ . }}{{ end }}"
           description: "It was reported within the last 6h. Alerts that depend on it cannot fire."
-          runbook: "For a link, see whether any gateway of the region that it leads to is up. For a process that answers, compare its version and its /metrics with those of another."
+          runbook: "For a link, check whether any gateway of the receiving region is up. For a process that answers, compare its version and its /metrics with those of another."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMetricMissing.md"
 
-  # The nodes of a region among themselves. Labels are those of the scrape: one instance per node.
+  # Alerts within a region. The labels come from the scrape: one instance per node.
   - name: meridian-cluster
     interval: 5s
     rules:
-      # If the primary fails now, it takes with it what it has acknowledged meanwhile.
+      # If the primary fails now, the writes that it has acknowledged since are lost.
       - alert: MeridianReplicaDown
         expr: meridian_replica_up == 0 and on (instance) meridian_cluster_primary == 1
         for: 30s
@@ -238,7 +239,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} does not feed its replica {{ $labels.replica }}"
-          description: "The shard has one replica less than it should. If its primary fails now, writes that no other replica or region has are lost."
+          description: "The shard has one replica fewer than it should. If its primary fails now, writes that no other replica or region has are lost."
           runbook: "`meridian cluster status` says whether the replica answers at all. If it does, its log says why it is not fed; if not, start it: it comes back by itself."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicaDown.md"
 
@@ -250,7 +251,7 @@ groups:
           severity: warning
         annotations:
           summary: "replica {{ $labels.replica }} of {{ $labels.instance }} is {{ humanizeDuration $value }} behind"
-          description: "If the primary fails now, writes of that time are lost. Writes that WAIT has confirmed are safe."
+          description: "If the primary fails now, writes from that period are lost. Writes that WAIT has confirmed are safe."
           runbook: "Look at the CPU and the network of the replica. A replica that has just joined or restarted copies everything first, and catches up by itself."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicaLagHigh.md"
 
@@ -275,7 +276,7 @@ groups:
         annotations:
           summary: "no gateway is attached to primary {{ $labels.instance }}"
           description: "Its writes reach no other region, and it receives none from them. Clients are still served."
-          runbook: "If all primaries of the region say so, no gateway runs: start one (`meridian gateway`). If one does, look at the network between it and the gateways, and at the gateways' logs: they name certificates that the bus refuses."
+          runbook: "If this fires for all primaries of the region, no gateway is running: start one (`meridian gateway`). If it fires for only one, look at the network between it and the gateways, and at the gateways' logs: they name certificates that the bus refuses."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNoGateway.md"
 
       # A gateway that is stopped on purpose announces it. This one did not.
@@ -286,8 +287,8 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} of the gateways of {{ with $labels.region }}{{ . }}{{ else }}a region{{ end }} failed and did not return"
-          description: "Links continue through the other gateways, of which there is now one less."
-          runbook: "`meridian cluster status` says which one. Start it again; its log says why it ended. One that is gone for good is forgotten after an hour."
+          description: "Links continue through the remaining gateways."
+          runbook: "`meridian cluster status` says which one. Start it again; its log says why it ended. A gateway that does not return is forgotten after an hour."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianGatewayLost.md"
 
       - alert: MeridianClusterMapsDisagree

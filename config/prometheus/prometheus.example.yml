@@ -1,7 +1,7 @@
-# Scrapes the three regions of ../regions on one machine. Elsewhere replace the targets or use service discovery. Keep the
-# job name, which the rules use, and the label `region`.
+# Scrapes the three regions of ../regions on one machine. For other deployments, replace the targets or use service
+# discovery. Keep the job name, which the rules use, and the label `region`.
 global:
-  # Lag changes within seconds. There are only some hundred series per process.
+  # Lag changes within seconds. There are only a few hundred series per process.
   scrape_interval: 5s
   scrape_timeout: 2s
   evaluation_interval: 5s
