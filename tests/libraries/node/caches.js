@@ -1,4 +1,4 @@
-/** Caches: a value is there, is found again and expires. */
+/** Caches: a value is stored, is read back and expires. */
 const { deepEqual, equal } = require('node:assert/strict');
 const catbox = require('@hapi/catbox');
 const { Engine } = require('@hapi/catbox-redis');
@@ -46,7 +46,7 @@ feature('cache-manager', async (server) => {
 });
 
 feature('cacheable', async (server) => {
-  // Two processes, each with a memory of its own, share what is in the server.
+  // Two processes, each with its own memory, share the data in the server.
   const [one, other] = [0, 0].map(() => new Cacheable({ secondary: keyvOf(server), nonBlocking: false, ttl: 60_000 }));
   const calls = [];
   const load = (cache) => cache.getOrSet('user', async () => ({ call: calls.push('load') }));
@@ -81,7 +81,7 @@ feature('unstorage', async (server) => {
   await storage.setItem('users:bob', 'Bob');
   deepEqual([await storage.getItem('users:ann'), await storage.hasItem('users:eve')], [{ name: 'Ann' }, false]);
   if (!server.isCluster) {
-    // In a cluster the library asks a single node for the keys, and asks one node for keys of several.
+    // In a cluster the library asks a single node for the keys, and asks one node for keys of several nodes.
     deepEqual((await storage.getKeys('users')).sort(), ['users:ann', 'users:bob']);
     deepEqual((await storage.getItems(['users:ann', 'users:bob'])).map((item) => item.value), [{ name: 'Ann' }, 'Bob']);
   }

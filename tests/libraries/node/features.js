@@ -1,8 +1,8 @@
 /**
  * What every feature needs: its registration, the server that it uses, and how to wait for a condition.
  *
- * A feature is an asynchronous function that does with a library what the users of that library do, and throws if a
- * value is wrong. `main.js` runs all of them at the same time, so each uses keys of its own.
+ * A feature is an asynchronous function that uses a library as an application would, and throws if a value is wrong.
+ * `main.js` runs all of them at the same time, so each uses keys of its own.
  */
 const { Redis, Cluster } = require('ioredis');
 
@@ -12,7 +12,7 @@ const features = new Map();
 const DEADLINE_MS = 20_000;
 
 const [host, port] = process.env.ADDRESS.split(':');
-/** `node`, `proxy` or `cluster`: only in a cluster do libraries use their cluster clients. */
+/** `node`, `proxy` or `cluster`: libraries use their cluster clients only in a cluster. */
 const way = process.env.WAY;
 
 /** The server under test, as one feature sees it. */
@@ -22,7 +22,7 @@ class Server {
   isCluster = way === 'cluster';
 
   constructor(feature) {
-    /** Begins the names of the feature's keys, and differs from run to run. */
+    /** The prefix of the feature's keys. It differs from run to run. */
     this.prefix = `${way}-${process.pid}:${feature}`;
   }
 
@@ -68,7 +68,7 @@ async function statuses(count, send) {
   return answers;
 }
 
-/** Serves an application of Express on a free port, and returns its address. */
+/** Serves an Express application on a free port, and returns its address. */
 async function serve(application) {
   const pages = application.listen(0, '127.0.0.1');
   await new Promise((resolve) => pages.once('listening', resolve));

@@ -31,7 +31,7 @@ async function run(name) {
   console.log(JSON.stringify([name, error]));
 }
 
-// Errors of libraries that nothing waits for. If they matter, the feature misses a value.
+// Unhandled errors of libraries. If they matter, the feature misses a value.
 process.on('unhandledRejection', () => {});
 process.on('uncaughtException', () => {});
 

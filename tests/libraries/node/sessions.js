@@ -1,4 +1,4 @@
-/** Sessions: a visitor is known again, another is not, and nobody is after the end of the session. */
+/** Sessions: a returning visitor is recognized, a different one is not, and an ended session is forgotten. */
 const { deepEqual } = require('node:assert/strict');
 const { RedisStore } = require('connect-redis');
 const express = require('express');

@@ -1,5 +1,5 @@
 <?php
-/** Caches: a value is there, is found again, is counted up and expires. */
+/** Caches: a value is stored, read back and incremented, and it expires. */
 
 use Illuminate\Cache\RedisStore;
 use Illuminate\Cache\Repository;
@@ -68,7 +68,7 @@ feature('Laravel cache', function (Server $server): void {
     $cache->put('count', 5, 60);
     same([$cache->increment('count', 2), $cache->decrement('count')], [7, 6]);
     if (!$server->isCluster) {
-        // In a cluster the library asks one node for keys of several.
+        // In a cluster the library asks one node for keys of several nodes.
         same($cache->putMany(['a' => ['one'], 'b' => 'two'], 60), true);
         same($cache->many(['a', 'absent', 'b']), ['a' => ['one'], 'absent' => null, 'b' => 'two']);
     }

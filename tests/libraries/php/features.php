@@ -2,8 +2,8 @@
 /**
  * What every feature needs: its registration, the server that it uses, checks, and processes that run side by side.
  *
- * A feature is a function that does with a library what the users of that library do, and throws if a value is wrong.
- * `main.php` runs all of them at the same time, so each uses keys of its own.
+ * A feature is a function that uses a library as an application would, and throws if a value is wrong. `main.php` runs
+ * all of them at the same time, so each uses keys of its own.
  */
 
 /** How long a condition may take to become true. It only ends features that hang. */
@@ -14,11 +14,11 @@ final class Server
 {
     public readonly string $host;
     public readonly int $port;
-    /** Only in a cluster do libraries use their cluster clients. */
+    /** Libraries use their cluster clients only in a cluster. */
     public readonly bool $isCluster;
-    /** Begins the names of the feature's keys, and differs from run to run. */
+    /** The prefix of the feature's keys. It differs from run to run. */
     public readonly string $prefix;
-    /** All clients of the extension. Where the server answers with an error, they throw nothing, but remember it. */
+    /** All clients of the extension. If the server answers with an error, they store it instead of throwing. */
     public array $clients = [];
 
     public function __construct(string $feature)

@@ -6,7 +6,7 @@
  * run; without any, all run. WAY says how to connect: `node`, `proxy` or `cluster`.
  */
 
-// The libraries are older than this PHP. What they do that is now deprecated is not the subject here.
+// The libraries are older than this PHP. Their deprecation warnings do not matter here.
 error_reporting(E_ALL & ~E_DEPRECATED & ~E_USER_DEPRECATED);
 set_error_handler(function (int $level, string $message, string $file, int $line): bool {
     if (error_reporting() & $level) {
@@ -19,7 +19,7 @@ foreach (['features', 'caches', 'limiters', 'locks', 'sessions'] as $part) {
     require __DIR__ . "/$part.php";
 }
 
-/** How long a feature may take. One that takes longer ends without a word. */
+/** How long a feature may take. One that takes longer ends silently. */
 const LIMIT_SECONDS = 45;
 
 /** Describes an error, its causes, what the server said, and the line of the feature. */

@@ -1,5 +1,5 @@
 <?php
-/** Sessions: a visitor is known again, another is not, and nobody is after the end of the session. */
+/** Sessions: a returning visitor is recognized, a different one is not, and an ended session is forgotten. */
 
 require_once 'Predis/autoload.php';
 
@@ -49,7 +49,7 @@ feature('PHP sessions with locking', function (Server $server): void {
     ini_set('redis.session.locking_enabled', 1);
     ini_set('redis.session.lock_retries', -1);
     useSessions();
-    // Requests of one visitor at the same time: each must see what the one before has written.
+    // Concurrent requests of one visitor: each must see what the previous one wrote.
     $count = function (): void {
         for ($request = 0; $request < 10; $request++) {
             request('eve-session', function () {

@@ -1,4 +1,4 @@
-"""Caches: a value is there, is found again, is counted up and expires.
+"""Caches: a value is stored, read back and incremented, and it expires.
 
 In a cluster, redis-py refuses MGET and the like for keys of several slots. Libraries that use them fail there with any
 server, so their functions for several keys are left out.
@@ -26,7 +26,7 @@ DJANGO, DJANGO_REDIS = 'django.core.cache.backends.redis.RedisCache', 'django_re
 
 
 def alias(backend, database=0):
-    """Returns Django's settings of a cache."""
+    """Returns Django's settings for a cache."""
     return {'BACKEND': backend, 'LOCATION': Server.url(database), 'KEY_PREFIX': f'{backend} {Server.run}'}
 
 
@@ -38,7 +38,7 @@ django.setup()
 
 
 def use_django_cache(cache):
-    """Uses the interface that all caches of Django have."""
+    """Uses the interface that all Django caches have."""
     pairs = {f'pair-{index}': {'index': index, 'text': 'ü'} for index in range(20)}
     equal(cache.get('a', 'nothing'), 'nothing')
     cache.set('a', [1, 2.5, None])
@@ -88,7 +88,7 @@ def django_redis_cache(_):
 
 @feature('django-redis incr')
 def django_redis_incr(_):
-    """Counts up from several threads. A library that reads and then writes would lose some."""
+    """Increments from several threads. A library that reads and then writes would lose increments."""
     caches['django-redis'].set('hits', 0)
 
     def count():

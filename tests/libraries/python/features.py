@@ -1,6 +1,6 @@
 """What every feature needs: its registration, the server that it uses, and how to wait for a condition.
 
-A feature is a function that does with a library what the users of that library do, and raises an error if a value is
+A feature is a function that uses a library as an application would, and raises an error if a value is
 wrong. `main.py` runs all of them at the same time, so each uses keys of its own.
 """
 
@@ -22,7 +22,7 @@ class Server:
     host, port = os.environ['ADDRESS'].rsplit(':', 1)
     port = int(port)
     way = os.environ['WAY']
-    """`node`, `proxy` or `cluster`: only in a cluster do libraries use their cluster clients."""
+    """`node`, `proxy` or `cluster`: libraries use their cluster clients only in a cluster."""
     is_cluster = way == 'cluster'
 
     run = f'{way}-{os.getpid()}'

@@ -1,6 +1,6 @@
 """Takes a lock again and again until standard input closes, and then prints how often.
 
-The holder counts up a value in the server with a read and a write. With two holders at a time, one of them would undo
+The holder increments a value in the server with a read and a write. With two holders at a time, one of them would undo
 what the other has counted. ADDRESS and WAY are as for `main.py`.
 """
 

@@ -13,7 +13,7 @@ from django.core.cache import caches
 from features import at_once, equal, feature
 
 SHORT, LONG = 1, 60
-"""Seconds until a lock expires: of a holder that dies, and of one that releases it."""
+"""Seconds until a lock expires, for a holder that dies and for one that releases it."""
 
 
 def use_lock(lock):
@@ -67,7 +67,7 @@ def django_redis_lock(_):
 
 @feature('dogpile.cache lock')
 def dogpile_lock(server):
-    """Two processes, here two regions, let a value be computed once."""
+    """Two processes, here two cache regions, compute a value only once."""
     backend = 'dogpile.cache.redis_cluster' if server.is_cluster else 'dogpile.cache.redis'
     arguments = {'url': server.url(), 'distributed_lock': True, 'thread_local_lock': False, 'lock_timeout': LONG}
     regions = [dogpile.cache.make_region().configure(backend, arguments=arguments) for _ in range(2)]
@@ -89,7 +89,7 @@ def dogpile_lock(server):
 
 @feature('aiocache RedLock')
 async def aiocache_red_lock(server):
-    """Only the holder releases the lock. Who waits longer than a lease goes on without it."""
+    """Only the holder releases the lock. A caller that waits longer than a lease continues without it."""
     cache = aiocache.Cache(aiocache.Cache.REDIS, endpoint=server.host, port=server.port, namespace=server.prefix)
     async with RedLock(cache, 'computed', lease=LONG):
         async with RedLock(cache, 'computed', lease=0.2):

@@ -22,7 +22,7 @@ from features import FEATURES, Server
 
 HERE = os.path.dirname(__file__)
 LIMIT_SECONDS = 45
-"""How long all features together may take. What has not ended by then is an error."""
+"""How long all features together may take. A feature that has not finished by then fails."""
 
 
 def run(name, function, results):
@@ -36,7 +36,7 @@ def run(name, function, results):
 
 
 def describe(error):
-    """Describes an error, its causes, and the line of the feature. Libraries hide the server's words in a cause."""
+    """Describes an error, its causes, and the line of the feature. Libraries hide the server's message in a cause."""
     lines = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename.startswith(HERE)]
     causes = []
     while error and error not in causes:

@@ -12,7 +12,7 @@ from features import equal, feature
 
 
 def celery_app(server, **settings):
-    """Returns an application of Celery whose keys differ from those of other features."""
+    """Returns a Celery application whose keys differ from those of other features."""
     options = {'global_keyprefix': server.prefix}
     app = Celery('jobs', broker=server.url(), backend=server.url(), set_as_current=False)
     app.conf.update(broker_transport_options=options, result_backend_transport_options=options, **settings)
@@ -34,7 +34,7 @@ def celery_tasks(server):
 
 @feature('Celery results')
 def celery_results(server):
-    """Reads the result of a task that somebody else has carried out."""
+    """Reads the result of a task that another worker has run."""
     app = celery_app(server)
     app.backend.store_result('task', {'sum': 5}, 'SUCCESS')
     equal(app.AsyncResult('task').get(timeout=20), {'sum': 5})
