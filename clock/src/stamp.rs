@@ -110,7 +110,7 @@ impl Incarnation {
     }
 
     /// Same as [`is_after`](Self::is_after), if the two are less than 256 lives apart. Returns `None` otherwise: the
-    /// caller may have missed some hundred lives, and should compare when each life began.
+    /// caller may have missed a few hundred lives, and should compare when each life began.
     pub const fn is_surely_after(self, other: Self) -> Option<bool> {
         const SURE: u16 = Incarnation::COUNT / 4;
         match self.0.wrapping_sub(other.0) & Self::MASK {

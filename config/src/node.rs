@@ -41,7 +41,7 @@ pub struct NodeConfig {
     pub limits: Limits,
     /// Memory limits and eviction.
     pub memory: Memory,
-    /// Who may connect.
+    /// Client authentication.
     pub auth: Auth,
     /// Encrypted client connections.
     pub tls: Tls,
@@ -309,7 +309,7 @@ pub enum MaxmemoryPolicy {
     VolatileTtl,
 }
 
-/// `[auth]`: who may connect.
+/// `[auth]`: client authentication.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Auth {

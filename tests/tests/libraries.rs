@@ -1,7 +1,7 @@
-//! Libraries that people put on top of Redis work with Meridian, or name what is missing.
+//! Libraries built on Redis work with Meridian, or name what is missing.
 //!
 //! [`FEATURES`] lists what was tried: caches, sessions, locks, rate limiters and queues in Python, Node.js and PHP. The
-//! programs in `tests/libraries` do with each library what its users do, and check the values. They run as plain
+//! programs in `tests/libraries` use each library as an application would, and check the values. They run as plain
 //! clients of a lone node, as plain clients of the proxy port of a region with several shards, and as clients of the
 //! cluster if the library can be one.
 //!
@@ -22,7 +22,8 @@ use meridian_tests::{Lab, fail_over, is_missing, node_js, of_one_node, python, u
 
 use self::{Access::*, Expected::Lacks, Language::*};
 
-/// A server answers so when a script calls a command that does not exist. Redis does not name the command there either.
+/// A server gives this answer when a script calls a command that does not exist. Redis does not name the command there
+/// either.
 const IN_SCRIPT: &str = "Unknown Redis command called from script";
 
 /// What was tried, and what is expected of it.
@@ -98,7 +99,7 @@ const ALL: Expected = Expected::Works(&[Node, Proxy, Cluster]);
 const PLAIN: Expected = Expected::Works(&[Node, Proxy]);
 
 impl Expected {
-    /// Returns whether the feature is tried in this way. What is missing is missing in all ways.
+    /// Returns whether the feature is tried in this way. A missing feature is missing in all of them.
     fn is_tried(&self, way: Access) -> bool {
         match self {
             Self::Works(ways) => ways.contains(&way),
@@ -139,7 +140,7 @@ enum Language {
 
 #[test]
 fn libraries_work_with_a_lone_node() {
-    // A lab of one node alone would have nothing to show, so there is no such lab.
+    // A lab cannot consist of a single node, so this one has a second region.
     with_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab| check(&[(Node, &lab.regions[0].addr)]));
 }
 
@@ -182,7 +183,7 @@ fn lock_has_one_holder_at_a_time_while_its_shard_fails_over() {
     });
 }
 
-/// What the holders of the lock count up.
+/// The counter that the lock holders increment.
 const COUNT: &str = "holders:count";
 /// How often the lock is held between two failovers.
 const HELD: u64 = 50;
@@ -197,7 +198,7 @@ fn cluster(replicas: &str) -> [&str; 5] {
 /// Runs all features in these ways, and compares the results with the table.
 fn check(ways: &[(Access, &str)]) -> Result<()> {
     let mut wrong = Vec::new();
-    // One language after another: their programs are short of processor time, and so would be the nodes.
+    // One language after another: run together, the programs and the nodes would be short of processor time.
     for language in [Python, NodeJs, Php].into_iter().filter(|language| !language.is_missing()) {
         thread::scope(|scope| {
             let runs: Vec<_> = ways.iter().map(|(way, addr)| scope.spawn(|| failures(language, *way, addr))).collect();
@@ -213,7 +214,7 @@ fn failures(language: Language, way: Access, address: &str) -> Vec<String> {
     let tried = FEATURES.iter().filter(|(of, _, expected)| *of == language && expected.is_tried(way));
     let mut program = language.program(way, address);
     if way != Node {
-        // Without names a program runs all that it has. So the table cannot lack any.
+        // Without names a program runs all its features, so none can be missing from the table.
         program.args(tried.clone().map(|(_, name, _)| *name));
     }
     let mut results = match run(&mut program) {
@@ -238,7 +239,7 @@ fn run(program: &mut Command) -> Result<BTreeMap<String, Option<String>>> {
     let complaints = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "the program ended with {}: {complaints}", output.status);
     let lines = output.stdout.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    lines.map(|line| serde_json::from_slice(line).context("the program printed something else than results")).collect()
+    lines.map(|line| serde_json::from_slice(line).context("the program printed something other than results")).collect()
 }
 
 /// A program whose threads take the same lock again and again.

@@ -25,7 +25,7 @@ pub fn until_stdin_closes() -> io::Result<()> {
     let watch = || {
         // An input that cannot be read counts as ended.
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
-        // A process may always signal itself. If that fails all the same, the exit below follows anyway.
+        // A process may always signal itself. If that still fails, the exit below follows.
         let _ = kill_process(getpid(), Signal::TERM);
         thread::sleep(limits::ORPHAN_GRACE);
         process::exit(1);

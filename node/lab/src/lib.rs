@@ -14,8 +14,8 @@
 //!   [`leash`]. Without `--dir` it removes its files too, except when it is killed.
 //! - It never interferes. A child that dies is reported and not restarted, since a lab is there to kill nodes, among
 //!   other things. `DIR/NAME.cmd` contains the command that starts the child by hand, on the same ports and with the
-//!   same state. The lab goes on, and ends with code 0 when it is told to end. It ends with code 1 if it did not become
-//!   ready, or if no child is left.
+//!   same state. The lab keeps running, and ends with code 0 when it is told to end. It ends with code 1 if it did not
+//!   become ready, or if no child is left.
 //!
 //! # Modules
 //! `args` has the command-line options, `plan` turns them into processes, `files` writes their configuration, and

@@ -1,8 +1,8 @@
 //! Reads the state of the processes of a lab: the status of each node and gateway, and the links of the WAN.
 //!
-//! The lab uses the same HTTP endpoints as everyone else, with one short connection per request, all at once. A process
-//! counts as not answering if its answer is late or has another form. Only the fields that the lab shows are parsed, so
-//! a status may gain new ones.
+//! The lab uses the same HTTP endpoints as any other client, with one short connection per request, all at once. A
+//! process counts as not answering if its answer is late or has another form. Only the fields that the lab shows are
+//! parsed, so a status may gain new ones.
 
 use std::net::SocketAddr;
 

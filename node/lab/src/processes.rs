@@ -165,7 +165,7 @@ impl Processes {
             .with_context(|| format!("cannot write {}", files.command.display()))
     }
 
-    /// Returns the next child that ends. Waits for ever if none is left.
+    /// Returns the next child that ends. Waits forever if none is left.
     pub(super) async fn next_ended(&mut self) -> Ended {
         loop {
             match self.watchers.join_next().await {

@@ -10,9 +10,9 @@ use bus::{
 /// How often the leader sends heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_millis(50);
 
-/// How long a follower waits for a heartbeat before it stands for election: a random time between these two, drawn anew
-/// for each attempt. The wait begins once voters are free to replace the leader, which takes the longer of the two
-/// times. With these values a new leader was elected 650 ms after the previous one had failed. Disk writes take
+/// How long a follower waits for a heartbeat before it stands for election: a random time between these two, drawn
+/// again for each attempt. The wait begins once voters are free to replace the leader, which takes the longer of the
+/// two times. With these values a new leader was elected 650 ms after the previous one had failed. Disk writes take
 /// additional time: see `elections`.
 pub const ELECTION: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(400));
 

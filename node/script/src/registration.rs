@@ -19,7 +19,7 @@ pub(crate) struct Loading {
 }
 
 impl Loading {
-    /// For a library that nobody has loaded before.
+    /// For a library that has not been loaded before.
     pub(crate) fn first() -> Self {
         Self { functions: Vec::new(), since: Some(Instant::now()) }
     }

@@ -1,4 +1,4 @@
-//! What scripts find in Lua: the globals, and tables that nobody can change.
+//! What scripts find in Lua: the globals, and read-only tables.
 //!
 //! Redis has changed Lua so that a table can be read-only. In an unchanged Lua, a table that scripts must not change is
 //! an empty one, its *front*. Its metatable leads reads to the real table, which scripts never get, and writes to an

@@ -16,7 +16,7 @@ pub struct Settings {
     pub set: BTreeMap<String, toml::Value>,
 }
 
-/// Sections that say how a node behaves, not where it is or who may connect.
+/// Sections that say how a node behaves, not where it is or which clients may connect.
 const SECTIONS: [&str; 7] = ["limits", "memory", "clock", "cluster", "gateway", "slowlog", "latency"];
 
 /// Keys in these sections that still depend on the machine.

@@ -18,7 +18,7 @@ use simulation::{World, WorldOptions};
 const TIME: Duration = Duration::from_secs(10);
 /// The numbers of regions, of shards per region, and of replicas per shard.
 const SHAPES: [(u8, u16, u16); 3] = [(3, 1, 0), (3, 1, 1), (3, 2, 1)];
-/// Factors for the pauses of clients. With the first, each region gets some hundred requests per second.
+/// Factors for the pauses of clients. With the first, each region gets a few hundred requests per second.
 const PACES: [u32; 3] = [1, 10, 100];
 
 fn main() {

@@ -62,7 +62,7 @@ fn each_record_arrives_once_directly_and_once_around_a_cut() {
         let around = arriving("around")?;
         ensure!(around == (KEYS, KEYS), "{around:?} records of {KEYS} writes around a cut");
         lab.wan.heal()?;
-        // The direct way starts before the relay ends; until then each record arrives twice.
+        // The direct route starts before the relay ends; until then each record arrives twice.
         let mut batch = 0;
         until("each record comes once", || {
             batch += 1;

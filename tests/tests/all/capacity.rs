@@ -8,7 +8,7 @@ use redis::{Commands, Connection, cmd};
 
 #[test]
 fn proxy_answers_a_hot_key_from_a_copy_that_writes_and_failovers_end() {
-    // With such an age, only an invalidation can end a copy in time.
+    // With this maximum age, only an invalidation can end a copy in time.
     let settings = ["--node-set=hotkeys.threshold=50", "--node-set=hotkeys.proxy_max_age=1h"];
     let region = ["--regions=a", "--primaries=2", "--replicas=1", "--node-set=cluster.proxy=127.0.0.1:0"];
     with_lab(&[&region[..], &settings].concat(), |lab| {

@@ -1,4 +1,4 @@
-//! The consistency suite: whole regions as real processes, a file for each question.
+//! The consistency suite: whole regions as real processes, one file for each topic.
 //!
 //! Most tests wait for processes that wait for one another. In one program they run side by side.
 

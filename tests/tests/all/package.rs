@@ -54,7 +54,7 @@ impl Root {
             ensure!(root.path(file).exists() && list.contains(file), "{file} is missing in a package");
         }
         let page = "usr/share/doc/meridian/alerts/MeridianLinkDown.md";
-        ensure!(root.path(page).exists(), "the address of the alerts' pages leads nowhere");
+        ensure!(root.path(page).exists(), "the link to the alert pages is broken");
         // The libraries that the program depends on, at their paths on this machine.
         let libraries = succeed(Command::new("ldd").arg(root.path("usr/bin/meridian")))?;
         for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {

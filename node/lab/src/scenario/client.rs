@@ -76,7 +76,7 @@ impl Client {
                 Err(Failure::Refused(error)) => error,
             };
             if start.elapsed() > limits::REFUSED_MAX {
-                // A node that is cut off refuses for ever, and does not know which node has replaced it.
+                // A node that is cut off refuses forever, and does not know which node has replaced it.
                 self.forget(key, node);
                 return Err(Failure::Refused(refused));
             }

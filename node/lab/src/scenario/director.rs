@@ -286,7 +286,7 @@ impl<'r, 'p> Director<'r, 'p> {
             self.restart(std::slice::from_ref(&name)).await?;
             let index = targets::index_of(self.run.plan, target.region.as_str())?;
             let well = time::timeout(limits::ROLL_MAX, self.clear_error_when_heard(index)).await;
-            well.with_context(|| format!("{} is not well after the restart of {name}", target.region))?;
+            well.with_context(|| format!("{} is not healthy after the restart of {name}", target.region))?;
         }
         Ok(())
     }

@@ -225,7 +225,7 @@ impl Stage<'_> {
 
     fn say(&mut self, style: Style, text: String) {
         if !self.args.json {
-            // The run goes on even if the terminal is gone.
+            // The run continues even if the terminal is gone.
             let _ = self.screen.say(&[Line::default().with(style, text)]);
         }
     }

@@ -144,21 +144,21 @@ impl<'a> Run<'a> {
         let (now, text) = (self.now(), text.into());
         if let Some(screen) = self.screen.borrow_mut().as_mut() {
             let time = format!("{:>7.1} s  ", now.as_secs_f64());
-            // The run goes on even if the terminal is gone.
+            // The run continues even if the terminal is gone.
             let _ = screen.say(&[Line::default().with(Style::Dim, time).with(style, text.clone())]);
         }
         self.events.borrow_mut().push((now, text));
     }
 
-    /// Records that a region may have lost writes that it acknowledged since `from`. The loss lasts until a look that
-    /// begins after `past` finds the region well again.
+    /// Records that a region may have lost writes that it acknowledged since `from`. The loss lasts until a check that
+    /// begins after `past` finds the region healthy again.
     pub(super) fn open_loss(&self, region: Place, from: Duration, whole: bool, past: Duration) {
         let losses = &mut self.history.borrow_mut().losses;
         losses.push(Loss { region, from, until: Duration::MAX, whole });
         self.open_losses.borrow_mut().push((losses.len() - 1, past));
     }
 
-    /// Marks the causes of all losses so far as past. A look that began earlier may still have seen a process that was
+    /// Marks the causes of all losses so far as past. A check that began earlier may still have seen a process that was
     /// about to die.
     pub(super) fn seal_losses(&self) {
         let now = self.now();

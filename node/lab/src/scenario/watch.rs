@@ -54,7 +54,7 @@ pub(super) async fn look(run: &Run<'_>) {
     note_misses(run, &snapshot).await;
 }
 
-/// Ends the losses of regions that are well, according to a look that began after the loss.
+/// Ends the losses of regions that are healthy, according to a check that began after the loss.
 fn close_losses(run: &Run<'_>, snapshot: &Snapshot, begun: Duration) {
     let now = run.now();
     let mut history = run.history.borrow_mut();

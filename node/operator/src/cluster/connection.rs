@@ -218,7 +218,7 @@ impl Caller {
         }
     }
 
-    /// Tells a node to go on without other nodes that are lost for good.
+    /// Tells a node to continue without other nodes that are permanently lost.
     ///
     /// # Errors
     /// [`OperateError`]

@@ -16,7 +16,7 @@ pub(super) const ATTEMPTS_MAX: usize = 40;
 /// request fails.
 pub(super) const LEADER_MAX: Duration = Duration::from_secs(15);
 
-/// How long a cluster may have no leader before it counts as unable to elect one. On slow disks an election takes some
+/// How long a cluster may have no leader before it counts as unable to elect one. On slow disks an election takes a few
 /// seconds.
 pub(super) const ELECTION_MAX: Duration = Duration::from_secs(6);
 

@@ -93,7 +93,7 @@ async fn find_left(map: &ClusterMap, caller: &Caller) -> anyhow::Result<Left> {
         let is_led = left.values().any(|group| group.is_led);
         if is_led && Instant::now() > until {
             bail!(
-                "the cluster has a leader and goes on by itself: remove lost nodes with `meridian cluster remove-node`"
+                "the cluster has a leader and needs no recovery: remove lost nodes with `meridian cluster remove-node`"
             );
         }
         leaderless = leaderless.filter(|_| !is_led).or_else(|| (!is_led).then(Instant::now));

@@ -167,7 +167,7 @@ impl Dialler {
         Ok(connection)
     }
 
-    /// Logs in with the first password that the node accepts. A node without a password accepts everyone.
+    /// Logs in with the first password that the node accepts. A node without a password accepts every client.
     async fn log_in(&self, connection: &mut Connection) -> Result<(), AskError> {
         let mut refused = Ok(());
         for password in &self.passwords {

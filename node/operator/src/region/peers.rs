@@ -63,8 +63,8 @@ pub struct RemoveArgs {
 /// Pause the links with a region, without removing it
 ///
 /// For maintenance of a region or of the network: nothing is sent there or accepted from there until `meridian region
-/// resume`. Its alerts are silent, `region status` shows since when and by whom it is paused, and the writes that it
-/// misses are kept for it, as during a cut.
+/// resume`. Its alerts are silent, `region status` shows when and by which command it was paused, and the writes that
+/// it misses are kept for it, as during a cut.
 #[derive(Debug, Args)]
 pub struct PauseArgs {
     /// The name of the region

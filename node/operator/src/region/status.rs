@@ -97,7 +97,7 @@ struct Peer {
     records_to_go: u64,
     /// How old its writes were that arrived last.
     delay_seconds: Option<f64>,
-    /// Since when the links are paused, in seconds since 1970, and by whom.
+    /// When the links were paused, in seconds since 1970, and by which command.
     paused: Option<(f64, String)>,
     /// The most bytes per second that are sent there.
     limit: Option<u64>,

@@ -269,7 +269,7 @@ impl<'call> Stack<'call> {
 
     pub(super) fn push_address(&mut self, address: usize) {
         self.grow();
-        // SAFETY: *slots*; nobody uses the address as a pointer.
+        // SAFETY: *slots*; the address is never used as a pointer.
         unsafe { lua_pushlightuserdata(self.lua, ptr::without_provenance_mut(address)) };
     }
 

@@ -88,7 +88,7 @@ impl State {
     }
 
     fn context(&self) -> &Context {
-        // SAFETY: it is released only in `drop`, and nobody has a mutable reference.
+        // SAFETY: it is released only in `drop`, and no mutable reference exists.
         unsafe { self.context.as_ref() }
     }
 

@@ -59,7 +59,7 @@ pub(crate) struct Request {
     pub(crate) attempt: u64,
     pub(crate) key: &'static [u8],
     pub(crate) command: Command,
-    /// Since when the request is held, in local time of the node.
+    /// When the request was first held, in local time of the node.
     pub(crate) held_since: Option<Duration>,
 }
 

@@ -168,7 +168,7 @@ impl Region {
         self.elect_anew(None);
     }
 
-    /// Elects a leader, even if the current one is well: this node, if it is able to lead.
+    /// Elects a leader, even if the current one is healthy: this node, if it is able to lead.
     pub(crate) fn elect_anew(&mut self, favoured: Option<usize>) {
         let able = |index: &usize| self.is_running((*index, process_run(self, *index))) && !self.is_isolated(*index);
         let able: Vec<usize> = (0..self.processes.len()).filter(able).collect();

@@ -168,9 +168,9 @@ pub struct Region {
     pub(crate) lost: BTreeSet<u64>,
     /// The arrival time of the last frame of a connection, by direction.
     pub(crate) last: BTreeMap<(u64, usize), Duration>,
-    /// The node that is cut off, and since when.
+    /// The node that is cut off, and when the cut began.
     pub(crate) cut_off: Option<(usize, Duration)>,
-    /// Since when each silent node has not answered.
+    /// When each silent node stopped answering.
     pub(crate) silent: BTreeMap<usize, Duration>,
     agenda: Agenda<Event>,
     /// The slots that the operator moved last.

@@ -84,7 +84,7 @@ pub(crate) struct Process {
     pub(crate) offered: Option<Epoch>,
     /// The other regions that the process knows.
     pub(crate) peers: Vec<Peer>,
-    /// Since when the process has held taken slots that the map has not confirmed.
+    /// When the process began to hold taken slots that the map has not confirmed.
     pub(crate) taken_at: Option<Duration>,
     /// The life that the process has begun as a primary, if any.
     pub(crate) speaks: Option<Life>,
