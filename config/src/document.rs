@@ -21,7 +21,7 @@ use toml::{
 };
 
 use crate::{
-    fault::{self, Fault, FaultKind, Place},
+    fault::{self, EntryLocation, Fault, FaultKind},
     report::{Problem, Problems},
 };
 
@@ -202,7 +202,7 @@ where
 /// One value.
 struct ValueReader<'a, 't> {
     value: &'a Value<'t>,
-    place: Place,
+    place: EntryLocation,
     left_out: &'a FaultyEntries,
 }
 
@@ -311,17 +311,17 @@ where
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
         let Some((_, value)) = self.rest.next() else { return Ok(None) };
-        let place = Place { entry: value.span().start, span: value.span(), name: self.name.to_owned() };
+        let place = EntryLocation { entry: value.span().start, span: value.span(), name: self.name.to_owned() };
         seed.deserialize(ValueReader { value, place, left_out: self.left_out }).map(Some)
     }
 }
 
-fn place_of_key(key: &Spanned<Cow<'_, str>>) -> Place {
-    Place { entry: key.span().start, span: key.span(), name: key.get_ref().to_string() }
+fn place_of_key(key: &Spanned<Cow<'_, str>>) -> EntryLocation {
+    EntryLocation { entry: key.span().start, span: key.span(), name: key.get_ref().to_string() }
 }
 
 /// Returns the position to report: the value itself, or the name of a table.
-fn place_of_value(key: &Spanned<Cow<'_, str>>, value: &Value<'_>) -> Place {
+fn place_of_value(key: &Spanned<Cow<'_, str>>, value: &Value<'_>) -> EntryLocation {
     let span = if value.get_ref().is_table() { key.span() } else { value.span() };
-    Place { span, ..place_of_key(key) }
+    EntryLocation { span, ..place_of_key(key) }
 }

@@ -14,12 +14,12 @@ use crate::report::Problem;
 #[derive(Debug)]
 pub(crate) struct Fault {
     pub(crate) kind: FaultKind,
-    pub(crate) place: Option<Place>,
+    pub(crate) place: Option<EntryLocation>,
 }
 
 /// The entry with the fault.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct EntryLocation {
     /// The start offset of the entry. It identifies the entry, since no two entries start at the same offset.
     pub(crate) entry: usize,
     /// The text to point at.
@@ -56,7 +56,7 @@ impl Fault {
     }
 
     /// Adds the position, unless a nested value has already set it.
-    pub(crate) fn or_at(mut self, place: impl FnOnce() -> Place) -> Self {
+    pub(crate) fn or_at(mut self, place: impl FnOnce() -> EntryLocation) -> Self {
         self.place.get_or_insert_with(place);
         self
     }

@@ -26,7 +26,7 @@ use std::{
 
 use anyhow::{Context, anyhow, ensure};
 use futures_util::future::try_join_all;
-use scenario::timeline::Way;
+use scenario::timeline::CutDirection;
 use tokio::io::AsyncWriteExt as _;
 
 use super::plan::Plan;
@@ -93,7 +93,7 @@ pub(super) fn enter() -> anyhow::Result<Infallible> {
 #[derive(Debug)]
 pub(super) struct Machines {
     addresses: BTreeMap<String, IpAddr>,
-    cuts: BTreeMap<String, Way>,
+    cuts: BTreeMap<String, CutDirection>,
 }
 
 impl Machines {
@@ -134,7 +134,7 @@ impl Machines {
     ///
     /// # Errors
     /// If a cable cannot be cut.
-    pub(super) async fn cut(&mut self, name: &str, way: Way) -> anyhow::Result<()> {
+    pub(super) async fn cut(&mut self, name: &str, way: CutDirection) -> anyhow::Result<()> {
         self.change(|cuts| cuts.insert(name.to_owned(), way)).await
     }
 
@@ -146,7 +146,10 @@ impl Machines {
         self.change(|cuts| cuts.remove(name)).await
     }
 
-    async fn change(&mut self, change: impl FnOnce(&mut BTreeMap<String, Way>) -> Option<Way>) -> anyhow::Result<()> {
+    async fn change(
+        &mut self,
+        change: impl FnOnce(&mut BTreeMap<String, CutDirection>) -> Option<CutDirection>,
+    ) -> anyhow::Result<()> {
         let before = self.lost();
         change(&mut self.cuts);
         let after = self.lost();
@@ -166,10 +169,12 @@ impl Machines {
 
     /// Returns the pairs of machines (from, to) between which all packets are lost.
     fn lost(&self) -> BTreeSet<(String, String)> {
-        let is_cut = |name: &String, ways: [Way; 2]| self.cuts.get(name).is_some_and(|way| ways.contains(way));
+        let is_cut = |name: &String, ways: [CutDirection; 2]| self.cuts.get(name).is_some_and(|way| ways.contains(way));
         let pairs = self.addresses.keys().flat_map(|from| self.addresses.keys().map(move |to| (from, to)));
         let is_lost = |(from, to): &(&String, &String)| {
-            from != to && (is_cut(from, [Way::Out, Way::Both]) || is_cut(to, [Way::In, Way::Both]))
+            from != to
+                && (is_cut(from, [CutDirection::Out, CutDirection::Both])
+                    || is_cut(to, [CutDirection::In, CutDirection::Both]))
         };
         pairs.filter(is_lost).map(|(from, to)| (from.clone(), to.clone())).collect()
     }
@@ -193,9 +198,9 @@ async fn ip(flags: &[&str], lines: &[String]) -> anyhow::Result<()> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::{Host, Machines, Way};
+    use super::{CutDirection, Host, Machines};
 
-    fn lost(cuts: &[(&str, Way)]) -> Vec<(String, String)> {
+    fn lost(cuts: &[(&str, CutDirection)]) -> Vec<(String, String)> {
         let hosts = [("a", Host::Node(0)), ("b", Host::Node(1)), ("g", Host::Gateway(0))];
         let addresses = hosts.map(|(name, host)| (name.to_owned(), host.address().into())).into();
         let cuts: BTreeMap<_, _> = cuts.iter().map(|(name, way)| ((*name).to_owned(), *way)).collect();
@@ -209,16 +214,16 @@ mod tests {
     #[test]
     fn packets_are_lost_only_in_the_direction_of_the_cut() {
         assert_eq!(lost(&[]), []);
-        assert_eq!(lost(&[("a", Way::Out)]), pairs(&[("a", "b"), ("a", "g")]));
-        assert_eq!(lost(&[("a", Way::In)]), pairs(&[("b", "a"), ("g", "a")]));
-        assert_eq!(lost(&[("a", Way::Both)]), pairs(&[("a", "b"), ("a", "g"), ("b", "a"), ("g", "a")]));
+        assert_eq!(lost(&[("a", CutDirection::Out)]), pairs(&[("a", "b"), ("a", "g")]));
+        assert_eq!(lost(&[("a", CutDirection::In)]), pairs(&[("b", "a"), ("g", "a")]));
+        assert_eq!(lost(&[("a", CutDirection::Both)]), pairs(&[("a", "b"), ("a", "g"), ("b", "a"), ("g", "a")]));
     }
 
     #[test]
     fn two_machines_stay_apart_while_either_is_cut_off() {
-        let both = lost(&[("a", Way::Out), ("b", Way::In)]);
+        let both = lost(&[("a", CutDirection::Out), ("b", CutDirection::In)]);
         assert_eq!(both, pairs(&[("a", "b"), ("a", "g"), ("g", "b")]));
-        assert!(lost(&[("b", Way::In)]).contains(&("a".to_owned(), "b".to_owned())));
+        assert!(lost(&[("b", CutDirection::In)]).contains(&("a".to_owned(), "b".to_owned())));
     }
 
     #[test]

@@ -35,7 +35,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
     limits::{BALLOT, ELECTION, ELECTION_CHECK_INTERVAL, WITNESS_WAIT},
-    network::{Answer, Network, Request},
+    network::{Network, RaftResponse, Request},
     store::Promises,
     types::{LogId, Member, Number, Types, Vote},
 };
@@ -202,14 +202,14 @@ impl Elections {
                 return if is_behind { Outcome::Behind } else { Outcome::TooFew };
             };
             match answer {
-                Ok(Answer::Vote(response)) if response.vote_granted && response.vote == ballot.vote => {
+                Ok(RaftResponse::Vote(response)) if response.vote_granted && response.vote == ballot.vote => {
                     granted.insert(number);
                 }
-                Ok(Answer::Vote(response)) if response.vote > ballot.vote => {
+                Ok(RaftResponse::Vote(response)) if response.vote > ballot.vote => {
                     self.adopt(&response).await;
                     return Outcome::Outbid;
                 }
-                Ok(Answer::Vote(response)) => is_behind |= response.last_log_id > request.last_log_id,
+                Ok(RaftResponse::Vote(response)) => is_behind |= response.last_log_id > request.last_log_id,
                 _ => {}
             }
         }

@@ -72,7 +72,7 @@ use self::{
         ENTRIES_KEPT, ENTRIES_PER_MESSAGE, ENTRIES_PER_SNAPSHOT, ENTRIES_WAIT, HEARTBEAT, LEADER_PAUSE, PROPOSAL_MAX,
         SNAPSHOT_MAX,
     },
-    network::{Answer, Failure, Message, Network, Request},
+    network::{Failure, Message, Network, RaftResponse, Request},
     store::{Disk, LogStore, MapMachine, Promises},
     types::{Member, Number, Proposal, Snapshot, StorageError, Types},
 };
@@ -367,8 +367,8 @@ impl ControlPlane {
             let patience = until.saturating_duration_since(Instant::now());
             let leader = Member { id: leader.id, bus: leader.bus };
             match self.network.ask(&leader, Request::Propose(command), patience).await {
-                Ok(Answer::Proposed(outcome)) => Attempt::Done(outcome),
-                Ok(Answer::NotLeader) | Err(Failure::Stopped | Failure::Misdirected) => Attempt::NotTaken,
+                Ok(RaftResponse::Proposed(outcome)) => Attempt::Done(outcome),
+                Ok(RaftResponse::NotLeader) | Err(Failure::Stopped | Failure::Misdirected) => Attempt::NotTaken,
                 Err(Failure::Call(error)) if !error.was_sent() => Attempt::NotTaken,
                 Ok(_) | Err(_) => Attempt::Failed(ProposeError::Undecided),
             }
@@ -391,7 +391,7 @@ impl ControlPlane {
                 format::decode::<ClusterMap>(map)?;
             }
             let is_taken = to == self.me && !self.is_of_the_lost(&request);
-            let answer = if is_taken { self.carry_out(request).await } else { Answer::Misdirected };
+            let answer = if is_taken { self.carry_out(request).await } else { RaftResponse::Misdirected };
             format::encode(&answer).map_err(|_| Malformed)
         })
     }
@@ -403,77 +403,81 @@ impl ControlPlane {
         });
     }
 
-    async fn carry_out(&self, request: Request) -> Answer {
+    async fn carry_out(&self, request: Request) -> RaftResponse {
         match request {
             Request::Append(request) => self.append(request).await,
             Request::Vote(request) => self.vote(request).await,
             Request::Snapshot { vote, meta, map, format: _ } => {
                 let snapshot = Snapshot { meta, snapshot: Box::new(map) };
                 let Ok(response) = self.raft.install_full_snapshot(vote, snapshot).await else {
-                    return Answer::Stopped;
+                    return RaftResponse::Stopped;
                 };
                 self.heard.hear();
-                self.once_written(Answer::Snapshot(response.vote), self.promises.until_all_written()).await
+                self.once_written(RaftResponse::Snapshot(response.vote), self.promises.until_all_written()).await
             }
             Request::Propose(command) => match self.decide(command, None, Instant::now() + PROPOSAL_MAX).await {
-                Attempt::Done(outcome) => Answer::Proposed(outcome),
-                Attempt::NotTaken => Answer::NotLeader,
-                Attempt::Failed(ProposeError::Stopped) => Answer::Stopped,
-                Attempt::Failed(_) => Answer::Undecided,
+                Attempt::Done(outcome) => RaftResponse::Proposed(outcome),
+                Attempt::NotTaken => RaftResponse::NotLeader,
+                Attempt::Failed(ProposeError::Stopped) => RaftResponse::Stopped,
+                Attempt::Failed(_) => RaftResponse::Undecided,
             },
         }
     }
 
     /// Answers a leader. The answer that this node has the entries waits until they are on its disk; that it hears the
     /// leader is recorded at once.
-    async fn append(&self, request: AppendEntriesRequest<Types>) -> Answer {
+    async fn append(&self, request: AppendEntriesRequest<Types>) -> RaftResponse {
         let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
-        let Ok(response) = self.raft.append_entries(request).await else { return Answer::Stopped };
+        let Ok(response) = self.raft.append_entries(request).await else { return RaftResponse::Stopped };
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             self.heard.hear();
         }
         let Some(claimed) = last.or(before).filter(|_| response.is_success()) else {
-            return Answer::Append(response);
+            return RaftResponse::Append(response);
         };
         let has = match timeout(ENTRIES_WAIT, self.promises.until_has(&claimed)).await {
             // openraft has no answer for "no entries at all", so a leader whose log begins here gets no answer yet.
             Err(_) if last.is_some() && before.is_some_and(|before| self.promises.has(&before)) => {
-                return Answer::Append(AppendEntriesResponse::PartialSuccess(before));
+                return RaftResponse::Append(AppendEntriesResponse::PartialSuccess(before));
             }
             // Keep waiting: a leader that has given up asks again.
             Err(_) => timeout(HEARTBEAT, self.promises.until_has(&claimed)).await,
             has => has,
         };
         match has {
-            Ok(Ok(true)) => Answer::Append(response),
-            Ok(Err(_)) => Answer::Stopped,
+            Ok(Ok(true)) => RaftResponse::Append(response),
+            Ok(Err(_)) => RaftResponse::Stopped,
             // Another leader has replaced the entries, or the caller has stopped waiting.
-            Ok(Ok(false)) | Err(_) => Answer::Undecided,
+            Ok(Ok(false)) | Err(_) => RaftResponse::Undecided,
         }
     }
 
     /// Answers a node that stands for election.
-    async fn vote(&self, request: VoteRequest<Number>) -> Answer {
+    async fn vote(&self, request: VoteRequest<Number>) -> RaftResponse {
         if let Some(own) = self.heard.outbids(&request.vote) {
-            return Answer::Vote(VoteResponse::new(own, self.promises.last_entry(), false));
+            return RaftResponse::Vote(VoteResponse::new(own, self.promises.last_entry(), false));
         }
         match self.raft.vote(request).await {
             Ok(response) if response.vote_granted => {
                 self.heard.hear();
-                self.once_written(Answer::Vote(response), self.promises.until_voted()).await
+                self.once_written(RaftResponse::Vote(response), self.promises.until_voted()).await
             }
-            Ok(response) => Answer::Vote(response),
-            Err(_) => Answer::Stopped,
+            Ok(response) => RaftResponse::Vote(response),
+            Err(_) => RaftResponse::Stopped,
         }
     }
 
     /// Gives an answer once everything that it promises is on the disk.
-    async fn once_written(&self, answer: Answer, written: impl Future<Output = Result<(), StorageError>>) -> Answer {
+    async fn once_written(
+        &self,
+        answer: RaftResponse,
+        written: impl Future<Output = Result<(), StorageError>>,
+    ) -> RaftResponse {
         match timeout(ANSWER_MAX, written).await {
             Ok(Ok(())) => answer,
-            Ok(Err(_)) => Answer::Stopped,
+            Ok(Err(_)) => RaftResponse::Stopped,
             // The caller has stopped waiting.
-            Err(_) => Answer::Undecided,
+            Err(_) => RaftResponse::Undecided,
         }
     }
 

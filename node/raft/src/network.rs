@@ -62,7 +62,7 @@ pub(super) enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum RaftResponse {
     Append(AppendEntriesResponse<Number>),
     Vote(VoteResponse<Number>),
     Snapshot(Vote),
@@ -158,11 +158,11 @@ pub(super) struct Network {
 
 impl Network {
     /// Sends a request to a member, and returns the answer.
-    pub(super) async fn ask(&self, to: &Member, request: Request, patience: Duration) -> Result<Answer, Failure> {
+    pub(super) async fn ask(&self, to: &Member, request: Request, patience: Duration) -> Result<RaftResponse, Failure> {
         let peer = self.bus.peer(self.addresses.of(to));
         match peer.call(Channel::Raft, &Message { to: to.id, request }, patience).await? {
-            Answer::Stopped => Err(Failure::Stopped),
-            Answer::Misdirected => Err(Failure::Misdirected),
+            RaftResponse::Stopped => Err(Failure::Stopped),
+            RaftResponse::Misdirected => Err(Failure::Misdirected),
             answer => Ok(answer),
         }
     }
@@ -213,12 +213,12 @@ impl RaftNetwork<Types> for Client {
         let entries = request.entries.len() as u64;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         match self.network.ask(&self.member, Request::Append(request), option.hard_ttl()).await {
-            Ok(Answer::Append(AppendEntriesResponse::Success)) if is_part => match last {
+            Ok(RaftResponse::Append(AppendEntriesResponse::Success)) if is_part => match last {
                 Some(_) => Ok(AppendEntriesResponse::PartialSuccess(last)),
                 // The log begins with the entries that are held back. openraft tries again.
                 None => Err(NetworkError::new(&Failure::HeldBack).into()),
             },
-            Ok(Answer::Append(response)) => Ok(response),
+            Ok(RaftResponse::Append(response)) => Ok(response),
             // Send half as many entries. Entries that were read from the log fit into a message, but those in memory
             // may not.
             Err(Failure::Call(CallError::TooLong(_))) => {
@@ -235,7 +235,7 @@ impl RaftNetwork<Types> for Client {
     ) -> Result<VoteResponse<Number>, RpcError> {
         match self.network.ask(&self.member, Request::Vote(request), option.hard_ttl()).await {
             // A candidate that counts votes relies on its own vote as well, so that has to be on the disk.
-            Ok(Answer::Vote(response)) => match self.network.promises.until_voted().await {
+            Ok(RaftResponse::Vote(response)) => match self.network.promises.until_voted().await {
                 Ok(()) => Ok(response),
                 Err(_) => Err(Unreachable::new(&Failure::Stuck).into()),
             },
@@ -256,7 +256,7 @@ impl RaftNetwork<Types> for Client {
             answer = self.network.ask(&self.member, request, SNAPSHOT_MAX) => answer,
         };
         match answer {
-            Ok(Answer::Snapshot(vote)) => Ok(SnapshotResponse::new(vote)),
+            Ok(RaftResponse::Snapshot(vote)) => Ok(SnapshotResponse::new(vote)),
             other => Err(Unreachable::new(&failure(other)).into()),
         }
     }
@@ -268,13 +268,13 @@ impl RaftNetwork<Types> for Client {
 
 /// Classifies a failure: openraft leaves an unreachable member alone for a while, but repeats a request without an
 /// answer.
-fn rpc_error(answer: Result<Answer, Failure>) -> RpcError {
+fn rpc_error(answer: Result<RaftResponse, Failure>) -> RpcError {
     match failure(answer) {
         error @ Failure::Call(CallError::Timeout | CallError::Lost) => NetworkError::new(&error).into(),
         error => Unreachable::new(&error).into(),
     }
 }
 
-fn failure(answer: Result<Answer, Failure>) -> Failure {
+fn failure(answer: Result<RaftResponse, Failure>) -> Failure {
     answer.err().unwrap_or(Failure::Confused)
 }

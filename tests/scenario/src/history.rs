@@ -18,7 +18,7 @@ use serde::{Serialize, Serializer};
 
 /// A region, by its index in the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub struct Place(pub u8);
+pub struct RegionIndex(pub u8);
 
 /// A client, by its number in the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -39,7 +39,7 @@ pub enum Kind {
     /// A register that all regions use.
     Shared,
     /// A register that one region uses.
-    Own(Place),
+    Own(RegionIndex),
     /// A counter.
     Counter,
     /// A value whose expiry changes.
@@ -61,7 +61,7 @@ pub struct Operation {
     /// The client.
     pub client: ClientId,
     /// The region that the client asked.
-    pub region: Place,
+    pub region: RegionIndex,
     /// The key.
     pub key: Key,
     /// When the client sent the command.
@@ -127,7 +127,7 @@ pub enum Found {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Last {
     /// The region.
-    pub region: Place,
+    pub region: RegionIndex,
     /// The key.
     pub key: Key,
     /// The value; `None` if the key is absent.
@@ -140,7 +140,7 @@ pub struct Last {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Loss {
     /// The region.
-    pub region: Place,
+    pub region: RegionIndex,
     /// The start: writes and reads from this time on may be lost.
     #[serde(serialize_with = "seconds")]
     pub from: Duration,
@@ -172,9 +172,9 @@ pub struct History {
     /// The state of all keys at the end.
     pub last: Vec<Last>,
     /// The regions that are compared at the end.
-    pub judged: Vec<Place>,
+    pub judged: Vec<RegionIndex>,
     /// Regions that have evicted keys or forgotten stamps early. Keys that are missing there are not lost.
-    pub may_miss: Vec<Place>,
+    pub may_miss: Vec<RegionIndex>,
     /// Losses that faults may have caused.
     pub losses: Vec<Loss>,
     /// The clock offsets, in the order of the regions; regions without an entry have right clocks.
@@ -221,24 +221,24 @@ impl Operation {
 
 impl Loss {
     /// Returns whether an operation between these times may have been lost.
-    pub fn covers(&self, region: Place, from: Duration, to: Duration) -> bool {
+    pub fn covers(&self, region: RegionIndex, from: Duration, to: Duration) -> bool {
         self.region == region && from <= self.until && to >= self.from
     }
 }
 
 impl History {
     /// Returns the name of a region.
-    pub fn name(&self, region: Place) -> &str {
+    pub fn name(&self, region: RegionIndex) -> &str {
         self.regions.get(usize::from(region.0)).map_or("?", String::as_str)
     }
 
     /// Returns whether a region may have lost an operation that it executed between these times.
-    pub fn may_be_lost(&self, region: Place, from: Duration, to: Duration) -> bool {
+    pub fn may_be_lost(&self, region: RegionIndex, from: Duration, to: Duration) -> bool {
         self.losses.iter().any(|loss| loss.covers(region, from, to))
     }
 
     /// Returns whether a region may have lost something between the time it was known and a later time.
-    pub fn may_be_forgotten(&self, region: Place, known: Duration, later: Duration) -> bool {
+    pub fn may_be_forgotten(&self, region: RegionIndex, known: Duration, later: Duration) -> bool {
         let of_region = self.losses.iter().filter(|loss| loss.region == region);
         let mut within = of_region.filter(|loss| known <= loss.until && later >= loss.from);
         within.any(|loss| loss.whole || known >= loss.from)
@@ -252,7 +252,7 @@ impl History {
     }
 
     /// Returns the clock offsets of a region.
-    pub fn skew(&self, region: Place) -> Skew {
+    pub fn skew(&self, region: RegionIndex) -> Skew {
         self.skews.get(usize::from(region.0)).copied().unwrap_or_default()
     }
 
@@ -262,7 +262,7 @@ impl History {
     }
 
     /// Returns the longest period before `end` in which no client operation succeeded in a region.
-    pub fn longest_pause(&self, region: Place, end: Duration) -> Duration {
+    pub fn longest_pause(&self, region: RegionIndex, end: Duration) -> Duration {
         let done = self.operations.iter().filter(|operation| operation.region == region && operation.is_done());
         let mut times: Vec<_> = done.map(|operation| operation.returned.min(end)).collect();
         times.extend([Duration::ZERO, end]);

@@ -21,7 +21,7 @@ use serde::Deserialize;
 
 use crate::{
     document::{no_region, out_of_range},
-    history::{ClientId, Key, Kind, Place, ValueId},
+    history::{ClientId, Key, Kind, RegionIndex, ValueId},
     limits,
 };
 
@@ -114,7 +114,7 @@ pub enum Ask {
     /// `INCR`.
     Increment,
     /// `SET`, followed by a read in another region that waits for the token.
-    Follow(ValueId, Place),
+    Follow(ValueId, RegionIndex),
 }
 
 impl Load {
@@ -138,7 +138,7 @@ impl Load {
     }
 
     /// Returns all keys that clients in these regions may use.
-    pub fn all_keys(&self, regions: &[Place]) -> Vec<Key> {
+    pub fn all_keys(&self, regions: &[RegionIndex]) -> Vec<Key> {
         let shared = (0..self.keys).map(|number| Key { kind: Kind::Shared, number });
         let fewer = move |kind| (0..self.fewer()).map(move |number| Key { kind, number });
         let own = regions.iter().flat_map(|region| fewer(Kind::Own(*region)));
@@ -166,17 +166,17 @@ impl Mix {
 pub struct Requests {
     load: Load,
     client: ClientId,
-    region: Place,
+    region: RegionIndex,
     /// The regions in which it may read its own writes.
-    others: Vec<Place>,
+    others: Vec<RegionIndex>,
     random: Pcg64Mcg,
     written: u32,
 }
 
 impl Requests {
     /// Creates the requests of a client in a region. The same seed gives the same requests.
-    pub fn new(load: &Load, seed: u64, client: ClientId, region: Place, regions: usize) -> Self {
-        let places = (0..regions).filter_map(|index| u8::try_from(index).ok()).map(Place);
+    pub fn new(load: &Load, seed: u64, client: ClientId, region: RegionIndex, regions: usize) -> Self {
+        let places = (0..regions).filter_map(|index| u8::try_from(index).ok()).map(RegionIndex);
         let random = Pcg64Mcg::seed_from_u64(seed.wrapping_mul(1 << 16).wrapping_add(client.0.into()));
         let others = places.filter(|place| *place != region).collect();
         Self { load: load.clone(), client, region, others, random, written: 0 }
@@ -254,10 +254,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{Ask, Load, Requests};
-    use crate::history::{ClientId, Kind, Place};
+    use crate::history::{ClientId, Kind, RegionIndex};
 
     fn requests(load: &Load, seed: u64, client: u16) -> Vec<super::Request> {
-        let mut requests = Requests::new(load, seed, ClientId(client), Place(0), 2);
+        let mut requests = Requests::new(load, seed, ClientId(client), RegionIndex(0), 2);
         (0..2_000).map(|_| requests.next_request()).collect()
     }
 
@@ -279,7 +279,7 @@ mod tests {
         });
         let values: Vec<_> = values.collect();
         assert_eq!(values.iter().collect::<BTreeSet<_>>().len(), values.len());
-        let keys: BTreeSet<_> = load.all_keys(&[Place(0)]).into_iter().collect();
+        let keys: BTreeSet<_> = load.all_keys(&[RegionIndex(0)]).into_iter().collect();
         assert!(asked.iter().all(|request| keys.contains(&request.key)));
     }
 

@@ -15,7 +15,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::history::{Action, Found, History, Kind, Operation, Place, ValueId};
+use crate::history::{Action, Found, History, Kind, Operation, RegionIndex, ValueId};
 
 /// How far stamps may be ahead of their own clock: after a restart they begin above the persisted clock mark, which is
 /// 400 ms ahead.
@@ -27,7 +27,7 @@ pub struct Order<'a> {
     history: &'a History,
     writes: BTreeMap<ValueId, &'a Operation>,
     /// The earliest time at which each region had certainly seen each value.
-    seen: BTreeMap<(Place, ValueId), Duration>,
+    seen: BTreeMap<(RegionIndex, ValueId), Duration>,
 }
 
 impl<'a> Order<'a> {
@@ -106,7 +106,7 @@ impl<'a> Order<'a> {
 mod tests {
     use super::{Operation, Order};
     use crate::{
-        history::{History, Loss, Place, Skew},
+        history::{History, Loss, RegionIndex, Skew},
         oracles::testing::{HERE, HistoryBuilder, THERE},
     };
 
@@ -174,7 +174,7 @@ mod tests {
         assert!(is_before(&scribe.history));
         scribe.history.skews = vec![Skew { most_ms: 10, ..Skew::default() }, Skew::default()];
         assert!(!is_before(&scribe.history));
-        assert_eq!(scribe.history.skew(Place(7)), Skew::default());
+        assert_eq!(scribe.history.skew(RegionIndex(7)), Skew::default());
     }
 
     fn scribe_time(ms: u64) -> std::time::Duration {

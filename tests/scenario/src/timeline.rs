@@ -64,7 +64,7 @@ pub enum Deed {
     /// Restarts processes one after another, each when the previous one is ready.
     Roll(Target),
     /// Cuts processes off from all others.
-    Cut(Target, Way),
+    Cut(Target, CutDirection),
     /// Leaves processes only this share of their processor time.
     Slow(Target, Percent),
     /// Ends `Cut` and `Slow`.
@@ -114,7 +114,7 @@ pub enum LinkChange {
 
 /// The direction in which a process is cut off from other processes. Clients can always reach it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum CutDirection {
     /// Everything that others send to the process is lost.
     In,
     /// Everything that the process sends is lost.
@@ -279,9 +279,9 @@ fn names_link(text: &str) -> bool {
 /// Parses a target, optionally followed by a direction.
 fn cut(text: &str) -> Result<Deed, InvalidEvent> {
     let (target, way) = match text.rsplit_once(char::is_whitespace) {
-        Some((target, "in")) => (target, Way::In),
-        Some((target, "out")) => (target, Way::Out),
-        _ => (text, Way::Both),
+        Some((target, "in")) => (target, CutDirection::In),
+        Some((target, "out")) => (target, CutDirection::Out),
+        _ => (text, CutDirection::Both),
     };
     let target: Target = target.trim().parse()?;
     // For a whole region this would also cut its processes off from each other.
@@ -369,7 +369,7 @@ impl fmt::Display for Deed {
     }
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for CutDirection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::In => " in",

@@ -9,7 +9,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use node_core::slot::Slot;
-use scenario::history::{ClientId, Found, Key, Kind, Place, ValueId};
+use scenario::history::{ClientId, Found, Key, Kind, RegionIndex, ValueId};
 
 /// How many keys there are of each kind, and of [`Kind::Own`] in each region.
 pub(crate) const SHARED: u32 = 12;
@@ -29,7 +29,7 @@ const BLOCKS: [u16; 2] = [4_096, 12_288];
 /// All keys with their names.
 static KEYS: LazyLock<BTreeMap<Key, &'static [u8]>> = LazyLock::new(|| {
     let kind = |kind, count| (0..count).map(move |number| Key { kind, number });
-    let own = (0..REGIONS_MAX).flat_map(|place| kind(Kind::Own(Place(place)), OWN));
+    let own = (0..REGIONS_MAX).flat_map(|place| kind(Kind::Own(RegionIndex(place)), OWN));
     let keys =
         kind(Kind::Shared, SHARED).chain(own).chain(kind(Kind::Counter, COUNTERS)).chain(kind(Kind::Expiring, FADING));
     let keys: Vec<Key> = keys.collect();

@@ -100,14 +100,14 @@ impl Gateway {
         let (region, dir) = (&lab.regions[0], lab.dir.path());
         let node: toml::Table = fs::read_to_string(dir.join(format!("{}.toml", region.nodes[0].name)))?.parse()?;
         let seed = node["cluster"]["listen"].as_str().context("a node has no bus")?.to_owned();
-        let [bus, admin, nobody] = free_addresses()?;
+        let [bus, admin, unused] = free_addresses()?;
         let files = format!("cert = \"certs/{0}.pem\"\nkey = \"certs/{0}.key\"\nca = \"certs/ca.pem\"\n", region.name);
         let config = format!(
             "region = {{ name = \"{}\", id = {} }}\n\
              [gateway]\nname = \"{name}\"\n{files}\
              [cluster]\nlisten = \"{bus}\"\nseeds = [\"{seed}\"]\n{files}\
              [admin]\nlisten = \"{admin}\"\n\
-             [[peer]]\nregion = \"elsewhere\"\nid = 9\naddr = \"{nobody}\"\n",
+             [[peer]]\nregion = \"elsewhere\"\nid = 9\naddr = \"{unused}\"\n",
             region.name, region.id
         );
         let file = dir.join(format!("gateway-{file_name}.toml"));

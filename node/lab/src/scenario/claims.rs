@@ -2,7 +2,7 @@
 
 use scenario::{
     expectation::{Expectation, Lag, When},
-    history::Place,
+    history::RegionIndex,
     verdict::{Claim, Verdict},
 };
 
@@ -97,7 +97,7 @@ fn lag_over_run(run: &Run<'_>, lag: &Lag, claim: &str) -> Claim {
 }
 
 /// Returns the links that a bound applies to: those that it names, or those between judged regions.
-fn links(run: &Run<'_>, lag: &Lag) -> Vec<(Place, Place)> {
+fn links(run: &Run<'_>, lag: &Lag) -> Vec<(RegionIndex, RegionIndex)> {
     match &lag.on {
         Some(link) => {
             let place = |name: &config::RegionName| run.place(name.as_str());
@@ -106,14 +106,14 @@ fn links(run: &Run<'_>, lag: &Lag) -> Vec<(Place, Place)> {
         None => {
             let judged = run.history.borrow().judged.clone();
             let others =
-                |from: Place| judged.clone().into_iter().filter(move |to| *to != from).map(move |to| (from, to));
+                |from: RegionIndex| judged.clone().into_iter().filter(move |to| *to != from).map(move |to| (from, to));
             judged.iter().flat_map(|from| others(*from)).collect()
         }
     }
 }
 
 /// Returns whether a bound holds for all links. It does not hold for a link of unknown lag, neither below nor above.
-fn holds(sample: &Sample, lag: &Lag, links: &[(Place, Place)]) -> bool {
+fn holds(sample: &Sample, lag: &Lag, links: &[(RegionIndex, RegionIndex)]) -> bool {
     let bound = lag.bound.as_secs_f64();
     let one = |link| match sample.lags.get(link).copied().flatten() {
         Some(seconds) if lag.below => seconds < bound,
@@ -124,7 +124,7 @@ fn holds(sample: &Sample, lag: &Lag, links: &[(Place, Place)]) -> bool {
 }
 
 /// Returns the lag that decides: the greatest for an upper bound, the smallest for a lower one.
-fn extreme(sample: &Sample, lag: &Lag, links: &[(Place, Place)]) -> String {
+fn extreme(sample: &Sample, lag: &Lag, links: &[(RegionIndex, RegionIndex)]) -> String {
     let known: Vec<_> = links.iter().map(|link| sample.lags.get(link).copied().flatten()).collect();
     let decisive = if lag.below { f64::max } else { f64::min };
     match known.into_iter().collect::<Option<Vec<_>>>().and_then(|lags| lags.into_iter().reduce(decisive)) {

@@ -44,7 +44,7 @@ pub(super) struct Client {
 
 /// A reply, and the node that sent it.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct RoutedReply {
     pub(super) value: Value,
     pub(super) node: SocketAddr,
 }
@@ -59,7 +59,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Failure`].
-    pub(super) async fn run(&mut self, key: &str, words: &[&str]) -> Result<Answer, Failure> {
+    pub(super) async fn run(&mut self, key: &str, words: &[&str]) -> Result<RoutedReply, Failure> {
         let start = Instant::now();
         let mut is_asking = false;
         for attempt in 0.. {
@@ -67,7 +67,7 @@ impl Client {
             let refused = match self.run_at(node, words, is_asking, limits::ANSWER_MAX).await {
                 Ok(value) => {
                     self.places.insert(key.to_owned(), node);
-                    return Ok(Answer { value, node });
+                    return Ok(RoutedReply { value, node });
                 }
                 Err(Failure::Unknown(error)) => {
                     self.forget(key, node);

@@ -15,8 +15,8 @@ use operator::terminal::Style;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use scenario::{
     Deed, Event, Part, Target,
-    history::Place,
-    timeline::{Percent, Way, Weight},
+    history::RegionIndex,
+    timeline::{CutDirection, Percent, Weight},
 };
 use tokio::{net::TcpStream, time};
 
@@ -201,7 +201,7 @@ impl<'r, 'p> Director<'r, 'p> {
     }
 
     /// Cuts processes off. They may be replaced, and then lose their last moments, as if they hung.
-    async fn cut(&mut self, target: &Target, way: Way) -> anyhow::Result<()> {
+    async fn cut(&mut self, target: &Target, way: CutDirection) -> anyhow::Result<()> {
         let names = self.impair(target).await?;
         for name in &names {
             self.machines()?.cut(name, way).await?;
@@ -305,7 +305,7 @@ impl<'r, 'p> Director<'r, 'p> {
             let gateways = snapshot.gateways_of(plan, index).iter();
             let attached = gateways.map(|gateway| gateway.as_ref().map_or(0, |gateway| gateway.attached()));
             let are_known = attached.into_iter().all(|attached| attached == region.nodes.len());
-            let place = u8::try_from(index).map(Place).expect("limits::REGIONS fits");
+            let place = u8::try_from(index).map(RegionIndex).expect("limits::REGIONS fits");
             if missing.is_empty() && are_known && watch::is_well(self.run, &snapshot, place) {
                 return;
             }

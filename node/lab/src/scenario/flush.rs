@@ -1,7 +1,7 @@
 //! Runs FLUSHALL at all primaries of a region, as one operation on every key.
 
 use operator::terminal::Style;
-use scenario::history::{Action, ClientId, Operation, Outcome, Place};
+use scenario::history::{Action, ClientId, Operation, Outcome, RegionIndex};
 
 use super::{client::Client, limits, run::Run, targets};
 
@@ -21,7 +21,7 @@ pub(super) async fn flush(run: &Run<'_>, region: &str) -> anyhow::Result<()> {
             outcome = Outcome::Unknown(error.to_string());
         }
     }
-    let (region, returned) = (Place(u8::try_from(index)?), run.now());
+    let (region, returned) = (RegionIndex(u8::try_from(index)?), run.now());
     for key in run.scenario.load.all_keys(&run.places()) {
         let (client, action, outcome) = (ClientId(u16::MAX), Action::Flush, outcome.clone());
         run.note(Operation { client, region, key, called, returned, action, outcome });

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node_core::resp::Value;
 use scenario::{
-    history::{Action, ClientId, Found, Key, Operation, Outcome, Place, ValueId},
+    history::{Action, ClientId, Found, Key, Operation, Outcome, RegionIndex, ValueId},
     load::{Ask, Request, Requests},
 };
 use tokio::time::{self, MissedTickBehavior};
@@ -19,7 +19,7 @@ use super::{
 /// Runs all clients until the load is over.
 pub(super) async fn drive(run: &Run<'_>) {
     let load = &run.scenario.load;
-    let has_clients = |place: &Place| load.has_clients(&run.plan.regions[usize::from(place.0)].name);
+    let has_clients = |place: &RegionIndex| load.has_clients(&run.plan.regions[usize::from(place.0)].name);
     let regions = run.places().into_iter().filter(has_clients);
     let clients = regions.flat_map(|region| (0..load.clients).map(move |_| region)).zip(0..);
     join_all(clients.map(|(region, number)| Driver::new(run, region, ClientId(number)).drive())).await;
@@ -29,14 +29,14 @@ pub(super) async fn drive(run: &Run<'_>) {
 struct Driver<'a> {
     run: &'a Run<'a>,
     id: ClientId,
-    region: Place,
+    region: RegionIndex,
     requests: Requests,
     /// A client of each region. Only reads that follow a write use another region than their own.
     clients: Vec<Client>,
 }
 
 impl<'a> Driver<'a> {
-    fn new(run: &'a Run<'a>, region: Place, id: ClientId) -> Self {
+    fn new(run: &'a Run<'a>, region: RegionIndex, id: ClientId) -> Self {
         let regions = &run.plan.regions;
         let requests = Requests::new(&run.scenario.load, run.seed, id, region, regions.len());
         let nodes = |index: usize| regions[index].nodes.iter().map(|node| node.redis).collect();
@@ -82,7 +82,7 @@ impl<'a> Driver<'a> {
     /// Runs a command, and records the outcome. Returns the node that answered.
     async fn in_region(
         &mut self,
-        region: Place,
+        region: RegionIndex,
         key: Key,
         action: Action,
         words: &[&str],
@@ -95,14 +95,14 @@ impl<'a> Driver<'a> {
         node
     }
 
-    fn note(&self, region: Place, key: Key, called: Duration, action: Action, outcome: Outcome) {
+    fn note(&self, region: RegionIndex, key: Key, called: Duration, action: Action, outcome: Outcome) {
         let returned = self.run.now();
         self.run.note(Operation { client: self.id, region, key, called, returned, action, outcome });
     }
 
     /// Writes a value in the client's own region, and reads it in another once that region has reached the write's
     /// token.
-    async fn follow(&mut self, key: Key, name: &str, value: ValueId, to: Place) {
+    async fn follow(&mut self, key: Key, name: &str, value: ValueId, to: RegionIndex) {
         let size = self.run.scenario.load.value_size.as_usize();
         let set = Action::Set(value, None);
         let taken = self.in_region(self.region, key, set, &["SET", name, &value.text(size)]).await;

@@ -13,7 +13,7 @@ use node_core::{
     cluster::{ClusterMap, Shard, ShardId},
     slot::Slot,
 };
-use scenario::history::{History, Key, Place};
+use scenario::history::{History, Key, RegionIndex};
 
 use super::{
     run::Run,
@@ -44,7 +44,7 @@ pub(super) async fn record_possible_losses(
         // If the roles in the region are unknown, each of the processes may be a primary.
         let whole = targets::shards(run, region).await.map_or(Some(true), bereft);
         if let Some(whole) = whole {
-            lose(run, Place(u8::try_from(region)?), whole, ended);
+            lose(run, RegionIndex(u8::try_from(region)?), whole, ended);
         }
     }
     Ok(())
@@ -52,7 +52,7 @@ pub(super) async fn record_possible_losses(
 
 /// Records what may be lost with primaries that were replaced without handing over since the last look at this region.
 /// `begun` is when the present look began.
-pub(super) fn record_replacements(run: &Run<'_>, region: Place, map: &ClusterMap, begun: Duration) {
+pub(super) fn record_replacements(run: &Run<'_>, region: RegionIndex, map: &ClusterMap, begun: Duration) {
     let former = {
         let mut maps = run.maps.borrow_mut();
         // The node with the latest map may not have answered this time.
@@ -79,7 +79,7 @@ fn owner(map: &ClusterMap, key: Key) -> Option<ShardId> {
 }
 
 /// Returns when a region last answered a request for one of these keys, up to this time.
-fn last_served(history: &History, region: Place, until: Duration, is_of_shard: impl Fn(Key) -> bool) -> Duration {
+fn last_served(history: &History, region: RegionIndex, until: Duration, is_of_shard: impl Fn(Key) -> bool) -> Duration {
     let mut latest = history.operations.iter().rev();
     let served = latest.find(|operation| {
         let is_answered = operation.region == region && operation.is_done() && operation.returned <= until;
@@ -88,7 +88,7 @@ fn last_served(history: &History, region: Place, until: Duration, is_of_shard: i
     served.map_or(Duration::ZERO, |operation| operation.returned)
 }
 
-fn lose(run: &Run<'_>, region: Place, whole: bool, ended: Option<Duration>) {
+fn lose(run: &Run<'_>, region: RegionIndex, whole: bool, ended: Option<Duration>) {
     let (now, window) = (ended.unwrap_or_else(|| run.now()), run.scenario.loss_window);
     // If the lag of its links is unknown, everything may be lost.
     let unsent = if whole { run.lag_out_of(region).map_or(now, |lag| lag + window) } else { window };
@@ -102,7 +102,7 @@ mod tests {
         cluster::{Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run, ShardId},
         slot::Slot,
     };
-    use scenario::history::{Action, ClientId, History, Key, Kind, Operation, Outcome, Place};
+    use scenario::history::{Action, ClientId, History, Key, Kind, Operation, Outcome, RegionIndex};
 
     use super::{Duration, failed, last_served};
 
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn last_answer_counts_only_from_the_shard_and_before_its_replacement() {
         let ms = Duration::from_millis;
-        let [here, there] = [Place(0), Place(1)];
+        let [here, there] = [RegionIndex(0), RegionIndex(1)];
         let key = |number| Key { kind: Kind::Shared, number };
         let answered = |region, number, returned, outcome| Operation {
             client: ClientId(0),

@@ -12,7 +12,7 @@ use node_core::cluster::ClusterMap;
 use operator::terminal::{Line, Screen, Style};
 use scenario::{
     Scenario,
-    history::{History, Loss, Operation, Place, Skew},
+    history::{History, Loss, Operation, RegionIndex, Skew},
     limits::OPERATIONS_MAX,
 };
 use tokio::time::Instant;
@@ -37,7 +37,7 @@ pub(super) struct Run<'a> {
     pub(super) open_losses: RefCell<Vec<(usize, Duration)>>,
     pub(super) samples: RefCell<Vec<Sample>>,
     /// The latest map of each region, and when the last look that found it began.
-    pub(super) maps: RefCell<BTreeMap<Place, (Duration, ClusterMap)>>,
+    pub(super) maps: RefCell<BTreeMap<RegionIndex, (Duration, ClusterMap)>>,
     /// The events of the run with their times, for the trace.
     pub(super) events: RefCell<Vec<(Duration, String)>>,
     /// The claims of the timeline.
@@ -54,7 +54,7 @@ pub(super) struct Run<'a> {
 pub(super) struct Sample {
     pub(super) at: Duration,
     /// The lag of each link in seconds, by the places of its regions; `None` if it is unknown.
-    pub(super) lags: BTreeMap<(Place, Place), Option<f64>>,
+    pub(super) lags: BTreeMap<(RegionIndex, RegionIndex), Option<f64>>,
 }
 
 impl<'a> Run<'a> {
@@ -65,7 +65,7 @@ impl<'a> Run<'a> {
             Skew { least_ms: ms.min(0), most_ms: ms.max(0), back_ms: 0 }
         });
         let judged = scenario.judged();
-        let places = (0..).map(Place).zip(&plan.regions);
+        let places = (0..).map(RegionIndex).zip(&plan.regions);
         let is_judged = |name: &str| judged.iter().any(|judged| judged.as_str() == name);
         let history = History {
             regions: plan.regions.iter().map(|region| region.name.clone()).collect(),
@@ -129,14 +129,14 @@ impl<'a> Run<'a> {
     }
 
     /// Returns the place of a region.
-    pub(super) fn place(&self, name: &str) -> Option<Place> {
+    pub(super) fn place(&self, name: &str) -> Option<RegionIndex> {
         let index = self.plan.regions.iter().position(|region| region.name == name)?;
-        u8::try_from(index).ok().map(Place)
+        u8::try_from(index).ok().map(RegionIndex)
     }
 
     /// Returns the places of all regions.
-    pub(super) fn places(&self) -> Vec<Place> {
-        (0..).map(Place).take(self.plan.regions.len()).collect()
+    pub(super) fn places(&self) -> Vec<RegionIndex> {
+        (0..).map(RegionIndex).take(self.plan.regions.len()).collect()
     }
 
     /// Shows an event with its time, and records it.
@@ -152,7 +152,7 @@ impl<'a> Run<'a> {
 
     /// Records that a region may have lost writes that it acknowledged since `from`. The loss lasts until a check that
     /// begins after `past` finds the region healthy again.
-    pub(super) fn open_loss(&self, region: Place, from: Duration, whole: bool, past: Duration) {
+    pub(super) fn open_loss(&self, region: RegionIndex, from: Duration, whole: bool, past: Duration) {
         let losses = &mut self.history.borrow_mut().losses;
         losses.push(Loss { region, from, until: Duration::MAX, whole });
         self.open_losses.borrow_mut().push((losses.len() - 1, past));
@@ -167,7 +167,7 @@ impl<'a> Run<'a> {
 
     /// Returns the greatest lag of the links that leave a region, as of the last look; `None` if the lag of any is
     /// unknown.
-    pub(super) fn lag_out_of(&self, region: Place) -> Option<Duration> {
+    pub(super) fn lag_out_of(&self, region: RegionIndex) -> Option<Duration> {
         let samples = self.samples.borrow();
         let last = samples.last()?;
         let out = last.lags.iter().filter(|((from, _), _)| *from == region);

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use node_core::resp::Value;
 use scenario::{
     expectation::Expectation,
-    history::{Found, Key, Last, Place},
+    history::{Found, Key, Last, RegionIndex},
 };
 use tokio::time;
 
@@ -116,13 +116,13 @@ fn describe(run: &Run<'_>, held: &[Vec<Last>], index: usize, count: usize) -> St
 
 /// Reads the keys of a region.
 struct Reader {
-    region: Place,
+    region: RegionIndex,
     name: String,
     client: Client,
 }
 
 impl Reader {
-    fn new(run: &Run<'_>, region: Place) -> Self {
+    fn new(run: &Run<'_>, region: RegionIndex) -> Self {
         let plan = &run.plan.regions[usize::from(region.0)];
         let client = Client::new(plan.nodes.iter().map(|node| node.redis).collect());
         Self { region, name: plan.name.clone(), client }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use operator::terminal::Style;
-use scenario::history::Place;
+use scenario::history::RegionIndex;
 use tokio::time::{self, Instant, MissedTickBehavior};
 
 use super::{
@@ -43,7 +43,7 @@ pub(super) async fn watch(run: &Run<'_>, alerts: Option<&Prometheus>) {
 pub(super) async fn look(run: &Run<'_>) {
     let begun = run.now();
     let snapshot = Snapshot::take(run.plan, run.clusters).await;
-    let place = |index: usize| u8::try_from(index).map(Place).expect("limits::REGIONS fits");
+    let place = |index: usize| u8::try_from(index).map(RegionIndex).expect("limits::REGIONS fits");
     let lag = |(from, to)| ((place(from), place(to)), Link::between(run.plan, &snapshot, from, to).lag());
     let sample = Sample { at: run.now(), lags: run.plan.pairs().map(lag).collect() };
     run.samples.borrow_mut().push(sample);
@@ -70,7 +70,7 @@ fn close_losses(run: &Run<'_>, snapshot: &Snapshot, begun: Duration) {
 
 /// Returns whether each shard of a region has a primary that runs and again holds everything. A primary that is cut off
 /// or slow does not count, since it may still be replaced.
-pub(super) fn is_well(run: &Run<'_>, snapshot: &Snapshot, region: Place) -> bool {
+pub(super) fn is_well(run: &Run<'_>, snapshot: &Snapshot, region: RegionIndex) -> bool {
     let primaries = snapshot.named_primaries(run.plan, region.0.into());
     let is_well = |(node, status): &(&NodePlan, Option<&Status>)| {
         run.is_fit(&node.name) && status.is_some_and(|status| status.complete)

@@ -45,7 +45,7 @@ impl ChangeArgs {
             Self { yes: true, .. } => Consent::Given,
             Self { dry_run: true, .. } => Consent::DryRun,
             _ if io::stdin().is_terminal() => Consent::Asked,
-            _ => Consent::Nobody,
+            _ => Consent::NoTerminal,
         }
     }
 }
@@ -60,7 +60,7 @@ pub(crate) enum Consent {
     /// A person is asked.
     Asked,
     /// There is no terminal on which to ask.
-    Nobody,
+    NoTerminal,
 }
 
 /// The plan of a change.
@@ -116,7 +116,9 @@ impl Output {
         match consent {
             Consent::Given => Ok(true),
             Consent::DryRun => Ok(false),
-            Consent::Nobody => Err(UsageError::new("there is no terminal to ask at: give --yes to go ahead").into()),
+            Consent::NoTerminal => {
+                Err(UsageError::new("there is no terminal to ask at: give --yes to go ahead").into())
+            }
             Consent::Asked => match ask()? {
                 true => Ok(true),
                 false => bail!("nothing was changed"),
@@ -222,7 +224,7 @@ mod tests {
         let plan = Plan { lines: Vec::new(), json: serde_json::json!({ "moves": 1 }) };
         assert!(output.agree(&plan, Consent::Given).unwrap());
         assert!(!output.agree(&plan, Consent::DryRun).unwrap());
-        assert!(output.agree(&plan, Consent::Nobody).unwrap_err().is::<UsageError>());
+        assert!(output.agree(&plan, Consent::NoTerminal).unwrap_err().is::<UsageError>());
         // The plan is shown in every case.
         assert!(sink.lines().len() == 3 && sink.lines().iter().all(|line| line["plan"]["moves"] == 1));
     }

@@ -84,10 +84,10 @@ impl Survival {
                 Line::default().with(Style::Warn, text)
             }
             _ => {
-                let who = if self.gateways.is_empty() { "" } else { ", one of them a gateway" };
+                let witness = if self.gateways.is_empty() { "" } else { ", one of them a gateway" };
                 let spare = self.spare();
                 let text = format!(
-                    "{voters} voters{who}: the cluster survives the failure of {}.",
+                    "{voters} voters{witness}: the cluster survives the failure of {}.",
                     if spare == 0 { "none of them now".to_owned() } else { format!("any {spare} of them") }
                 );
                 Line::default().with(if spare == 0 { Style::Warn } else { Style::Dim }, text)

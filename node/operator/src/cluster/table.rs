@@ -52,7 +52,7 @@ pub(super) enum FindError {
         "there is no node {0}: give its id, the first {min} digits of it or more, or its address",
         min = limits::ID_DIGITS_MIN
     )]
-    Nobody(String),
+    NoMatch(String),
     /// Several nodes match.
     #[error("there are {1} nodes whose id begins with {0}: give more of it")]
     Several(String, usize),
@@ -65,7 +65,7 @@ pub(super) fn find(map: &ClusterMap, text: &str) -> Result<NodeId, FindError> {
     let found = map.nodes().filter(|(id, node)| begins(id) || is_at(&node.addresses)).map(|(id, _)| id);
     match found.collect::<Vec<_>>()[..] {
         [node] => Ok(node),
-        [] => Err(FindError::Nobody(text.to_owned())),
+        [] => Err(FindError::NoMatch(text.to_owned())),
         ref several => Err(FindError::Several(text.to_owned(), several.len())),
     }
 }
@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(find(&map, &first.addresses.bus()), Ok(first.id));
         // All ids here begin with the same digits. Three digits are too few in any case.
         assert_eq!(find(&map, "aaaa"), Err(FindError::Several("aaaa".to_owned(), 2)));
-        assert_eq!(find(&map, "aaa"), Err(FindError::Nobody("aaa".to_owned())));
+        assert_eq!(find(&map, "aaa"), Err(FindError::NoMatch("aaa".to_owned())));
         assert!(find(&map, "").is_err());
     }
 }

@@ -41,7 +41,7 @@ async fn a_refused_founding_changes_nothing() {
     let region = Region::start(3).await;
     let error = region.create(&["--replicas", "1"], Consent::Given).await.unwrap_err();
     assert!(error.is::<UsageError>(), "{error}");
-    let error = region.create(&[], Consent::Nobody).await.unwrap_err();
+    let error = region.create(&[], Consent::NoTerminal).await.unwrap_err();
     assert!(error.is::<UsageError>(), "{error}");
     let original = region.world().introductions[2].clone();
     region.world().introductions[2].keys = 5;

@@ -11,13 +11,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::Finding;
 use crate::{
-    history::{Action, Found, History, Key, Kind, Operation, Outcome, Place, ValueId},
+    history::{Action, Found, History, Key, Kind, Operation, Outcome, RegionIndex, ValueId},
     order::Order,
 };
 
 /// Reports every value that returns after another one in the same region.
 pub fn judge(history: &History, _: &Order<'_>) -> Finding {
-    let mut groups: BTreeMap<(Place, Key), Vec<Observation<'_>>> = BTreeMap::new();
+    let mut groups: BTreeMap<(RegionIndex, Key), Vec<Observation<'_>>> = BTreeMap::new();
     for operation in &history.operations {
         if let Some(found) = sight(operation) {
             groups.entry((operation.region, operation.key)).or_default().push(Observation { found, operation });
@@ -57,7 +57,7 @@ fn sight(operation: &Operation) -> Option<Option<ValueId>> {
 /// Judges one key in one region. `expiries` has the earliest time at which a value may have expired on any node.
 fn judge_one(
     history: &History,
-    region: Place,
+    region: RegionIndex,
     mut sights: Vec<Observation<'_>>,
     expiries: &BTreeMap<ValueId, Duration>,
     finding: &mut Finding,
@@ -103,7 +103,7 @@ fn judge_one(
 }
 
 /// Returns whether the observation in between proves nothing.
-fn is_excused(history: &History, region: Place, sight: &Observation<'_>, misses: bool, later: Duration) -> bool {
+fn is_excused(history: &History, region: RegionIndex, sight: &Observation<'_>, misses: bool, later: Duration) -> bool {
     let Operation { called, returned, .. } = *sight.operation;
     match sight.found {
         None => misses || history.may_be_lost(region, called, returned),

@@ -13,7 +13,7 @@ use node_core::slot::Slot;
 
 use super::Finding;
 use crate::{
-    history::{Action, Found, History, Key, Kind, Operation, Outcome, Place, ValueId},
+    history::{Action, Found, History, Key, Kind, Operation, Outcome, RegionIndex, ValueId},
     linearizable::{self, is_linearizable},
     order::Order,
 };
@@ -58,7 +58,7 @@ fn slot(key: Key) -> Slot {
 }
 
 /// Returns the first time at which a region may have lost a write.
-fn first_death(history: &History, region: Place) -> Duration {
+fn first_death(history: &History, region: RegionIndex) -> Duration {
     let deaths = history.losses.iter().filter(|loss| loss.region == region).map(|loss| loss.from);
     deaths.min().unwrap_or(Duration::MAX)
 }
@@ -66,7 +66,7 @@ fn first_death(history: &History, region: Place) -> Duration {
 /// Converts an operation for the search; `None` if it proves nothing. A failure may undo an operation that returned
 /// after it, so that operation counts as unanswered. A FLUSHALL of another region takes effect when its link delivers
 /// it, or never, if the value here is newer.
-fn told(operation: &Operation, region: Place, death: Duration) -> Option<linearizable::Operation> {
+fn told(operation: &Operation, region: RegionIndex, death: Duration) -> Option<linearizable::Operation> {
     let is_known = operation.is_done() && operation.returned < death && operation.region == region;
     let action = match (&operation.action, &operation.outcome) {
         (_, Outcome::Refused(_)) => return None,

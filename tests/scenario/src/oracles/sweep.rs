@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::Finding;
 use crate::{
-    history::{Action, History, Key, Operation, Place},
+    history::{Action, History, Key, Operation, RegionIndex},
     order::Order,
 };
 
@@ -31,7 +31,7 @@ pub(super) fn older_reads<'a>(
     what: &str,
 ) -> Finding {
     let mut finding = Finding::default();
-    let mut groups: BTreeMap<(Place, Key), Vec<&Operation>> = BTreeMap::new();
+    let mut groups: BTreeMap<(RegionIndex, Key), Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         groups.entry((operation.region, operation.key)).or_default().push(operation);
     }
@@ -41,7 +41,7 @@ pub(super) fn older_reads<'a>(
         let mut reads: Vec<_> = operations.into_iter().filter(|operation| operation.read().is_some()).collect();
         reads.sort_by_key(|read| read.called);
         let mut bars = bars.into_iter().peekable();
-        let mut best: BTreeMap<(Place, bool), Bar<'_>> = BTreeMap::new();
+        let mut best: BTreeMap<(RegionIndex, bool), Bar<'_>> = BTreeMap::new();
         for read in reads {
             while let Some(bar) = bars.next_if(|bar| bar.known < read.called) {
                 let kept = best.entry((bar.write.region, bar.write.action == Action::Flush)).or_insert(bar);

@@ -5,12 +5,12 @@ use std::{ops::Range, time::Duration};
 
 use super::Finding;
 use crate::{
-    history::{Action, ClientId, Found, History, Key, Kind, Last, Operation, Outcome, Place, ValueId},
+    history::{Action, ClientId, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId},
     order::Order,
 };
 
-pub(crate) const HERE: Place = Place(0);
-pub(crate) const THERE: Place = Place(1);
+pub(crate) const HERE: RegionIndex = RegionIndex(0);
+pub(crate) const THERE: RegionIndex = RegionIndex(1);
 pub(crate) const KEY: Key = Key { kind: Kind::Shared, number: 0 };
 pub(crate) const OWN: Key = Key { kind: Kind::Own(HERE), number: 0 };
 pub(crate) const COUNTER: Key = Key { kind: Kind::Counter, number: 0 };
@@ -43,33 +43,33 @@ pub(crate) fn value(number: u32) -> ValueId {
 }
 
 impl HistoryBuilder {
-    pub(crate) fn note(&mut self, region: Place, times: Range<u64>, action: Action, outcome: Outcome) {
+    pub(crate) fn note(&mut self, region: RegionIndex, times: Range<u64>, action: Action, outcome: Outcome) {
         let (called, returned) = (ms(times.start), ms(times.end));
         let operation = Operation { client: ClientId(1), region, key: self.key, called, returned, action, outcome };
         self.history.operations.push(operation);
     }
 
-    pub(crate) fn set(&mut self, region: Place, times: Range<u64>, number: u32) {
+    pub(crate) fn set(&mut self, region: RegionIndex, times: Range<u64>, number: u32) {
         self.note(region, times, Action::Set(value(number), None), Outcome::Done);
     }
 
-    pub(crate) fn set_for(&mut self, region: Place, times: Range<u64>, number: u32, ttl: u64) {
+    pub(crate) fn set_for(&mut self, region: RegionIndex, times: Range<u64>, number: u32, ttl: u64) {
         self.note(region, times, Action::Set(value(number), Some(ms(ttl))), Outcome::Done);
     }
 
-    pub(crate) fn lost_set(&mut self, region: Place, times: Range<u64>, number: u32) {
+    pub(crate) fn lost_set(&mut self, region: RegionIndex, times: Range<u64>, number: u32) {
         self.note(region, times, Action::Set(value(number), None), Outcome::Unknown("gone".to_owned()));
     }
 
-    pub(crate) fn refused_set(&mut self, region: Place, times: Range<u64>, number: u32) {
+    pub(crate) fn refused_set(&mut self, region: RegionIndex, times: Range<u64>, number: u32) {
         self.note(region, times, Action::Set(value(number), None), Outcome::Refused("no".to_owned()));
     }
 
-    pub(crate) fn delete(&mut self, region: Place, times: Range<u64>) {
+    pub(crate) fn delete(&mut self, region: RegionIndex, times: Range<u64>) {
         self.note(region, times, Action::Delete, Outcome::Was(true));
     }
 
-    pub(crate) fn read(&mut self, region: Place, times: Range<u64>, number: Option<u32>) {
+    pub(crate) fn read(&mut self, region: RegionIndex, times: Range<u64>, number: Option<u32>) {
         let found = number.map(|number| Found::Value(value(number)));
         self.note(region, times, Action::Get, Outcome::Found(found));
     }

@@ -8,7 +8,7 @@ use node_core::{
     store::{Address, SeenTable, Store},
 };
 use rand::RngExt;
-use scenario::history::{self, Action, ClientId, Key, Kind, Operation, Place, ValueId};
+use scenario::history::{self, Action, ClientId, Key, Kind, Operation, RegionIndex, ValueId};
 
 use super::{
     Process, Region,
@@ -24,7 +24,7 @@ pub(crate) enum Load {
     /// To use keys of all kinds, in one of several regions.
     Kinds {
         /// The index of the region.
-        place: Place,
+        place: RegionIndex,
         /// The number of its first client among those of all regions.
         first: u16,
     },
@@ -146,7 +146,7 @@ impl Region {
         (key, command)
     }
 
-    fn choose_of_kinds(&mut self, place: Place, id: u16, client: usize) -> (&'static [u8], Command) {
+    fn choose_of_kinds(&mut self, place: RegionIndex, id: u16, client: usize) -> (&'static [u8], Command) {
         if self.make.flushes && self.random.random_ratio(1, FLUSHES) {
             return (name_of(Key { kind: Kind::Shared, number: 0 }), Command::Flush);
         }

@@ -54,13 +54,13 @@ struct Pipe {
 }
 
 /// Why a stream ends.
-enum Lost {
+enum SplitEnd {
     Ended,
     Malformed,
     Refused(Refusal),
 }
 
-impl From<Malformed> for Lost {
+impl From<Malformed> for SplitEnd {
     fn from(_: Malformed) -> Self {
         Self::Malformed
     }
@@ -255,7 +255,7 @@ impl World {
                 self.rest_split(id);
             }
             Err(lost) => {
-                if let Lost::Refused(refusal) = lost {
+                if let SplitEnd::Refused(refusal) = lost {
                     it.split.refuse(refusal);
                 }
                 self.finish_split(id, it);
@@ -263,7 +263,7 @@ impl World {
         }
     }
 
-    fn work_split(&mut self, id: EndId, it: &mut Splitting) -> Result<(), Lost> {
+    fn work_split(&mut self, id: EndId, it: &mut Splitting) -> Result<(), SplitEnd> {
         let now = self.gateways[it.gateway].clock.at(self.now);
         self.work_branches(id, it, now)?;
         loop {
@@ -292,11 +292,11 @@ impl World {
         }
     }
 
-    fn handle_split_events(&mut self, id: EndId, it: &mut Splitting, now: Now) -> Result<(), Lost> {
+    fn handle_split_events(&mut self, id: EndId, it: &mut Splitting, now: Now) -> Result<(), SplitEnd> {
         while let Some(event) = it.split.poll_event() {
             match event {
                 SplitEvent::Greeted(hello) => self.admit_split(id, it, hello, now),
-                SplitEvent::Ended(_) => return Err(Lost::Ended),
+                SplitEvent::Ended(_) => return Err(SplitEnd::Ended),
             }
         }
         Ok(())
@@ -326,7 +326,7 @@ impl World {
         }
     }
 
-    fn work_branches(&mut self, id: EndId, it: &mut Splitting, now: Now) -> Result<(), Lost> {
+    fn work_branches(&mut self, id: EndId, it: &mut Splitting, now: Now) -> Result<(), SplitEnd> {
         let owners = self.gateways[it.gateway].owners.clone();
         if !Arc::ptr_eq(it.split.arranged(), &owners) {
             for (branch, last_words) in it.split.arrange(now, owners) {
@@ -339,7 +339,7 @@ impl World {
                 self.close_pipe(it, branch, Vec::new());
                 it.split.handle_branch_lost(now, branch, self.random.next_u64());
                 if let Some(refusal) = end.for_sender() {
-                    return Err(Lost::Refused(refusal));
+                    return Err(SplitEnd::Refused(refusal));
                 }
             }
         }

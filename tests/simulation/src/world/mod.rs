@@ -47,7 +47,7 @@ use geo_link_core::link::{BranchId, Owners, SplitOptions};
 use node_core::store::Forgetting;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
-use scenario::history::{Operation, Place};
+use scenario::history::{Operation, RegionIndex};
 use sim_wan::model::{Bounds, ConnectionId, Delay, Direction, Event as Carried, Frame, LineId, LineSettings, Network};
 
 pub use self::verdict::Verdict;
@@ -260,7 +260,7 @@ impl World {
             replicas: if single == Some(place) { 0 } else { replicas },
             lease: Duration::from_millis([1_000, 400][random.random_range(0..2)]),
             offset_max: [1_000, 100_000_000, 240_000_000][random.random_range(0..3)],
-            load: Load::Kinds { place: Place(place as u8), first: (place * CLIENTS) as u16 },
+            load: Load::Kinds { place: RegionIndex(place as u8), first: (place * CLIENTS) as u16 },
             is_stormy: options.is_stormy,
             broken: options.broken,
             log_records: [64, 10_000][random.random_range(0..2)],

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use clock::{Stamp, Time};
 use scenario::{
     History,
-    history::{Key, Last, Loss, Place, Skew},
+    history::{Key, Last, Loss, RegionIndex, Skew},
     oracles::ALL,
     order::Order,
 };
@@ -143,7 +143,7 @@ impl World {
 
     /// Returns the history of all clients, with the final state of all keys.
     fn history(&self) -> History {
-        let places: Vec<Place> = (0..self.regions.len()).map(|place| Place(place as u8)).collect();
+        let places: Vec<RegionIndex> = (0..self.regions.len()).map(|place| RegionIndex(place as u8)).collect();
         let last = |(key, name): (Key, &'static [u8])| {
             self.regions.iter().zip(&places).map(move |(region, place)| {
                 let standing = self.suitability(region, name);
@@ -155,7 +155,7 @@ impl World {
             regions: NAMES[..self.regions.len()].iter().map(|name| (*name).to_owned()).collect(),
             operations: operations(&self.regions),
             last: keys().flat_map(last).collect(),
-            judged: self.members().map(|place| Place(place as u8)).collect(),
+            judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
             may_miss: places
                 .iter()
                 .zip(&self.regions)
@@ -186,7 +186,7 @@ impl World {
     }
 }
 
-fn losses(place: Place, region: &Region) -> impl Iterator<Item = Loss> {
+fn losses(place: RegionIndex, region: &Region) -> impl Iterator<Item = Loss> {
     region.injuries.iter().map(move |injury| Loss {
         region: place,
         from: injury.from,
