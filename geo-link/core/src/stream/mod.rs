@@ -1,8 +1,8 @@
 //! A stream: one connection that carries the items of a feed from one store to another.
 //!
 //! The state machines [`Sender`] and [`Receiver`] exchange messages (`frame`) that carry records (`batch`, `body`),
-//! `seen` (`row`) and `checksums`; `pace` limits how fast a sender sends. `ends` drives them: it decides in which order
-//! an end takes in frames, handles events, moves records and answers.
+//! `seen` (`row`) and `checksums`; `schedule` decides when a sender sends, and `pace` limits how fast. `ends` drives
+//! them: it decides in which order an end takes in frames, handles events, moves records and answers.
 
 mod batch;
 mod body;
@@ -13,6 +13,7 @@ mod frame;
 mod pace;
 mod receiver;
 mod row;
+mod schedule;
 mod sender;
 
 pub use batch::{Batch, Envelope, Packed, Packer, Unpacker};

@@ -31,13 +31,6 @@
 //! its own; the sender then immediately greets again in the receiver's version. The next connection starts with the
 //! latest version again, since the peer may have been upgraded in the meantime.
 //!
-//! # When a batch is sent
-//! The first write after a pause is sent at once; writes that follow within `batch_delay` are sent together. A single
-//! write therefore does not wait, and under load there is one batch per `batch_delay`, or per `batch_bytes` if that
-//! fills sooner. Without writes, a batch with only the feed's watermark is sent each `heartbeat`: without it, the peer
-//! could not tell an idle link from a broken one. Records that arrive from other regions are news in the log as well,
-//! but usually contain nothing for the peer; they alone cause no batch before the next heartbeat.
-//!
 //! # Backpressure
 //! The feed is not polled while `window_bytes` are unacknowledged, or after more was sent than a
 //! [limit](Sender::set_rate) allows. Nothing else is needed: the log refers to records and does not contain them, so a
@@ -54,12 +47,12 @@ use node_core::store::{Claim, Feed, FeedItem, Polled, Seen, Store};
 
 use crate::{
     limits::{
-        BATCHES_IN_FLIGHT_MAX, BUSY_DELAYS, BUSY_RECORDS, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT,
-        ORPHANS_INTERVAL, PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+        BATCHES_IN_FLIGHT_MAX, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, ORPHANS_INTERVAL, PARTS_SINCE,
+        PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
     },
     stream::{
         Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Malformed, Packed, Packer, Refusal, StreamEnd, TimeRange,
-        Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base,
+        Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base, schedule::Schedule,
     },
 };
 
@@ -197,16 +190,9 @@ pub struct Sender {
     in_flight_bytes: usize,
     /// The row of `seen` for the next batch.
     row: Option<Seen>,
-    /// When the feed is due to be polled, and when it was last polled.
-    due: Duration,
-    fed: Option<Duration>,
+    schedule: Schedule,
     /// How many records were pushed since the feed was last polled.
     records: usize,
-    is_busy: bool,
-    /// When a batch is due even if it contains nothing new.
-    heartbeat_due: Duration,
-    /// The log has items that were not fetched yet.
-    has_news: bool,
     heard: Duration,
     /// When the feed last looked for orphans, in monotonic time.
     orphans_queued: Duration,
@@ -233,6 +219,7 @@ impl Sender {
             version: *options.versions.end(),
             has_fallen_back: false,
             packer: if options.compresses { Packer::new() } else { Packer::plain() },
+            schedule: Schedule::new(&options, Duration::ZERO),
             options,
             phase: Phase::Down,
             at: Duration::ZERO,
@@ -249,12 +236,7 @@ impl Sender {
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             row: None,
-            due: Duration::ZERO,
-            fed: None,
             records: 0,
-            is_busy: false,
-            heartbeat_due: Duration::ZERO,
-            has_news: false,
             heard: Duration::ZERO,
             orphans_queued: Duration::ZERO,
             pace: Pace::default(),
@@ -322,17 +304,17 @@ impl Sender {
 
     /// Returns whether the sender waits for the next item, so that [`handle_news`](Self::handle_news) has an effect.
     pub fn wants_news(&self) -> bool {
-        self.phase == Phase::Streaming && !self.has_news
+        self.phase == Phase::Streaming && !self.schedule.has_news()
     }
 
     /// Returns whether more records are so likely before the next batch that waiting for them costs a needless wake-up.
     pub const fn is_busy(&self) -> bool {
-        self.is_busy
+        self.schedule.is_busy()
     }
 
     /// Returns whether a batch is due even if it contains nothing new.
     pub fn is_heartbeat_due(&self, now: Now) -> bool {
-        now.monotonic >= self.heartbeat_due
+        self.schedule.is_heartbeat_due(now)
     }
 
     /// Returns how many bytes may still be pushed into the batch.
@@ -427,18 +409,7 @@ impl Sender {
             Polled::More => !self.body.is_empty(),
             Polled::Idle => false,
         };
-        self.has_news = polled == Polled::More;
-        let is_soon = self
-            .fed
-            .replace(now.monotonic)
-            .is_some_and(|fed| now.monotonic < fed + self.options.batch_delay * BUSY_DELAYS);
-        let records = std::mem::take(&mut self.records);
-        self.is_busy = is_soon && records >= BUSY_RECORDS;
-        if polled == Polled::Drained {
-            let heartbeat = self.options.heartbeat;
-            self.heartbeat_due = if records == 0 { now.next_tick(heartbeat) } else { now.monotonic + heartbeat };
-        }
-        self.due = if polled == Polled::More { now.monotonic } else { self.heartbeat_due };
+        self.schedule.note_polled(now, polled, std::mem::take(&mut self.records));
     }
 
     /// Limits the protocol version for the next connection alone, because the peer is known to read no later one.
@@ -481,18 +452,14 @@ impl Sender {
 
     /// Handles news in the log.
     pub fn handle_news(&mut self, now: Now) {
-        let earliest = self.fed.map_or(Duration::ZERO, |fed| fed + self.options.batch_delay);
-        self.has_news = true;
-        self.due = self.due.min(now.monotonic.max(earliest));
+        self.schedule.handle_news(now);
     }
 
     /// Makes the next batch due at once, even if it contains nothing new, because a client waits for the writes made so
     /// far.
     pub fn hurry(&mut self, now: Now) {
         if self.phase == Phase::Streaming {
-            self.has_news = true;
-            self.due = self.due.min(now.monotonic);
-            self.heartbeat_due = self.due;
+            self.schedule.hurry(now);
         }
     }
 
@@ -530,10 +497,7 @@ impl Sender {
             Phase::Waiting | Phase::Streaming if now.monotonic >= self.heard + self.options.timeout => {
                 self.end(StreamEnd::Silent);
             }
-            Phase::Waiting if now.monotonic >= self.due => {
-                self.due = now.monotonic + self.options.heartbeat;
-                self.is_sealed = true;
-            }
+            Phase::Waiting if self.is_heartbeat_due(now) => self.fed(now, Polled::Drained),
             Phase::Streaming if self.body.is_empty() && self.pace.is_silent(now.monotonic) => self.is_sealed = true,
             _ => {}
         }
@@ -551,7 +515,7 @@ impl Sender {
 
     /// Returns whether to poll the feed, for [`room`](Self::room) bytes.
     pub fn poll_items(&self, now: Now) -> bool {
-        self.takes_items() && now.monotonic >= self.due && self.pace.is_paid(now.monotonic)
+        self.takes_items() && now.monotonic >= self.schedule.due() && self.pace.is_paid(now.monotonic)
     }
 
     /// Returns whether items may be pushed, due or not. For callers that forward items as they arrive.
@@ -599,8 +563,8 @@ impl Sender {
             Phase::Down => Some(self.at),
             Phase::Dialling => None,
             Phase::Greeting => Some(self.at + GREETING_TIMEOUT),
-            Phase::Waiting if has_room => Some(silent.min(self.due)),
-            Phase::Streaming if has_room && self.has_window() => Some(silent.min(self.pace.next(self.due))),
+            Phase::Waiting if has_room => Some(silent.min(self.schedule.due())),
+            Phase::Streaming if has_room && self.has_window() => Some(silent.min(self.pace.next(self.schedule.due()))),
             Phase::Waiting | Phase::Streaming => Some(silent),
         }
     }
@@ -618,9 +582,7 @@ impl Sender {
         }
         let phase = if matches!(want, Want::Later) { Phase::Waiting } else { Phase::Streaming };
         self.enter(phase, now.monotonic);
-        (self.due, self.heartbeat_due) = (now.monotonic, now.monotonic);
-        self.fed = None;
-        self.has_news = true;
+        self.schedule = Schedule::new(&self.options, now.monotonic);
         if phase == Phase::Streaming {
             self.events.push_back(SenderEvent::Wanted(want));
         }
@@ -679,7 +641,6 @@ impl Sender {
         self.in_flight.clear();
         self.in_flight_bytes = 0;
         self.row = None;
-        self.fed = None;
         self.is_held = false;
         self.has_asked = false;
         self.deaf.clear();

@@ -176,7 +176,7 @@ fn full_window_stops_the_feed_until_batches_are_acknowledged() {
         feed(&mut sender, START, &value);
         assert!(sender.poll_transmit(START, &mut Vec::new()).is_some());
         sender.handle_news(START.after(MS));
-        sender.due = START.monotonic;
+        sender.hurry(START);
         batches += 1;
         assert!(batches < 1_000, "the window never fills");
     }

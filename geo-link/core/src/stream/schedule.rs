@@ -1,0 +1,97 @@
+//! When a sender polls its feed for the next batch.
+//!
+//! The first write after a pause is sent at once; writes that follow within `batch_delay` are sent together. So a
+//! single write does not wait, and under load there is one batch per `batch_delay`, or more if batches fill sooner.
+//!
+//! Without writes, a batch with only the feed's watermark is sent each `heartbeat`: without it, the peer could not tell
+//! an idle link from a broken one. Records from other regions usually contain nothing for the peer, so they cause no
+//! batch before the next heartbeat.
+
+use std::time::Duration;
+
+use clock::Now;
+use node_core::store::Polled;
+
+use crate::{
+    limits::{BUSY_DELAYS, BUSY_RECORDS},
+    stream::SenderOptions,
+};
+
+/// The schedule of one feed; see the module documentation. All times are monotonic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Schedule {
+    heartbeat: Duration,
+    batch_delay: Duration,
+    /// When the feed is due to be polled.
+    due: Duration,
+    /// When the feed was last polled.
+    polled: Option<Duration>,
+    /// When a batch is due even if it contains nothing new.
+    heartbeat_due: Duration,
+    /// The log has items that were not fetched yet.
+    has_news: bool,
+    is_busy: bool,
+}
+
+impl Schedule {
+    /// Creates the schedule of a new feed, whose first batch is due at `start`.
+    pub(crate) const fn new(options: &SenderOptions, start: Duration) -> Self {
+        Self {
+            heartbeat: options.heartbeat,
+            batch_delay: options.batch_delay,
+            due: start,
+            polled: None,
+            heartbeat_due: start,
+            has_news: true,
+            is_busy: false,
+        }
+    }
+
+    /// Returns when the feed is due to be polled.
+    pub(crate) const fn due(&self) -> Duration {
+        self.due
+    }
+
+    /// Returns whether a batch is due even if it contains nothing new.
+    pub(crate) fn is_heartbeat_due(&self, now: Now) -> bool {
+        now.monotonic >= self.heartbeat_due
+    }
+
+    /// Returns whether the log is known to have items that were not fetched yet.
+    pub(crate) const fn has_news(&self) -> bool {
+        self.has_news
+    }
+
+    /// Returns whether more records are so likely before the next batch that waiting for them costs a needless wake-up.
+    pub(crate) const fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Handles news in the log.
+    pub(crate) fn handle_news(&mut self, now: Now) {
+        let earliest = self.polled.map_or(Duration::ZERO, |polled| polled + self.batch_delay);
+        self.has_news = true;
+        self.due = self.due.min(now.monotonic.max(earliest));
+    }
+
+    /// Makes the next batch due at once, even if it contains nothing new.
+    pub(crate) fn hurry(&mut self, now: Now) {
+        self.has_news = true;
+        self.due = self.due.min(now.monotonic);
+        self.heartbeat_due = self.due;
+    }
+
+    /// Notes that polling the feed gave this many records, and this result.
+    pub(crate) fn note_polled(&mut self, now: Now, polled: Polled, records: usize) {
+        let before = self.polled.replace(now.monotonic);
+        let is_soon = before.is_some_and(|before| now.monotonic < before + self.batch_delay * BUSY_DELAYS);
+        self.is_busy = is_soon && records >= BUSY_RECORDS;
+        self.has_news = polled == Polled::More;
+        if polled == Polled::Drained {
+            // Heartbeats of all streams fall on the same ticks, so that they share a wake-up.
+            self.heartbeat_due =
+                if records == 0 { now.next_tick(self.heartbeat) } else { now.monotonic + self.heartbeat };
+        }
+        self.due = if self.has_news { now.monotonic } else { self.heartbeat_due };
+    }
+}
