@@ -19,10 +19,15 @@
 //!
 //! Each write goes to a new file, which is synced and then renamed over the old one. So a reader finds either the old
 //! or the new file, complete.
+//!
+//! The mark moves five times a second, and overwriting it in place takes half the processor time. That is as safe,
+//! since the line keeps its length and lies within one sector. It needs no free space, so it does not notice a full
+//! disk. So the file is still replaced every [`REPLACE_INTERVAL`]: a node has to know before a failover needs the disk.
 
 use std::{
     fs::{self, File, TryLockError},
     io::{self, Write},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -100,6 +105,8 @@ pub(crate) struct StateDir {
     /// How long a write of the state takes: the last one, or a little less than the longest before it.
     pace: Duration,
     state: State,
+    /// When the state file was replaced, unless a write has failed since.
+    replaced: Option<Instant>,
     lock: File,
 }
 
@@ -125,7 +132,7 @@ impl StateDir {
             TryLockError::Error(error) => failed(error),
         })?;
         let state = read(&path.join(STATE))?.map_or(State::FIRST, State::next_life);
-        let mut dir = Self { path: path.to_owned(), delay, pace: Duration::ZERO, state, lock };
+        let mut dir = Self { path: path.to_owned(), delay, pace: Duration::ZERO, state, replaced: None, lock };
         dir.write(state)?;
         Ok(dir)
     }
@@ -241,7 +248,13 @@ impl StateDir {
     /// [`StateDirError::Io`]; then either the old or the new state is on disk.
     pub(crate) fn write(&mut self, state: State) -> Result<(), StateDirError> {
         let began = Instant::now();
-        self.replace(STATE, state.encode().as_bytes())?;
+        let is_recent = |replaced: &Instant| began < *replaced + REPLACE_INTERVAL;
+        let recent = self.replaced.take().filter(is_recent).filter(|_| state.incarnation == self.state.incarnation);
+        let recent = recent.filter(|_| self.overwrite(state).is_ok());
+        if recent.is_none() {
+            self.replace(STATE, state.encode().as_bytes())?;
+        }
+        self.replaced = recent.or(Some(began));
         self.pace = began.elapsed().max(self.pace * 3 / 4);
         self.state = state;
         Ok(())
@@ -255,6 +268,14 @@ impl StateDir {
     /// node that restarts quickly would issue stamps too far in the future.
     pub(crate) fn mark_lead(&self) -> Duration {
         2 * self.pace.min(PACE_MAX)
+    }
+
+    /// Writes a state over one of the same incarnation, which has the same length.
+    fn overwrite(&self, state: State) -> io::Result<()> {
+        let file = File::options().write(true).open(self.path.join(STATE))?;
+        file.write_all_at(state.encode().as_bytes(), 0)?;
+        thread::sleep(self.delay);
+        file.sync_data()
     }
 
     /// Replaces a file, so that a reader finds either the old or the new content, complete.
@@ -289,6 +310,9 @@ pub(crate) fn forget_former_node_ids(dir: &Path) -> io::Result<()> {
 
 /// The slowest write for which the mark is put further ahead.
 const PACE_MAX: Duration = Duration::from_secs(1);
+
+/// How long the state file is overwritten in place before it is replaced again.
+const REPLACE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How many former ids are kept. An operator has to remove the nodes of older ids by hand.
 const FORMER_NODE_IDS_MAX: usize = 8;
@@ -325,7 +349,7 @@ fn read_at_most(path: &Path, most: usize) -> Result<Option<Vec<u8>>, StateDirErr
 mod tests {
     use std::fs;
 
-    use clock::{RegionId, State, Time};
+    use clock::{Incarnation, RegionId, State, Time};
     use node_core::cluster::{Id, NodeId, RegionChange, Regions};
 
     use super::{StateDir, StateDirError, former_node_ids};
@@ -344,6 +368,20 @@ mod tests {
         drop(dir);
         let dir = open(&folder).unwrap();
         assert_eq!(dir.state(), State { mark, incarnation: State::FIRST.incarnation.next() });
+    }
+
+    #[test]
+    fn state_file_is_exact_after_shorter_lines_and_after_its_removal() {
+        let (folder, mut state) = (tempfile::tempdir().unwrap(), State::FIRST);
+        let (mut dir, file) = (open(&folder).unwrap(), folder.path().join("state"));
+        for (step, number) in [(1, 1_000), (2, 1_000), (3, 7), (4, 7), (5, 7)] {
+            if step == 5 {
+                fs::remove_file(&file).unwrap();
+            }
+            (state.mark, state.incarnation) = (Time::from_unix_ms(step), Incarnation::new(number));
+            dir.write(state).unwrap();
+            assert_eq!(fs::read_to_string(&file).unwrap(), state.encode());
+        }
     }
 
     #[test]
