@@ -10,6 +10,8 @@
 //! 6. Carry out the requests of operators, see `lone`.
 //! 7. Apply renewed certificates, every [`CERTIFICATES_INTERVAL`] and when the configuration is reloaded.
 //!
+//! While the node is idle, the frontier and the memory are only tended every [`HOUSEKEEPING_IDLE_INTERVAL`].
+//!
 //! # How much is removed at a time
 //! The method is that of Redis's active expiry. The thread goes from stripe to stripe and visits some [`SWEEP_VISITS`]
 //! entries each time that it holds a stripe's lock. It returns to a stripe while more than a quarter of the visited
@@ -32,15 +34,18 @@ use tokio::sync::mpsc;
 
 use crate::{
     certificates::Certificates,
-    limits::{CERTIFICATES_INTERVAL, HOUSEKEEPING_INTERVAL, JUMP_WARN_MIN, RATES_INTERVAL, SWEEP_HOLDS_MIN, SWEEP_MAX},
+    limits::{
+        CERTIFICATES_INTERVAL, HOUSEKEEPING_IDLE_INTERVAL, HOUSEKEEPING_INTERVAL, JUMP_WARN_MIN, RATES_INTERVAL,
+        SWEEP_HOLDS_MIN, SWEEP_MAX,
+    },
     mark::Failure,
     memory::{self, MemoryLimiter},
     pause::Paused,
     process::SpareFiles,
+    rates::Traffic,
     regions::OperatorRequest,
     server::Server,
     state::{StateDir, StateDirError},
-    stats::Totals,
 };
 
 /// The state of the housekeeping thread.
@@ -57,11 +62,28 @@ pub(crate) struct Housekeeping {
     reanchored: Duration,
     /// When the certificate files were last checked.
     certificates_at: Duration,
-    /// The totals at the last update of the rates.
-    measured: (Duration, Totals),
+    /// The traffic at the last update of the rates.
+    measured: (Duration, Traffic),
     /// The stripe at which the next sweep continues.
     stripe: usize,
     memory: MemoryLimiter,
+    /// The activity at the last complete round, and until when the same activity needs no other.
+    idle: (Activity, Duration),
+}
+
+/// Numbers that stay the same while a node is idle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Activity {
+    turns: u64,
+    changes: u64,
+    used_bytes: usize,
+}
+
+impl Activity {
+    fn of(server: &Server) -> Self {
+        let store = &server.store;
+        Self { turns: server.stats.turns(), changes: store.changes(), used_bytes: store.settings().used_bytes() }
+    }
 }
 
 impl Housekeeping {
@@ -69,7 +91,7 @@ impl Housekeeping {
     pub(crate) fn new(server: Arc<Server>, dir: Option<StateDir>, certificates: Certificates) -> Self {
         let marks = HighWater::resume(dir.as_ref().map_or(Time::MAX, |dir| dir.state().mark));
         let reanchored = server.clock.now().monotonic;
-        let measured = (reanchored, server.stats.since_start());
+        let measured = (reanchored, server.stats.traffic());
         let requests = if server.cluster.is_enabled { None } else { server.regions.take_requests() };
         let mut housekeeping = Self {
             server,
@@ -83,6 +105,7 @@ impl Housekeeping {
             measured,
             stripe: 0,
             memory: MemoryLimiter::default(),
+            idle: Default::default(),
         };
         housekeeping.keep_mark();
         housekeeping
@@ -111,15 +134,13 @@ impl Housekeeping {
             self.reanchored = now.monotonic;
             self.correct_clock();
         }
-        self.server.store.advance_frontier(now);
-        self.sweep(now);
-        self.memory.tend(&self.server, now.wall);
+        self.tend_store(now);
         if let Some(timeout) = self.server.parameters.timeout() {
             self.server.clients.close_idle(now.monotonic, timeout);
         }
         self.server.tracking.follow_lease(self.server.cluster.has_lease(now.monotonic), &self.server.clients);
         self.server.pause.expire(now.monotonic);
-        self.server.store.settings().set_keeps_expired(self.server.pause.scope() != Paused::Nobody);
+        self.server.store.settings().set_keeps_expired(self.server.pause.scope() != Paused::Nothing);
         self.measure(now.monotonic);
         // Keeps `was_complete` current.
         self.server.links.is_complete();
@@ -130,6 +151,17 @@ impl Housekeeping {
             self.certificates_at = now.monotonic;
             self.certificates.look();
         }
+    }
+
+    fn tend_store(&mut self, now: Now) {
+        let activity = Activity::of(&self.server);
+        if activity == self.idle.0 && now.monotonic < self.idle.1 {
+            return self.sweep(now);
+        }
+        self.server.store.advance_frontier(now);
+        self.sweep(now);
+        let has_more = self.memory.tend(&self.server, now.wall);
+        self.idle = (activity, if has_more { now.monotonic } else { now.monotonic + HOUSEKEEPING_IDLE_INTERVAL });
     }
 
     fn correct_clock(&self) {
@@ -154,10 +186,10 @@ impl Housekeeping {
     fn measure(&mut self, now: Duration) {
         let elapsed = now.saturating_sub(self.measured.0);
         if elapsed >= RATES_INTERVAL {
-            let totals = self.server.stats.since_start();
-            self.server.rates.update(&self.measured.1, &totals, elapsed);
+            let traffic = self.server.stats.traffic();
+            self.server.rates.update(self.measured.1, traffic, elapsed);
             self.server.hot_keys.publish(elapsed, self.server.config.hotkeys.threshold.get());
-            self.measured = (now, totals);
+            self.measured = (now, traffic);
         }
         let used = self.server.store.settings().used_bytes() as u64;
         self.server.peak_bytes.fetch_max(used, Relaxed);

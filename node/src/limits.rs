@@ -97,6 +97,9 @@ pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
 /// How often housekeeping runs.
 pub const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often an idle node advances its frontier and checks its memory.
+pub const HOUSEKEEPING_IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The smallest forward step of the system clock that is logged as a warning. A clock that drifts too fast to be slewed
 /// causes smaller steps all the time.
 pub const JUMP_WARN_MIN: Duration = Duration::from_millis(100);

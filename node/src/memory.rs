@@ -112,23 +112,25 @@ pub(crate) struct MemoryLimiter {
 }
 
 impl MemoryLimiter {
-    /// Runs one round.
-    pub(crate) fn tend(&mut self, server: &Server, now: Time) {
+    /// Runs one round. Returns whether the next one may have work even if nothing changes.
+    pub(crate) fn tend(&mut self, server: &Server, now: Time) -> bool {
         let limit = server.store.settings().max_memory();
         server.clients.limit_buffers(client_buffers_max(server.parameters.maxmemory_clients(), limit));
         // A worker on the same core would wait until the round has ended. Near the limit, memory matters more.
         let is_calm = limit == 0 || entries_max(limit, process::resident_bytes() as usize, 0) == limit;
         let mut rest = Rests::new(is_calm);
-        self.has_compacted |= compact(server.store.stripes(), TEND_MAX, |index| {
+        let has_compacted = compact(server.store.stripes(), TEND_MAX, |index| {
             rest.take();
             server.store.lock(index).compact()
         });
+        self.has_compacted |= has_compacted;
         self.move_together(server, &mut rest);
         give_back();
         if limit != 0 {
             use_small_pages();
             enforce_limit(limit, server, now);
         }
+        has_compacted || self.to_move > 0 || !is_calm
     }
 
     /// Moves a part of the heap, if moving all of it once is worthwhile.

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 #[repr(u8)]
 pub(crate) enum Paused {
     /// No commands.
-    Nobody,
+    Nothing,
     /// Commands that write.
     Writes,
     /// All commands.
@@ -36,7 +36,7 @@ pub(crate) struct Pause {
 
 impl Default for Pause {
     fn default() -> Self {
-        Self { scope: AtomicU8::new(Paused::Nobody as u8), end: Mutex::default(), changed: Notify::new() }
+        Self { scope: AtomicU8::new(Paused::Nothing as u8), end: Mutex::default(), changed: Notify::new() }
     }
 }
 
@@ -46,7 +46,7 @@ impl Pause {
     #[inline]
     pub(crate) fn scope(&self) -> Paused {
         match self.scope.load(Relaxed) {
-            0 => Paused::Nobody,
+            0 => Paused::Nothing,
             scope => {
                 std::hint::cold_path();
                 if scope == 1 { Paused::Writes } else { Paused::All }
@@ -57,19 +57,19 @@ impl Pause {
     /// Begins a pause, or extends the current one in scope and time, as Redis does.
     pub(crate) fn begin(&self, scope: Paused, end: Duration) {
         let mut until = self.end.lock().unwrap_or_else(PoisonError::into_inner);
-        *until = if self.scope() == Paused::Nobody { end } else { end.max(*until) };
+        *until = if self.scope() == Paused::Nothing { end } else { end.max(*until) };
         self.scope.store(self.scope().max(scope) as u8, Relaxed);
     }
 
     /// Ends the pause, if there is one.
     pub(crate) fn end(&self) {
-        self.scope.store(Paused::Nobody as u8, Relaxed);
+        self.scope.store(Paused::Nothing as u8, Relaxed);
         self.changed.notify_waiters();
     }
 
     /// Ends the pause if its time is over.
     pub(crate) fn expire(&self, now: Duration) {
-        if self.scope() != Paused::Nobody && self.left(now).is_zero() {
+        if self.scope() != Paused::Nothing && self.left(now).is_zero() {
             self.end();
         }
     }
@@ -79,7 +79,7 @@ impl Pause {
         loop {
             let changed = self.changed.notified();
             self.expire(now());
-            if self.scope() == Paused::Nobody {
+            if self.scope() == Paused::Nothing {
                 return;
             }
             // After the timeout the loop checks again, because the pause may have been extended.

@@ -5,7 +5,13 @@ use std::{
     time::Duration,
 };
 
-use crate::stats::Totals;
+/// What clients have caused since the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Traffic {
+    pub(crate) calls: u64,
+    pub(crate) read_bytes: u64,
+    pub(crate) written_bytes: u64,
+}
 
 /// Events per second in the last interval.
 #[derive(Debug, Default)]
@@ -32,12 +38,12 @@ impl Rates {
     }
 
     /// Updates the rates from two totals that are `elapsed` apart.
-    pub(crate) fn update(&self, before: &Totals, after: &Totals, elapsed: Duration) {
+    pub(crate) fn update(&self, before: Traffic, after: Traffic, elapsed: Duration) {
         let per_second = |before: u64, after: u64| {
             let rate = after.saturating_sub(before) as f64 / elapsed.as_secs_f64().max(1e-3);
             rate as u64
         };
-        self.commands.store(per_second(before.calls(), after.calls()), Relaxed);
+        self.commands.store(per_second(before.calls, after.calls), Relaxed);
         self.read_bytes.store(per_second(before.read_bytes, after.read_bytes), Relaxed);
         self.written_bytes.store(per_second(before.written_bytes, after.written_bytes), Relaxed);
     }

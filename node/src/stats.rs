@@ -20,7 +20,7 @@ use node_core::{
     store::Counters,
 };
 
-use crate::limits::ERROR_KINDS;
+use crate::{limits::ERROR_KINDS, rates::Traffic};
 
 /// A number that one thread writes and any thread may read.
 #[derive(Debug, Default)]
@@ -271,6 +271,21 @@ impl Stats {
     /// Returns the numbers that the worker with this index writes.
     pub(crate) fn of_worker(&self, index: usize) -> Arc<WorkerStats> {
         self.workers[index].clone()
+    }
+
+    /// Returns how many turns all connections have had.
+    pub(crate) fn turns(&self) -> u64 {
+        self.workers.iter().map(|worker| worker.turns.value()).sum()
+    }
+
+    /// Returns the traffic of all workers since the start.
+    pub(crate) fn traffic(&self) -> Traffic {
+        let sum = |of: fn(&WorkerStats) -> u64| self.workers.iter().map(|worker| of(worker)).sum();
+        Traffic {
+            calls: sum(|worker| worker.commands.iter().map(|tally| tally.calls.value()).sum()),
+            read_bytes: sum(|worker| worker.read_bytes.value()),
+            written_bytes: sum(|worker| worker.written_bytes.value()),
+        }
     }
 
     /// Returns the sum over all workers since the start.

@@ -304,7 +304,7 @@ impl Worker {
             return Admission::Later;
         }
         match self.server.pause.scope() {
-            Paused::Nobody => Admission::Yes,
+            Paused::Nothing => Admission::Yes,
             Paused::Writes if !(writes || scripted) => Admission::Yes,
             // Otherwise no client could end the pause.
             _ if command.id == CommandId::ClientUnpause => Admission::Yes,

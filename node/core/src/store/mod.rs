@@ -499,6 +499,12 @@ impl Store {
         self.lock(self.stripe_of(slot)).watermark(Time::ZERO)
     }
 
+    /// Returns a number that grows with each item of the log, and with each change of the speakers.
+    pub fn changes(&self) -> u64 {
+        let appended = (0..self.stripes()).map(|index| self.lock(index).log.end().distance(LogPosition::default()));
+        appended.sum::<u64>() + self.matrix().changes()
+    }
+
     /// Returns the amount of data held, over all stripes.
     pub fn census(&self) -> Census {
         let mut sum = Census::default();
