@@ -56,6 +56,8 @@ pub const BATCH: RangeInclusive<Size> = Size::kib(1)..=Size::mib(16);
 pub const BATCH_DELAY: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(1);
 /// The interval of heartbeats.
 pub const HEARTBEAT: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(60);
+/// The interval of heartbeats while no region writes. After two seconds of silence a peer has the region relayed.
+pub const IDLE_HEARTBEAT: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(1);
 /// The interval at which regions are compared; zero means never.
 pub const AUDIT_INTERVAL: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(86_400);
 /// The first and the longest pause between connection attempts.

@@ -492,6 +492,9 @@ pub struct Gateway {
     /// How often a link sends a heartbeat, even without writes. This is the resolution of lag.
     #[serde(with = "duration")]
     pub heartbeat: Duration,
+    /// The same after five seconds without a write in any region. It has no effect unless it is longer.
+    #[serde(with = "duration")]
+    pub idle_heartbeat: Duration,
     /// How much unacknowledged data one link may have in flight. Beyond it the sender conflates.
     pub window: Size,
     /// The size of one batch before compression. A larger record is sent alone.
@@ -526,6 +529,7 @@ impl Default for Gateway {
             key: None,
             ca: None,
             heartbeat: Duration::from_millis(50),
+            idle_heartbeat: Duration::ZERO,
             window: Size::mib(32),
             batch: Size::kib(64),
             audit_interval: Duration::from_secs(300),

@@ -221,6 +221,7 @@ fn check_gateway(gateway: &Gateway, problems: &mut Problems) {
         require_link_files(&gateway.cert, &gateway.key, &gateway.ca, problems);
     }
     within_durations("gateway.heartbeat", gateway.heartbeat, &limits::HEARTBEAT, problems);
+    within_durations("gateway.idle_heartbeat", gateway.idle_heartbeat, &limits::IDLE_HEARTBEAT, problems);
     within_durations("gateway.batch_delay", gateway.batch_delay, &limits::BATCH_DELAY, problems);
     within_durations("gateway.audit_interval", gateway.audit_interval, &limits::AUDIT_INTERVAL, problems);
     within_durations("gateway.reconnect_min", gateway.reconnect_min, &limits::RECONNECT, problems);

@@ -26,6 +26,8 @@ pub struct GatewayOptions {
 pub struct LinkOptions {
     /// How often a link sends a heartbeat, which is also the resolution of lag.
     pub heartbeat: Duration,
+    /// The same after some seconds without a write in any region. It has no effect unless it is longer.
+    pub idle_heartbeat: Duration,
     /// How many bytes may be in flight on one link until they are applied.
     pub window_bytes: usize,
     /// The approximate size of a batch in bytes, before compression.
@@ -52,6 +54,7 @@ impl Default for LinkOptions {
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),
+            idle_heartbeat: Duration::ZERO,
             window_bytes: 32 * 1024 * 1024,
             batch_bytes: 64 * 1024,
             batch_delay: Duration::from_millis(1),

@@ -99,6 +99,7 @@ fn sender_options(region: &Region) -> SenderOptions {
     let options = &region.options;
     SenderOptions {
         heartbeat: options.heartbeat,
+        idle_heartbeat: options.idle_heartbeat,
         window_bytes: options.window_bytes,
         batch_bytes: options.batch_bytes,
         batch_delay: options.batch_delay,

@@ -190,6 +190,7 @@ fn link_options(config: &NodeConfig) -> LinkOptions {
     LinkOptions {
         // The peer ends a link that is silent for the timeout.
         heartbeat: gateway.heartbeat.min(LinkOptions::default().timeout / 2),
+        idle_heartbeat: gateway.idle_heartbeat,
         window_bytes: gateway.window.as_usize(),
         batch_bytes: gateway.batch.as_usize(),
         batch_delay: gateway.batch_delay,

@@ -107,6 +107,10 @@ pub const BUSY_DELAYS: u32 = 3;
 /// the timer adds 0.3 ms of lag.
 pub const BUSY_RECORDS: usize = 6;
 
+/// How long a store has to be unchanged before its streams use the idle heartbeat. That is long enough for the last
+/// change to pass the frontier, even if it has to be relayed.
+pub const IDLE_AFTER: Duration = Duration::from_secs(5);
+
 /// The longest time until a held batch is checked again. The check happens earlier if the clock says when the batch
 /// will be due, but a clock may be adjusted.
 pub const HOLD_RECHECK: Duration = Duration::from_millis(100);

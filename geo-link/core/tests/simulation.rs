@@ -20,7 +20,7 @@ use std::{
 
 use clock::{Incarnation, Now, Offset, Origin, RegionId, Stamp, Time};
 use geo_link_core::{
-    limits::FRAME_BYTES_MAX,
+    limits::{FRAME_BYTES_MAX, IDLE_AFTER},
     link::{Incoming, Links, RefillOptions, fill, handle_sender_event},
     stream::{
         Applied, BodyError, Inbox, Next, Receiver, ReceiverEvent, ReceiverOptions, ReceivingEnd, Sender, SenderEvent,
@@ -36,6 +36,7 @@ const STEP: Duration = Duration::from_millis(1);
 /// The latency in one direction.
 const WAY: Duration = Duration::from_millis(20);
 const HEARTBEAT: Duration = Duration::from_millis(50);
+const IDLE_HEARTBEAT: Duration = Duration::from_millis(500);
 const KEYS: u32 = 200;
 /// Keys below this number are never deleted, so that their stamps can always be read.
 const LASTING: u32 = 100;
@@ -84,6 +85,8 @@ struct World {
     wires: Vec<Wire>,
     cut: Vec<(usize, usize)>,
     log_records: usize,
+    /// Whether senders ask for further welcomes at random.
+    asks: bool,
 }
 
 fn region_id(index: usize) -> RegionId {
@@ -103,8 +106,10 @@ impl Region {
             log_records,
             hash_seed: 1,
         });
+        let options =
+            SenderOptions { idle_heartbeat: IDLE_HEARTBEAT, ..SenderOptions::new(NAMES[index], origin, born.wall) };
         let outgoing = |_| Outgoing {
-            end: SendingEnd::new(Sender::new(SenderOptions::new(NAMES[index], origin, born.wall))),
+            end: SendingEnd::new(Sender::new(options.clone())),
             wire: None,
             inbox: Inbox::new(FRAME_BYTES_MAX),
         };
@@ -164,7 +169,7 @@ impl World {
                 Region::new(index, 0, offset, count, log_records, now)
             })
             .collect();
-        Self { random, now, regions, wires: Vec::new(), cut: Vec::new(), log_records }
+        Self { random, now, regions, wires: Vec::new(), cut: Vec::new(), log_records, asks: true }
     }
 
     fn step(&mut self) {
@@ -181,6 +186,16 @@ impl World {
                 self.drive_receiver(wire);
             }
         }
+    }
+
+    /// Runs for some time. Returns how many batches each link has sent in it.
+    fn batches_in(&mut self, time: Duration) -> Vec<u64> {
+        let sent = |world: &Self| -> Vec<_> {
+            world.regions.iter().flat_map(|region| region.senders.values()).map(|link| link.end.sender.sent()).collect()
+        };
+        let before = sent(self);
+        (0..time.div_duration_f64(STEP) as u32).for_each(|_| self.step());
+        sent(self).into_iter().zip(before).map(|(after, before)| after - before).collect()
     }
 
     /// Runs one turn of an outgoing link.
@@ -215,7 +230,7 @@ impl World {
         let link = region.senders.get_mut(&to).unwrap();
         let Some(wire) = link.wire.map(|wire| &mut self.wires[wire]) else { return };
         take_due(&mut wire.back, self.now, link.inbox.buffer());
-        if self.random.random_ratio(1, 400) {
+        if self.asks && self.random.random_ratio(1, 400) {
             link.end.sender.ask();
         }
         let (mut writes, mut bytes) = (Writes { store: &region.store, links: &mut region.links, to }, Vec::new());
@@ -516,6 +531,21 @@ fn regions_converge_after_random_failures() {
             eprintln!("seed {seed}; SEED={seed} cargo test -p meridian-geo-link-core --test simulation");
             std::panic::resume_unwind(panic);
         }
+    }
+}
+
+#[test]
+fn heartbeats_slow_down_without_writes_and_one_write_restores_them_in_all_regions() {
+    for seed in 0..4 {
+        let mut world = World { asks: false, ..World::new(seed) };
+        world.batches_in(2 * IDLE_AFTER);
+        assert!(world.batches_in(4 * IDLE_HEARTBEAT).iter().all(|batches| *batches == 4), "seed {seed}");
+        world.batches_in(IDLE_HEARTBEAT / 5);
+        world.regions[0].write(1, false, 7, world.now);
+        world.batches_in(WAY + 2 * STEP);
+        assert_eq!(world.differences(), 0, "seed {seed}");
+        assert!(world.batches_in(4 * HEARTBEAT).iter().all(|batches| *batches >= 3), "seed {seed}");
+        assert!(world.is_settled(), "seed {seed}");
     }
 }
 

@@ -2,7 +2,7 @@
 //! [`Source`](crate::stream::Source). The counterpart of `incoming`.
 
 use clock::{Now, Origin, RegionId};
-use node_core::store::{Feed, Scope, Store};
+use node_core::store::{Feed, Polled, Scope, Store};
 
 use crate::{
     link::admission::answered,
@@ -47,11 +47,15 @@ pub fn fill(feed: &mut Feed, sender: &mut Sender, store: &Store, now: Now) {
         sender.ask();
     }
     sender.prepare(feed, store, now);
-    let room = sender.room();
+    let (room, position) = (sender.room(), feed.position());
     let polled = if sender.is_heartbeat_due(now) {
         feed.poll(store, now, room, |item| sender.push(item))
     } else {
         feed.poll_news(store, now, room, |item| sender.push(item))
     };
+    // A relayed watermark waits for two heartbeats, so these stay short.
+    if feed.position() != position || polled == Polled::More || !feed.relayed().is_empty() {
+        sender.note_change(now);
+    }
     sender.fed(now, polled);
 }

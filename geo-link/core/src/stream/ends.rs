@@ -182,7 +182,8 @@ impl SendingEnd {
     /// the shell then calls this again.
     pub fn listen(&mut self, store: &Store, now: Now) -> bool {
         let Some(feed) = self.feed.as_mut().filter(|_| self.sender.wants_news()) else { return false };
-        if self.sender.is_busy() || feed.listen(store) {
+        let listen = if self.sender.is_idle() { Feed::listen_to_all } else { Feed::listen };
+        if self.sender.is_busy() || listen(feed, store) {
             self.sender.handle_news(now);
         }
         self.sender.wants_news()

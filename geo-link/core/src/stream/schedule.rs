@@ -6,6 +6,10 @@
 //! Without writes, a batch with only the feed's watermark is sent each `heartbeat`: without it, the peer could not tell
 //! an idle link from a broken one. Records from other regions usually contain nothing for the peer, so they cause no
 //! batch before the next heartbeat.
+//!
+//! Heartbeats are nearly all that an idle node spends processor time on. So a stream is *idle* when the store has not
+//! changed for [`IDLE_AFTER`], and then uses `idle_heartbeat`. A write in any region ends that: the frontier, and
+//! clients that wait for regions, depend on the heartbeats of regions that do not write themselves.
 
 use std::time::Duration;
 
@@ -13,7 +17,7 @@ use clock::Now;
 use node_core::store::Polled;
 
 use crate::{
-    limits::{BUSY_DELAYS, BUSY_RECORDS},
+    limits::{BUSY_DELAYS, BUSY_RECORDS, IDLE_AFTER},
     stream::SenderOptions,
 };
 
@@ -21,6 +25,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Schedule {
     heartbeat: Duration,
+    idle_heartbeat: Duration,
     batch_delay: Duration,
     /// When the feed is due to be polled.
     due: Duration,
@@ -31,6 +36,8 @@ pub(crate) struct Schedule {
     /// The log has items that were not fetched yet.
     has_news: bool,
     is_busy: bool,
+    /// When the store was last found changed.
+    changed: Duration,
 }
 
 impl Schedule {
@@ -38,12 +45,14 @@ impl Schedule {
     pub(crate) const fn new(options: &SenderOptions, start: Duration) -> Self {
         Self {
             heartbeat: options.heartbeat,
+            idle_heartbeat: options.idle_heartbeat,
             batch_delay: options.batch_delay,
             due: start,
             polled: None,
             heartbeat_due: start,
             has_news: true,
             is_busy: false,
+            changed: start,
         }
     }
 
@@ -67,6 +76,20 @@ impl Schedule {
         self.is_busy
     }
 
+    /// Returns whether heartbeats are slowed down, so that every change of the store is news.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.idle_heartbeat > self.heartbeat && self.polled.is_some_and(|polled| polled >= self.changed + IDLE_AFTER)
+    }
+
+    /// Notes that the store has changed since the feed was last polled. Call it before
+    /// [`note_polled`](Self::note_polled).
+    pub(crate) fn note_change(&mut self, now: Now) {
+        if self.is_idle() {
+            self.heartbeat_due = self.heartbeat_due.min(now.next_tick(self.heartbeat));
+        }
+        self.changed = now.monotonic;
+    }
+
     /// Handles news in the log.
     pub(crate) fn handle_news(&mut self, now: Now) {
         let earliest = self.polled.map_or(Duration::ZERO, |polled| polled + self.batch_delay);
@@ -88,9 +111,9 @@ impl Schedule {
         self.is_busy = is_soon && records >= BUSY_RECORDS;
         self.has_news = polled == Polled::More;
         if polled == Polled::Drained {
+            let heartbeat = if self.is_idle() { self.idle_heartbeat } else { self.heartbeat };
             // Heartbeats of all streams fall on the same ticks, so that they share a wake-up.
-            self.heartbeat_due =
-                if records == 0 { now.next_tick(self.heartbeat) } else { now.monotonic + self.heartbeat };
+            self.heartbeat_due = if records == 0 { now.next_tick(heartbeat) } else { now.monotonic + heartbeat };
         }
         self.due = if self.has_news { now.monotonic } else { self.heartbeat_due };
     }

@@ -72,6 +72,8 @@ pub struct SenderOptions {
     pub epoch: u64,
     /// How often the link sends a heartbeat when there are no writes.
     pub heartbeat: Duration,
+    /// The same after the store has not changed for some seconds. It has no effect unless it is longer.
+    pub idle_heartbeat: Duration,
     /// How many bytes may be in flight until the peer has applied them.
     pub window_bytes: usize,
     /// The approximate size of a batch in bytes, before compression.
@@ -102,6 +104,7 @@ impl SenderOptions {
             claim: Claim::all(),
             epoch: 0,
             heartbeat: Duration::from_millis(50),
+            idle_heartbeat: Duration::ZERO,
             window_bytes: 32 * 1024 * 1024,
             batch_bytes: 64 * 1024,
             batch_delay: Duration::from_millis(1),
@@ -312,6 +315,11 @@ impl Sender {
         self.schedule.is_busy()
     }
 
+    /// Returns whether heartbeats are slowed down, so that every change of the store is news.
+    pub fn is_idle(&self) -> bool {
+        self.schedule.is_idle()
+    }
+
     /// Returns whether a batch is due even if it contains nothing new.
     pub fn is_heartbeat_due(&self, now: Now) -> bool {
         self.schedule.is_heartbeat_due(now)
@@ -399,6 +407,11 @@ impl Sender {
             self.orphans_queued = now.monotonic;
             feed.queue_orphans(store);
         }
+    }
+
+    /// Notes that the feed has found the store changed, even if the change is nothing for the peer.
+    pub fn note_change(&mut self, now: Now) {
+        self.schedule.note_change(now);
     }
 
     /// Notes the result of polling the feed. The pushed items, if any, become a batch.

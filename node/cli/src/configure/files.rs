@@ -64,8 +64,9 @@ protected_mode = true
             ],
             BUS,
         );
-    } else if let (Some(door), false) = (region.gateways.first(), fleet.regions.len() == 1) {
-        section(&mut text, "gateway", &[("listen", format!("\"{}\"", listen(door)))], LINKS);
+    } else if let (Some(address), false) = (region.gateways.first(), fleet.regions.len() == 1) {
+        let keys = [("listen", format!("\"{}\"", listen(address))), ("idle_heartbeat", "\"500ms\"".to_owned())];
+        section(&mut text, "gateway", &keys, LINKS);
     }
     peers(&mut text, fleet, region, !region.is_cluster());
     NodeConfig::parse(NODE, &text)?;
@@ -86,11 +87,11 @@ name = \"{name}\"
 id = {id}
 "
     );
-    let (door, nodes) = (listen(gateway), list(nodes.iter().map(|node| quoted(&bus(node)))));
+    let (address, nodes) = (listen(gateway), list(nodes.iter().map(|node| quoted(&bus(node)))));
     section(
         &mut text,
         "gateway",
-        &[("name", format!("\"gateway-{number}\"")), ("listen", format!("\"{door}\""))],
+        &[("name", format!("\"gateway-{number}\"")), ("listen", format!("\"{address}\""))],
         LINKS,
     );
     let own = [

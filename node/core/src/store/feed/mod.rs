@@ -566,7 +566,7 @@ impl Feed {
             lane.unscanned().map(|slot| stripe.table(slot).len() as u64).sum::<u64>()
         };
         let scanning = self.lanes.iter().enumerate().filter(|(_, lane)| lane.unscanned().next().is_some());
-        scanning.map(entries).chain(self.unread(store)).sum()
+        scanning.map(entries).chain(self.unread(store, self.carries_only_own(store))).sum()
     }
 
     /// Returns how many items of the log were not read yet.
@@ -575,9 +575,8 @@ impl Feed {
         self.lanes.iter().enumerate().map(unread).sum()
     }
 
-    /// Returns the number of unread items in each lane, up to the last one that is news.
-    fn unread(&self, store: &Store) -> impl Iterator<Item = u64> {
-        let is_own = self.carries_only_own(store);
+    /// Returns the number of unread items in each lane, up to the last one of this region if `is_own`.
+    fn unread(&self, store: &Store, is_own: bool) -> impl Iterator<Item = u64> {
         self.lanes.iter().enumerate().map(move |(index, lane)| {
             let stripe = store.lock(index);
             if is_own { stripe.own_end } else { stripe.log.end() }.distance(lane.position)
@@ -592,12 +591,20 @@ impl Feed {
 
     /// Requests a [wake-up](Store::on_append) by the next news. Returns whether there is some already.
     pub fn listen(&mut self, store: &Store) -> bool {
-        let is_own = self.carries_only_own(store);
+        self.request_news(store, self.carries_only_own(store))
+    }
+
+    /// As [`listen`](Self::listen), but every item of the log is news, even one that the consumer does not need.
+    pub fn listen_to_all(&mut self, store: &Store) -> bool {
+        self.request_news(store, false)
+    }
+
+    fn request_news(&mut self, store: &Store, is_own: bool) -> bool {
         let request = Some((is_own, if is_own { &store.settings.own_news } else { &store.settings.news }.ask()));
         if self.quiet == request {
             return self.slots_waiting() > 0;
         }
-        let has_news = self.has_news(store);
+        let has_news = self.has_unread(store, is_own);
         self.quiet = request.filter(|_| !has_news);
         has_news
     }
@@ -610,6 +617,10 @@ impl Feed {
 
     /// Returns whether there is anything to send except a heartbeat.
     pub fn has_news(&self, store: &Store) -> bool {
-        self.slots_waiting() > 0 || self.unread(store).any(|items| items > 0)
+        self.has_unread(store, self.carries_only_own(store))
+    }
+
+    fn has_unread(&self, store: &Store, is_own: bool) -> bool {
+        self.slots_waiting() > 0 || self.unread(store, is_own).any(|items| items > 0)
     }
 }
