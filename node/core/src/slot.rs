@@ -378,20 +378,18 @@ fn hashed_part(key: &[u8]) -> &[u8] {
     if has_brace(key) { tag_or_all(key) } else { key }
 }
 
-/// Returns whether a key contains `{`. Checks eight bytes at a time inline: most keys are too short for a call to a
-/// wider search to pay off.
-#[inline]
+/// Returns whether a key contains `{`. Most keys are too short for a call to a general search to pay off.
+#[inline(always)]
 fn has_brace(key: &[u8]) -> bool {
-    let (words, rest) = key.as_chunks();
-    words.iter().any(|word| {
-        // Only in a zero byte does the subtraction set a top bit that was clear (Mycroft's test).
-        let differing = u64::from_le_bytes(*word) ^ u64::from_le_bytes([b'{'; 8]);
-        differing.wrapping_sub(LOW_BITS) & !differing & (LOW_BITS << 7) != 0
-    }) || rest.contains(&b'{')
+    has_brace_by::<16>(key).or_else(|| has_brace_by::<8>(key)).unwrap_or_else(|| key.contains(&b'{'))
 }
 
-/// The lowest bit of each byte.
-const LOW_BITS: u64 = u64::from_le_bytes([1; 8]);
+/// Searches `N` bytes with one instruction. Returns `None` if the key is shorter.
+#[inline(always)]
+fn has_brace_by<const N: usize>(key: &[u8]) -> Option<bool> {
+    let is_in = |chunk: &[u8; N]| chunk.iter().fold(false, |found, byte| found | (*byte == b'{'));
+    Some(is_in(key.last_chunk()?) || key[..key.len() - 1].as_chunks().0.iter().any(is_in))
+}
 
 #[inline(never)]
 fn tag_or_all(key: &[u8]) -> &[u8] {

@@ -139,6 +139,11 @@ impl<'a> Reply<'a> {
     /// Writes a bulk string: any bytes.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
+        self.put_bulk(bytes);
+    }
+
+    #[inline(always)]
+    fn put_bulk(&mut self, bytes: &[u8]) {
         // One reallocation instead of three: header, payload, end.
         self.out.reserve(HEADER_BYTES_MAX + bytes.len() + 2);
         self.header(b'$', bytes.len());
@@ -178,7 +183,7 @@ impl<'a> Reply<'a> {
     #[inline(always)]
     pub fn bulk_or_null(&mut self, bytes: Option<&[u8]>) {
         match bytes {
-            Some(bytes) => self.bulk(bytes),
+            Some(bytes) => self.put_bulk(bytes),
             None => self.null(),
         }
     }

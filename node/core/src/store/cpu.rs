@@ -1,4 +1,4 @@
-//! Two instructions that plain Rust cannot name, with portable forms for other processors.
+//! The steps of a lookup that plain Rust makes slow or cannot name, with portable forms for other processors.
 
 /// Bytes of a cache line.
 pub(super) const LINE: usize = 64;
@@ -10,6 +10,21 @@ pub(super) fn prefetch<T: Copy>(value: &T) {
     safe_arch::prefetch_t0(value);
     #[cfg(not(target_arch = "x86_64"))]
     std::hint::black_box(*value);
+}
+
+/// Compares two keys. Those of 8 to 32 bytes need no call.
+#[inline(always)]
+pub(super) fn same_key(one: &[u8], other: &[u8]) -> bool {
+    one.len() == other.len()
+        && same_ends::<16>(one, other).or_else(|| same_ends::<8>(one, other)).unwrap_or_else(|| one == other)
+}
+
+/// Compares the first and the last `N` bytes. Returns `None` unless these are all bytes.
+#[inline(always)]
+fn same_ends<const N: usize>(one: &[u8], other: &[u8]) -> Option<bool> {
+    let ends = |bytes: &[u8]| Some((*bytes.first_chunk::<N>()?, *bytes.last_chunk::<N>()?));
+    let (one, other) = (ends(one).filter(|_| one.len() <= 2 * N)?, ends(other)?);
+    Some((one.0 == other.0) & (one.1 == other.1))
 }
 
 /// Returns one bit for each of `bytes`, from the lowest: whether it equals `wanted`.
@@ -42,6 +57,19 @@ mod tests {
     use proptest::{array::uniform16, prop_assert_eq, proptest, sample::select};
 
     const EDGES: &[u8] = &[0, 1, 0x7f, 0x80, 0x81, 0xff];
+
+    #[test]
+    fn keys_differ_by_any_byte_and_by_their_length() {
+        for length in 0..40 {
+            let key = vec![7; length];
+            assert!(super::same_key(&key, &key.clone()) && !super::same_key(&key, &vec![7; length + 1]));
+            for at in 0..length {
+                let mut other = key.clone();
+                other[at] = 8;
+                assert!(!super::same_key(&key, &other), "byte {at} of {length}");
+            }
+        }
+    }
 
     proptest! {
         #[test]

@@ -205,11 +205,11 @@ impl<'a> Entry<'a> {
     /// Returns whether the entry is the record of `key`, and not its fill.
     #[inline(always)]
     pub(super) fn is_record_of(self, key: &[u8]) -> bool {
-        !self.is_fill() && self.key() == key
+        !self.is_fill() && cpu::same_key(self.key(), key)
     }
 
     /// Returns the value of an entry that is [plain](Self::plain).
-    #[inline]
+    #[inline(always)]
     pub(super) fn value(self) -> &'a [u8] {
         debug_assert!(!self.is_compressed());
         self.stored_value()
@@ -273,7 +273,7 @@ impl<'a> Entry<'a> {
         copy
     }
 
-    #[inline]
+    #[inline(always)]
     fn stored_value(self) -> &'a [u8] {
         let (key, value, end) = self.lengths();
         let start = end + key;
