@@ -7,6 +7,9 @@
 //! time of the idle process; bytes per record on the link; and how long after the last write everything had arrived.
 //! The cost per record falls with the rate, because batches are larger.
 //!
+//! The same loads first run against a region without links. The cost of replication is the sum of the four processes,
+//! less that of the write itself.
+//!
 //! ```text
 //! cargo bench -p meridian-tests --bench gateway_cost [-- SECONDS --node-set=KEY=VALUE]
 //! ```
@@ -34,6 +37,7 @@ const CORES: [usize; 2] = [1, 0];
 
 fn main() -> Result<()> {
     let seconds = env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(SECONDS);
+    let alone = writes_alone(seconds)?;
     let shape = ["--regions=us-east,eu-west", "--primaries=2", "--replicas=0", "--gateways=1", "--wan=none"];
     let lab = steady::lab(&shape)?;
     let [from, to] = &lab.regions[..] else { anyhow::bail!("the lab does not have two regions") };
@@ -55,21 +59,39 @@ fn main() -> Result<()> {
     };
     let per_second = idle.times.map(|time| time / f64::from(seconds));
     println!("idle: {}", shown(per_second.map(|share| share * 1e3), "ms/s"));
-    println!(
-        "{:>9} {:>9} {:>14} {:>14} {:>14} {:>14} {:>9} {:>9}",
-        "writes/s", "records/s", "sender's node", "its gateway", "the other's", "its node", "B/record", "behind"
-    );
-    for rate in RATES {
+    let columns = ["sender's node", "its gateway", "the other's", "its node", "write alone", "replication"];
+    print!("{:>9} {:>9} ", "writes/s", "records/s");
+    columns.iter().for_each(|name| print!("{name:>14} "));
+    println!("{:>9} {:>9}", "B/record", "behind");
+    for (rate, alone) in RATES.into_iter().zip(alone) {
         let (before, began) = (now()?, Instant::now());
         let Load { written, lasted, behind } = write(route, rate, seconds)?;
         let elapsed = began.elapsed().as_secs_f64();
         let Costs { times, bytes, records } = now()?.since(before);
         let of_load = [0, 1, 2, 3].map(|place| (times[place] - per_second[place] * elapsed) * 1e6 / records);
         print!("{:>9.0} {:>9.0} ", written as f64 / lasted.as_secs_f64(), records / (lasted + behind).as_secs_f64());
-        of_load.iter().for_each(|each| print!("{:>14} ", format!("{each:.2} us")));
+        let totals = [alone, of_load.iter().sum::<f64>() - alone];
+        of_load.iter().chain(&totals).for_each(|each| print!("{:>14} ", format!("{each:.2} us")));
         println!("{:>9.1} {behind:>9.0?}", bytes / records);
     }
     Ok(())
+}
+
+/// Returns the microseconds of processor time per write at each rate, in a region without links.
+fn writes_alone(seconds: u32) -> Result<Vec<f64>> {
+    let lab = steady::lab(&["--regions=us-east", "--primaries=2", "--replicas=0"])?;
+    let routes = routes(&lab.regions[0], &lab.regions[0])?;
+    let route = routes.first().context("no primary")?;
+    lab.regions[0].nodes.iter().try_for_each(|node| pin(node.pid, CORES[1]))?;
+    let used = || anyhow::Ok(CpuTime::of(route.source.pid)?.sum().as_secs_f64());
+    let before = used()?;
+    thread::sleep(Duration::from_secs(seconds.into()));
+    let idle = used()? - before;
+    let measure = |rate| {
+        let (before, load) = (used()?, write(route, rate, seconds)?);
+        Ok((used()? - before - idle) * 1e6 / load.written as f64)
+    };
+    RATES.into_iter().map(measure).collect()
 }
 
 /// The result of one load.

@@ -17,17 +17,19 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use geo_link_core::limits::IDLE_AFTER;
 use meridian_tests::{ChildProcess, CpuTime, Status, meridian, read_json, until};
 
 /// The number of regions, and their settings.
-const ROWS: [(u8, Settings); 7] = [(2, &[]), (16, &[]), (2, SLOW), (16, SLOW), (16, SMALL), (32, SMALL), (63, SMALL)];
-const SLOW: Settings = &[("gateway", "heartbeat = '1s'")];
+const ROWS: [(u8, Settings); 6] = [(2, &[]), (16, &[]), (2, FAST), (16, FAST), (32, SMALL), (63, SMALL)];
+/// The default of files that `meridian config new` has not written.
+const FAST: Settings = &[("idle_heartbeat = \"500ms\"", "")];
 /// Lets the most regions share two cores.
-const SMALL: Settings = &[("gateway", "heartbeat = '2500ms'"), ("memory", "stripes = 4")];
+const SMALL: Settings = &[("[gateway]", "[gateway]\nheartbeat = '2500ms'"), ("[memory]", "[memory]\nstripes = 4")];
 const TIME: Duration = Duration::from_secs(10);
 const NET: &str = "127.0.63";
 
-/// Sections of the configuration, each with a line to add.
+/// Texts of the configuration, each with its replacement.
 type Settings = &'static [(&'static str, &'static str)];
 
 fn main() -> Result<()> {
@@ -43,7 +45,7 @@ fn main() -> Result<()> {
         let linked = began.elapsed();
 
         let used = || nodes.iter().map(|node| Ok(CpuTime::of(node.pid())?.sum())).sum::<Result<Duration>>();
-        thread::sleep(TIME / 2);
+        thread::sleep(2 * IDLE_AFTER);
         let before = used()?;
         thread::sleep(TIME);
         let each = (used()? - before).div_duration_f64(TIME) * 1e3 / f64::from(regions);
@@ -54,9 +56,8 @@ fn main() -> Result<()> {
 
 fn start(dir: &Path, number: u8, settings: Settings) -> Result<ChildProcess> {
     let file = dir.join(format!("meridian/r{number}/node-1/node.toml"));
-    for (section, line) in settings {
-        let header = format!("\n[{section}]");
-        fs::write(&file, fs::read_to_string(&file)?.replace(&header, &format!("{header}\n{line}")))?;
+    for (text, replacement) in settings {
+        fs::write(&file, fs::read_to_string(&file)?.replace(text, replacement))?;
     }
     let mut command = Command::new(meridian()?);
     command.args(["--until-stdin-closes", "node", "--config"]).arg(&file);

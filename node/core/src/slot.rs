@@ -501,6 +501,18 @@ mod tests {
     }
 
     #[test]
+    fn brace_is_found_at_every_position() {
+        for length in 0..50 {
+            assert!(!super::has_brace(&vec![b'z'; length]));
+            for at in 0..length {
+                let mut key = vec![b'z'; length];
+                key[at] = b'{';
+                assert!(super::has_brace(&key), "byte {at} of {length}");
+            }
+        }
+    }
+
+    #[test]
     fn ranges_intersect_where_they_overlap() {
         let low = SlotRange::new(0..256).unwrap();
         let high = SlotRange::new(255..512).unwrap();
