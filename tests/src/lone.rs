@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::{ChildProcess, meridian, until};
 
-/// A node with one worker and no peers. It ends when it is dropped.
+/// A node without peers. It ends when it is dropped.
 #[derive(Debug)]
 pub struct LoneNode {
     /// The process.
@@ -20,11 +20,19 @@ pub struct LoneNode {
 }
 
 impl LoneNode {
-    /// Starts a node with this configuration. `wrapper` is the command that runs it, if any.
+    /// Starts a node with one worker and this configuration. `wrapper` is the command that runs it, if any.
     ///
     /// # Errors
     /// If it cannot be started.
     pub fn start(wrapper: &[&str], configuration: &str) -> Result<Self> {
+        Self::with_workers(1, wrapper, configuration)
+    }
+
+    /// As [`start`](Self::start), with this many workers.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub fn with_workers(workers: usize, wrapper: &[&str], configuration: &str) -> Result<Self> {
         let (dir, port) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
         fs::write(dir.path().join("node.toml"), configuration)?;
         let mut command = Command::new("env");
@@ -32,7 +40,7 @@ impl LoneNode {
         command.args([
             "node",
             "--config=node.toml",
-            "--workers=1",
+            &format!("--workers={workers}"),
             "--admin=off",
             &format!("--listen=127.0.0.1:{port}"),
         ]);
