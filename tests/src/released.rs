@@ -183,7 +183,11 @@ fn build(folder: &Path, binary: &Path) -> Result<()> {
     finish(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources))?;
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(["build", "--locked", "--quiet", "--package", "meridian", "--bin", "meridian", "--target-dir"]);
-    command.arg(&target).current_dir(&sources).env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "false");
+    command.arg(&target).current_dir(&sources).env("CARGO_INCREMENTAL", "0");
+    // The profile of the version under test, which compiles much faster.
+    for (key, value) in [("OPT_LEVEL", "z"), ("DEBUG", "false"), ("LTO", "off"), ("CODEGEN_UNITS", "4")] {
+        command.env(format!("CARGO_PROFILE_DEV_{key}"), value);
+    }
     finish(&mut command)?;
     fs::rename(target.join("debug/meridian"), binary)?;
     fs::remove_file(archive)?;
