@@ -12,10 +12,9 @@
 //! the next persist.
 //!
 //! # What the caller does
-//! It calls [`HighWater::poll`], writes the [`State`] to a new file, renames that file over the old one, and reports
-//! [`HighWater::persisted`]. This needs no fsync if only the process dies, since the page cache survives. A machine
-//! that crashes takes longer to come back than the mark lies ahead. Operators who do not trust the machine's clock need
-//! fsync.
+//! It calls [`HighWater::poll`], writes the [`State`] so that a crash leaves either the old or the new one, syncs it,
+//! and reports [`HighWater::persisted`]. Without the sync, a machine that crashes and returns with its clock set back
+//! would start below its earlier stamps.
 //!
 //! # Lives
 //! The mark keeps stamps unique over time, but it does not restore lost memory. A region that restarts empty under its
