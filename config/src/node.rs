@@ -492,7 +492,7 @@ pub struct Gateway {
     /// How often a link sends a heartbeat, even without writes. This is the resolution of lag.
     #[serde(with = "duration")]
     pub heartbeat: Duration,
-    /// The same after five seconds without a write in any region. It has no effect unless it is longer.
+    /// The same after no write has reached this node for five seconds. It has no effect unless it is longer.
     #[serde(with = "duration")]
     pub idle_heartbeat: Duration,
     /// How much unacknowledged data one link may have in flight. Beyond it the sender conflates.

@@ -26,7 +26,7 @@ pub struct GatewayOptions {
 pub struct LinkOptions {
     /// How often a link sends a heartbeat, which is also the resolution of lag.
     pub heartbeat: Duration,
-    /// The same after some seconds without a write in any region. It has no effect unless it is longer.
+    /// The same after the store has not changed for some seconds. It has no effect unless it is longer.
     pub idle_heartbeat: Duration,
     /// How many bytes may be in flight on one link until they are applied.
     pub window_bytes: usize,

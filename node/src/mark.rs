@@ -22,7 +22,8 @@
 //! # When the disk fails
 //! The mark is up to 400 ms ahead of the clock, so writes continue for that long after the disk has failed. Then they
 //! are refused with an error that names the cause ([`Failure`]), until a mark is on disk again. In a cluster they wait
-//! instead while a replica may still take over (`cluster/step_aside.rs`).
+//! instead while a replica may still take over (`cluster/step_aside.rs`). A disk that is only full counts as failed
+//! some seconds later, when the state file is next replaced (`state`).
 
 use std::{
     sync::{

@@ -7,8 +7,8 @@
 //! an idle link from a broken one. Records from other regions usually contain nothing for the peer, so they cause no
 //! batch before the next heartbeat.
 //!
-//! Heartbeats are nearly all that an idle node spends processor time on. So a stream is *idle* when the store has not
-//! changed for [`IDLE_AFTER`], and then uses `idle_heartbeat`. A write in any region ends that: the frontier, and
+//! Heartbeats take most of the processor time of an idle node. So a stream is *idle* when the store has not changed for
+//! [`IDLE_AFTER`], and then uses `idle_heartbeat`. A record from another region ends that, too: the frontier, and
 //! clients that wait for regions, depend on the heartbeats of regions that do not write themselves.
 
 use std::time::Duration;

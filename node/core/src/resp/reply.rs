@@ -142,6 +142,7 @@ impl<'a> Reply<'a> {
         self.put_bulk(bytes);
     }
 
+    /// As [`bulk`](Self::bulk), but always inlined: GET saves a call, and other commands stay small.
     #[inline(always)]
     fn put_bulk(&mut self, bytes: &[u8]) {
         // One reallocation instead of three: header, payload, end.
