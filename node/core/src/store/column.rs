@@ -4,7 +4,7 @@
 //! speaks for. So a column is a list of runs, and the cost of an operation on all slots is proportional to the number
 //! of runs. A scan advances slot by slot, and then each slot may have its own time. With more than [`RUNS_MAX`] runs a
 //! column stores one time per slot instead: the lookup of a slot is immediate, and a pass over all slots takes some
-//! microseconds. It returns to runs as soon as all slots agree.
+//! microseconds. It returns to runs when a watermark has made most neighbours agree.
 
 use clock::Time;
 use smallvec::{SmallVec, smallvec};
@@ -54,9 +54,8 @@ impl Column {
             Self::Slots(times) => {
                 let is_news = times[first..end].iter().any(|entry| *entry < time);
                 times[first..end].iter_mut().for_each(|entry| *entry = (*entry).max(time));
-                let all_agree = end - first == times.len() && times.iter().all(|entry| *entry == times[0]);
-                if all_agree {
-                    *self = Self::Runs(smallvec![(times.len(), times[0])]);
+                if end - first > RUNS_MAX {
+                    self.return_to_runs();
                 }
                 is_news
             }
@@ -174,6 +173,16 @@ impl Column {
         match self {
             Self::Runs(runs) => runs.partition_point(|(end, _)| *end <= index),
             Self::Slots(_) => index,
+        }
+    }
+
+    /// Switches to runs if there are so few that it does not have to switch back soon.
+    fn return_to_runs(&mut self) {
+        let Self::Slots(times) = self else { return };
+        let slots = times.len();
+        let runs: RunList = self.runs(0, slots).take(RUNS_MAX / 2).collect();
+        if runs.last().is_some_and(|(end, _)| *end == slots) {
+            *self = Self::Runs(runs);
         }
     }
 
@@ -320,5 +329,14 @@ mod tests {
         assert!(SLOTS / 2 > RUNS_MAX && matches!(column, Column::Slots(_)));
         column.raise(0, SLOTS, time(1_000));
         assert!(matches!(&column, Column::Runs(runs) if runs[..] == [(SLOTS, time(1_000))]));
+    }
+
+    #[test]
+    fn watermark_for_half_of_the_slots_returns_to_runs() {
+        let mut column = Column::new(SLOTS);
+        (0..SLOTS / 2).for_each(|index| _ = column.raise(index, index + 1, time(index as u64 + 1)));
+        assert!(matches!(column, Column::Slots(_)));
+        column.raise(0, SLOTS / 2, time(1_000));
+        assert!(matches!(&column, Column::Runs(runs) if runs[..] == [(SLOTS / 2, time(1_000)), (SLOTS, Time::ZERO)]));
     }
 }
