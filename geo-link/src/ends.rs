@@ -3,7 +3,7 @@
 //! [`SendingEnd`] and [`ReceivingEnd`] decide what happens in which order. [`send`] and [`receive`] connect, move bytes
 //! and wait.
 
-use std::{future::poll_fn, io, task::Poll, time::Duration};
+use std::{future::poll_fn, io, pin::pin, task::Poll, time::Duration};
 
 use clock::{Now, OsClock};
 use geo_link_core::{
@@ -133,7 +133,7 @@ async fn serve<D: Dialler>(
     ending: &CancellationToken,
 ) -> Disconnect {
     let mut pipe = Pipe::new(stream, GREETING_BYTES_MAX);
-    let mut fairness = Fairness::default();
+    let (mut fairness, mut cancelled) = (Fairness::default(), pin!(ending.cancelled()));
     end.handle_connected(at.now());
     let lost: Disconnect = loop {
         let (inbox, out) = pipe.buffers();
@@ -143,7 +143,7 @@ async fn serve<D: Dialler>(
         let next = async {
             tokio::select! {
                 biased;
-                () = ending.cancelled() => Err(StreamEnd::Shutdown.into()),
+                () = &mut cancelled => Err(StreamEnd::Shutdown.into()),
                 rested = rest(end, &mut pipe, at) => rested.map_err(Disconnect::from),
                 () = source.woken() => Ok(()),
             }
@@ -170,13 +170,13 @@ where
     let news = at.news.notified();
     let now = at.now();
     let wants_news = end.listen(at.store, now);
-    let has_room = pipe.has_room();
+    let (has_room, has_frames) = (pipe.has_room(), pipe.inbox.has_frame());
     let deadline = end.sender.poll_timeout(has_room).unwrap_or(now.monotonic);
     tokio::select! {
         biased;
         has_read = pipe.turn(true) => drop(has_read?),
         () = news, if wants_news => drop(end.listen(at.store, at.now())),
-        () = yield_now(), if has_room && end.sender.poll_items(now) => {}
+        () = yield_now(), if has_frames || has_room && end.sender.poll_items(now) => {}
         () = sleep_until(instant(now, deadline)) => {}
     }
     Ok(())
@@ -203,7 +203,7 @@ pub async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
     ending: &CancellationToken,
 ) {
     let (mut end, mut pipe) = (ReceivingEnd::new(receiver), Pipe::new(stream, SMALL_FRAME_BYTES_MAX));
-    let mut fairness = Fairness::default();
+    let (mut fairness, mut cancelled) = (Fairness::default(), pin!(ending.cancelled()));
     let lost: Disconnect = loop {
         let (inbox, out) = pipe.buffers();
         match end.step(sink, inbox, out, at.now()) {
@@ -218,7 +218,7 @@ pub async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
                 let next = async {
                     tokio::select! {
                         biased;
-                        () = ending.cancelled() => return Err(StreamEnd::Shutdown.into()),
+                        () = &mut cancelled => return Err(StreamEnd::Shutdown.into()),
                         woken = sink.woken() => woken?,
                         has_read = pipe.turn(wants_frames) => if has_read? {
                             end.receiver.handle_bytes(at.now());

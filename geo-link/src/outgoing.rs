@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::Instrument;
+use tracing::Span;
 
 use crate::{
     ends::{self, Dialler, Disconnect},
@@ -57,14 +57,13 @@ pub(crate) async fn run_all<C: Connect + Send + Sync + 'static>(
         let is_wanted = |peer: &&Arc<PeerState>| peer.peer.orders.paused.is_none();
         for peer in peers.iter().filter(is_new).filter(is_wanted) {
             let (region, peer, connector) = (region.clone(), peer.clone(), way(&peer.peer));
-            let (span, ending) = (peer.span_to(&region.name), shutdown.child_token());
-            let stream = async move {
+            let ending = shutdown.child_token();
+            streams.spawn(async move {
                 tokio::select! {
                     () = run(&region, &peer, &connector, &ending) => {}
                     never = end_with(peer.gone(), &ending) => match never {},
                 }
-            };
-            streams.spawn(stream.instrument(span));
+            });
         }
         begun = peers;
         tokio::select! {
@@ -89,8 +88,8 @@ fn note_end(ended: Result<(), JoinError>) {
 
 /// Maintains the stream to `peer` until `shutdown`.
 async fn run(region: &Region, peer: &PeerState, connector: &(impl Connect + Sync), shutdown: &CancellationToken) {
-    let audits = region.audits.subscribe();
-    let mut link = Link { region, peer, connector, was_up: false, is_repeated: false, published: None, audits };
+    let (audits, span) = (region.audits.subscribe(), peer.span_to(&region.name));
+    let mut link = Link { region, peer, connector, was_up: false, is_repeated: false, published: None, audits, span };
     ends::send(&mut link, Sender::new(sender_options(region)), region.local(), shutdown).await;
 }
 
@@ -125,6 +124,8 @@ struct Link<'a, C> {
     /// When the status was last updated, in monotonic time.
     published: Option<Duration>,
     audits: watch::Receiver<Option<Arc<Audit>>>,
+    /// The parent of log messages. Entering it for each turn would be slow.
+    span: Span,
 }
 
 impl<C: Connect + Sync> Dialler for Link<'_, C> {
@@ -153,10 +154,16 @@ impl<C: Connect + Sync> Dialler for Link<'_, C> {
         let addr = self.peer.peer.addrs.join(", ");
         // Warns once per outage. A peer that stays unreachable is no news, and a clean shutdown is not an error.
         match lost {
-            Disconnect::End(StreamEnd::Bye) => tracing::info!(reason = %lost, addr, "link is closed"),
-            Disconnect::End(StreamEnd::OlderVersion(_)) => tracing::info!(reason = %lost, addr, "greeting again"),
-            _ if self.was_up || !self.is_repeated => tracing::warn!(error = %lost, addr, "link is down"),
-            _ => tracing::debug!(error = %lost, addr, "link is still down"),
+            Disconnect::End(StreamEnd::Bye) => {
+                tracing::info!(parent: &self.span, reason = %lost, addr, "link is closed")
+            }
+            Disconnect::End(StreamEnd::OlderVersion(_)) => {
+                tracing::info!(parent: &self.span, reason = %lost, addr, "greeting again")
+            }
+            _ if self.was_up || !self.is_repeated => {
+                tracing::warn!(parent: &self.span, error = %lost, addr, "link is down")
+            }
+            _ => tracing::debug!(parent: &self.span, error = %lost, addr, "link is still down"),
         }
         self.is_repeated = true;
     }
@@ -168,7 +175,7 @@ impl<C> Source for Link<'_, C> {
         let store = &self.region.store;
         let feed = want.feed(store, consumer)?;
         let (slots, records) = (feed.slots_waiting(), feed.backlog(store));
-        tracing::info!(slots, records, "sending the records that the peer lacks");
+        tracing::info!(parent: &self.span, slots, records, "sending the records that the peer lacks");
         Some(feed)
     }
 
@@ -178,8 +185,10 @@ impl<C> Source for Link<'_, C> {
         let is_admitted = handle_sender_event(&event, self.peer.peer.id, sender, &self.region.store);
         match event {
             SenderEvent::Greeted { origin, .. } if is_admitted => self.greeted(origin),
-            SenderEvent::Held(true) => tracing::warn!("the peer holds batches: the local clock is ahead of the peer's"),
-            SenderEvent::Held(false) => tracing::info!("the peer applies batches again"),
+            SenderEvent::Held(true) => {
+                tracing::warn!(parent: &self.span, "the peer holds batches: the local clock is ahead of the peer's")
+            }
+            SenderEvent::Held(false) => tracing::info!(parent: &self.span, "the peer applies batches again"),
             SenderEvent::Refused(Refusal::Superseded(by)) => self.region.superseded(by),
             _ => {}
         }
@@ -204,7 +213,7 @@ impl<C> Source for Link<'_, C> {
         let relayed = feed.relayed().clone();
         fill(feed, sender, &self.region.store, now);
         if *feed.relayed() != relayed {
-            tracing::info!(regions = ?feed.relayed(), "relaying the writes of regions that do not reach the peer");
+            tracing::info!(parent: &self.span, regions = ?feed.relayed(), "relaying the writes of regions that do not reach the peer");
         }
     }
 
@@ -227,7 +236,7 @@ impl<C> Link<'_, C> {
             status.connects += 1;
             status.last_error = None;
         });
-        tracing::info!(%origin, "link is up");
+        tracing::info!(parent: &self.span, %origin, "link is up");
     }
 
     /// Updates the status.

@@ -1,8 +1,9 @@
 //! A socket with buffers for received bytes and for bytes to send.
 //!
 //! A link has a single task, which must read answers while it cannot write, and write answers while it does not want to
-//! read. So reading and writing are one operation, [`Pipe::turn`]: it transfers whatever is possible, and waits only if
-//! nothing is. The future may be dropped at any await without losing a byte, since all state is in the pipe.
+//! read. So reading and writing are one operation, [`Pipe::turn`]: it transfers whatever is possible, and returns when
+//! the task has something to do. The future may be dropped at any await without losing a byte, since all state is in the
+//! pipe.
 
 use std::{
     future::poll_fn,
@@ -65,7 +66,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
         self.out.len() - self.written < OUTBOX_BYTES_MAX
     }
 
-    /// Transfers whatever is possible; waits if nothing is. Reads only if `wants_bytes`. Returns whether bytes arrived.
+    /// Transfers bytes until some have arrived, or there is [room](Self::has_room) again. Reads only if `wants_bytes`.
+    /// Returns whether bytes arrived.
     ///
     /// # Errors
     /// Errors of the socket; `UnexpectedEof` if the peer has closed it.
@@ -89,19 +91,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
     }
 
     pub(crate) fn poll_turn(&mut self, cx: &mut Context<'_>, wants_bytes: bool) -> Poll<io::Result<bool>> {
-        let has_written = self.unwritable.is_none()
-            && self.poll_write_out(cx).unwrap_or_else(|error| {
-                self.unwritable = Some(error);
-                false
-            });
+        let had_room = self.has_room();
+        if self.unwritable.is_none() {
+            self.unwritable = self.poll_write_out(cx).err();
+        }
         if !wants_bytes && let Some(error) = self.unwritable.take() {
             return Poll::Ready(Err(error));
         }
         let has_read = wants_bytes && self.poll_read_in(cx).map_err(|error| self.unwritable.take().unwrap_or(error))?;
-        if has_written || has_read { Poll::Ready(Ok(has_read)) } else { Poll::Pending }
+        if has_read || self.has_room() != had_room { Poll::Ready(Ok(has_read)) } else { Poll::Pending }
     }
 
-    fn poll_write_out(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    fn poll_write_out(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let before = self.written;
         while self.written < self.out.len() {
             match Pin::new(&mut self.stream).poll_write(cx, &self.out[self.written..])? {
@@ -110,8 +111,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
                 Poll::Pending => break,
             }
         }
-        let has_written = self.written > before;
-        self.needs_flush |= has_written;
+        self.needs_flush |= self.written > before;
         if self.needs_flush && Pin::new(&mut self.stream).poll_flush(cx)?.is_ready() {
             self.needs_flush = false;
         }
@@ -122,7 +122,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
                 self.out = Vec::new();
             }
         }
-        Ok(has_written)
+        Ok(())
     }
 
     fn poll_read_in(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
@@ -146,7 +146,7 @@ mod tests {
         task::yield_now,
     };
 
-    use super::Pipe;
+    use super::{OUTBOX_BYTES_MAX, Pipe};
 
     const FRAMES: u16 = 2_000;
 
@@ -195,11 +195,24 @@ mod tests {
     }
 
     #[test]
+    fn turn_ends_when_there_is_room_again() {
+        run(async {
+            let [mut near, mut far] = pipes();
+            near.out().resize(OUTBOX_BYTES_MAX + 1_000, 0);
+            let reading = async { while far.turn(true).await.is_ok() {} };
+            tokio::select! {
+                has_read = near.turn(true) => assert!(!has_read.unwrap() && near.has_room()),
+                () = reading => panic!("the connection has ended"),
+            }
+        });
+    }
+
+    #[test]
     fn unwanted_bytes_stay_in_the_socket() {
         run(async {
             let [mut near, mut far] = pipes();
             Refusal::Replaced.put(near.out());
-            near.turn(false).await.unwrap();
+            turn_or_not(&mut near).await;
             tokio::select! {
                 biased;
                 _ = far.turn(false) => panic!("there was nothing to transfer"),

@@ -8,6 +8,7 @@ use std::{
     future::poll_fn,
     io,
     net::SocketAddr,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
 };
@@ -24,8 +25,8 @@ use tokio::{
     task::{JoinSet, yield_now},
     time::{Instant, sleep_until, timeout},
 };
-use tokio_util::sync::CancellationToken;
-use tracing::Instrument;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tracing::Span;
 
 use super::{Nodes, SplitStatus, Splitter};
 use crate::{
@@ -43,9 +44,8 @@ pub(super) async fn serve<N: Nodes, S: AsyncRead + AsyncWrite + Unpin>(
     turned_away: &RejectedConnections,
 ) {
     let mut stream = Stream::new(splitter, names, stream);
-    let span = tracing::info_span!("link", from = stream.names.first(), to = splitter.region);
-    let lost = stream.serve(ending).instrument(span.clone()).await;
-    stream.finish(lost, addr, turned_away).instrument(span).await;
+    let lost = stream.serve(ending).await;
+    stream.finish(lost, addr, turned_away).await;
 }
 
 struct Stream<'a, N: Nodes, S> {
@@ -59,18 +59,21 @@ struct Stream<'a, N: Nodes, S> {
     /// The connections to owners.
     pipes: Pipes<N::Stream>,
     connecting: JoinSet<(BranchId, Result<N::Stream, String>)>,
+    /// The parent of log messages. Entering it for each turn would be slow.
+    span: Span,
 }
 
 struct Accepted {
     name: String,
     id: LinkId,
-    replaced: CancellationToken,
+    replaced: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
     fn new(splitter: &'a Splitter<N>, names: Vec<String>, stream: S) -> Self {
         Self {
             splitter,
+            span: tracing::info_span!("link", from = names.first(), to = splitter.region),
             names,
             split: Split::new(split_options(splitter), splitter.now()),
             pipe: Pipe::new(stream, SMALL_FRAME_BYTES_MAX),
@@ -82,12 +85,19 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
     }
 
     async fn serve(&mut self, ending: &CancellationToken) -> Disconnect {
-        let mut fairness = Fairness::default();
+        let (mut fairness, mut cancelled) = (Fairness::default(), pin!(ending.cancelled()));
         loop {
             if let Err(lost) = self.work() {
                 return lost;
             }
-            if let Err(lost) = fairness.wait(self.rest(ending)).await {
+            let next = async {
+                tokio::select! {
+                    biased;
+                    () = &mut cancelled => Err(StreamEnd::Shutdown.into()),
+                    rested = self.rest() => rested,
+                }
+            };
+            if let Err(lost) = fairness.wait(next).await {
                 return lost;
             }
         }
@@ -121,40 +131,38 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
     }
 
     /// Waits until there is something to do.
-    async fn rest(&mut self, ending: &CancellationToken) -> Result<(), Disconnect> {
+    async fn rest(&mut self) -> Result<(), Disconnect> {
         let now = self.splitter.now();
         let deadline = self.split.poll_timeout(now, |branch| self.pipes.has_room(branch));
         let deadline = Instant::now() + deadline.saturating_sub(now.monotonic);
         let wants_frames = self.split.wants_frames();
-        let has_frames = wants_frames && self.pipe.inbox.has_frame();
-        let replaced = self.admitted.as_ref().map(|stream| stream.replaced.clone());
+        let has_frames = wants_frames && self.pipe.inbox.has_frame() || self.pipes.has_frames();
+        let Self { pipe, pipes, owners, connecting, split, splitter, admitted, .. } = self;
         let replaced = async move {
-            match replaced {
-                Some(token) => token.cancelled_owned().await,
+            match admitted {
+                Some(stream) => stream.replaced.as_mut().await,
                 None => std::future::pending().await,
             }
         };
-        let Self { pipe, pipes, owners, connecting, split, splitter, .. } = self;
         let mut broken = Vec::new();
         let moved = poll_fn(|cx| {
-            let has_moved_bytes = pipes.poll_turn(cx, &mut broken);
+            let has_work = pipes.poll_turn(cx, &mut broken);
             match pipe.poll_turn(cx, wants_frames) {
                 Poll::Ready(Ok(true)) => {
                     split.handle_bytes(splitter.now());
                     Poll::Ready(Ok(()))
                 }
                 Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-                Poll::Pending if !has_moved_bytes && broken.is_empty() => Poll::Pending,
+                Poll::Pending if !has_work && broken.is_empty() => Poll::Pending,
                 _ => Poll::Ready(Ok(())),
             }
         });
         let mut connected = None;
         tokio::select! {
             biased;
-            () = ending.cancelled() => return Err(StreamEnd::Shutdown.into()),
             () = replaced => return Err(StreamEnd::Closed(Refusal::Replaced).into()),
             moved = moved => moved?,
-            Some(attempt) = connecting.join_next() => connected = attempt.ok(),
+            Some(attempt) = connecting.join_next(), if !connecting.is_empty() => connected = attempt.ok(),
             Ok(()) = owners.changed() => {}
             () = yield_now(), if has_frames => {}
             () = sleep_until(deadline) => {}
@@ -196,8 +204,9 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
                 match self.splitter.admit(&source, id, status) {
                     None => Refusal::Replaced,
                     Some(replaced) => {
-                        tracing::info!(origin = %id.origin, "stream is up");
+                        tracing::info!(parent: &self.span, origin = %id.origin, "stream is up");
                         self.pipe.inbox.allow(self.splitter.links.frame_bytes_max);
+                        let replaced = Box::pin(replaced.cancelled_owned());
                         self.admitted = Some(Accepted { name: hello.name.clone(), id, replaced });
                         self.split.admit(hello, now, self.owners.borrow().clone());
                         return self.show();
@@ -234,7 +243,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
         }
         if let Some((slots, is_clone)) = self.split.begin_round(now) {
             if slots > 0 {
-                tracing::info!(slots, is_clone, "requesting the records that slot owners lack");
+                tracing::info!(parent: &self.span, slots, is_clone, "requesting the records that slot owners lack");
             }
             self.show();
         }
@@ -264,7 +273,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
             }
             Err(error) => {
                 let address = self.split.branch(branch).map(|branch| &branch.owner().address);
-                tracing::debug!(?address, error, "a slot owner cannot be reached");
+                tracing::debug!(parent: &self.span, ?address, error, "a slot owner cannot be reached");
                 self.split.handle_branch_lost(now, branch, entropy());
             }
         }
@@ -272,7 +281,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
 
     fn lose_branch(&mut self, now: Now, branch: BranchId, error: &dyn std::fmt::Display) {
         let address = self.split.branch(branch).map(|branch| &branch.owner().address);
-        tracing::info!(?address, %error, "lost the connection to a slot owner");
+        tracing::info!(parent: &self.span, ?address, %error, "lost the connection to a slot owner");
         self.pipes.0.remove(&branch);
         self.split.handle_branch_lost(now, branch, entropy());
         self.show();
@@ -310,7 +319,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
                 farewell(pipe, last_words).await;
             }
         }
-        let Some(stream) = self.admitted else {
+        let Some(stream) = &self.admitted else {
             return turned_away.note(lost.reason(), &addr.to_string(), &lost);
         };
         if matches!(lost, Disconnect::End(StreamEnd::Malformed(_))) {
@@ -319,9 +328,9 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
         self.splitter.ended(stream.id);
         match lost {
             Disconnect::End(StreamEnd::Shutdown | StreamEnd::Closed(Refusal::Replaced) | StreamEnd::Bye) => {
-                tracing::info!(reason = %lost, %addr, "stream is closed");
+                tracing::info!(parent: &self.span, reason = %lost, %addr, "stream is closed");
             }
-            _ => tracing::warn!(error = %lost, %addr, "stream is down"),
+            _ => tracing::warn!(parent: &self.span, error = %lost, %addr, "stream is down"),
         }
     }
 }
@@ -344,17 +353,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipes<S> {
         Ok(())
     }
 
-    /// Transfers bytes on all connections and adds failed ones to `broken`. Returns whether any bytes were transferred.
+    /// Transfers bytes on all connections and adds failed ones to `broken`. Returns whether any has something to do.
     fn poll_turn(&mut self, cx: &mut Context<'_>, broken: &mut Vec<(BranchId, io::Error)>) -> bool {
-        let mut has_moved_bytes = false;
+        let mut has_work = false;
         for (branch, pipe) in &mut self.0 {
             match pipe.poll_turn(cx, true) {
-                Poll::Ready(Ok(_)) => has_moved_bytes = true,
+                Poll::Ready(Ok(_)) => has_work = true,
                 Poll::Ready(Err(error)) => broken.push((*branch, error)),
                 Poll::Pending => {}
             }
         }
-        has_moved_bytes
+        has_work
+    }
+
+    fn has_frames(&self) -> bool {
+        self.0.values().any(|pipe| pipe.inbox.has_frame())
     }
 
     fn has_room(&self, branch: BranchId) -> bool {
