@@ -178,6 +178,9 @@ pub const FEEDS_WAITING: usize = 64;
 /// How long a feed between nodes may be silent. Policy: its connection is closed.
 pub const FEED_SILENCE_MAX: Duration = Duration::from_secs(3);
 
+/// The least time between two answers of a feed between nodes, unless a client waits for them. Each wakes the sender.
+pub const FEED_ANSWER_DELAY: Duration = Duration::from_millis(10);
+
 /// The longest pause before a node connects to another again for a feed. It is short, since a disconnected replica
 /// reduces safety, and a region has few replicas.
 pub const FEED_RECONNECT_MAX: Duration = Duration::from_millis(500);

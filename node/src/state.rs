@@ -347,12 +347,12 @@ fn read_at_most(path: &Path, most: usize) -> Result<Option<Vec<u8>>, StateDirErr
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, os::unix::fs::MetadataExt, time::Instant};
 
     use clock::{Incarnation, RegionId, State, Time};
     use node_core::cluster::{Id, NodeId, RegionChange, Regions};
 
-    use super::{StateDir, StateDirError, former_node_ids};
+    use super::{REPLACE_INTERVAL, StateDir, StateDirError, former_node_ids};
 
     fn open(folder: &tempfile::TempDir) -> Result<StateDir, StateDirError> {
         StateDir::open(folder.path(), std::time::Duration::ZERO)
@@ -381,6 +381,18 @@ mod tests {
             (state.mark, state.incarnation) = (Time::from_unix_ms(step), Incarnation::new(number));
             dir.write(state).unwrap();
             assert_eq!(fs::read_to_string(&file).unwrap(), state.encode());
+        }
+    }
+
+    #[test]
+    fn mark_is_overwritten_in_place_until_the_file_is_due_to_be_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut dir = open(&folder).unwrap();
+        let opened = fs::File::open(folder.path().join("state")).unwrap();
+        for (replaced, links) in [(Instant::now() + REPLACE_INTERVAL, 1), (Instant::now() - REPLACE_INTERVAL, 0)] {
+            dir.replaced = Some(replaced);
+            dir.write(State::FIRST).unwrap();
+            assert_eq!(opened.metadata().unwrap().nlink(), links);
         }
     }
 

@@ -95,9 +95,10 @@ pub const ANSWER_DELAY: Duration = Duration::from_millis(120);
 /// The bytes of batches after which an answer is not delayed, so that the sender's window stays open.
 pub const UNANSWERED_BYTES_MAX: usize = 32 * 1024;
 
-/// The least time between two batches to an owner that gets nothing but watermarks. Without it, every write would wake
-/// every primary of the other region.
-pub const WATERMARKS_INTERVAL: Duration = Duration::from_millis(10);
+/// The time between two new watermarks of a busy link, and the least time between two batches to an owner that gets
+/// nothing but watermarks. Without it, every batch would visit every stripe, and wake every primary of the other
+/// region. Twice this time is still less than a heartbeat.
+pub const WATERMARKS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A stream is busy while its batches have [`BUSY_RECORDS`] and are at most this many `batch_delay` apart. Timers fire
 /// up to a millisecond late.

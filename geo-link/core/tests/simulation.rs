@@ -20,7 +20,7 @@ use std::{
 
 use clock::{Incarnation, Now, Offset, Origin, RegionId, Stamp, Time};
 use geo_link_core::{
-    limits::{FRAME_BYTES_MAX, IDLE_AFTER},
+    limits::{BUSY_RECORDS, FRAME_BYTES_MAX, IDLE_AFTER, WATERMARKS_INTERVAL},
     link::{Incoming, Links, RefillOptions, fill, handle_sender_event},
     stream::{
         Applied, BodyError, Inbox, Next, Receiver, ReceiverEvent, ReceiverOptions, ReceivingEnd, Sender, SenderEvent,
@@ -337,6 +337,14 @@ impl World {
         }
     }
 
+    /// Writes so much in one step that the links of a region become busy.
+    fn keep_busy(&mut self, index: usize) {
+        for _ in 0..2 * BUSY_RECORDS {
+            let (key, value) = (self.random.random_range(0..KEYS), self.random.random());
+            self.regions[index].write(key, false, value, self.now);
+        }
+    }
+
     /// Restarts a region: it loses its data and begins its next life.
     fn restart(&mut self, index: usize) {
         for wire in 0..self.wires.len() {
@@ -495,6 +503,9 @@ fn run(seed: u64) -> Vec<Option<(Stamp, Vec<u8>)>> {
         if world.random.random_ratio(1, 5) {
             world.chaos();
         }
+        if seed % 2 == 1 && turn % 200 < 100 {
+            world.keep_busy(0);
+        }
         world.step();
         if turn % 50 == 0 {
             world.check_claims();
@@ -547,6 +558,30 @@ fn heartbeats_slow_down_without_writes_and_one_write_restores_them_in_all_region
         assert!(world.batches_in(4 * HEARTBEAT).iter().all(|batches| *batches >= 3), "seed {seed}");
         assert!(world.is_settled(), "seed {seed}");
     }
+}
+
+#[test]
+fn busy_link_sends_records_at_once_and_new_watermarks_at_intervals() {
+    let mut world = World { asks: false, ..World::new(1) };
+    world.batches_in(IDLE_AFTER / 2);
+    let seen = |world: &World| {
+        let [source, peer, ..] = &world.regions[..] else { unreachable!() };
+        peer.store.seen_minima(peer.now(world.now)).at(source.store.origin())
+    };
+    let mut times: Vec<_> = (0..300)
+        .map(|_| {
+            world.keep_busy(0);
+            world.step();
+            world.check_claims();
+            seen(&world)
+        })
+        .skip(100)
+        .collect();
+    times.dedup();
+    assert!(times.len() >= 10 && times.is_sorted_by(|one, next| next.since(*one).abs_diff(WATERMARKS_INTERVAL) < STEP));
+    let last = world.regions[0].store.last_stamp();
+    world.batches_in(WAY + 2 * STEP);
+    assert!(world.differences() == 0 && seen(&world) >= last, "the end of the writes is reported at once");
 }
 
 #[test]

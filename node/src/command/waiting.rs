@@ -3,8 +3,8 @@
 //! WAIT and REGION WAIT wait for everything that this node has stamped so far, for any client. That includes the
 //! client's own last write, which is all that is promised.
 //!
-//! Replicas report their progress at once, which wakes the waiting clients. Regions report what they have seen with
-//! heartbeats, so clients that wait for regions check at intervals ([`REGION_RECHECK`]).
+//! WAIT makes the feeds to replicas hurry, and their answers wake the waiting clients. Regions report what they have
+//! seen with heartbeats, so clients that wait for regions check at intervals ([`REGION_RECHECK`]).
 
 use std::{sync::Arc, time::Duration};
 
@@ -52,6 +52,10 @@ impl Waiting {
             CommandId::Wait => {
                 let shared = server.cluster.replication()?;
                 let (count, timeout) = count_and_timeout(args, 1).ok()?;
+                if shared.replicated(until) < count {
+                    // `now` may be earlier than this client's last write.
+                    shared.followers.want(server.clock.now().monotonic);
+                }
                 (What::Replicas { shared, count, until }, timeout)
             }
             CommandId::RegionWait => {

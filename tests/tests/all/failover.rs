@@ -140,6 +140,7 @@ fn writes_that_only_the_former_primary_had_return_without_overwriting_newer_ones
         let tag = key_of(region, &victim.member, "tag")?;
         let keys: Vec<_> = (0..UNSHIPPED).map(|index| format!("{{{tag}}}:{index}")).collect();
         let primary = &region.nodes[victim.place];
+        until_feeds(primary, &region.nodes[heir.place])?;
         // The replica is stopped first, until the primary has given it up. So the following writes are not in any
         // socket buffer.
         let replica_frozen = Frozen::freeze(region.nodes[heir.place].pid)?;

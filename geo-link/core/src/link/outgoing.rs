@@ -50,6 +50,8 @@ pub fn fill(feed: &mut Feed, sender: &mut Sender, store: &Store, now: Now) {
     let (room, position) = (sender.room(), feed.position());
     let polled = if sender.is_heartbeat_due(now) {
         feed.poll(store, now, room, |item| sender.push(item))
+    } else if sender.is_busy() {
+        feed.poll_records(store, now, room, |item| sender.push(item))
     } else {
         feed.poll_news(store, now, room, |item| sender.push(item))
     };

@@ -144,6 +144,8 @@ pub struct Receiver {
     /// The time of the oldest tail record in the batch that is being applied.
     oldest: Option<Time>,
     has_watermark: bool,
+    /// The batch before it had one.
+    had_watermark: bool,
     /// What the sender has seen, as last reported.
     sender_seen: Seen,
     /// The number of the last welcome that was sent; batches that answer an earlier one are ignored.
@@ -203,6 +205,7 @@ impl Receiver {
             scanning: BTreeSet::new(),
             oldest: None,
             has_watermark: false,
+            had_watermark: false,
             sender_seen: Seen::new(),
             round: 0,
             is_held_behind: false,
@@ -356,9 +359,9 @@ impl Receiver {
     pub fn applied(&mut self, now: Now, batch: Batch) -> Applied {
         self.applied = self.applied.max(batch.envelope.sequence);
         self.unanswered_bytes += batch.packed.wire_bytes;
-        // Without a watermark the sender has more to send. The first answer tells it the round trip.
-        self.owes_answer |= !self.has_watermark
-            || self.applied == 1
+        // The sender may be waiting: to learn the round trip, to send more, or to know that it has caught up.
+        let had_watermark = std::mem::replace(&mut self.had_watermark, self.has_watermark);
+        self.owes_answer |= !(self.has_watermark && had_watermark)
             || self.unanswered_bytes >= UNANSWERED_BYTES_MAX
             || now.monotonic >= self.answered + self.options.answer_delay;
         self.note_forwarded(now, batch)

@@ -413,7 +413,9 @@ fn answers_are_delayed_only_while_the_sender_keeps_up() {
     assert_eq!(answered(2, 99, &drained), None);
     assert_eq!(answered(3, 100, &drained), Some(3));
     assert_eq!(answered(4, 101, &drained[..1]), Some(4));
-    let full = (5..1_000).find_map(|sequence| answered(sequence, 101, &drained)).expect("many bytes are answered");
+    assert_eq!(answered(5, 101, &drained), Some(5), "the sender has caught up");
+    assert_eq!(answered(6, 101, &drained), None);
+    let full = (7..1_000).find_map(|sequence| answered(sequence, 101, &drained)).expect("many bytes are answered");
     assert_eq!(answered(full + 1, 102, &drained), None);
     assert_eq!(receiver.poll_timeout(START), Some(START.monotonic + 301 * MS));
     assert_eq!(answers(&mut receiver, START.after(301 * MS))[0].sequence, full + 1);

@@ -7,6 +7,9 @@
 //! an idle link from a broken one. Records from other regions usually contain nothing for the peer, so they cause no
 //! batch before the next heartbeat.
 //!
+//! A stream is *busy* while batches with many records follow closely. Records then do not postpone the heartbeat, and
+//! it is due every [`WATERMARKS_INTERVAL`]. So the batches in between need no new watermark.
+//!
 //! Heartbeats take most of the processor time of an idle node. So a stream is *idle* when the store has not changed for
 //! [`IDLE_AFTER`], and then uses `idle_heartbeat`. A record from another region ends that, too: the frontier, and
 //! clients that wait for regions, depend on the heartbeats of regions that do not write themselves.
@@ -17,7 +20,7 @@ use clock::Now;
 use node_core::store::Polled;
 
 use crate::{
-    limits::{BUSY_DELAYS, BUSY_RECORDS, IDLE_AFTER},
+    limits::{BUSY_DELAYS, BUSY_RECORDS, IDLE_AFTER, WATERMARKS_INTERVAL},
     stream::SenderOptions,
 };
 
@@ -108,13 +111,23 @@ impl Schedule {
     pub(crate) fn note_polled(&mut self, now: Now, polled: Polled, records: usize) {
         let before = self.polled.replace(now.monotonic);
         let is_soon = before.is_some_and(|before| now.monotonic < before + self.batch_delay * BUSY_DELAYS);
-        self.is_busy = is_soon && records >= BUSY_RECORDS;
+        let was_busy = std::mem::replace(&mut self.is_busy, is_soon && records >= BUSY_RECORDS);
         self.has_news = polled == Polled::More;
-        if polled == Polled::Drained {
-            let heartbeat = if self.is_idle() { self.idle_heartbeat } else { self.heartbeat };
+        if polled == Polled::Drained && (!was_busy || self.is_heartbeat_due(now)) {
+            let heartbeat = self.current_heartbeat();
             // Heartbeats of all streams fall on the same ticks, so that they share a wake-up.
             self.heartbeat_due = if records == 0 { now.next_tick(heartbeat) } else { now.monotonic + heartbeat };
         }
         self.due = if self.has_news { now.monotonic } else { self.heartbeat_due };
+    }
+
+    fn current_heartbeat(&self) -> Duration {
+        if self.is_busy {
+            self.heartbeat.min(WATERMARKS_INTERVAL)
+        } else if self.is_idle() {
+            self.idle_heartbeat
+        } else {
+            self.heartbeat
+        }
     }
 }

@@ -194,8 +194,10 @@ pub struct Sender {
     /// The row of `seen` for the next batch.
     row: Option<Seen>,
     schedule: Schedule,
-    /// How many records were pushed since the feed was last polled.
+    /// How many own records were pushed since the feed was last polled.
     records: usize,
+    /// A client waits for the answer to the next batch that drains the feed.
+    is_hurried: bool,
     heard: Duration,
     /// When the feed last looked for orphans, in monotonic time.
     orphans_queued: Duration,
@@ -240,6 +242,7 @@ impl Sender {
             in_flight_bytes: 0,
             row: None,
             records: 0,
+            is_hurried: false,
             heard: Duration::ZERO,
             orphans_queued: Duration::ZERO,
             pace: Pace::default(),
@@ -389,7 +392,8 @@ impl Sender {
 
     /// Adds an item to the batch. Returns how many bytes it takes.
     pub fn push(&mut self, item: &FeedItem<'_>) -> usize {
-        self.records += usize::from(item.stamp().is_some());
+        // Records of other origins arrive in batches, on this thread. Waiting for them costs no wake-up.
+        self.records += usize::from(item.stamp().is_some_and(|stamp| stamp.origin == self.options.origin));
         if let FeedItem::SlotEnd { slot, floor, seen } = item
             && !reads_base(self.version)
         {
@@ -468,11 +472,12 @@ impl Sender {
         self.schedule.handle_news(now);
     }
 
-    /// Makes the next batch due at once, even if it contains nothing new, because a client waits for the writes made so
-    /// far.
+    /// Makes the next batch due at once, even if it contains nothing new, and asks for its answer. For a client that
+    /// waits for the writes made so far.
     pub fn hurry(&mut self, now: Now) {
         if self.phase == Phase::Streaming {
             self.schedule.hurry(now);
+            self.is_hurried = true;
         }
     }
 
@@ -550,6 +555,17 @@ impl Sender {
             self.end(StreamEnd::TooLarge(size));
             return None;
         }
+        let packed = self.pack(now, out);
+        if self.is_hurried && !self.schedule.has_news() {
+            self.is_hurried = false;
+            // A batch without a watermark is answered at once.
+            self.pack(now, out);
+        }
+        Some(packed)
+    }
+
+    /// Appends the pushed items to `out`, as the next batch.
+    fn pack(&mut self, now: Now, out: &mut Vec<u8>) -> Packed {
         self.sequence += 1;
         let envelope = Envelope {
             version: self.version,
@@ -565,7 +581,7 @@ impl Sender {
         self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes });
         self.in_flight_bytes += packed.wire_bytes;
         self.pace.note_sent(now.monotonic, packed.wire_bytes);
-        Some(packed)
+        packed
     }
 
     /// Returns when to call [`handle_timeout`](Self::handle_timeout) and poll if nothing happens before, in monotonic

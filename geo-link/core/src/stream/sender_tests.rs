@@ -106,7 +106,7 @@ fn first_write_after_a_pause_is_sent_at_once_and_the_next_after_the_delay() {
 }
 
 #[test]
-fn hurry_sends_the_next_batch_without_delay() {
+fn hurry_sends_the_next_batch_without_delay_and_asks_for_its_answer() {
     let mut sender = streaming(START);
     sender.fed(START, Polled::Drained);
     sender.poll_transmit(START, &mut Vec::new());
@@ -114,8 +114,15 @@ fn hurry_sends_the_next_batch_without_delay() {
     assert!(!sender.poll_items(soon));
     sender.hurry(soon);
     assert!(sender.poll_items(soon) && !sender.wants_news());
-    sender.fed(soon, Polled::Drained);
-    assert!(sent(&mut sender, soon).is_some(), "even if there is nothing new");
+    let mut items_of_batches = |polled| {
+        sender.push(&FeedItem::Watermark { origin: origin(1), time: soon.wall });
+        sender.fed(soon, polled);
+        let (mut inbox, mut unpacker) = (Inbox::new(1 << 20), Unpacker::new());
+        sender.poll_transmit(soon, inbox.buffer());
+        let next = || Some(unpacker.unpack(inbox.next_frame().unwrap()?.1, 1 << 20).unwrap().packed.count);
+        std::iter::from_fn(next).collect::<Vec<_>>()
+    };
+    assert_eq!([Polled::More, Polled::Drained, Polled::Drained].map(&mut items_of_batches), [&[1][..], &[1, 0], &[1]]);
     assert!(!sender.poll_items(soon.after(MS)));
 }
 
@@ -183,7 +190,8 @@ fn full_window_stops_the_feed_until_batches_are_acknowledged() {
     assert!(sender.in_flight_bytes() >= 32 << 20);
     acknowledge(&mut sender, START, batches / 2).unwrap();
     assert!(sender.poll_items(START));
-    assert_eq!(acknowledge(&mut sender, START, batches + 1), Err(Malformed::Acknowledgement(batches + 1)));
+    let unsent = sender.sent() + 1;
+    assert_eq!(acknowledge(&mut sender, START, unsent), Err(Malformed::Acknowledgement(unsent)));
 }
 
 #[test]
@@ -370,21 +378,19 @@ fn frames_out_of_place_are_malformed() {
 }
 
 #[test]
-fn stream_is_busy_only_while_many_records_follow_closely() {
+fn stream_is_busy_only_while_many_own_records_follow_closely() {
     let mut sender = streaming(START);
-    let record = Record {
-        key: b"key",
-        stamp: Stamp { time: START.wall, origin: origin(1) },
-        state: State::Value { bytes: b"", expiry: None },
-    };
-    let is_busy = [(10, 6), (12, 6), (14, 5), (16, 40), (30, 40), (31, 40), (32, 0)].map(|(at, records)| {
+    let polls = [(10, 6, 1), (12, 6, 1), (14, 5, 1), (16, 40, 1), (30, 40, 1), (31, 40, 1), (32, 0, 1), (33, 40, 3)];
+    let is_busy = polls.map(|(at, records, region)| {
+        let stamp = Stamp { time: START.wall, origin: origin(region) };
+        let record = Record { key: b"key", stamp, state: State::Value { bytes: b"", expiry: None } };
         for _ in 0..records {
             sender.push(&FeedItem::Record { slot: Slot::of(b"key"), record });
         }
         sender.fed(START.after(at * MS), Polled::Drained);
         sender.is_busy()
     });
-    assert_eq!(is_busy, [false, true, false, true, false, true, false]);
+    assert_eq!(is_busy, [false, true, false, true, false, true, false, false]);
 }
 
 #[test]

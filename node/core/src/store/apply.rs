@@ -51,9 +51,8 @@ impl Stripe {
             _ => merge(held, floor, record.version()),
         };
         if let Some(held) = held {
-            let news = self.is_news(at.slot, record.stamp);
             let other = held.stamp.origin.region() != record.stamp.origin.region();
-            if news && other && held.stamp.time > sender_seen.at(held.stamp.origin) {
+            if other && held.stamp.time > sender_seen.at(held.stamp.origin) && self.is_news(at.slot, record.stamp) {
                 self.counters.conflicts += 1;
                 self.ledger.note(record.key, held.stamp, record.stamp, now);
             }

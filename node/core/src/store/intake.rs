@@ -7,7 +7,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use clock::{Now, Origin};
+use clock::{Now, Origin, Stamp};
+use smallvec::SmallVec;
 
 use super::{
     Store,
@@ -56,6 +57,8 @@ pub struct Intake {
     slots: Option<SlotSet>,
     /// For each origin, the slots that statements about it concern; all, if the source named none.
     covers: BTreeMap<Origin, Arc<SlotSet>>,
+    /// The last watermark, unless its slots have changed since. A busy source repeats it.
+    watermark: Option<Stamp>,
     /// If the source began its current life by restamping: that life, and the keys of records that arrived since then
     /// and look like replaced ones.
     restamping: Option<(Restamping, Kept)>,
@@ -139,9 +142,12 @@ impl Intake {
             FeedItem::Speaks { origin, slots, .. } => {
                 let slots = self.slots.as_ref().map_or_else(|| slots.clone(), |of| Arc::new(slots.intersection(of)));
                 self.covers.insert(*origin, slots);
+                self.watermark = None;
             }
             FeedItem::Watermark { .. } if self.source == Source::Replica => {}
+            FeedItem::Watermark { origin, time } if self.watermark == Some(Stamp { time: *time, origin: *origin }) => {}
             FeedItem::Watermark { origin, time } => {
+                self.watermark = Some(Stamp { time: *time, origin: *origin });
                 let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
                 let all = [SlotRange::ALL];
                 for slots in about.map_or(&all[..], SlotSet::ranges) {
@@ -277,8 +283,8 @@ impl Intake {
 /// one stripe, and which therefore have one stamp. It collects a few, so that their keys can be prefetched together.
 #[derive(Debug, Default)]
 pub struct Changes<'i> {
-    items: Vec<FeedItem<'i>>,
-    keys: Vec<Address>,
+    items: SmallVec<[FeedItem<'i>; PREFETCHED_KEYS]>,
+    keys: SmallVec<[Address; PREFETCHED_KEYS]>,
 }
 
 impl<'i> Changes<'i> {

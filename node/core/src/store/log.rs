@@ -14,7 +14,7 @@ use std::mem;
 
 use clock::{Origin, Stamp, Time};
 
-use super::{KeyHash, Seen, cpu};
+use super::{Address, KeyHash, Seen, cpu};
 use crate::slot::{SLOTS, Slot};
 
 /// A change: the key with this hash in this slot was given this stamp.
@@ -82,6 +82,11 @@ impl Item {
     /// Returns the slot of the item; `None` for a flush of the whole stripe.
     pub(super) fn slot(&self) -> Option<Slot> {
         if self.slot == FLUSH && self.hash == KeyHash::MAX { None } else { Slot::new(self.slot & SLOT_MASK) }
+    }
+
+    /// Returns the address of the key that has changed, if the item is about a key.
+    pub(super) fn address(self) -> Option<Address> {
+        if let Subject::Key(slot, hash) = self.subject() { Some(Address { slot, hash }) } else { None }
     }
 
     pub(super) fn subject(&self) -> Subject {

@@ -59,7 +59,7 @@ use std::{
     ops::{Deref, DerefMut, RangeInclusive},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError,
-        atomic::{AtomicU16, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -136,6 +136,9 @@ pub struct Store {
     origin: AtomicU16,
     /// The slots that this node owns if its region has several nodes, and the epoch of the map that says so.
     owned: Mutex<Owned>,
+    /// How often the owned slots have changed. It rises before their data is dropped, so it can be read under the lock
+    /// of a stripe alone.
+    owned_changes: AtomicU64,
     /// The result of the last call of [`Store::covers`].
     covers: Mutex<Arc<Covers>>,
     /// The stripe at which eviction continues.
@@ -207,6 +210,7 @@ impl Store {
             matrix: Mutex::new(Arc::new(matrix)),
             origin: AtomicU16::new(options.origin.bits()),
             owned: Mutex::default(),
+            owned_changes: AtomicU64::new(0),
             covers: Mutex::default(),
             evict_hand: AtomicUsize::new(0),
             wake: RwLock::default(),
@@ -239,6 +243,12 @@ impl Store {
     /// Returns the numbers of the stripes that hold `slots`.
     pub fn stripes_of(&self, slots: &SlotRange) -> RangeInclusive<usize> {
         self.stripe_of(slots.first)..=self.stripe_of(slots.last)
+    }
+
+    /// Returns the stripes that hold any of `slots`, with one bit for each.
+    fn stripes_with(&self, slots: &SlotSet) -> u64 {
+        let stripes = slots.ranges().iter().flat_map(|slots| self.stripes_of(slots));
+        stripes.fold(0, |bits, index| bits | 1 << index)
     }
 
     /// Locks a stripe. To hold several, lock them in ascending order.
@@ -327,9 +337,7 @@ impl Store {
         let mut owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
         owned.epoch = epoch;
         if owned.slots.as_deref() != Some(&slots) {
-            owned.slots = Some(Arc::new(slots));
-            drop(owned);
-            self.wake_all();
+            self.replace_owned(owned, slots);
         }
     }
 
@@ -337,9 +345,15 @@ impl Store {
     /// reaction to that map. Otherwise a flush by a node that still believes it owns a slot would reach other regions,
     /// but not the new owner.
     pub fn narrow_owned(&self, slots: &SlotSet) {
-        let mut owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(left) = owned.slots.as_ref().filter(|owned| !slots.has_all(owned)) else { return };
-        owned.slots = Some(Arc::new(left.intersection(slots)));
+        let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(before) = owned.slots.as_ref().filter(|owned| !slots.has_all(owned)) else { return };
+        let left = before.intersection(slots);
+        self.replace_owned(owned, left);
+    }
+
+    fn replace_owned(&self, mut owned: MutexGuard<'_, Owned>, slots: SlotSet) {
+        owned.slots = Some(Arc::new(slots));
+        self.owned_changes.fetch_add(1, Relaxed);
         drop(owned);
         self.wake_all();
     }

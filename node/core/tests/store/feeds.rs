@@ -368,6 +368,30 @@ fn node_repeats_its_claim_for_each_newer_map() {
 }
 
 #[test]
+fn watermark_is_repeated_only_for_the_same_slots_and_while_records_follow() {
+    let ([source, peer], mut intake) = ([1, 2].map(|id| a_region(id, 100)), Intake::default());
+    let [a, b] = [b"a", b"b"].map(|key| Slot::of(key));
+    source.set_owned([a, b].into_iter().collect(), 1);
+    let mut feed = Feed::resume(&source, Scope::Region(region(1)), peer.origin(), peer.seen_table(at_ms(1)));
+    // Returns the result, and the millisecond up to which the peer has then seen the slot `a`.
+    let mut poll = |ms, keys: &[&[u8]]| {
+        keys.iter().for_each(|key| _ = write(&source, key, b"value", None, at_ms(ms)));
+        let polled = feed.poll_records(&source, at_ms(ms + 1), usize::MAX, |item| {
+            intake.take(&peer, item, &Seen::new(), at_ms(ms + 1)).map(|()| 1).unwrap()
+        });
+        keys.iter().for_each(|key| assert_eq!(held(&peer, key), held(&source, key)));
+        let seen = peer.seen_table(at_ms(ms + 1)).at(a, source.origin());
+        (polled, (0..100).find(|ms| at_ms(*ms).wall == seen).unwrap())
+    };
+    assert_eq!(poll(10, &[b"a"]), (Polled::Drained, 11), "there is none to repeat");
+    assert_eq!(poll(20, &[b"a", b"b"]), (Polled::Drained, 11));
+    assert_eq!(poll(30, &[]), (Polled::Drained, 31), "the records have ended");
+    assert_eq!(poll(40, &[]), (Polled::Idle, 31));
+    source.set_owned([a].into_iter().collect(), 2);
+    assert_eq!(poll(50, &[b"a"]), (Polled::Drained, 51), "the slots have changed");
+}
+
+#[test]
 fn drops_of_a_whole_slot_reach_a_replica_after_the_ring_has_lost_them() {
     for connects_anew in [false, true] {
         let (source, primary, replica) = (a_region(2, 100), a_region(1, 2), replica(1, 100));

@@ -1,7 +1,7 @@
 //! [`node_core::cluster::Followers`], shared by the threads of a node: what replicas, and the targets of slot moves,
 //! have acknowledged.
 //!
-//! A feed sends its batches some time apart, and announces its progress even less often when there is nothing to send.
+//! A feed sends its batches some time apart, and its follower answers even less often.
 //! When clients wait for a follower, [`want`](Followers::want) makes the feeds hurry.
 
 use std::{

@@ -23,7 +23,7 @@ use node_core::{
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::limits::FEED_SILENCE_MAX;
+use crate::limits::{FEED_ANSWER_DELAY, FEED_SILENCE_MAX};
 
 /// Receives a feed until the feed or the assignment ends.
 pub(super) async fn run(shared: &Shared, stream: BusStream, inflow: Inflow, ending: &CancellationToken) {
@@ -31,6 +31,7 @@ pub(super) async fn run(shared: &Shared, stream: BusStream, inflow: Inflow, endi
     let options = ReceiverOptions {
         timeout: FEED_SILENCE_MAX,
         authority: Authority::Everything,
+        answer_delay: FEED_ANSWER_DELAY,
         // A new primary begins ahead of its clock, and a replica issues no stamps.
         max_drift: Duration::from_secs(u64::from(u32::MAX)),
         ..ReceiverOptions::new(origin, shared.store.matrix().birth(origin))

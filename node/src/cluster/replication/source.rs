@@ -28,7 +28,6 @@ pub(super) async fn serve(shared: &Shared, target: Target, ending: &Cancellation
         outflow: Outflow::new(target),
         settled: VecDeque::new(),
         watermark: None,
-        fetched: Duration::ZERO,
         hurried: Duration::ZERO,
         is_repeated: false,
     };
@@ -66,12 +65,8 @@ struct Feeding<'a> {
     settled: VecDeque<(u64, Settled)>,
     /// The watermark of the batch that is being filled, if it has one.
     watermark: Option<Settled>,
-
-    /// When the feed was last asked for items.
-    fetched: Duration,
     /// The latest moment that a task has waited for, as far as this end knows.
     hurried: Duration,
-
     /// A connection was lost or refused before.
     is_repeated: bool,
 }
@@ -179,9 +174,7 @@ impl Source for Feeding<'_> {
         let wanted = self.waiting().wanted();
         if wanted > self.hurried {
             self.hurried = wanted;
-            if wanted > self.fetched {
-                sender.hurry(now);
-            }
+            sender.hurry(now);
         }
         Ok(())
     }
@@ -193,7 +186,6 @@ impl Source for Feeding<'_> {
 
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
         let store = &self.shared.store;
-        self.fetched = now.monotonic;
         sender.prepare(feed, store, now);
         let (polled, settled) = self.outflow.fill(feed, store, now, sender.room(), |item| sender.push(item));
         sender.fed(now, polled);

@@ -161,7 +161,7 @@ fn owner_without_records_gets_watermarks_at_intervals() {
     }
     split.begin_round(START).unwrap();
     let mut batches = [0; 2];
-    for sequence in 1..=15 {
+    for sequence in 1..=25 {
         let (now, mut body) = (after(sequence), BodyWriter::new());
         body.push(&FeedItem::SlotBegin { slot: slot(0), whole: false });
         body.push(&FeedItem::Watermark { origin: origin(1), time: now.wall });
@@ -180,9 +180,9 @@ fn owner_without_records_gets_watermarks_at_intervals() {
         split.poll_batch(now).unwrap().unwrap();
         (0..2).for_each(|owner| batches[owner] += sent(&mut split, now, owner).len());
     }
-    assert_eq!(batches, [15, 2]);
+    assert_eq!(batches, [25, 2]);
     // The last watermarks do not wait for another batch.
-    assert_eq!(split.poll_timeout(after(15), |_| true), after(21).monotonic);
-    split.work_branch(after(21), split.branches[1].id()).unwrap();
-    assert_eq!(sent(&mut split, after(21), 1), [FrameKind::Batch]);
+    assert_eq!(split.poll_timeout(after(25), |_| true), after(41).monotonic);
+    split.work_branch(after(41), split.branches[1].id()).unwrap();
+    assert_eq!(sent(&mut split, after(41), 1), [FrameKind::Batch]);
 }

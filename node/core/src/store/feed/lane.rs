@@ -83,15 +83,19 @@ impl Lane {
         }
     }
 
-    /// Records what was sent of a stripe that has nothing left to send. Returns the watermark of the stripe, which is
-    /// at least `reached`.
-    pub(super) fn settle(&mut self, stripe: &mut Stripe, context: &Context<'_>, reached: Time) -> Time {
-        let own = stripe.hlc.origin();
-        if context.reports_others() && self.minima.0 != stripe.seen().version() {
-            self.minima = (stripe.seen().version(), context.minima(stripe.seen(), own));
+    /// Notes what a stripe that has nothing left to send has seen of others. Returns whether that may have changed.
+    pub(super) fn update_minima(&mut self, stripe: &Stripe, context: &Context<'_>) -> bool {
+        let is_outdated = context.reports_others() && self.minima.0 != stripe.seen().version();
+        if is_outdated {
+            self.minima = (stripe.seen().version(), context.minima(stripe.seen(), stripe.hlc.origin()));
         }
-        let time = stripe.watermark(context.now.wall.max(reached));
-        self.watermark = Some(Stamp { time, origin: own });
+        is_outdated
+    }
+
+    /// Takes the watermark of a stripe that has nothing left to send. Returns its time, which is at least `least`.
+    pub(super) fn settle(&mut self, stripe: &mut Stripe, least: Time) -> Time {
+        let time = stripe.watermark(least);
+        self.watermark = Some(Stamp { time, origin: stripe.hlc.origin() });
         time
     }
 

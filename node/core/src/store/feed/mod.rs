@@ -42,10 +42,12 @@ mod watermarks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    iter::successors,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
+use smallvec::SmallVec;
 
 use self::{
     context::{Context, is_stamped_by},
@@ -53,15 +55,14 @@ use self::{
     watermarks::Cover,
 };
 use super::{
-    Store,
+    Address, Store,
     fills::Fill,
-    log::LogPosition,
+    log::{Item, LogPosition},
     record::{Part, Record},
-    same,
     seen::{Seen, SeenTable},
 };
 use crate::{
-    limits::FEED_LOOKS_PER_POLL,
+    limits::{FEED_LOOKS_PER_POLL, PREFETCHED_KEYS, STRIPES_MAX},
     slot::{Slot, SlotRange, SlotSet},
 };
 
@@ -200,6 +201,15 @@ pub enum Polled {
     Idle,
 }
 
+/// What a walk over the stripes is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Walk {
+    /// Records, and new watermarks.
+    Settling,
+    /// Records alone.
+    Records,
+}
+
 /// The cursor of one consumer.
 #[derive(Debug)]
 pub struct Feed {
@@ -227,7 +237,9 @@ pub struct Feed {
     lanes: Vec<Lane>,
     /// The watermarks that were emitted.
     told: Seen,
-    /// The slots that those watermarks are about, where that is not all slots.
+    /// The least of the lanes' minima, unless one of them has changed since.
+    minima: Option<Seen>,
+    /// The slots that the watermarks are about, where that is not all slots.
     covers: BTreeMap<Origin, Cover>,
     /// The greatest watermark of any stripe so far.
     reached: Time,
@@ -340,6 +352,7 @@ impl Feed {
             ended_as_of: None,
             lanes: Vec::new(),
             told: Seen::new(),
+            minima: None,
             covers: BTreeMap::new(),
             reached: Time::ZERO,
             is_watermark_due: false,
@@ -462,7 +475,7 @@ impl Feed {
         mut emit: impl FnMut(&FeedItem<'_>) -> usize,
     ) -> Polled {
         let mut is_watermark_due = self.is_watermark_due;
-        let is_drained = self.walk(store, now, bytes_max, &mut |item| {
+        let is_drained = self.walk(store, now, bytes_max, Walk::Settling, &mut |item| {
             is_watermark_due = true;
             emit(item)
         });
@@ -477,16 +490,44 @@ impl Feed {
         }
     }
 
+    /// As [`poll_news`](Self::poll_news), but repeats the last watermark after the items. A new one takes both ends a
+    /// visit to every stripe, which costs as much as dozens of records. The next poll of another kind emits it.
+    pub fn poll_records(
+        &mut self,
+        store: &Store,
+        now: Now,
+        bytes_max: usize,
+        mut emit: impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> Polled {
+        let mut has_emitted = false;
+        let is_drained = self.walk(store, now, bytes_max, Walk::Records, &mut |item| {
+            has_emitted = true;
+            emit(item)
+        });
+        self.is_watermark_due |= has_emitted;
+        if !is_drained {
+            return Polled::More;
+        }
+        let origin = store.origin();
+        // There is none to repeat at first, or after the slots that it is about have changed.
+        let Some(time) = self.told.listed(origin).filter(|_| has_emitted) else {
+            return self.poll_news(store, now, bytes_max, emit);
+        };
+        emit(&FeedItem::Watermark { origin, time });
+        Polled::Drained
+    }
+
     /// Emits the next items. Returns whether there are no more for the moment.
     fn walk(
         &mut self,
         store: &Store,
         now: Now,
         bytes_max: usize,
-        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+        walk: Walk,
+        emit: &mut dyn FnMut(&FeedItem<'_>) -> usize,
     ) -> bool {
         self.has_begun = true;
-        let matrix = store.matrix();
+        let (matrix, owned_changes) = (store.matrix(), store.owned_changes.load(Relaxed));
         let checksum = store.settings().prefixes_checksum();
         if self.parts && self.prefixes != checksum {
             self.prefixes = checksum;
@@ -504,10 +545,19 @@ impl Feed {
             parts: self.parts,
             now,
         };
-        let (mut idle, mut is_level, mut looks) = (0, false, 0);
+        let visited =
+            context.slots.filter(|_| walk == Walk::Records).map_or(u64::MAX, |slots| store.stripes_with(slots));
+        if walk == Walk::Records {
+            self.prefetch(store, visited);
+        }
+        let (mut idle, mut is_level, mut looks) = (0, walk == Walk::Records, 0);
         while idle < self.lanes.len() {
+            if visited >> self.turn & 1 == 0 {
+                (idle, self.turn) = (idle + 1, (self.turn + 1) % self.lanes.len());
+                continue;
+            }
             let stripe = &mut *store.lock(self.turn);
-            if self.owned.is_some() && !same(self.owned.as_ref(), store.owned().as_ref()) {
+            if self.owned.is_some() && owned_changes != store.owned_changes.load(Relaxed) {
                 // The data of a slot that this node no longer owns may be dropped from here on, and the feed must not
                 // report it.
                 return false;
@@ -524,11 +574,12 @@ impl Feed {
                 looks += 1 + read + scanned.unwrap_or(0);
                 self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
             }
-            if lane.is_drained(stripe) {
-                self.reached = self.reached.max(lane.settle(stripe, &context, self.reached));
-                idle += 1;
-            } else {
-                idle = 0;
+            idle = if lane.is_drained(stripe) { idle + 1 } else { 0 };
+            if idle > 0 && walk == Walk::Settling {
+                if lane.update_minima(stripe, &context) {
+                    self.minima = None;
+                }
+                self.reached = self.reached.max(lane.settle(stripe, now.wall.max(self.reached)));
             }
             self.turn = (self.turn + 1) % self.lanes.len();
             if idle == self.lanes.len() && !is_level {
@@ -546,6 +597,18 @@ impl Feed {
             self.queue_orphans(store);
         }
         is_all
+    }
+
+    /// Begins to load the entries that the next items of these stripes name. A busy feed finds few in each stripe.
+    fn prefetch(&self, store: &Store, stripes: u64) {
+        let mut keys = SmallVec::<[Address; STRIPES_MAX]>::new();
+        for (index, lane) in self.lanes.iter().enumerate().filter(|(index, _)| stripes >> index & 1 == 1) {
+            let stripe = store.lock(index);
+            let items = successors(Some(lane.position), |position| Some(position.next()));
+            let items = items.map_while(|position| stripe.log.item(position)).take(PREFETCHED_KEYS);
+            keys.extend(items.filter(|item| self.scope.contains(item.stamp().origin)).filter_map(Item::address));
+        }
+        keys.chunks(PREFETCHED_KEYS).filter(|keys| store.gains_by_prefetch(keys)).for_each(|keys| store.prefetch(keys));
     }
 
     /// Returns how many slots still wait for a scan.

@@ -39,13 +39,16 @@ impl Feed {
     /// others if they have advanced.
     pub(super) fn emit_watermarks(&mut self, own: Origin, emit: &mut impl FnMut(&FeedItem<'_>) -> usize) {
         let [first, others @ ..] = &self.lanes[..] else { return };
-        let (mut settled, mut least) = (first.minima.1.clone(), first.watermark);
-        for lane in others {
-            settled.meet(&lane.minima.1);
+        let minima = self.minima.get_or_insert_with(|| {
+            let mut minima = first.minima.1.clone();
+            others.iter().for_each(|lane| minima.meet(&lane.minima.1));
+            minima
+        });
+        let mut settled = minima.clone();
+        let least = others.iter().fold(first.watermark, |least, lane| {
             // The stripes begin a new life one after the other.
-            least =
-                least.zip(lane.watermark).and_then(|(one, other)| (one.origin == other.origin).then(|| one.min(other)));
-        }
+            least.zip(lane.watermark).and_then(|(one, other)| (one.origin == other.origin).then(|| one.min(other)))
+        });
         // This also holds if the node owns no slot: it tells the consumer that it has everything.
         least.into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
         let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(self.consumer, *origin) && *time < Time::MAX;
@@ -71,7 +74,7 @@ impl Feed {
         &mut self,
         store: &Store,
         matrix: &Matrix,
-        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+        emit: &mut dyn FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let (owned, own, epoch) = (store.owned(), store.origin(), store.claim().epoch);
         let is_as_before = |(changes, slots): &(u64, Option<Arc<SlotSet>>)| {
