@@ -10,7 +10,7 @@
 //! 6. Carry out the requests of operators, see `lone`.
 //! 7. Apply renewed certificates, every [`CERTIFICATES_INTERVAL`] and when the configuration is reloaded.
 //!
-//! While the node is idle, the frontier and the memory are only tended every [`HOUSEKEEPING_IDLE_INTERVAL`].
+//! While the node is idle, most rounds skip the frontier and the memory limit, see `idle`.
 //!
 //! # How much is removed at a time
 //! The method is that of Redis's active expiry. The thread goes from stripe to stripe and visits some [`SWEEP_VISITS`]
@@ -18,6 +18,7 @@
 //! entries had expired, and stops after [`SWEEP_MAX`] in total. So the effort depends on the number of expired values,
 //! stays within a quarter of one core, and delays no command for longer than one hold of a lock.
 
+mod idle;
 mod lone;
 
 use std::{
@@ -32,12 +33,10 @@ use clock::{Correction, HighWater, Now, State, Time, limits::REANCHOR_INTERVAL};
 use node_core::limits::{COLLECT_ITEMS, SWEEP_VISITS};
 use tokio::sync::mpsc;
 
+use self::idle::{Activity, Idle};
 use crate::{
     certificates::Certificates,
-    limits::{
-        CERTIFICATES_INTERVAL, HOUSEKEEPING_IDLE_INTERVAL, HOUSEKEEPING_INTERVAL, JUMP_WARN_MIN, RATES_INTERVAL,
-        SWEEP_HOLDS_MIN, SWEEP_MAX,
-    },
+    limits::{CERTIFICATES_INTERVAL, HOUSEKEEPING_INTERVAL, JUMP_WARN_MIN, RATES_INTERVAL, SWEEP_HOLDS_MIN, SWEEP_MAX},
     mark::Failure,
     memory::{self, MemoryLimiter},
     pause::Paused,
@@ -67,23 +66,7 @@ pub(crate) struct Housekeeping {
     /// The stripe at which the next sweep continues.
     stripe: usize,
     memory: MemoryLimiter,
-    /// The activity at the last complete round, and until when the same activity needs no other.
-    idle: (Activity, Duration),
-}
-
-/// Numbers that stay the same while a node is idle.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Activity {
-    turns: u64,
-    changes: u64,
-    used_bytes: usize,
-}
-
-impl Activity {
-    fn of(server: &Server) -> Self {
-        let store = &server.store;
-        Self { turns: server.stats.turns(), changes: store.changes(), used_bytes: store.settings().used_bytes() }
-    }
+    idle: Idle,
 }
 
 impl Housekeeping {
@@ -105,7 +88,7 @@ impl Housekeeping {
             measured,
             stripe: 0,
             memory: MemoryLimiter::default(),
-            idle: Default::default(),
+            idle: Idle::default(),
         };
         housekeeping.keep_mark();
         housekeeping
@@ -155,13 +138,13 @@ impl Housekeeping {
 
     fn tend_store(&mut self, now: Now) {
         let activity = Activity::of(&self.server);
-        if activity == self.idle.0 && now.monotonic < self.idle.1 {
+        if self.idle.skips(activity, now.monotonic) {
             return self.sweep(now);
         }
         self.server.store.advance_frontier(now);
         self.sweep(now);
         let has_more = self.memory.tend(&self.server, now.wall);
-        self.idle = (activity, if has_more { now.monotonic } else { now.monotonic + HOUSEKEEPING_IDLE_INTERVAL });
+        self.idle.note_round(activity, has_more, now.monotonic);
     }
 
     fn correct_clock(&self) {
