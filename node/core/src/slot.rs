@@ -373,7 +373,7 @@ fn checksum(key: &[u8]) -> u16 {
 }
 
 /// Returns the part of a key that decides its slot.
-#[inline]
+#[inline(always)]
 fn hashed_part(key: &[u8]) -> &[u8] {
     if has_brace(key) { tag_or_all(key) } else { key }
 }

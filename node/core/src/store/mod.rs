@@ -594,10 +594,17 @@ impl Drop for StripeGuard<'_> {
         self.stripe.end_joint();
         self.stripe.end_writer();
         if self.stripe.unpacked.capacity() > 0 {
-            self.stripe.unpacked = Vec::new();
+            free(&mut self.stripe.unpacked);
         }
         self.waker.is_due = self.stripe.take_news();
     }
+}
+
+/// Frees a buffer. Kept out of line, so that unlocking a stripe saves no registers.
+#[cold]
+#[inline(never)]
+fn free(buffer: &mut Vec<u8>) {
+    *buffer = Vec::new();
 }
 
 /// When dropped, wakes the readers that wait for news, if there is any.

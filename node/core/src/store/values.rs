@@ -239,7 +239,10 @@ impl Stripe {
     #[inline(always)]
     fn issue_for(&mut self, at: Address, key: &[u8], now: Time) -> (Option<Handle>, Stamp) {
         let found = self.table(at.slot).find_entry(&self.heap, at.hash, key);
-        let (found, held) = found.map_or((None, Stamp::ZERO), |(handle, held)| (Some(handle), held.newest()));
+        let (found, held) = match found {
+            Some((handle, held)) => (Some(handle), held.newest()),
+            None => (None, Stamp::ZERO),
+        };
         (found, self.issue(at.slot, held, now))
     }
 }
