@@ -25,7 +25,7 @@ use crate::limits::OUTBOX_BYTES_MAX;
 
 /// All clients of a node.
 #[derive(Debug, Default)]
-pub(crate) struct Clients {
+pub struct Clients {
     last_id: AtomicU64,
     accepted: AtomicU64,
     refused: AtomicU64,
@@ -95,17 +95,17 @@ impl Clients {
     }
 
     /// Returns how many clients are connected.
-    pub(crate) fn connected(&self) -> usize {
+    pub fn connected(&self) -> usize {
         self.connected.load(Relaxed)
     }
 
     /// Returns how many clients were admitted since the start.
-    pub(crate) fn accepted(&self) -> u64 {
+    pub fn accepted(&self) -> u64 {
         self.accepted.load(Relaxed)
     }
 
     /// Returns how many clients were refused because there were too many.
-    pub(crate) fn refused(&self) -> u64 {
+    pub fn refused(&self) -> u64 {
         self.refused.load(Relaxed)
     }
 
@@ -161,12 +161,12 @@ impl Clients {
     }
 
     /// Closes every connection after its current turn.
-    pub(crate) fn close_all(&self) {
+    pub fn close_all(&self) {
         self.all().iter().for_each(|client| _ = client.close());
     }
 
     /// Closes clients that have sent nothing for `timeout`.
-    pub(crate) fn close_idle(&self, now: Duration, timeout: Duration) {
+    pub fn close_idle(&self, now: Duration, timeout: Duration) {
         let waits = |client: &Client| client.blocked.load(Relaxed) || client.is_subscribed.load(Relaxed);
         let idle = |client: &&Arc<Client>| !waits(client) && now.saturating_sub(client.active()) > timeout;
         self.all().iter().filter(idle).for_each(|client| _ = client.close());

@@ -7,7 +7,7 @@ use config::Allowance;
 use crate::process;
 
 /// Returns the bytes of a memory limit. A percentage is a share of what the process may use at most.
-pub(crate) fn memory_limit(allowance: Allowance) -> usize {
+pub fn memory_limit(allowance: Allowance) -> usize {
     match allowance {
         Allowance::Bytes(size) => size.as_usize(),
         Allowance::Percent(percent) => {

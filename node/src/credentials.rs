@@ -31,7 +31,7 @@ pub fn from_files(region: &str, files: TlsFiles<'_>) -> anyhow::Result<Arc<Crede
 ///
 /// # Errors
 /// If a file cannot be read, is not configured, or can never work. The error names the file.
-pub(crate) fn material(region: &str, files: TlsFiles<'_>) -> anyhow::Result<TlsMaterial> {
+pub fn material(region: &str, files: TlsFiles<'_>) -> anyhow::Result<TlsMaterial> {
     let material = read(files)?;
     match tls::examine(region, &material) {
         Err(error @ TlsError::Dates(_)) => {
@@ -50,14 +50,14 @@ pub(crate) fn material(region: &str, files: TlsFiles<'_>) -> anyhow::Result<TlsM
 ///
 /// # Errors
 /// As [`material`], and if the certificate has expired.
-pub(crate) fn renewed(region: &str, files: TlsFiles<'_>) -> anyhow::Result<TlsMaterial> {
+pub fn renewed(region: &str, files: TlsFiles<'_>) -> anyhow::Result<TlsMaterial> {
     let material = read(files)?;
     tls::examine(region, &material).map_err(|error| named(files, error))?;
     Ok(material)
 }
 
 /// Returns which of the region's certificate files cannot work, by its configuration key, and why.
-pub(crate) fn fault(region: &str, files: TlsFiles<'_>) -> Option<(&'static str, String)> {
+pub fn fault(region: &str, files: TlsFiles<'_>) -> Option<(&'static str, String)> {
     let all = [("cert", Some(files.cert)), ("key", Some(files.key)), ("ca", files.ca)];
     let unreadable =
         all.into_iter().find_map(|(key, file)| Some((key, format!("it cannot be read: {}", fs::read(file?).err()?))));

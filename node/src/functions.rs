@@ -23,14 +23,14 @@ use crate::scripts::Reached;
 
 /// The functions of a node. See the module documentation.
 #[derive(Debug, Default)]
-pub(crate) struct Functions {
+pub struct Functions {
     texts: Mutex<Texts>,
     /// Rises with every change of the texts.
     version: AtomicU64,
     /// Whether the texts have changed since they were persisted.
     is_unsaved: AtomicBool,
     /// Notified when a client of this node has changed the texts.
-    pub(crate) changed: Notify,
+    pub changed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -138,7 +138,7 @@ impl Functions {
     }
 
     /// Takes over the later texts of another set. Returns this node's own set if the other one lacks something.
-    pub(crate) fn merge(&self, other: &Libraries) -> Option<Libraries> {
+    pub fn merge(&self, other: &Libraries) -> Option<Libraries> {
         let mut texts = self.texts();
         if texts.agreed.merge(other) {
             self.note_change();
@@ -147,28 +147,28 @@ impl Functions {
     }
 
     /// Returns the texts.
-    pub(crate) fn texts_now(&self) -> Libraries {
+    pub fn texts_now(&self) -> Libraries {
         self.texts().agreed.clone()
     }
 
     /// Returns a number that two nodes with the same texts share.
-    pub(crate) fn digest(&self) -> u64 {
+    pub fn digest(&self) -> u64 {
         self.texts().agreed.digest()
     }
 
     /// Takes the texts that were persisted.
-    pub(crate) fn restore(&self, texts: Libraries) {
+    pub fn restore(&self, texts: Libraries) {
         self.texts().agreed = texts;
         self.version.fetch_add(1, Relaxed);
     }
 
     /// Returns the texts if they have to be persisted.
-    pub(crate) fn take_unsaved(&self) -> Option<Libraries> {
+    pub fn take_unsaved(&self) -> Option<Libraries> {
         (self.is_unsaved.load(Relaxed) && self.is_unsaved.swap(false, Relaxed)).then(|| self.texts_now())
     }
 
     /// Requests that the texts be persisted again, since it has failed.
-    pub(crate) fn note_unsaved(&self) {
+    pub fn note_unsaved(&self) {
         self.is_unsaved.store(true, Relaxed);
     }
 

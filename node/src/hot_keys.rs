@@ -28,7 +28,7 @@ const DECAY: f64 = 0.9;
 type Sketch = Option<TopK<Vec<u8>>>;
 
 /// The hot keys of a node. See the module documentation.
-pub(crate) struct HotKeys {
+pub struct HotKeys {
     /// By worker. An idle worker has none.
     sketches: Box<[Mutex<Sketch>]>,
     top: ArcSwap<Vec<HotKey>>,
@@ -36,12 +36,12 @@ pub(crate) struct HotKeys {
 
 /// One of the keys with the most requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HotKey {
+pub struct HotKey {
     /// As it is stored.
     pub(crate) key: Vec<u8>,
-    pub(crate) per_second: u32,
+    pub per_second: u32,
     /// Whether it has reached the threshold, and has not fallen below half of it since.
-    pub(crate) is_hot: bool,
+    pub is_hot: bool,
 }
 
 impl fmt::Debug for HotKeys {
@@ -67,7 +67,7 @@ impl HotKeys {
     }
 
     /// Publishes what was counted in the time that has `elapsed` since the last call.
-    pub(crate) fn publish(&self, elapsed: Duration, threshold: u32) {
+    pub fn publish(&self, elapsed: Duration, threshold: u32) {
         let (mut counts, before) = (BTreeMap::<Vec<u8>, u64>::new(), self.top());
         for counted in self.sketches.iter().filter_map(|sketch| lock(sketch).take()).flat_map(|sketch| sketch.list()) {
             *counts.entry(counted.item).or_default() += counted.count;
@@ -87,7 +87,7 @@ impl HotKeys {
     }
 
     /// Returns the keys of the last second, the hottest first.
-    pub(crate) fn top(&self) -> Arc<Vec<HotKey>> {
+    pub fn top(&self) -> Arc<Vec<HotKey>> {
         self.top.load_full()
     }
 

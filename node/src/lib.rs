@@ -1,47 +1,35 @@
-//! A Meridian node and a Meridian gateway: the processes around [`node_core`].
+//! The server of a Meridian node: client connections, commands and replication, around [`node_core`].
 //!
-//! Start with [`node`], where one function assembles the process. Then read `server`, which shows the path of a
-//! request.
-//!
-//! The packages below this one use the server as a library. The program starts nodes and gateways; operators and labs
-//! are clients of nodes, through [`bus::control`], [`resp_client`] and [`tls`].
+//! Start with [`server`], which shows the path of a request. The package `meridian-daemon` makes a process of it.
+//! Operators and labs are clients of nodes, through [`bus::control`], [`resp_client`] and [`tls`].
 
-mod admin;
 mod allocator;
-pub mod authority;
-mod certificates;
-pub mod check;
 mod clients;
-mod cluster;
+pub mod cluster;
 mod command;
-mod container;
+pub mod container;
 pub mod credentials;
 mod functions;
-pub mod gateway;
 mod hot_keys;
-mod housekeeping;
 mod latency;
 pub mod limits;
-mod links;
-pub mod logging;
-mod mark;
-mod memory;
-pub mod node;
-mod parameters;
-mod pause;
+pub mod links;
+pub mod mark;
+pub mod memory;
+pub mod names;
+pub mod parameters;
+pub mod pause;
 mod prefixes;
-mod process;
-mod rates;
-mod regions;
-mod reload;
+pub mod process;
+pub mod rates;
+pub mod regions;
 pub mod resp_client;
 mod scripts;
-mod server;
-mod service;
+pub mod server;
 mod slowlog;
-mod state;
 mod stats;
-mod ticks;
+pub mod status;
+pub mod ticks;
 mod tracking;
 mod transaction;
 

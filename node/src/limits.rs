@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-pub use node_core::cluster::member::limits::CHANGE_MAX;
 use node_core::cluster::member::limits::{HAND_OVER_MAX, SUCCESSION_MAX};
 
 /// Bytes that one read takes from a socket, into a buffer that all connections of a worker share.
@@ -48,9 +47,6 @@ pub const EVENT_INTERVAL: u32 = 256;
 /// Maximum growth of the buffer of an incomplete request at a time, whatever size the client announces.
 pub const PENDING_GROWTH_BYTES: usize = 1024 * 1024;
 
-/// Accepted connections that wait for their worker. At the limit the acceptor waits, and the kernel's queue fills.
-pub const ACCEPT_QUEUE: usize = 1_024;
-
 /// The kernel's queue of connections that are not accepted yet; Redis's `tcp-backlog`.
 pub const LISTEN_BACKLOG: i32 = 511;
 
@@ -88,27 +84,8 @@ pub const SCRIPT_LONG: Duration = Duration::from_millis(20);
 /// How often a request that waits for such a script looks again.
 pub const SCRIPT_POLL: Duration = Duration::from_millis(10);
 
-/// How often a node compares its libraries of functions with those of another node.
-pub const LIBRARIES_INTERVAL: Duration = Duration::from_secs(5);
-
 /// Messages, other than replies, that wait for one client. Policy: the client is closed.
 pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
-
-/// How often housekeeping runs.
-pub const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How often an idle node advances its frontier and checks its memory.
-pub const HOUSEKEEPING_IDLE_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The smallest forward step of the system clock that is logged as a warning. A clock that drifts too fast to be slewed
-/// causes smaller steps all the time.
-pub const JUMP_WARN_MIN: Duration = Duration::from_millis(100);
-
-/// How long housekeeping may sweep and collect in one round: a quarter of its interval, like Redis's active expiry.
-pub const SWEEP_MAX: Duration = Duration::from_millis(25);
-
-/// Sweeps of a stripe in one round, even if few of the entries have expired.
-pub const SWEEP_HOLDS_MIN: usize = 8;
 
 /// Longest argument that the slow log keeps, in bytes. The rest is cut off and counted, as in Redis.
 pub const SLOWLOG_ARGUMENT_BYTES: usize = 128;
@@ -139,10 +116,6 @@ const _: () = assert!(2 * HAND_OVER_MAX.as_millis() + SUCCESSION_MAX.as_millis()
 /// How often a waiting request is checked again: by then it may belong to another node.
 pub const WAIT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long clients wait while a primary with a doubtful lease requests a new one. Then they get an error, because the
-/// primary has no lease.
-pub const RENEWAL_MAX: Duration = Duration::from_millis(100);
-
 /// How many times a task that waits for turns to end checks them without sleeping. Most turns end within microseconds.
 pub const TURN_CHECKS: usize = 64;
 
@@ -151,9 +124,6 @@ pub const TURN_PAUSE: Duration = Duration::from_millis(1);
 
 /// Maximum duration of `DEBUG SLEEP`.
 pub const DEBUG_SLEEP_MAX: Duration = Duration::from_secs(60);
-
-/// How often the rates for INFO are computed.
-pub const RATES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Files that are kept for a node's own work: listeners, links, runtimes, state. The node of a single-node region has
 /// 30 open, a node of a region of four 60.
@@ -164,12 +134,6 @@ pub const FILES_FOR_NODE: u64 = 128;
 /// Files that clients never get, even if the node itself has more open than [`FILES_FOR_NODE`], as in a large
 /// region. Policy: clients are refused, as at `maxclients`.
 pub const FILES_RESERVED: u64 = 64;
-
-/// Connections to the admin server. More than monitoring needs, and fewer than the reserved files. Policy: the oldest
-/// is closed.
-pub const ADMIN_CONNECTIONS_MAX: usize = 32;
-
-const _: () = assert!((ADMIN_CONNECTIONS_MAX as u64) < FILES_RESERVED && FILES_RESERVED < FILES_FOR_NODE);
 
 /// Accepted connections for feeds that wait to be handled. Policy: one more is closed, and the other node connects
 /// again.
@@ -191,67 +155,10 @@ pub const FAREWELL: Duration = Duration::from_millis(200);
 /// How often a primary sends the frontier to its replicas.
 pub const FRONTIER_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often the leader answers the reports that have arrived. This shortens a lease by at most this time.
-pub const ROUND_INTERVAL: Duration = Duration::from_millis(20);
-
-/// How often a node without contact to a leader asks its seeds for the other nodes.
-pub const FIND_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Time limit for the name look-up of a seed, and for its answer.
-pub const FIND_PATIENCE: Duration = Duration::from_secs(1);
-
-/// Addresses that the name of a seed may have: as many as a region can have nodes.
-pub const SEED_ADDRESSES_MAX: usize = node_core::limits::NODES_MAX;
-
-/// Reports that wait for the leader. Policy: one more is not answered, and its node reports again.
-pub const REPORTS_WAITING: usize = 4_096;
-
-/// How often a starting process checks whether it is ready, to notify the service manager.
-pub const SERVICE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
-/// How long a stopping primary may take to hand over. Policy: it stops anyway, and a replica is promoted when the other
-/// nodes notice. This is enough for a hand-over to a connected replica that needs the maximum time for each step.
-pub const LEAVE_MAX: Duration = Duration::from_secs(3);
-
-const _: () = assert!(2 * HAND_OVER_MAX.as_millis() + SUCCESSION_MAX.as_millis() <= LEAVE_MAX.as_millis());
-
-/// How long a stopping primary waits before it tries to hand over again, if slots are just being moved.
-pub const LEAVE_PAUSE: Duration = Duration::from_millis(50);
-
 /// How long the disk may take to write a mark that is due. This is many times longer than a merely slow disk needs.
 ///
 /// Policy: a primary hands its slots over to a replica; if there is none, writes are refused.
 pub const MARK_OVERDUE: Duration = Duration::from_secs(2);
-
-/// How often that is checked.
-pub const MARK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long a primary with a failed disk waits after no replica could take over. A failed hand-over makes clients wait,
-/// while this node can still serve reads.
-pub const STEP_ASIDE_PAUSE: Duration = Duration::from_secs(5);
-
-/// How long gossip sleeps if there is nothing to do.
-pub const GOSSIP_IDLE: Duration = Duration::from_secs(1);
-
-/// Gossip packets that wait to be handled. Policy: one more is dropped, and its information is sent again.
-pub const GOSSIP_WAITING: usize = 1_024;
-
-/// How long a shard that has lost all its data waits for its failed nodes, which may still have some. Policy: it
-/// continues empty, because a cache with misses is better than none.
-pub const EMPTY_AFTER: Duration = Duration::from_secs(30);
-
-/// How often a node checks whether the machine has slept. For this long, a node may still serve reads under a lease
-/// that expired during the sleep.
-pub const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-
-/// How often a node asks the others for their time.
-pub const CLOCK_ASK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long the answer may take. Policy: the node is asked again in the next round.
-pub const CLOCK_ASK_MAX: Duration = Duration::from_millis(500);
-
-/// How often the leader compares the members of the Raft group with the cluster map.
-pub const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Requests of a client that the proxy collects before it forwards them. The rest of a pipeline is forwarded
 /// afterwards.
@@ -289,26 +196,11 @@ pub const UPSTREAM_TARGETS_MAX: usize = 256;
 /// time after which a gateway is forgotten.
 pub const GATEWAY_RECHECK: Duration = Duration::from_millis(100);
 
-/// How often a gateway announces itself to each node of its region. Three announcements may be lost before it is
-/// forgotten.
-pub const ATTACH_INTERVAL: Duration = Duration::from_millis(250);
-
-const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_core::limits::GATEWAY_SILENCE_MAX.as_millis());
-
-/// How long a gateway waits for a node's answer to its announcement. Policy: it announces itself again.
-pub const ATTACH_PATIENCE: Duration = Duration::from_millis(500);
-
-/// Time without an answer from any node in the cluster map after which a gateway also calls its configured seeds.
-pub const SEEDS_AFTER: Duration = Duration::from_secs(1);
-
 /// Streams from other regions that a primary accepts at a time: enough for two from each of several primaries in every
 /// region.
 ///
 /// Policy: one more is closed, and its gateway tries again.
 pub(crate) const STREAMS_IN_MAX: usize = 1_024;
-
-/// How often the certificate files are checked for changes.
-pub(crate) const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Changes to the other regions that wait to be carried out. Policy: one more is refused.
 pub(crate) const REGION_CHANGES_WAITING: usize = 8;

@@ -24,7 +24,7 @@ use crate::server::Server;
 
 /// The links of a node's region, if there are any.
 #[derive(Debug, Default)]
-pub(crate) struct Links {
+pub struct Links {
     was_complete: AtomicBool,
     ends: RwLock<Option<Ends>>,
     superseded: OnceLock<Origin>,
@@ -44,7 +44,7 @@ impl Links {
     ///
     /// # Errors
     /// Any error that prevents the start: the address, the certificates, the thread.
-    pub(crate) fn start(server: &Arc<Server>) -> anyhow::Result<Option<SocketAddr>> {
+    pub fn start(server: &Arc<Server>) -> anyhow::Result<Option<SocketAddr>> {
         let (config, process) = (&server.config, Process(Arc::downgrade(server)));
         let (ends, address) = if server.cluster.is_enabled {
             let (region, peers) = (config.region.name.as_str(), server.regions.all());
@@ -65,7 +65,7 @@ impl Links {
     ///
     /// # Errors
     /// [`TlsError`]; then the previous certificates stay in use.
-    pub(crate) fn reload_tls(&self, material: &TlsMaterial) -> Result<(), TlsError> {
+    pub fn reload_tls(&self, material: &TlsMaterial) -> Result<(), TlsError> {
         match &*self.ends() {
             Some(Ends { gateway: Some(gateway), .. }) => gateway.reload_tls(material),
             _ => Ok(()),
@@ -78,7 +78,7 @@ impl Links {
     }
 
     /// Closes all links of an embedded gateway, and waits until they are closed.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         let ends = self.ends.write().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Ends { gateway: Some(gateway), .. }) = ends {
             gateway.shutdown();
@@ -86,12 +86,12 @@ impl Links {
     }
 
     /// Returns the ends of the streams, if this node has links.
-    pub(crate) fn streams(&self) -> Option<Arc<Streams>> {
+    pub fn streams(&self) -> Option<Arc<Streams>> {
         self.ends().as_ref().map(|ends| ends.streams.clone())
     }
 
     /// Returns whether this node has received all data that the other regions had when it started.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         let is_complete = self.with(Region::is_complete).unwrap_or(true);
         self.was_complete.store(is_complete, Relaxed);
         is_complete
@@ -109,12 +109,12 @@ impl Links {
     }
 
     /// Updates the gauges of the links.
-    pub(crate) fn refresh_metrics(&self, now: Now) {
+    pub fn refresh_metrics(&self, now: Now) {
         self.with(|region| region.refresh_metrics(now));
     }
 
     /// Returns the younger life of this region that a peer knows, if there is one. Then this process must stop.
-    pub(crate) fn superseded_by(&self) -> Option<Origin> {
+    pub fn superseded_by(&self) -> Option<Origin> {
         self.superseded.get().copied()
     }
 
@@ -177,7 +177,7 @@ fn options(server: &Server) -> anyhow::Result<Option<GatewayOptions>> {
 }
 
 /// Returns the peers of a configuration file.
-pub(crate) fn peers(configured: &[config::Peer]) -> Vec<Peer> {
+pub fn peers(configured: &[config::Peer]) -> Vec<Peer> {
     let peer = |peer: &config::Peer| {
         let addrs = peer.addr.iter().map(ToString::to_string).collect();
         Peer::new(peer.region.as_str(), peer.id, addrs)

@@ -22,8 +22,8 @@
 //! # When the disk fails
 //! The mark is up to 400 ms ahead of the clock, so writes continue for that long after the disk has failed. Then they
 //! are refused with an error that names the cause ([`Failure`]), until a mark is on disk again. In a cluster they wait
-//! instead while a replica may still take over (`cluster/step_aside.rs`). A disk that is only full counts as failed
-//! some seconds later, when the state file is next replaced (`state`).
+//! instead while a replica may still take over (`step_aside` in `meridian-daemon`). A disk that is only full counts
+//! as failed some seconds later, when the state file is next replaced.
 
 use std::{
     sync::{
@@ -44,7 +44,7 @@ use crate::limits::MARK_MARGIN;
 
 /// The persisted mark. See the module documentation.
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub struct Mark {
     /// The persisted mark, minus the margin.
     limit: AtomicU64,
     /// The time up to which links need the mark.
@@ -60,16 +60,16 @@ pub(crate) struct Mark {
 
 /// Why the mark cannot be persisted, and what happens to writes that it does not cover.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
+pub struct Failure {
     /// The error of the disk.
-    pub(crate) reason: String,
+    pub reason: String,
     /// Whether uncovered writes are refused. Otherwise they wait.
-    pub(crate) refuses: bool,
+    pub refuses: bool,
 }
 
 impl Mark {
     /// Creates the mark with the value of the state file; [`Time::MAX`] without a state directory.
-    pub(crate) fn new(persisted: Time) -> Self {
+    pub fn new(persisted: Time) -> Self {
         Self {
             limit: AtomicU64::new(below(persisted)),
             wanted: AtomicU64::new(0),
@@ -81,19 +81,19 @@ impl Mark {
     }
 
     /// Sets the thread that moves the mark.
-    pub(crate) fn kept_by(&self, keeper: Thread) {
+    pub fn kept_by(&self, keeper: Thread) {
         let _ = self.keeper.set(keeper);
     }
 
     /// Returns whether writes with this time are allowed.
     #[inline]
-    pub(crate) fn covers(&self, time: Time) -> bool {
+    pub fn covers(&self, time: Time) -> bool {
         time.ntp64() <= self.limit.load(Acquire)
     }
 
     /// Returns whether records stamped elsewhere up to this time can be accepted. If not, requests a move of the mark.
     /// Does not wait.
-    pub(crate) fn covers_or_moves(&self, time: Time) -> bool {
+    pub fn covers_or_moves(&self, time: Time) -> bool {
         let covers = self.covers(time);
         if !covers {
             self.wanted.fetch_max(time.ntp64(), Relaxed);
@@ -104,24 +104,24 @@ impl Mark {
 
     /// Lets the mark go back, because new stamps start again at an earlier time. Until it has moved, it covers more
     /// than necessary.
-    pub(crate) fn allow_going_back(&self) {
+    pub fn allow_going_back(&self) {
         self.wanted.store(0, Relaxed);
         self.goes_back.store(true, Release);
         self.wake_keeper();
     }
 
     /// Returns whether the mark may go back, and resets that flag.
-    pub(crate) fn goes_back(&self) -> bool {
+    pub fn goes_back(&self) -> bool {
         self.goes_back.swap(false, AcqRel)
     }
 
     /// Returns the latest time that [`covers_or_moves`](Self::covers_or_moves) has requested.
-    pub(crate) fn wanted(&self) -> Time {
+    pub fn wanted(&self) -> Time {
         Time::from_ntp64(self.wanted.load(Relaxed))
     }
 
     /// Sets the mark after it was persisted. Returns the failure that this ends, if there was one.
-    pub(crate) fn advance(&self, persisted: Time) -> Option<Arc<Failure>> {
+    pub fn advance(&self, persisted: Time) -> Option<Arc<Failure>> {
         self.limit.store(below(persisted), Release);
         let ended = self.failure.swap(None);
         self.moved.notify_waiters();
@@ -131,7 +131,7 @@ impl Mark {
     /// Records why the mark cannot be persisted. Returns whether this is a new failure.
     ///
     /// If writes are already being refused, they stay refused until the mark [advances](Self::advance).
-    pub(crate) fn fail(&self, failure: Failure) -> bool {
+    pub fn fail(&self, failure: Failure) -> bool {
         let before = self.failure.load_full();
         let refuses = failure.refuses || before.as_ref().is_some_and(|before| before.refuses);
         let failure = Failure { refuses, ..failure };
@@ -143,7 +143,7 @@ impl Mark {
     }
 
     /// Returns why the mark cannot be persisted, if that is the case.
-    pub(crate) fn failure(&self) -> Option<Arc<Failure>> {
+    pub fn failure(&self) -> Option<Arc<Failure>> {
         self.failure.load_full()
     }
 
@@ -155,7 +155,7 @@ impl Mark {
     }
 
     /// Waits until writes with this time are allowed or refused.
-    pub(crate) async fn until_covers(&self, time: Time) {
+    pub async fn until_covers(&self, time: Time) {
         loop {
             let moved = self.moved.notified();
             if self.covers(time) || self.failure().is_some_and(|failure| failure.refuses) {

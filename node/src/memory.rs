@@ -100,7 +100,7 @@ impl Rests {
 
 /// Keeps the process within its memory limit, as a part of housekeeping.
 #[derive(Debug, Default)]
-pub(crate) struct MemoryLimiter {
+pub struct MemoryLimiter {
     /// The number of heap bytes that still have to be moved.
     to_move: usize,
     /// The memory held in addition to entries after the heap was last moved, or less if some was returned since.
@@ -113,7 +113,7 @@ pub(crate) struct MemoryLimiter {
 
 impl MemoryLimiter {
     /// Runs one round. Returns whether the next one may have work even if nothing changes.
-    pub(crate) fn tend(&mut self, server: &Server, now: Time) -> bool {
+    pub fn tend(&mut self, server: &Server, now: Time) -> bool {
         let limit = server.store.settings().max_memory();
         server.clients.limit_buffers(client_buffers_max(server.parameters.maxmemory_clients(), limit));
         // A worker on the same core would wait until the round has ended. Near the limit, memory matters more.
@@ -169,7 +169,7 @@ impl MemoryLimiter {
 
 /// Sets up the memory of the process. Call it before the store is built and threads start, since each of them would
 /// take huge pages.
-pub(crate) fn prepare(config: &NodeConfig) {
+pub fn prepare(config: &NodeConfig) {
     allocator::configure();
     if container::memory_limit(config.memory.maxmemory) != 0 {
         use_small_pages();
@@ -177,7 +177,7 @@ pub(crate) fn prepare(config: &NodeConfig) {
 }
 
 /// Returns the length of the log: as configured, but the default is shortened for a small limit.
-pub(crate) fn log_records(config: &Memory) -> u64 {
+pub fn log_records(config: &Memory) -> u64 {
     let limit = container::memory_limit(config.maxmemory);
     if limit == 0 || config.log_records != Memory::default().log_records {
         return config.log_records;
@@ -187,7 +187,7 @@ pub(crate) fn log_records(config: &Memory) -> u64 {
 }
 
 /// Returns whether the resident set is further over the limit than where it settles.
-pub(crate) fn is_pressing(server: &Server) -> bool {
+pub fn is_pressing(server: &Server) -> bool {
     let limit = server.store.settings().max_memory();
     limit != 0 && entries_max(limit, process::resident_bytes() as usize, 0) <= limit / ENTRIES_SHARE_MIN
 }

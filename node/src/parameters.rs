@@ -18,7 +18,7 @@ use node_core::resp::Limits;
 
 /// The parameters of a node. See the module documentation.
 #[derive(Debug)]
-pub(crate) struct Parameters {
+pub struct Parameters {
     pub(crate) max_clients: AtomicU32,
     /// Seconds of silence after which a client is closed; zero disables this.
     pub(crate) timeout_seconds: AtomicU64,
@@ -38,11 +38,11 @@ pub(crate) struct Parameters {
     /// Milliseconds after which a script that still runs is reported as busy.
     pub(crate) busy_ms: AtomicU64,
     /// Whether expired values are removed even if no client reads them.
-    pub(crate) active_expire: AtomicBool,
+    pub active_expire: AtomicBool,
     /// Whether writes of clients are refused, because the region only follows the others.
-    pub(crate) read_only: AtomicBool,
+    pub read_only: AtomicBool,
     /// Whether clients on other machines are refused while there is no password.
-    pub(crate) protected_mode: AtomicBool,
+    pub protected_mode: AtomicBool,
     maxmemory_clients: RwLock<Allowance>,
     password: RwLock<Option<Secret>>,
 }
@@ -52,7 +52,7 @@ const NEVER: u64 = u64::MAX;
 
 impl Parameters {
     /// Creates the parameters from the configuration, with this password.
-    pub(crate) fn new(config: &NodeConfig, password: Option<Secret>) -> Self {
+    pub fn new(config: &NodeConfig, password: Option<Secret>) -> Self {
         let limits = &config.limits;
         let micros = |threshold: Threshold| threshold.duration().map(|duration| duration.as_micros() as u64);
         let latency_ms = config.latency.monitor_threshold.duration().map_or(0, |least| least.as_millis().max(1) as u64);
@@ -128,7 +128,7 @@ impl Parameters {
     }
 
     /// Returns how long a client may be silent; `None` stands for no limit.
-    pub(crate) fn timeout(&self) -> Option<Duration> {
+    pub fn timeout(&self) -> Option<Duration> {
         Some(self.timeout_seconds.load(Relaxed)).filter(|seconds| *seconds != 0).map(Duration::from_secs)
     }
 
@@ -158,12 +158,12 @@ impl Parameters {
     }
 
     /// Returns the password, if there is one.
-    pub(crate) fn password(&self) -> Option<Secret> {
+    pub fn password(&self) -> Option<Secret> {
         self.password.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sets or removes the password.
-    pub(crate) fn set_password(&self, password: Option<Secret>) {
+    pub fn set_password(&self, password: Option<Secret>) {
         *self.password.write().unwrap_or_else(PoisonError::into_inner) = password;
     }
 

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 /// Which commands are paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub(crate) enum Paused {
+pub enum Paused {
     /// No commands.
     Nothing,
     /// Commands that write.
@@ -27,7 +27,7 @@ pub(crate) enum Paused {
 
 /// The state of CLIENT PAUSE. See the module documentation.
 #[derive(Debug)]
-pub(crate) struct Pause {
+pub struct Pause {
     scope: AtomicU8,
     /// When the pause ends, on the monotonic clock.
     end: Mutex<Duration>,
@@ -44,7 +44,7 @@ impl Pause {
     /// Returns which commands are paused. A pause whose time is over still counts until [`expire`](Self::expire) is
     /// called.
     #[inline]
-    pub(crate) fn scope(&self) -> Paused {
+    pub fn scope(&self) -> Paused {
         match self.scope.load(Relaxed) {
             0 => Paused::Nothing,
             scope => {
@@ -68,7 +68,7 @@ impl Pause {
     }
 
     /// Ends the pause if its time is over.
-    pub(crate) fn expire(&self, now: Duration) {
+    pub fn expire(&self, now: Duration) {
         if self.scope() != Paused::Nothing && self.left(now).is_zero() {
             self.end();
         }

@@ -13,13 +13,13 @@ use crate::server::Server;
 
 impl Server {
     /// Links this node with these regions. The rules come first, since they decide what a new link carries.
-    pub(crate) fn set_peers(&self, peers: &[Peer]) {
+    pub fn set_peers(&self, peers: &[Peer]) {
         self.apply_prefixes(None);
         self.links.set_peers(peers);
     }
 
     /// Applies new rules, or the last ones again.
-    pub(crate) fn apply_prefixes(&self, new: Option<&[Prefix]>) {
+    pub fn apply_prefixes(&self, new: Option<&[Prefix]>) {
         // Held to the end, so that the last call decides.
         let mut configured = self.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
         match new {

@@ -29,7 +29,7 @@ const TICKS_PER_SECOND: u64 = 100;
 /// Raises the limit on open files as far as possible without privileges. The usual soft limit of 1,024 exists for
 /// programs that use `select`; a tenth of the clients that Redis allows would reach it. Returns the limit in force;
 /// `None` if there is none.
-pub(crate) fn raise_file_limit() -> Option<u64> {
+pub fn raise_file_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     match setrlimit(Resource::Nofile, raised) {
@@ -48,7 +48,7 @@ pub(crate) fn file_limit() -> Option<u64> {
 
 /// Returns how many of `clients` clients fit into a process that may open `files` files. The process keeps
 /// [`FILES_FOR_NODE`] for itself, or half of all files if there are few.
-pub(crate) fn clients_within(files: Option<u64>, clients: u32) -> u32 {
+pub fn clients_within(files: Option<u64>, clients: u32) -> u32 {
     let Some(files) = files else { return clients };
     let most = files - FILES_FOR_NODE.min(files / 2);
     clients.min(most.try_into().unwrap_or(u32::MAX)).max(1)
@@ -62,20 +62,20 @@ pub(crate) fn is_reserved(number: i32, files: Option<u64>) -> bool {
 
 /// Files that are only held open to be closed when the process needs to open a file and has reached its limit.
 #[derive(Debug, Default)]
-pub(crate) struct SpareFiles(Vec<File>);
+pub struct SpareFiles(Vec<File>);
 
 impl SpareFiles {
     /// As many files as a write to the state directory opens at a time.
     const COUNT: usize = 2;
 
     /// Opens the spare files, as far as the limit allows.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self((0..Self::COUNT).map_while(|_| File::open("/dev/null").ok()).collect())
     }
 
     /// Calls `act`, which opens files. If the process has too many open files, closes the spare ones and calls `act`
     /// again.
-    pub(crate) fn lend<T, E>(
+    pub fn lend<T, E>(
         &mut self,
         mut act: impl FnMut() -> Result<T, E>,
         io_error: impl Fn(&E) -> Option<&io::Error>,
@@ -93,7 +93,7 @@ impl SpareFiles {
 }
 
 /// Returns how many bytes of memory the process holds: its resident set.
-pub(crate) fn resident_bytes() -> u64 {
+pub fn resident_bytes() -> u64 {
     // Housekeeping asks in every round, also when no file can be opened.
     static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
     let mut line = [0; 64];

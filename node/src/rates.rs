@@ -7,7 +7,7 @@ use std::{
 
 /// What clients have caused since the start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     pub(crate) calls: u64,
     pub(crate) read_bytes: u64,
     pub(crate) written_bytes: u64,
@@ -15,7 +15,7 @@ pub(crate) struct Traffic {
 
 /// Events per second in the last interval.
 #[derive(Debug, Default)]
-pub(crate) struct Rates {
+pub struct Rates {
     commands: AtomicU64,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
@@ -38,7 +38,7 @@ impl Rates {
     }
 
     /// Updates the rates from two totals that are `elapsed` apart.
-    pub(crate) fn update(&self, before: Traffic, after: Traffic, elapsed: Duration) {
+    pub fn update(&self, before: Traffic, after: Traffic, elapsed: Duration) {
         let per_second = |before: u64, after: u64| {
             let rate = after.saturating_sub(before) as f64 / elapsed.as_secs_f64().max(1e-3);
             rate as u64

@@ -15,7 +15,7 @@ use crate::limits::REGION_CHANGES_WAITING;
 
 /// The other regions. See the module documentation.
 #[derive(Debug)]
-pub(crate) struct OtherRegions {
+pub struct OtherRegions {
     /// The regions of the file, and the changes that operators made.
     sources: Mutex<(Vec<Peer>, Regions)>,
     peers: ArcSwap<Vec<Peer>>,
@@ -26,7 +26,7 @@ pub(crate) struct OtherRegions {
 
 /// A request of an operator to this region.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum OperatorRequest {
+pub enum OperatorRequest {
     /// Adds, removes or changes another region.
     Change(RegionChange),
     /// Gives new stamps to the records that this node stamped in the future.
@@ -40,19 +40,19 @@ pub(crate) struct Busy;
 
 impl OtherRegions {
     /// Combines the regions of the file with the changes that operators made before the node started.
-    pub(crate) fn new(configured: Vec<Peer>, said: &Regions) -> Self {
+    pub fn new(configured: Vec<Peer>, said: &Regions) -> Self {
         let (wanted, wishes) = mpsc::channel(REGION_CHANGES_WAITING);
         let peers = ArcSwap::from_pointee(said.over(&configured));
         Self { sources: Mutex::new((configured, said.clone())), peers, wanted, wishes: Mutex::new(Some(wishes)) }
     }
 
     /// Returns the present other regions, ordered by id.
-    pub(crate) fn all(&self) -> Arc<Vec<Peer>> {
+    pub fn all(&self) -> Arc<Vec<Peer>> {
         self.peers.load_full()
     }
 
     /// Returns the changes that operators have made.
-    pub(crate) fn changes(&self) -> Regions {
+    pub fn changes(&self) -> Regions {
         self.sources.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
     }
 
@@ -62,13 +62,13 @@ impl OtherRegions {
     }
 
     /// Applies the latest changes of operators. Returns the new list of regions if it differs from the previous one.
-    pub(crate) fn follow(&self, said: &Regions) -> Option<Arc<Vec<Peer>>> {
+    pub fn follow(&self, said: &Regions) -> Option<Arc<Vec<Peer>>> {
         self.change(|(_, before)| before.clone_from(said))
     }
 
     /// Applies the regions of a configuration file that was read again. Returns the new list of regions if it differs
     /// from the previous one.
-    pub(crate) fn configure(&self, configured: Vec<Peer>) -> Option<Arc<Vec<Peer>>> {
+    pub fn configure(&self, configured: Vec<Peer>) -> Option<Arc<Vec<Peer>>> {
         self.change(|(before, _)| *before = configured)
     }
 
@@ -105,7 +105,7 @@ impl OtherRegions {
     }
 
     /// Returns the requests of operators, for the task that carries them out. Only the first call returns them.
-    pub(crate) fn take_requests(&self) -> Option<mpsc::Receiver<OperatorRequest>> {
+    pub fn take_requests(&self) -> Option<mpsc::Receiver<OperatorRequest>> {
         self.wishes.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

@@ -226,12 +226,12 @@ impl CommandTotals {
 
 /// The numbers of all workers.
 #[derive(Clone, Debug)]
-pub(crate) struct Totals {
+pub struct Totals {
     /// Indexed by command.
     pub(crate) commands: Vec<CommandTotals>,
-    pub(crate) read_bytes: u64,
-    pub(crate) written_bytes: u64,
-    pub(crate) protocol_errors: u64,
+    pub read_bytes: u64,
+    pub written_bytes: u64,
+    pub protocol_errors: u64,
     pub(crate) turns: u64,
 }
 
@@ -242,14 +242,14 @@ impl Totals {
     }
 
     /// Returns how many commands were executed.
-    pub(crate) fn calls(&self) -> u64 {
+    pub fn calls(&self) -> u64 {
         self.commands.iter().map(|command| command.calls).sum()
     }
 }
 
 /// The numbers of all workers, and numbers that change too rarely to be kept per worker.
 #[derive(Debug)]
-pub(crate) struct Stats {
+pub struct Stats {
     workers: Vec<Arc<WorkerStats>>,
     /// The totals at the last reset, and the counters of the store.
     base: Mutex<(Totals, Counters)>,
@@ -274,12 +274,12 @@ impl Stats {
     }
 
     /// Returns how many turns all connections have had.
-    pub(crate) fn turns(&self) -> u64 {
+    pub fn turns(&self) -> u64 {
         self.workers.iter().map(|worker| worker.turns.value()).sum()
     }
 
     /// Returns the traffic of all workers since the start.
-    pub(crate) fn traffic(&self) -> Traffic {
+    pub fn traffic(&self) -> Traffic {
         let sum = |of: fn(&WorkerStats) -> u64| self.workers.iter().map(|worker| of(worker)).sum();
         Traffic {
             calls: sum(|worker| worker.commands.iter().map(|tally| tally.calls.value()).sum()),
@@ -289,7 +289,7 @@ impl Stats {
     }
 
     /// Returns the sum over all workers since the start.
-    pub(crate) fn since_start(&self) -> Totals {
+    pub fn since_start(&self) -> Totals {
         let mut totals = Totals::zero();
         for worker in &self.workers {
             totals.commands.iter_mut().zip(&worker.commands).for_each(|(sum, tally)| sum.add(tally));
@@ -350,7 +350,7 @@ impl Stats {
     }
 
     /// Returns how many commands panicked since the start.
-    pub(crate) fn panics(&self) -> u64 {
+    pub fn panics(&self) -> u64 {
         self.panics.load(Relaxed)
     }
 }

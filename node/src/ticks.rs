@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// Creates a timer that fires at once, and then at each multiple of `period`. Setting the wall clock does not move it.
-pub(crate) fn ticks(period: Duration) -> Interval {
+pub fn ticks(period: Duration) -> Interval {
     let (now, wall) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
     let past = Duration::from_nanos_u128(wall.as_nanos() % period.as_nanos());
     let mut ticks = interval_at(now.checked_sub(past).unwrap_or(now), period);

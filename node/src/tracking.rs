@@ -48,7 +48,7 @@ pub(crate) struct Mode {
 
 /// The clients that track. See the module documentation.
 #[derive(Debug, Default)]
-pub(crate) struct Tracking {
+pub struct Tracking {
     modes: RwLock<BTreeMap<u64, Mode>>,
     /// The clients that follow prefixes. Locked after `modes`.
     followers: RwLock<BTreeSet<u64>>,
@@ -119,7 +119,7 @@ impl Tracking {
     }
 
     /// Tells all clients to trust no copy if this node has lost its lease since the last call.
-    pub(crate) fn follow_lease(&self, is_leased: bool, clients: &Clients) {
+    pub fn follow_lease(&self, is_leased: bool, clients: &Clients) {
         if self.was_leased.swap(is_leased, Relaxed) && !is_leased {
             let modes = self.modes.read().unwrap_or_else(PoisonError::into_inner);
             modes.iter().for_each(|(reader, mode)| send(clients, *reader, mode, None));

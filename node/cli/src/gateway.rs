@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use config::{GatewayConfig, Offset};
-use meridian_node::gateway;
+use daemon::gateway;
 
 use crate::USAGE;
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use config::Overrides;
-use meridian_node::{logging, node};
+use daemon::{logging, node};
 
 use crate::USAGE;
 

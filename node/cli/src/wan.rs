@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use config::{LogFormat, LogLevel, Problem, Problems};
-use meridian_node::{logging, node::StopSignals};
+use daemon::{logging, node::StopSignals};
 use sim_wan::{Wan, topology::Topology};
 
 use crate::USAGE;

@@ -54,10 +54,10 @@ use std::{
 use anyhow::{Context, bail};
 pub use args::LabArgs;
 use cluster::Cluster;
+use daemon::authority::Authority;
 use description::{Description, Pids};
 use futures_util::future::join_all;
 use look::Snapshot;
-use meridian_node::authority::Authority;
 use operator::{
     USAGE,
     terminal::{Line, Screen, Style},

@@ -37,7 +37,7 @@ use tokio::time::{sleep, timeout};
 use crate::{limits::GATEWAY_RECHECK, ticks::ticks};
 
 /// See the head of this file.
-pub(crate) struct Gateways {
+pub struct Gateways {
     node: NodeId,
     bus: Bus,
     clock: Arc<OsClock>,
@@ -45,16 +45,16 @@ pub(crate) struct Gateways {
 }
 
 /// A connection to another region.
-pub(crate) struct Through {
+pub struct Through {
     /// The gateway that carries the stream.
-    pub(crate) gateway: Attachment,
+    pub gateway: Attachment,
     /// The stream; a gateway of the other region is at its end.
-    pub(crate) stream: BusStream,
+    pub stream: BusStream,
 }
 
 /// Why there is no connection to another region.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoRoute {
+pub enum NoRoute {
     /// No gateway of this region leads there.
     #[error("no gateway of this region leads there")]
     NoGateway,
@@ -70,7 +70,7 @@ pub(crate) enum NoRoute {
 
 /// Why a gateway could not make a connection.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     /// The gateway cannot be reached.
     #[error(transparent)]
     Dial(#[from] DialError),
@@ -97,7 +97,7 @@ impl Obstacle {
 
 /// The status of a gateway, as this node sees it.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct GatewayStatus {
+pub struct GatewayStatus {
     name: String,
     addr: String,
     /// The numbers of the regions that the gateway leads to.
@@ -108,12 +108,12 @@ pub(crate) struct GatewayStatus {
 
 impl Gateways {
     /// Creates the table of gateways, without any gateway yet.
-    pub(crate) fn new(node: NodeId, region: RegionId, bus: Bus, clock: Arc<OsClock>) -> Self {
+    pub fn new(node: NodeId, region: RegionId, bus: Bus, clock: Arc<OsClock>) -> Self {
         Self { node, bus, clock, known: Mutex::new(Known::new(node, region)) }
     }
 
     /// Registers a gateway, and answers with the map if the gateway's map is older.
-    pub(crate) fn attach(&self, Attach { gateway, epoch }: Attach, map: &ClusterMap) -> Response {
+    pub fn attach(&self, Attach { gateway, epoch }: Attach, map: &ClusterMap) -> Response {
         let (name, leaves) = (gateway.name.clone(), gateway.leaves);
         match self.known().handle_attach(self.now(), gateway) {
             Ok(is_news) => {
@@ -133,7 +133,7 @@ impl Gateways {
     }
 
     /// Returns all live gateways, for the status.
-    pub(crate) fn status(&self) -> Vec<GatewayStatus> {
+    pub fn status(&self) -> Vec<GatewayStatus> {
         let known = self.known();
         let live = known.live(self.now());
         live.map(|(gateway, aside)| GatewayStatus {
@@ -146,7 +146,7 @@ impl Gateways {
     }
 
     /// Returns all live gateways, and the missing ones, for operators.
-    pub(crate) fn states(&self) -> Vec<GatewayState> {
+    pub fn states(&self) -> Vec<GatewayState> {
         let (now, mut known) = (self.now(), self.known());
         let live = known.live(now).map(|(gateway, _)| GatewayState {
             name: gateway.name.clone(),
@@ -168,7 +168,7 @@ impl Gateways {
     }
 
     /// Returns the gateways that offer to vote in the region's Raft group, with their addresses.
-    pub(crate) fn voters(&self) -> BTreeMap<NodeId, String> {
+    pub fn voters(&self) -> BTreeMap<NodeId, String> {
         self.known().voters(self.now())
     }
 
@@ -183,19 +183,18 @@ impl Gateways {
 
 impl Gateways {
     /// Returns the gateway that a stream to this region should use at present, if one leads there.
-    #[cfg(test)]
-    pub(crate) fn choose(&self, region: RegionId) -> Option<Attachment> {
+    pub fn choose(&self, region: RegionId) -> Option<Attachment> {
         self.known().ranked(self.now(), region).first().map(|gateway| (*gateway).clone())
     }
 
     /// Returns whether a stream to this region should keep using this gateway.
-    pub(crate) fn suitability(&self, region: RegionId, gateway: &Attachment) -> Suitability {
+    pub fn suitability(&self, region: RegionId, gateway: &Attachment) -> Suitability {
         self.known().suitability(self.now(), region, gateway)
     }
 
     /// Waits until a stream to this region should no longer use this gateway. After [`Suitability::Gone`] the stream
     /// has to be closed; after [`Suitability::Outranked`] it may end in good order, at a suitable time.
-    pub(crate) async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Suitability {
+    pub async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Suitability {
         let mut checks = ticks(GATEWAY_RECHECK);
         loop {
             match self.suitability(region, gateway) {
@@ -211,7 +210,7 @@ impl Gateways {
     ///
     /// # Errors
     /// [`NoRoute`]
-    pub(crate) async fn connect_through(&self, region: RegionId) -> Result<Through, NoRoute> {
+    pub async fn connect_through(&self, region: RegionId) -> Result<Through, NoRoute> {
         let ranked: Vec<_> = self.known().ranked(self.now(), region).into_iter().cloned().collect();
         let mut last = NoRoute::NoGateway;
         for gateway in ranked {

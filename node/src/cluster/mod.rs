@@ -1,34 +1,17 @@
-//! This node's part in its region's cluster: the I/O and the tasks around [`node_core::cluster`].
+//! What a node knows of its region's cluster, and the data that it exchanges with it.
 //!
 //! ```text
-//! agent         the node agent: drives the node's [`Member`], which follows the cluster map, and reports to the leader
-//! clocks        checks whether this node's clock disagrees with the rest of the region
-//! control_loop  the leader's loop: takes in reports, sends answers and proposes commands
 //! replication   feeds between primaries and replicas
 //! gateways      the gateways of the region, and connections through them to other regions
 //! ```
-//! Commands read what they need of all this from [`Cluster`], mostly without a lock. A lone node is a
-//! [cluster of one](Cluster::of_one), which runs none of these tasks.
+//! Commands read the state from [`Cluster`], mostly without a lock. The tasks that change it are in `meridian-daemon`.
+//! A lone node is a [cluster of one](Cluster::of_one).
 
-mod agent;
-
-pub(crate) mod clocks;
-mod control_loop;
-mod finding;
-pub(crate) mod gateways;
-mod gossip;
-mod hand_over;
-mod libraries;
+pub mod gateways;
 mod observed;
-mod outside;
-
-mod regions;
-mod replication;
-pub(crate) mod start;
-mod step_aside;
+pub mod replication;
 #[cfg(test)]
 pub(crate) mod testing;
-mod work;
 
 use std::{
     sync::{
@@ -63,12 +46,12 @@ use crate::limits::{DIAL_MAX, WAIT_CHECK_INTERVAL};
 
 /// What the threads of a node share about its cluster.
 #[derive(Debug)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     /// This node.
     pub(crate) me: NodeId,
     /// Whether a Raft group holds the map: `cluster-enabled` in the terms of Redis. If not, the map is constant, and
     /// clients are never told of slots.
-    pub(crate) is_enabled: bool,
+    pub is_enabled: bool,
     /// The latest cluster map that this node routes clients by.
     map: ArcSwap<ClusterMap>,
     /// Where to route requests.
@@ -134,7 +117,7 @@ pub(crate) enum FailoverRefused {
 
 impl Cluster {
     /// A node that is in no cluster yet.
-    pub(crate) fn new(me: NodeId, run: Run, options: MemberOptions) -> Self {
+    pub fn new(me: NodeId, run: Run, options: MemberOptions) -> Self {
         let member = Member::new(me, run, options);
         Self {
             me,
@@ -157,7 +140,7 @@ impl Cluster {
     }
 
     /// Creates the cluster of a lone node. It is the primary of all slots, with a lease that never ends.
-    pub(crate) fn of_one(region: RegionId, options: MemberOptions) -> Self {
+    pub fn of_one(region: RegionId, options: MemberOptions) -> Self {
         let label = Id::from_bytes(rand::random());
         let (me, run, mut map) = (NodeId(label), Run(1), ClusterMap::new());
         let nodes = vec![Founder { id: me, run, addresses: Addresses::default() }];
@@ -178,7 +161,7 @@ impl Cluster {
     }
 
     /// The latest cluster map that this node routes clients by.
-    pub(crate) fn map(&self) -> Arc<ClusterMap> {
+    pub fn map(&self) -> Arc<ClusterMap> {
         self.map.load_full()
     }
 
@@ -193,7 +176,7 @@ impl Cluster {
     /// Client turns that are under way still use the previous ones; [`Server::until_turns_passed`] waits for them.
     ///
     /// [`Server::until_turns_passed`]: crate::server::Server::until_turns_passed
-    pub(crate) fn change<T>(&self, call: impl FnOnce(&mut Member) -> T) -> T {
+    pub fn change<T>(&self, call: impl FnOnce(&mut Member) -> T) -> T {
         let mut member = self.member.lock().unwrap_or_else(PoisonError::into_inner);
         let lease = member.lease_until();
         let result = call(&mut member);
@@ -212,7 +195,7 @@ impl Cluster {
     }
 
     /// The member, to share with replication.
-    pub(crate) fn share_member(&self) -> Arc<Mutex<Member>> {
+    pub fn share_member(&self) -> Arc<Mutex<Member>> {
         self.member.clone()
     }
 
@@ -228,7 +211,7 @@ impl Cluster {
 
     /// Returns whether this node may take writes at `now`, in monotonic time.
     #[inline]
-    pub(crate) fn has_lease(&self, now: Duration) -> bool {
+    pub fn has_lease(&self, now: Duration) -> bool {
         (now.as_nanos() as u64) < self.lease_until.load(Relaxed)
     }
 
@@ -250,7 +233,7 @@ impl Cluster {
     }
 
     /// Sets whether at least `min-replicas-to-write` replicas follow this primary.
-    pub(crate) fn set_enough_replicas(&self, enough: bool) {
+    pub fn set_enough_replicas(&self, enough: bool) {
         self.enough_replicas.store(enough, Relaxed);
     }
 
@@ -284,7 +267,7 @@ impl Cluster {
 
     /// Returns whether this node's clock disagrees with most of the region. Such a node takes no writes.
     #[inline]
-    pub(crate) fn is_outvoted(&self) -> bool {
+    pub fn is_outvoted(&self) -> bool {
         self.outvoted.load(Relaxed)
     }
 
@@ -294,7 +277,7 @@ impl Cluster {
     }
 
     /// Stores the result of a clock comparison.
-    pub(crate) fn set_clocks(&self, is_outvoted: bool, offsets: Vec<(NodeId, f64)>) {
+    pub fn set_clocks(&self, is_outvoted: bool, offsets: Vec<(NodeId, f64)>) {
         *self.clock_offsets.lock().unwrap_or_else(PoisonError::into_inner) = offsets;
         self.outvoted.store(is_outvoted, Relaxed);
     }
@@ -305,12 +288,12 @@ impl Cluster {
     }
 
     /// Updates what this node has observed of another node, or of itself.
-    pub(crate) fn observe(&self, node: NodeId, change: impl FnOnce(&mut Observed)) {
+    pub fn observe(&self, node: NodeId, change: impl FnOnce(&mut Observed)) {
         self.observations.note(node, change);
     }
 
     /// Stores which replicas are still loading their data, as reported by the leader.
-    pub(crate) fn set_loading(&self, loading: &[NodeId]) {
+    pub fn set_loading(&self, loading: &[NodeId]) {
         self.observations.set_loading(loading);
     }
 
@@ -327,7 +310,7 @@ impl Cluster {
     }
 
     /// Adds to the numbers of messages sent to and received from other nodes.
-    pub(crate) fn count_messages(&self, sent: u64, received: u64) {
+    pub fn count_messages(&self, sent: u64, received: u64) {
         let [all_sent, all_received] = &self.messages;
         all_sent.fetch_add(sent, Relaxed);
         all_received.fetch_add(received, Relaxed);
@@ -349,34 +332,34 @@ impl Cluster {
     }
 
     /// Subscribes to the lives recorded by [`note_superseded`](Self::note_superseded).
-    pub(crate) fn watch_superseded(&self) -> watch::Receiver<Option<Incarnation>> {
+    pub fn watch_superseded(&self) -> watch::Receiver<Option<Incarnation>> {
         self.superseded_by.subscribe()
     }
 
     /// Records that the system's wall clock jumped ahead.
-    pub(crate) fn note_jump(&self, by: Duration) {
+    pub fn note_jump(&self, by: Duration) {
         self.jumped.send_replace(by);
     }
 
     /// Subscribes to jumps of the system's wall clock.
-    pub(crate) fn watch_jumps(&self) -> watch::Receiver<Duration> {
+    pub fn watch_jumps(&self) -> watch::Receiver<Duration> {
         self.jumped.subscribe()
     }
 
     /// Records that this node, which is shutting down, has handed over everything it can.
-    pub(crate) fn note_handed_over(&self) {
+    pub fn note_handed_over(&self) {
         self.left.cancel();
     }
 
     /// Waits until this node, which is shutting down, has handed over everything it can.
-    pub(crate) async fn until_handed_over(&self) {
+    pub async fn until_handed_over(&self) {
         if self.running.get().is_some() {
             self.left.cancelled().await;
         }
     }
 
     /// Stores the running parts. Only the first call has an effect.
-    pub(crate) fn attach(&self, replication: Arc<Shared>, gateways: Arc<Gateways>, failover: Arc<Notify>) {
+    pub fn attach(&self, replication: Arc<Shared>, gateways: Arc<Gateways>, failover: Arc<Notify>) {
         let _ = self.running.set(Running { replication, gateways, failover });
     }
 
@@ -420,6 +403,3 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests;
-
-#[cfg(test)]
-mod cluster_tests;

@@ -12,13 +12,13 @@ use node_core::cluster::{ClusterMap, NodeId};
 
 /// What one node observes of another, or of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Observed {
+pub struct Observed {
     /// Whether there is a connection to the node.
-    pub(crate) connected: bool,
+    pub connected: bool,
     /// When the connection was made, if that is known.
     pub(crate) connected_since: Option<Time>,
     /// Whether the node does not answer this node.
-    pub(crate) suspected: bool,
+    pub suspected: bool,
     /// How many nodes have reported that they suspect the node.
     pub(crate) reports: u32,
     /// When the node was sent a request that it has not answered yet.

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// A connection on its way to a worker.
-pub(crate) struct Arrival {
+pub struct Arrival {
     pub(crate) stream: net::TcpStream,
     pub(crate) admission: Admission,
     /// Performs the handshake first, if the client connected to the TLS port.
@@ -39,23 +39,26 @@ pub(crate) struct Arrival {
 
 /// The queues of the workers.
 #[derive(Clone)]
-pub(crate) struct Workers {
-    pub(crate) regular: Vec<mpsc::Sender<Arrival>>,
+pub struct Workers {
+    /// One queue for each worker.
+    pub regular: Vec<mpsc::Sender<Arrival>>,
     /// Takes the new connections while a script runs for long, since other workers may wait for its keys.
-    pub(crate) spare: mpsc::Sender<Arrival>,
+    pub spare: mpsc::Sender<Arrival>,
 }
 
 /// A listening socket and the kind of its clients.
-pub(crate) struct Listening {
-    pub(crate) listener: net::TcpListener,
-    pub(crate) tls: Option<Arc<Handshakes>>,
+pub struct Listening {
+    /// The socket.
+    pub listener: net::TcpListener,
+    /// How to begin TLS, if the port has it.
+    pub tls: Option<Arc<Handshakes>>,
     /// Whether its clients do not support clusters.
-    pub(crate) proxied: bool,
+    pub proxied: bool,
 }
 
 /// Binds a listening socket. `SO_REUSEADDR` lets a restarted process bind before the system has forgotten the old
 /// connections.
-pub(crate) fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
+pub fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -65,7 +68,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
 }
 
 /// Accepts connections on all sockets until the server stops.
-pub(crate) async fn run(server: Arc<Server>, listening: Vec<Listening>, workers: Workers) -> io::Result<()> {
+pub async fn run(server: Arc<Server>, listening: Vec<Listening>, workers: Workers) -> io::Result<()> {
     let mut tasks = tokio::task::JoinSet::new();
     for door in listening {
         let listener = TcpListener::from_std(door.listener)?;

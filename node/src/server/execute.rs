@@ -35,7 +35,6 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    cluster::clocks,
     command::{self, Context, Failure, Waiting},
     pause::Paused,
     scripts::Obstacle,
@@ -49,6 +48,13 @@ const FOLLOWS_ONLY: &str = "READONLY This region only follows the others and tak
 
 /// Each key would have to be written again, and other nodes and regions would see the exchange key by key.
 const NO_SWAP: &str = "ERR SWAPDB is only possible on a single node without links to other regions";
+
+/// Returns the error for writes while the clock is outvoted.
+fn outvoted(max_drift: Duration) -> String {
+    format!(
+        "CLUSTERDOWN The clock of this node disagrees with most of its region by more than max_drift ({max_drift:?})"
+    )
+}
 
 /// What a connection does after a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -328,7 +334,7 @@ impl Worker {
         if routed.lacks_replicas() && !is_fill {
             return Some(Failure::text("NOREPLICAS Not enough good replicas to write."));
         }
-        routed.is_outvoted().then(|| Failure::from(clocks::outvoted(self.server.config.clock.max_drift)))
+        routed.is_outvoted().then(|| Failure::from(outvoted(self.server.config.clock.max_drift)))
     }
 
     /// Returns what a request does if a script that has been running for long holds what it needs.

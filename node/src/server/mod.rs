@@ -7,7 +7,7 @@
 //! The acceptor hands each connection to the next worker in turn, and the connection stays there. A worker is an OS
 //! thread with a current-thread runtime. Workers share no data that a command writes, except the stripes of the store.
 
-pub(crate) mod acceptor;
+pub mod acceptor;
 mod connection;
 pub(crate) mod execute;
 mod proxy;
@@ -19,7 +19,7 @@ mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tls;
-pub(crate) mod worker;
+pub mod worker;
 
 use std::{
     net::SocketAddr,
@@ -60,33 +60,48 @@ use crate::{
 
 /// State that all threads of a node share.
 #[derive(Debug)]
-pub(crate) struct Server {
-    pub(crate) config: NodeConfig,
-    pub(crate) store: Arc<Store>,
-    pub(crate) clock: Arc<OsClock>,
-    pub(crate) cluster: Arc<Cluster>,
+pub struct Server {
+    /// The configuration at the start.
+    pub config: NodeConfig,
+    /// The data.
+    pub store: Arc<Store>,
+    /// The clock of the process.
+    pub clock: Arc<OsClock>,
+    /// The node's state in its cluster.
+    pub cluster: Arc<Cluster>,
     /// Which workers are inside a turn.
     turns: Turns,
-    pub(crate) parameters: Parameters,
-    pub(crate) clients: Arc<Clients>,
-    pub(crate) stats: Stats,
+    /// The settings that can change at run time.
+    pub parameters: Parameters,
+    /// The open connections.
+    pub clients: Arc<Clients>,
+    /// The counters of the workers.
+    pub stats: Stats,
     pub(crate) slowlog: Slowlog,
     pub(crate) latency: LatencyMonitor,
-    pub(crate) mark: Arc<Mark>,
-    pub(crate) pause: Pause,
+    /// The persisted mark, which limits stamps.
+    pub mark: Arc<Mark>,
+    /// The state of CLIENT PAUSE.
+    pub pause: Pause,
     pub(crate) scripts: Scripts,
-    pub(crate) functions: Functions,
-    pub(crate) tracking: Arc<Tracking>,
-    pub(crate) links: Links,
-    pub(crate) regions: OtherRegions,
+    /// The libraries of functions.
+    pub functions: Functions,
+    /// The clients that track keys.
+    pub tracking: Arc<Tracking>,
+    /// The links to other regions.
+    pub links: Links,
+    /// The other regions.
+    pub regions: OtherRegions,
     /// The rules for key prefixes, as they are configured.
     pub(crate) prefixes: std::sync::Mutex<Vec<config::Prefix>>,
-    pub(crate) rates: Rates,
-    pub(crate) hot_keys: HotKeys,
+    /// The traffic per second.
+    pub rates: Rates,
+    /// The keys that are used most.
+    pub hot_keys: HotKeys,
     /// The proxy's copies of hot keys.
     copies: proxy::Copies,
     /// The highest memory use of entries, tables and tombstones so far.
-    pub(crate) peak_bytes: AtomicU64,
+    pub peak_bytes: AtomicU64,
     /// How many files the process may open; `None` if there is no limit.
     pub(crate) file_limit: Option<u64>,
     /// When the process started.
@@ -94,38 +109,48 @@ pub(crate) struct Server {
     /// 40 hexadecimal digits, new at each start, so that clients can detect a restart.
     pub(crate) run_id: String,
     /// The secret with which the proxies of other nodes log in.
-    pub(crate) admission: Secret,
+    pub admission: Secret,
     /// The address for clients, once it is known.
     pub(crate) address: Option<SocketAddr>,
     /// The path of the configuration file.
     pub(crate) config_file: Option<String>,
     /// Whether the node serves clients: it has started and is not stopping.
-    pub(crate) ready: AtomicBool,
+    pub ready: AtomicBool,
     /// Whether workers use io_uring.
     pub(crate) has_ring: AtomicBool,
     /// Whether the next round of housekeeping checks the certificates.
-    pub(crate) renew_certificates: AtomicBool,
+    pub renew_certificates: AtomicBool,
     /// Cancelled when the node is asked to stop. It hands over to a replica first.
-    pub(crate) ending: CancellationToken,
+    pub ending: CancellationToken,
     /// Cancelled when the node stops.
-    pub(crate) stopping: CancellationToken,
+    pub stopping: CancellationToken,
 }
 
 /// The parts of a [`Server`].
-pub(crate) struct ServerParts {
-    pub(crate) config: NodeConfig,
-    pub(crate) config_file: Option<String>,
-    pub(crate) store: Arc<Store>,
-    pub(crate) clock: Arc<OsClock>,
-    pub(crate) mark: Arc<Mark>,
-    pub(crate) cluster: Arc<Cluster>,
-    pub(crate) parameters: Parameters,
-    pub(crate) regions: OtherRegions,
-    pub(crate) address: Option<SocketAddr>,
+pub struct ServerParts {
+    /// The configuration at the start.
+    pub config: NodeConfig,
+    /// The path of the configuration file, if there is one.
+    pub config_file: Option<String>,
+    /// The data.
+    pub store: Arc<Store>,
+    /// The clock of the process.
+    pub clock: Arc<OsClock>,
+    /// The persisted mark, which limits stamps.
+    pub mark: Arc<Mark>,
+    /// The node's state in its cluster.
+    pub cluster: Arc<Cluster>,
+    /// The settings that can change at run time.
+    pub parameters: Parameters,
+    /// The other regions.
+    pub regions: OtherRegions,
+    /// Where clients connect, in plain text or else over TLS.
+    pub address: Option<SocketAddr>,
 }
 
 impl Server {
-    pub(crate) fn new(parts: ServerParts) -> Self {
+    /// Creates a server without clients and links.
+    pub fn new(parts: ServerParts) -> Self {
         let (clients, tracking) = (Arc::<Clients>::default(), Arc::<Tracking>::default());
         tracking.listen(&parts.store, &clients);
         let ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address } = parts;
@@ -168,7 +193,7 @@ impl Server {
     }
 
     /// Waits until every turn that may still rely on the cluster state from before this call has ended.
-    pub(crate) async fn until_turns_passed(&self) {
+    pub async fn until_turns_passed(&self) {
         let (mut passing, mut glances) = (self.turns.passing(), 0..TURN_CHECKS);
         while !passing.is_over() {
             match glances.next() {
@@ -196,7 +221,7 @@ impl Server {
 
     /// Refuses writes that the mark does not cover, until the mark advances. Nothing else can be done about a failed
     /// disk.
-    pub(crate) fn refuse_uncovered_writes(&self) {
+    pub fn refuse_uncovered_writes(&self) {
         let known = self.mark.failure().map(|failure| failure.reason.clone());
         let reason = known.unwrap_or_else(|| format!("it has not responded for {} s", MARK_OVERDUE.as_secs()));
         if self.mark.fail(Failure { reason, refuses: true }) {
@@ -208,7 +233,7 @@ impl Server {
     ///
     /// # Errors
     /// The reason why it does not, for operators.
-    pub(crate) fn readiness(&self, now: Now) -> Result<(), String> {
+    pub fn readiness(&self, now: Now) -> Result<(), String> {
         if self.ending.is_cancelled() || self.stopping.is_cancelled() {
             return Err("the node is stopping".to_owned());
         }

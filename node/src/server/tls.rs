@@ -47,14 +47,14 @@ impl From<TlsError> for io::Error {
 }
 
 /// The present TLS configuration for clients.
-pub(crate) struct Handshakes(ArcSwap<ServerConfig>);
+pub struct Handshakes(ArcSwap<ServerConfig>);
 
 impl Handshakes {
     /// Reads the certificate files. If they include authorities, every client must present a certificate.
     ///
     /// # Errors
     /// [`TlsError`]
-    pub(crate) fn new(files: TlsFiles<'_>) -> Result<Self, TlsError> {
+    pub fn new(files: TlsFiles<'_>) -> Result<Self, TlsError> {
         Ok(Self(ArcSwap::new(server_config(files)?)))
     }
 
@@ -62,7 +62,7 @@ impl Handshakes {
     ///
     /// # Errors
     /// [`TlsError`]; then the previous configuration stays in use.
-    pub(crate) fn reload(&self, files: TlsFiles<'_>) -> Result<(), TlsError> {
+    pub fn reload(&self, files: TlsFiles<'_>) -> Result<(), TlsError> {
         self.0.store(server_config(files)?);
         Ok(())
     }

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// State that the connections of a worker share.
-pub(crate) struct Worker {
+pub struct Worker {
     pub(crate) server: Arc<Server>,
     /// The index of the worker.
     pub(crate) index: usize,
@@ -64,7 +64,7 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Serves arriving connections until the acceptor has ended, then lets the open ones finish.
-    pub(crate) fn run(server: Arc<Server>, index: usize, arrivals: mpsc::Receiver<Arrival>) -> io::Result<()> {
+    pub fn run(server: Arc<Server>, index: usize, arrivals: mpsc::Receiver<Arrival>) -> io::Result<()> {
         let runtime = Builder::new_current_thread()
             .enable_all()
             .event_interval(EVENT_INTERVAL)

@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use config::Kind;
-use meridian_node::check;
+use daemon::check;
 use scenario::Scenario;
 use sim_wan::topology::Topology;
 

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::Args;
-use meridian_node::authority::{Authority, write_secret};
+use daemon::authority::{Authority, write_secret};
 
 use super::{
     USAGE,

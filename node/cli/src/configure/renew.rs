@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use config::RegionName;
-use meridian_node::authority::CERTIFICATE_DAYS;
+use daemon::authority::CERTIFICATE_DAYS;
 
 use super::{
     USAGE,

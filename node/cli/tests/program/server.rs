@@ -7,7 +7,7 @@ use std::{
 };
 
 use config::NodeConfig;
-use meridian_node::node::Node;
+use daemon::node::Node;
 
 use crate::raw::Raw;
 

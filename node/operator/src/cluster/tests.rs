@@ -7,7 +7,8 @@ use std::{
 };
 
 use clap::Parser;
-use meridian_node::{authority::Authority, credentials};
+use daemon::authority::Authority;
+use meridian_node::credentials;
 use node_core::cluster::{ClusterMap, MapCommand, Refused, Role, ShardId, control::Introduction};
 use serde_json::Value;
 

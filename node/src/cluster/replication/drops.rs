@@ -7,14 +7,14 @@ use tokio::sync::{Notify, futures::Notified};
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub(crate) struct Drops {
+pub struct Drops {
     state: Mutex<State>,
     changed: Notify,
 }
 
 impl Drops {
     /// Changes the drops, and wakes the feeds.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut State)) {
+    pub fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.lock());
         self.changed.notify_waiters();
     }

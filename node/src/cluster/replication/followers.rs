@@ -20,7 +20,7 @@ use tokio::sync::{Notify, futures::Notified};
 
 /// See the head of this file.
 #[derive(Debug, Default)]
-pub(crate) struct Followers {
+pub struct Followers {
     state: Mutex<State>,
     changed: Notify,
     /// The latest moment that is waited for, in nanoseconds.
@@ -30,12 +30,12 @@ pub(crate) struct Followers {
 
 impl Followers {
     /// Locks the followers, to read them, or to change them without waking a task that waits for them.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
+    pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns all followers, ordered by id.
-    pub(crate) fn all(&self) -> Vec<(NodeId, Follower)> {
+    pub fn all(&self) -> Vec<(NodeId, Follower)> {
         self.lock().iter().map(|(node, follower)| (node, *follower)).collect()
     }
 
@@ -57,12 +57,12 @@ impl Followers {
     }
 
     /// Wakes all tasks that wait for a change, because their condition may have changed.
-    pub(crate) fn look_again(&self) {
+    pub fn look_again(&self) {
         self.changed.notify_waiters();
     }
 
     /// Notices every change from this call on.
-    pub(crate) fn changed(&self) -> Notified<'_> {
+    pub fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
 
@@ -77,7 +77,7 @@ impl Followers {
     }
 
     /// Makes all feeds hurry until they have sent what the log contained at a moment of this node's monotonic time.
-    pub(crate) fn want(&self, moment: Duration) {
+    pub fn want(&self, moment: Duration) {
         if self.wanted.fetch_max(moment.as_nanos() as u64, Release) < moment.as_nanos() as u64 {
             self.wants.notify_waiters();
         }

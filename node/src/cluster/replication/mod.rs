@@ -18,6 +18,7 @@ use std::{
     fmt,
     ops::{Deref, DerefMut},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread::{self, JoinHandle},
 };
 
 use bus::{Arrival, Bus, BusStream};
@@ -30,29 +31,30 @@ use node_core::{
     store::{Ahead, Store},
 };
 use tokio::{
+    runtime::Builder,
     sync::{Notify, mpsc, watch},
     task::{Id, JoinSet},
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::{drops::Drops, followers::Followers, progress::Progress, streams::Links};
+pub use self::{drops::Drops, followers::Followers, progress::Progress, streams::Links};
 use crate::{limits::FEEDS_WAITING, mark::Mark};
 
 /// The state that all connections share.
-pub(crate) struct Shared {
+pub struct Shared {
     pub(crate) me: NodeId,
     pub(crate) store: Arc<Store>,
     pub(crate) clock: Arc<OsClock>,
     pub(crate) mark: Arc<Mark>,
     pub(crate) bus: Bus,
     /// What the replicas have acknowledged.
-    pub(crate) followers: Followers,
+    pub followers: Followers,
     /// What the targets of slot moves have acknowledged.
-    pub(crate) movers: Followers,
+    pub movers: Followers,
     /// How far this node is in carrying out its assignment.
-    pub(crate) progress: Progress,
+    pub progress: Progress,
     /// The slots that are dropped while feeds run.
-    pub(crate) drops: Drops,
+    pub drops: Drops,
     /// Knows the slots that this node has given away or taken.
     member: Arc<Mutex<Member>>,
     /// Notified when the log has new records.
@@ -91,7 +93,7 @@ impl Shared {
     }
 
     /// Returns how much data this replica holds. The leader uses this to choose a new primary.
-    pub(crate) fn held(&self) -> Option<Held> {
+    pub fn held(&self) -> Option<Held> {
         self.progress.holding().map(|incarnation| Held::of(&self.store, incarnation, self.now()))
     }
 }
@@ -125,15 +127,15 @@ impl DerefMut for LockedTransfers<'_> {
 
 /// The channels through which the rest of the node controls replication.
 #[derive(Clone)]
-pub(crate) struct Handle {
+pub struct Handle {
     /// The current assignment of this node.
-    pub(crate) assignments: watch::Sender<Assignment>,
+    pub assignments: watch::Sender<Assignment>,
     /// Accepted connections. If the channel is full, further connections are closed.
-    pub(crate) arrivals: mpsc::Sender<Arrival>,
+    pub arrivals: mpsc::Sender<Arrival>,
 }
 
 /// See the head of this file.
-pub(crate) struct Replication {
+pub struct Replication {
     shared: Arc<Shared>,
     assignments: watch::Receiver<Assignment>,
     arrivals: mpsc::Receiver<Arrival>,
@@ -147,7 +149,7 @@ pub(crate) struct Replication {
 
 impl Replication {
     /// Creates the replication of a node without an assignment.
-    pub(crate) fn new(
+    pub fn new(
         me: NodeId,
         store: Arc<Store>,
         clock: Arc<OsClock>,
@@ -189,12 +191,22 @@ impl Replication {
     }
 
     /// Returns the state that the connections share.
-    pub(crate) fn shared(&self) -> Arc<Shared> {
+    pub fn shared(&self) -> Arc<Shared> {
         self.shared.clone()
     }
 
+    /// Runs replication on its own thread, until `shutdown`.
+    pub fn start(self, shutdown: CancellationToken) -> Option<JoinHandle<()>> {
+        let body = move || match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(self.run(shutdown)),
+            Err(error) => tracing::error!(%error, "cannot replicate"),
+        };
+        let thread = thread::Builder::new().name("replication".to_owned()).spawn(body);
+        thread.inspect_err(|error| tracing::error!(%error, "cannot start the replication thread")).ok()
+    }
+
     /// Carries out assignments until `shutdown`, then ends all connections.
-    pub(crate) async fn run(mut self, shutdown: CancellationToken) {
+    async fn run(mut self, shutdown: CancellationToken) {
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => break,

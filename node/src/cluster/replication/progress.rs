@@ -13,7 +13,7 @@ use node_core::cluster::Progress as State;
 
 /// See the head of this file.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
     state: Mutex<State>,
     /// The result of [`holds`](Self::holds), which is read in each client turn.
     holds: AtomicBool,
@@ -27,7 +27,7 @@ pub(super) struct Locked<'p> {
 
 impl Progress {
     /// Returns the incarnation under which this node can stamp local writes.
-    pub(crate) fn serving(&self) -> Option<Incarnation> {
+    pub fn serving(&self) -> Option<Incarnation> {
         self.lock().serving()
     }
 

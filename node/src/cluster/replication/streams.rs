@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// See the head of this file.
-pub(crate) struct Links {
+pub struct Links {
     streams: Arc<Streams>,
     gateways: Arc<Gateways>,
     /// The number of streams that arrive at present.
@@ -39,7 +39,7 @@ pub(crate) struct Links {
 
 impl Links {
     /// Creates the links from the ends of the streams and the gateways that lead to other regions.
-    pub(crate) fn new(streams: Arc<Streams>, gateways: Arc<Gateways>) -> Self {
+    pub fn new(streams: Arc<Streams>, gateways: Arc<Gateways>) -> Self {
         Self { streams, gateways, arriving: Arc::default() }
     }
 

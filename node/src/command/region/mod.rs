@@ -39,7 +39,7 @@ use super::{
     Context, Done, Failure, waiting,
     words::{self, entries_wanted, utf8},
 };
-use crate::admin::Status;
+use crate::status::Status;
 
 /// `REGION STATUS`. Returns the text of `/status`.
 pub(super) fn status(call: Context<'_, '_, '_>) -> Done {

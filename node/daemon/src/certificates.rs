@@ -1,0 +1,184 @@
+//! Renewal of certificates: an operator replaces the files while the process runs.
+//!
+//! The files are read at intervals. If their contents have changed, future connections use them. Existing connections
+//! stay open, so a renewal causes no reconnects. An operator who replaces several files does so one after the other. If
+//! the files do not fit together, that is logged once, and they are tried again when they change again. Until then the
+//! previous certificates stay in use.
+//!
+//! The expiry of each certificate is a metric, since an expired certificate cuts a region off at its next reconnect.
+//! Another metric counts how often new files could not be used.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+};
+
+use anyhow::Context as _;
+use config::TlsFiles;
+use geo_link::tls;
+use meridian_node::names;
+use metrics::{counter, gauge};
+
+/// Applies renewed certificates. It reads the files itself; if they change in between, the next check notices that.
+type Take = Box<dyn Fn(TlsFiles<'_>) -> anyhow::Result<()> + Send>;
+
+/// When the certificates of this process expire, in seconds since 1970, by purpose. Global, like the recorder of the
+/// metrics.
+static ENDS: Mutex<BTreeMap<&'static str, u64>> = Mutex::new(BTreeMap::new());
+
+/// Publishes when the certificates of this process expire.
+pub(crate) fn publish_ends() {
+    for (purpose, end) in &*ENDS.lock().unwrap_or_else(PoisonError::into_inner) {
+        gauge!(names::CERTIFICATE_END_TIMESTAMP_SECONDS, "purpose" => *purpose).set(*end as f64);
+    }
+}
+
+/// The watched certificate files. See the module documentation.
+#[derive(Default)]
+pub(crate) struct Certificates(Vec<Watched>);
+
+struct Watched {
+    /// The purpose of the certificate: a label of the metrics.
+    purpose: &'static str,
+    cert: PathBuf,
+    key: PathBuf,
+    ca: Option<PathBuf>,
+    /// The contents that were read last; `None` if that failed.
+    read: Option<Contents>,
+    take: Take,
+}
+
+/// The contents of the files of a certificate, its key and the authorities.
+#[derive(PartialEq, Eq)]
+struct Contents {
+    cert: Vec<u8>,
+    key: Vec<u8>,
+    ca: Option<Vec<u8>>,
+}
+
+impl Certificates {
+    /// Watches further files, which the caller has just read. `take` applies changed files, or leaves the previous ones
+    /// in use.
+    pub(crate) fn watch(
+        &mut self,
+        purpose: &'static str,
+        files: TlsFiles<'_>,
+        take: impl Fn(TlsFiles<'_>) -> anyhow::Result<()> + Send + 'static,
+    ) {
+        let [cert, key] = [files.cert, files.key].map(Path::to_owned);
+        let ca = files.ca.map(Path::to_owned);
+        let mut watched = Watched { purpose, cert, key, ca, read: None, take: Box::new(take) };
+        watched.read = watched.contents();
+        watched.show_end();
+        // The counter has to exist before its first increment, or Prometheus would miss that increment.
+        counter!(names::CERTIFICATE_REFUSALS_TOTAL, "purpose" => purpose).absolute(0);
+        self.0.push(watched);
+    }
+
+    /// Checks all files, and applies those that have changed.
+    pub(crate) fn look(&mut self) {
+        self.0.iter_mut().for_each(Watched::look);
+    }
+}
+
+impl Watched {
+    fn look(&mut self) {
+        let now = self.contents();
+        if now == self.read {
+            return;
+        }
+        self.read = now;
+        if self.read.is_none() {
+            return;
+        }
+        match (self.take)(self.files()) {
+            Ok(()) => {
+                tracing::info!(purpose = self.purpose, "certificates renewed");
+                self.show_end();
+            }
+            Err(error) => {
+                let purpose = self.purpose;
+                counter!(names::CERTIFICATE_REFUSALS_TOTAL, "purpose" => purpose).increment(1);
+                tracing::error!(
+                    purpose,
+                    error = format!("{error:#}"),
+                    "the new certificate files cannot be used: the previous certificates stay in use"
+                );
+            }
+        }
+    }
+
+    fn files(&self) -> TlsFiles<'_> {
+        TlsFiles { cert: &self.cert, key: &self.key, ca: self.ca.as_deref() }
+    }
+
+    fn contents(&self) -> Option<Contents> {
+        let purpose = self.purpose;
+        Contents::of(self.files())
+            .inspect_err(|error| tracing::debug!(purpose, error = format!("{error:#}"), "certificates cannot be read"))
+            .ok()
+    }
+
+    fn show_end(&self) {
+        let end = self.read.as_ref().and_then(|contents| tls::valid_until(&contents.cert).ok());
+        if let Some(end) = end {
+            ENDS.lock().unwrap_or_else(PoisonError::into_inner).insert(self.purpose, end);
+        }
+    }
+}
+
+impl Contents {
+    fn of(files: TlsFiles<'_>) -> anyhow::Result<Self> {
+        let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+        Ok(Self { cert: read(files.cert)?, key: read(files.key)?, ca: files.ca.map(read).transpose()? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs,
+        path::Path,
+        sync::{Arc, Mutex},
+    };
+
+    use anyhow::ensure;
+    use config::TlsFiles;
+
+    use super::Certificates;
+
+    #[test]
+    fn changed_files_are_applied_once_and_mismatched_files_retried_after_the_next_change() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let write = |name: &str, text: &str| fs::write(path(name), text).unwrap();
+        ["cert", "key", "ca"].into_iter().for_each(|name| write(name, "1"));
+        let (cert, key, ca) = (path("cert"), path("key"), path("ca"));
+        let taken = Arc::<Mutex<Vec<String>>>::default();
+        let takes = taken.clone();
+        let mut certificates = Certificates::default();
+        let files = TlsFiles { cert: &cert, key: &key, ca: Some(Path::new(&ca)) };
+        certificates.watch("test", files, move |files| {
+            let texts = [files.cert, files.key].map(|path| fs::read_to_string(path).unwrap());
+            ensure!(texts[0] == texts[1], "certificate and key do not match");
+            takes.lock().unwrap().push(texts.concat());
+            Ok(())
+        });
+        let mut look = || {
+            certificates.look();
+            certificates.look();
+            taken.lock().unwrap().concat()
+        };
+        assert_eq!(look(), "");
+        write("cert", "2");
+        assert_eq!(look(), "");
+        write("key", "2");
+        assert_eq!(look(), "22");
+        fs::remove_file(path("ca")).unwrap();
+        assert_eq!(look(), "22");
+        write("ca", "1");
+        assert_eq!(look(), "2222", "a file that was unreadable counts as changed");
+    }
+}

@@ -1,0 +1,26 @@
+//! The tasks of a node in its region's cluster: the I/O around [`node_core::cluster`].
+//!
+//! ```text
+//! start         starts and stops them
+//! agent         drives the node's member, which follows the cluster map, and reports to the leader
+//! clocks        checks whether this node's clock disagrees with the rest of the region
+//! control_loop  the leader's loop: takes in reports, sends answers and proposes commands
+//! gossip        finds nodes that have failed
+//! ```
+//! They publish what commands need in a [`Cluster`](meridian_node::cluster::Cluster). A lone node runs none of them.
+
+mod agent;
+mod clocks;
+mod control_loop;
+mod finding;
+mod gossip;
+mod hand_over;
+mod libraries;
+mod outside;
+mod regions;
+pub(crate) mod start;
+mod step_aside;
+mod work;
+
+#[cfg(test)]
+mod cluster_tests;

@@ -1,0 +1,113 @@
+//! Limits of this crate, each with its policy. Limits that operators may change are in the configuration instead.
+
+use std::time::Duration;
+
+use meridian_node::limits::{FILES_FOR_NODE, FILES_RESERVED};
+use node_core::cluster::member::limits::{HAND_OVER_MAX, SUCCESSION_MAX};
+
+/// Accepted connections that wait for their worker. At the limit the acceptor waits, and the kernel's queue fills.
+pub(crate) const ACCEPT_QUEUE: usize = 1_024;
+
+/// How often a node compares its libraries of functions with those of another node.
+pub(crate) const LIBRARIES_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How often housekeeping runs.
+pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often an idle node advances its frontier and checks its memory.
+pub(crate) const HOUSEKEEPING_IDLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The smallest forward step of the system clock that is logged as a warning. A clock that drifts too fast to be slewed
+/// causes smaller steps all the time.
+pub(crate) const JUMP_WARN_MIN: Duration = Duration::from_millis(100);
+
+/// How long housekeeping may sweep and collect in one round: a quarter of its interval, like Redis's active expiry.
+pub(crate) const SWEEP_MAX: Duration = Duration::from_millis(25);
+
+/// Sweeps of a stripe in one round, even if few of the entries have expired.
+pub(crate) const SWEEP_HOLDS_MIN: usize = 8;
+
+/// How long clients wait while a primary with a doubtful lease requests a new one. Then they get an error, because the
+/// primary has no lease.
+pub(crate) const RENEWAL_MAX: Duration = Duration::from_millis(100);
+
+/// How often the rates for INFO are computed.
+pub(crate) const RATES_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Connections to the admin server. More than monitoring needs, and fewer than the reserved files. Policy: the oldest
+/// is closed.
+pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 32;
+
+/// How often the leader answers the reports that have arrived. This shortens a lease by at most this time.
+pub(crate) const ROUND_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How often a node without contact to a leader asks its seeds for the other nodes.
+pub(crate) const FIND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time limit for the name look-up of a seed, and for its answer.
+pub(crate) const FIND_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Addresses that the name of a seed may have: as many as a region can have nodes.
+pub(crate) const SEED_ADDRESSES_MAX: usize = node_core::limits::NODES_MAX;
+
+/// Reports that wait for the leader. Policy: one more is not answered, and its node reports again.
+pub(crate) const REPORTS_WAITING: usize = 4_096;
+
+/// How often a starting process checks whether it is ready, to notify the service manager.
+pub(crate) const SERVICE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a stopping primary may take to hand over. Policy: it stops anyway, and a replica is promoted when the other
+/// nodes notice. This is enough for a hand-over to a connected replica that needs the maximum time for each step.
+pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(3);
+
+/// How long a stopping primary waits before it tries to hand over again, if slots are just being moved.
+pub(crate) const LEAVE_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often that is checked.
+pub(crate) const MARK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a primary with a failed disk waits after no replica could take over. A failed hand-over makes clients wait,
+/// while this node can still serve reads.
+pub(crate) const STEP_ASIDE_PAUSE: Duration = Duration::from_secs(5);
+
+/// How long gossip sleeps if there is nothing to do.
+pub(crate) const GOSSIP_IDLE: Duration = Duration::from_secs(1);
+
+/// Gossip packets that wait to be handled. Policy: one more is dropped, and its information is sent again.
+pub(crate) const GOSSIP_WAITING: usize = 1_024;
+
+/// How long a shard that has lost all its data waits for its failed nodes, which may still have some. Policy: it
+/// continues empty, because a cache with misses is better than none.
+pub(crate) const EMPTY_AFTER: Duration = Duration::from_secs(30);
+
+/// How often a node checks whether the machine has slept. For this long, a node may still serve reads under a lease
+/// that expired during the sleep.
+pub(crate) const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How often a node asks the others for their time.
+pub(crate) const CLOCK_ASK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the answer may take. Policy: the node is asked again in the next round.
+pub(crate) const CLOCK_ASK_MAX: Duration = Duration::from_millis(500);
+
+/// How often the leader compares the members of the Raft group with the cluster map.
+pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How often a gateway announces itself to each node of its region. Three announcements may be lost before it is
+/// forgotten.
+pub(crate) const ATTACH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a gateway waits for a node's answer to its announcement. Policy: it announces itself again.
+pub(crate) const ATTACH_PATIENCE: Duration = Duration::from_millis(500);
+
+/// Time without an answer from any node in the cluster map after which a gateway also calls its configured seeds.
+pub(crate) const SEEDS_AFTER: Duration = Duration::from_secs(1);
+
+/// How often the certificate files are checked for changes.
+pub(crate) const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(5);
+
+const _: () = assert!((ADMIN_CONNECTIONS_MAX as u64) < FILES_RESERVED && FILES_RESERVED < FILES_FOR_NODE);
+
+const _: () = assert!(2 * HAND_OVER_MAX.as_millis() + SUCCESSION_MAX.as_millis() <= LEAVE_MAX.as_millis());
+
+const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_core::limits::GATEWAY_SILENCE_MAX.as_millis());

@@ -1,0 +1,492 @@
+//! A node: how the process is assembled and how it stops.
+//!
+//! # Threads
+//! N workers with the connections of clients, one acceptor, one admin server, one for housekeeping, one gateway with
+//! all links. Each ends when `stopping` is cancelled, and each is joined.
+//!
+//! # Shutdown order
+//! 1. `ending` is cancelled: /health/ready returns 503. A primary hands over to a replica while clients are still
+//!    served, for [`LEAVE_MAX`] at most. A second signal skips this step.
+//! 2. `stopping` is cancelled: the node accepts no connections, and the links say goodbye.
+//! 3. Each connection finishes its current turn and writes the replies. A client that does not read them within
+//!    [`DRAIN_MAX`](meridian_node::limits::DRAIN_MAX) is disconnected.
+//! 4. The workers end, then housekeeping, which persists the mark as long as writes are possible.
+//! 5. The admin server ends last, and responds until then.
+//!
+//! SIGHUP stops nothing: the node reads its configuration again, see `reload`.
+
+use std::{
+    fmt, io,
+    net::{SocketAddr, TcpListener},
+    path::Path,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    thread::{self, JoinHandle},
+};
+
+use anyhow::{Context as _, bail};
+use clock::{Incarnation, Offset, Origin, OsClock, State, Time};
+use config::{Listen, NodeConfig, Report};
+use geo_link::tls::Credentials;
+use meridian_node::{
+    cluster::Cluster,
+    links::{self, Links},
+    mark::Mark,
+    memory,
+    parameters::Parameters,
+    process,
+    regions::OtherRegions,
+    server::{
+        Server, ServerParts,
+        acceptor::{self, Listening},
+        tls,
+        worker::Worker,
+    },
+};
+use metrics_exporter_prometheus::PrometheusHandle;
+use node_core::{
+    cluster::{Founder, Id, Life, MemberOptions, NodeId, Regions, Run, member::limits::HOLD_BUDGET},
+    store::{Store, StoreOptions},
+};
+use tokio::{
+    runtime::Builder,
+    signal::unix::{Signal, SignalKind, signal},
+    sync::mpsc,
+    time::{interval, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    admin,
+    certificates::Certificates,
+    cluster::start,
+    housekeeping::Housekeeping,
+    limits::{ACCEPT_QUEUE, LEAVE_MAX, SERVICE_CHECK_INTERVAL},
+    reload::Reloading,
+    service::{self, Service},
+    state::StateDir,
+};
+
+/// A running node.
+pub struct Node {
+    server: Arc<Server>,
+    addresses: Addresses,
+    acceptor: JoinHandle<()>,
+    workers: Vec<JoinHandle<()>>,
+    housekeeping: JoinHandle<()>,
+    cluster: Option<start::Running>,
+    admin: Option<(JoinHandle<()>, CancellationToken)>,
+}
+
+/// The addresses on which a node listens. Ports that the system chose are filled in.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Addresses {
+    /// For clients in plain text.
+    pub redis: Option<SocketAddr>,
+    /// For clients over TLS.
+    pub tls: Option<SocketAddr>,
+    /// For clients that do not support clusters.
+    pub proxy: Option<SocketAddr>,
+    /// For metrics, health and status.
+    pub admin: Option<SocketAddr>,
+    /// For links from other regions.
+    pub gateway: Option<SocketAddr>,
+}
+
+/// Starts a node, waits for a stop signal, and stops it. `load` reads the configuration again for a reload.
+///
+/// # Errors
+/// Any error that prevents the start or ends the node.
+pub fn run(
+    config: NodeConfig,
+    config_file: Option<String>,
+    load: &dyn Fn() -> Result<NodeConfig, Report>,
+) -> anyhow::Result<()> {
+    let (files, wanted) = (process::raise_file_limit(), config.limits.maxclients);
+    let fitting = |mut config: NodeConfig| {
+        config.limits.maxclients = process::clients_within(files, config.limits.maxclients);
+        config
+    };
+    let (config, load) = (fitting(config), || load().map(fitting));
+    if config.limits.maxclients < wanted {
+        let maxclients = config.limits.maxclients;
+        tracing::warn!(
+            maxclients,
+            wanted,
+            ?files,
+            "maxclients is lowered to fit the number of files that this process may open"
+        );
+    }
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        // Installed first, so that a signal during the start also causes an orderly stop.
+        let (mut signals, mut reloads) = (StopSignals::install()?, signal(SignalKind::hangup())?);
+        let node = Node::start(config, config_file)?;
+        let server = node.server.clone();
+        let (mut reloading, mut service) = (Reloading::new(server.clone()), Service::default());
+        let mut looks = interval(SERVICE_CHECK_INTERVAL);
+        loop {
+            tokio::select! {
+                _ = looks.tick(), if !service.is_ready() => {
+                    service.tell(server.readiness(server.clock.now()), !server.cluster.map().is_founded());
+                }
+                _ = reloads.recv() => reloading.reload(load()),
+                () = signals.next() => break,
+                // The command SHUTDOWN.
+                () = server.ending.cancelled() => break,
+                // A part of the node has failed.
+                () = server.stopping.cancelled() => break,
+            }
+        }
+        tracing::info!("stopping");
+        service::notify_stopping();
+        tokio::select! {
+            () = leave(&server) => {}
+            () = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
+        }
+        node.stop()?;
+        tracing::info!("stopped");
+        Ok(())
+    })
+}
+
+/// Lets the node hand over before it stops, if that is possible within the time limit.
+async fn leave(server: &Server) {
+    server.ending.cancel();
+    let left = timeout(LEAVE_MAX, server.cluster.until_handed_over());
+    tokio::select! {
+        () = server.stopping.cancelled() => {}
+        left = left => if left.is_err() {
+            tracing::warn!("no replica took over in time: this node stops without handing over");
+        }
+    }
+}
+
+/// SIGTERM and SIGINT; both request an orderly stop.
+pub struct StopSignals {
+    terminate: Signal,
+    interrupt: Signal,
+}
+
+impl StopSignals {
+    /// Installs the handlers of both signals. Requires a runtime.
+    ///
+    /// # Errors
+    /// If the system refuses.
+    pub fn install() -> io::Result<Self> {
+        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
+    }
+
+    /// Waits for one of the signals.
+    pub async fn told(mut self) {
+        self.next().await;
+    }
+
+    /// Waits for the next signal.
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
+
+impl Node {
+    /// Assembles a node from its configuration and starts it. When this returns, the node serves clients.
+    ///
+    /// # Errors
+    /// Any error that prevents the start: the state directory, an address in use, certificates, threads.
+    pub fn start(config: NodeConfig, config_file: Option<String>) -> anyhow::Result<Self> {
+        memory::prepare(&config);
+        let clock = Arc::new(OsClock::with_offset(Offset::from_nanos(config.clock.offset.as_nanos())));
+        let dir = config.node.dir.as_deref().map(|dir| StateDir::open(dir, config.node.disk_delay)).transpose()?;
+        // In a cluster, the cluster map has the changes that operators made to the other regions.
+        let said = match (&dir, config.cluster.listen) {
+            (Some(dir), Listen::Off) => dir.regions()?,
+            _ => Regions::new(),
+        };
+        let regions = OtherRegions::new(links::peers(&config.peers), &said);
+        let store = Arc::new(build_store(&config, &regions, dir.as_ref(), clock.now().wall));
+        let membership = Membership::of(&config, dir.as_ref())?;
+        let recorder = admin::install_recorder()?;
+        let (listening, mut addresses) = bind_client_sockets(&config)?;
+        let admin = open_admin(&config)?;
+        addresses.admin = admin.as_ref().map(TcpListener::local_addr).transpose()?;
+
+        let mark = Arc::new(Mark::new(dir.as_ref().map_or(Time::MAX, |dir| dir.state().mark)));
+        let parameters = Parameters::new(&config, config.auth.password().context("cannot read the password file")?);
+        let address = addresses.redis.or(addresses.tls);
+        let workers = config.node.worker_count();
+        let cluster = Arc::new(build_cluster(&config, membership.as_ref()));
+        let parts = ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address };
+        let server = Arc::new(Server::new(parts));
+        server.apply_prefixes(Some(&server.config.prefixes));
+        server.functions.restore(dir.as_ref().map(StateDir::libraries).unwrap_or_default());
+        let path = dir.as_ref().map(|dir| dir.path().to_owned());
+
+        let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
+        let credentials = meridian_node::credentials::of_node(&server.config)?;
+        let certificates =
+            certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
+        let housekeeping = Housekeeping::new(server.clone(), dir, certificates);
+        let housekeeping = spawn("housekeeping", move || housekeeping.run())?;
+        server.mark.kept_by(housekeeping.thread().clone());
+        let (queues, workers) = start_workers(&server, workers)?;
+        addresses.gateway = Links::start(&server)?;
+        let cluster =
+            membership.zip(path).map(|(own, path)| own.start(&server, &path, credentials, &addresses)).transpose()?;
+        let acceptor = start_acceptor(&server, listening, queues)?;
+
+        if let Some((key, address)) = server.config.open_to_all() {
+            tracing::warn!(
+                key,
+                %address,
+                "ANYONE who can reach this address can read and delete everything: set requirepass_file or \
+                 protected_mode in [auth]"
+            );
+        }
+        server.ready.store(true, Relaxed);
+        let region = &server.config.region;
+        tracing::info!(
+            region = %region.name,
+            id = %region.id,
+            origin = ?server.store.origin(),
+            ?addresses,
+            "node is up"
+        );
+        Ok(Self { server, addresses, acceptor, workers, housekeeping, cluster, admin })
+    }
+
+    /// Returns the addresses on which the node listens.
+    pub const fn addresses(&self) -> Addresses {
+        self.addresses
+    }
+
+    /// Stops the node in the order that the module documentation describes, and waits for the end.
+    ///
+    /// # Errors
+    /// If the node has to stop because a peer has seen a younger life of this region.
+    pub fn stop(self) -> anyhow::Result<()> {
+        self.server.stopping.cancel();
+        join(self.acceptor);
+        self.server.links.stop();
+        self.server.clients.close_all();
+        self.workers.into_iter().for_each(join);
+        if let Some(cluster) = self.cluster {
+            cluster.join();
+        }
+        self.housekeeping.thread().unpark();
+        join(self.housekeeping);
+        if let Some((admin, end)) = self.admin {
+            end.cancel();
+            join(admin);
+        }
+        match self.server.links.superseded_by() {
+            None => Ok(()),
+            Some(by) => bail!(
+                "a peer knows a younger life of this region, {by}: the state directory was lost or restored, or \
+                 another process runs as this region; restart this node, and it continues as a new life"
+            ),
+        }
+    }
+}
+
+/// What makes this node a member of a cluster.
+struct Membership {
+    id: NodeId,
+    run: Run,
+    socket: TcpListener,
+}
+
+impl Membership {
+    /// Returns the configured membership, if there is one. The socket listens, but no request is answered yet.
+    fn of(config: &NodeConfig, dir: Option<&StateDir>) -> anyhow::Result<Option<Self>> {
+        let (Listen::At(listen), Some(dir)) = (config.cluster.listen, dir) else { return Ok(None) };
+        let (id, run) = (dir.node_id(|| Id::from_bytes(rand::random()))?, dir.next_run()?);
+        let socket = acceptor::bind(listen).with_context(|| format!("cannot listen at {listen}"))?;
+        Ok(Some(Self { id, run, socket }))
+    }
+
+    fn start(
+        self,
+        server: &Arc<Server>,
+        dir: &Path,
+        credentials: Option<Arc<Credentials>>,
+        addresses: &Addresses,
+    ) -> anyhow::Result<start::Running> {
+        let bus = self.socket.local_addr()?;
+        let addresses = start::addresses(&server.config.cluster, addresses.redis, addresses.tls, bus);
+        let founder = Founder { id: self.id, run: self.run, addresses };
+        start::start(server, dir, self.socket, credentials, founder)
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("addresses", &self.addresses).finish_non_exhaustive()
+    }
+}
+
+/// Returns the certificate files that this node watches, with the code that applies each.
+fn certificates(
+    server: &Arc<Server>,
+    bus: Option<Arc<Credentials>>,
+    clients: Option<Arc<tls::Handshakes>>,
+) -> Certificates {
+    let (mut certificates, config) = (Certificates::default(), &server.config);
+    if let (Some(files), false) = (config.gateway.files(), config.cluster.listen.is_on()) {
+        let server = Arc::downgrade(server);
+        certificates.watch("links", files, move |files| {
+            let Some(server) = server.upgrade() else { return Ok(()) };
+            Ok(server
+                .links
+                .reload_tls(&meridian_node::credentials::renewed(server.config.region.name.as_str(), files)?)?)
+        });
+    }
+    if let (Some(files), Some(credentials)) = (config.cluster.files(), bus) {
+        certificates.watch("bus", files, move |files| {
+            Ok(credentials.reload(&meridian_node::credentials::renewed(credentials.region(), files)?)?)
+        });
+    }
+    if let (Some(files), Some(clients)) = (config.tls.files(), clients) {
+        certificates.watch("clients", files, move |files| Ok(clients.reload(files)?));
+    }
+    certificates
+}
+
+fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluster {
+    let options =
+        MemberOptions { lease: config.cluster.lease, max_drift: config.clock.max_drift, hold_budget: HOLD_BUDGET };
+    match membership {
+        Some(own) => Cluster::new(own.id, own.run, options),
+        None => Cluster::of_one(config.region.id, options),
+    }
+}
+
+/// Creates the store of a new life.
+fn build_store(config: &NodeConfig, regions: &OtherRegions, dir: Option<&StateDir>, now: Time) -> Store {
+    let life = Life::of_lone_node(config.region.id, dir.map_or(State::FIRST, StateDir::state), now);
+    // With a Raft group, the map decides which nodes stamp writes, and under which incarnation.
+    let unborn = Origin::new(config.region.id, Incarnation::UNBORN);
+    let store = Store::new(&StoreOptions {
+        origin: if config.cluster.listen.is_on() { unborn } else { life.origin },
+        start: life.birth,
+        peers: regions.all().iter().map(|peer| peer.id).collect(),
+        stripes: config.memory.stripes as usize,
+        log_records: memory::log_records(&config.memory) as usize,
+        hash_seed: rand::random(),
+    });
+    let (settings, memory) = (store.settings(), &config.memory);
+    settings.set_max_memory(meridian_node::container::memory_limit(memory.maxmemory));
+    settings.set_compress_from(memory.compress_from.as_usize());
+    settings.set_policy(policy(memory.maxmemory_policy));
+    settings.set_samples(memory.maxmemory_samples as usize);
+    settings.set_lfu_log_factor(memory.lfu_log_factor);
+    settings.set_lfu_decay_minutes((memory.lfu_decay_time.as_secs() / 60) as u32);
+    settings.set_tombstone_budget(memory.tombstone_budget.as_usize());
+    store
+}
+
+/// Returns the store's policy of the same name.
+fn policy(configured: config::MaxmemoryPolicy) -> node_core::store::EvictionPolicy {
+    let name = configured.to_string();
+    node_core::store::EvictionPolicy::from_name(&name).expect("both lists have the same names")
+}
+
+/// Binds the sockets for clients before any thread starts, so that an address in use is reported at once.
+fn bind_client_sockets(config: &NodeConfig) -> anyhow::Result<(Vec<Listening>, Addresses)> {
+    let (mut listening, mut addresses) = (Vec::new(), Addresses::default());
+    let bind = |listen: SocketAddr| acceptor::bind(listen).with_context(|| format!("cannot listen at {listen}"));
+    if let Listen::At(listen) = config.node.listen {
+        let listener = bind(listen)?;
+        addresses.redis = Some(listener.local_addr()?);
+        listening.push(Listening { listener, tls: None, proxied: false });
+    }
+    if let (Listen::At(listen), Some(files)) = (config.tls.listen, config.tls.files()) {
+        let tls = Some(Arc::new(tls::Handshakes::new(files)?));
+        let listener = bind(listen)?;
+        addresses.tls = Some(listener.local_addr()?);
+        listening.push(Listening { listener, tls, proxied: false });
+    }
+    if let Listen::At(listen) = config.cluster.proxy {
+        let listener = bind(listen)?;
+        addresses.proxy = Some(listener.local_addr()?);
+        listening.push(Listening { listener, tls: None, proxied: true });
+    }
+    Ok((listening, addresses))
+}
+
+fn open_admin(config: &NodeConfig) -> anyhow::Result<Option<TcpListener>> {
+    let Listen::At(listen) = config.node.admin else { return Ok(None) };
+    Ok(Some(acceptor::bind(listen).with_context(|| format!("cannot listen at {listen}"))?))
+}
+
+fn start_admin(
+    server: &Arc<Server>,
+    recorder: PrometheusHandle,
+    listener: TcpListener,
+) -> anyhow::Result<(JoinHandle<()>, CancellationToken)> {
+    let (server, closing) = (server.clone(), CancellationToken::new());
+    let until = closing.clone();
+    let thread = spawn("admin", move || {
+        let run = || {
+            let runtime = Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(admin::run(server.clone(), recorder, listener, until))
+        };
+        or_stop(&server, "admin", run());
+    })?;
+    Ok((thread, closing))
+}
+
+type Workers = (acceptor::Workers, Vec<JoinHandle<()>>);
+
+fn start_workers(server: &Arc<Server>, count: usize) -> anyhow::Result<Workers> {
+    let (mut queues, mut threads) = (Vec::new(), Vec::new());
+    // The last one is the spare worker.
+    for index in 0..=count {
+        let (queue, arrivals) = mpsc::channel(ACCEPT_QUEUE);
+        let worker_server = server.clone();
+        queues.push(queue);
+        threads.push(spawn(&format!("worker-{index}"), move || {
+            or_stop(&worker_server.clone(), "worker", Worker::run(worker_server, index, arrivals));
+        })?);
+    }
+    let spare = queues.pop().context("there is always a spare worker")?;
+    Ok((acceptor::Workers { regular: queues, spare }, threads))
+}
+
+fn start_acceptor(
+    server: &Arc<Server>,
+    listening: Vec<Listening>,
+    queues: acceptor::Workers,
+) -> anyhow::Result<JoinHandle<()>> {
+    let server = server.clone();
+    spawn("acceptor", move || {
+        let run = || {
+            Builder::new_current_thread().enable_all().build()?.block_on(acceptor::run(
+                server.clone(),
+                listening,
+                queues,
+            ))
+        };
+        or_stop(&server, "acceptor", run());
+    })
+}
+
+/// Stops the whole node if one of its parts has failed: half a node is of no use.
+fn or_stop(server: &Server, part: &str, outcome: io::Result<()>) {
+    if let Err(error) = outcome {
+        tracing::error!(%error, part, "a part of this node has failed");
+        server.stopping.cancel();
+    }
+}
+
+fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> anyhow::Result<JoinHandle<()>> {
+    thread::Builder::new().name(name.to_owned()).spawn(run).with_context(|| format!("cannot start thread {name}"))
+}
+
+fn join(thread: JoinHandle<()>) {
+    let name = thread.thread().name().unwrap_or_default().to_owned();
+    if thread.join().is_err() {
+        tracing::error!(thread = name, "thread panicked");
+    }
+}

@@ -1,0 +1,117 @@
+//! Reloading: applies changes of the configuration to a running process after SIGHUP.
+//!
+//! The configuration is read again, from the same file, flags and environment. These settings are applied:
+//! certificates, the password, protected mode, whether clients may write, the log level, the other regions, and the
+//! rules for key prefixes. The log names all other changed settings, which wait for a restart. If the configuration has
+//! errors, nothing changes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use config::{NodeConfig, Report, Secret};
+use meridian_node::{links, server::Server};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::logging;
+
+/// The configuration keys that a running node reloads.
+const TAKEN_BY_NODE: &[&str] = &[
+    "auth.protected_mode",
+    "auth.requirepass",
+    "auth.requirepass_file",
+    "log.level",
+    "node.read_only",
+    "peer",
+    "prefix",
+];
+
+/// The state that a node needs for reloads.
+pub(crate) struct Reloading {
+    server: Arc<Server>,
+    /// The last configured password. If clients have set another one since, it stays in use until the configured one
+    /// changes.
+    password: Option<Secret>,
+}
+
+impl Reloading {
+    /// Creates the state for a node that has just started.
+    pub(crate) fn new(server: Arc<Server>) -> Self {
+        let password = server.parameters.password();
+        Self { server, password }
+    }
+
+    /// Applies a configuration that was read again, as far as a running node can.
+    pub(crate) fn reload(&mut self, loaded: Result<NodeConfig, Report>) {
+        let Some(config) = usable(loaded) else { return };
+        match config.auth.password() {
+            Ok(password) if password != self.password => {
+                self.server.parameters.set_password(password.clone());
+                self.password = password;
+                tracing::info!("the password has changed; clients need the new one");
+            }
+            Ok(_) => {}
+            Err(error) => tracing::error!(%error, "cannot read the password file: the password stays as it is"),
+        }
+        let parameters = &self.server.parameters;
+        parameters.protected_mode.store(config.auth.protected_mode, Relaxed);
+        parameters.read_only.store(config.node.read_only, Relaxed);
+        logging::set_level(&config.log);
+        self.server.apply_prefixes(Some(&config.prefixes));
+        if let Some(peers) = self.server.regions.configure(links::peers(&config.peers)) {
+            self.server.set_peers(&peers);
+        }
+        self.server.renew_certificates.store(true, Relaxed);
+        report(&self.server.config, &config, TAKEN_BY_NODE);
+    }
+}
+
+/// Returns the configuration if it has no errors; otherwise logs them.
+pub(crate) fn usable<C>(loaded: Result<C, Report>) -> Option<C> {
+    loaded.inspect_err(|report| tracing::error!(%report, "the configuration has errors, so nothing is reloaded")).ok()
+}
+
+/// Logs that a configuration was reloaded, and which changes wait for a restart.
+pub(crate) fn report(running: &impl Serialize, loaded: &impl Serialize, taken: &[&str]) {
+    tracing::info!("the configuration was reloaded");
+    let keys = waiting(running, loaded, taken);
+    if !keys.is_empty() {
+        tracing::warn!(?keys, "these changed settings take effect at the next start");
+    }
+}
+
+/// Returns the keys that differ, except those in `taken`, which are applied at run time.
+fn waiting(running: &impl Serialize, loaded: &impl Serialize, taken: &[&str]) -> Vec<String> {
+    let (running, loaded) = (settings(running), settings(loaded));
+    let keys: BTreeSet<_> = running.keys().chain(loaded.keys()).collect();
+    let differs = |key: &&String| running.get(*key) != loaded.get(*key) && !taken.contains(&key.as_str());
+    keys.into_iter().filter(differs).cloned().collect()
+}
+
+/// Returns all settings, as `section.key`.
+fn settings(config: &impl Serialize) -> BTreeMap<String, Value> {
+    let Ok(Value::Object(sections)) = serde_json::to_value(config) else { return BTreeMap::new() };
+    let settings = |(section, value): (String, Value)| match value {
+        Value::Object(keys) => keys.into_iter().map(|(key, value)| (format!("{section}.{key}"), value)).collect(),
+        value => vec![(section, value)],
+    };
+    sections.into_iter().flat_map(settings).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use config::NodeConfig;
+
+    use super::{TAKEN_BY_NODE, waiting};
+
+    #[test]
+    fn only_changed_keys_that_are_not_reloaded_wait_for_a_restart() {
+        let config = |text: &str| NodeConfig::parse("test.toml", text).unwrap_or_else(|report| panic!("{report}"));
+        let running = config("[node]\nworkers = 1\n[log]\nlevel = \"info\"\n");
+        let loaded = config("[node]\nworkers = 2\n[log]\nlevel = \"debug\"\n[auth]\nrequirepass_file = \"file\"\n");
+        assert_eq!(waiting(&running, &loaded, TAKEN_BY_NODE), ["node.workers"]);
+        assert!(waiting(&running, &running, &[]).is_empty());
+    }
+}

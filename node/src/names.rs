@@ -1,0 +1,61 @@
+//! Names of the metrics of nodes and gateways, in one place, because dashboards and alerts depend on them. Those of the
+//! links are in [`geo_link::names`].
+
+#![expect(missing_docs, reason = "each is described where it is registered")]
+
+pub const BUILD_INFO: &str = "meridian_build_info";
+/// By `purpose`: `links`, `bus`, `clients`.
+pub const CERTIFICATE_END_TIMESTAMP_SECONDS: &str = "meridian_certificate_end_timestamp_seconds";
+/// By `purpose`.
+pub const CERTIFICATE_REFUSALS_TOTAL: &str = "meridian_certificate_refusals_total";
+pub const CLIENTS: &str = "meridian_clients";
+/// By `direction`: `in` from clients, `out` to them.
+pub const CLIENT_BYTES_TOTAL: &str = "meridian_client_bytes_total";
+pub const CLOCK_ANCHOR_OFFSET_SECONDS: &str = "meridian_clock_anchor_offset_seconds";
+pub const CLUSTER_CLOCK_OUTVOTED: &str = "meridian_cluster_clock_outvoted";
+pub const CLUSTER_EPOCH: &str = "meridian_cluster_epoch";
+/// Of a node.
+pub const CLUSTER_GATEWAYS: &str = "meridian_cluster_gateways";
+/// Of a node.
+pub const CLUSTER_GATEWAYS_LOST: &str = "meridian_cluster_gateways_lost";
+pub const CLUSTER_LEASE_SECONDS: &str = "meridian_cluster_lease_seconds";
+pub const CLUSTER_PRIMARY: &str = "meridian_cluster_primary";
+pub const CLUSTER_SLOTS: &str = "meridian_cluster_slots";
+pub const CLUSTER_SUSPECTED: &str = "meridian_cluster_suspected";
+pub const CLUSTER_SYNCED: &str = "meridian_cluster_synced";
+pub const COMMANDS_TOTAL: &str = "meridian_commands_total";
+pub const COMPLETE: &str = "meridian_complete";
+pub const CONFLICTS_TOTAL: &str = "meridian_conflicts_total";
+pub const CONNECTIONS_REFUSED_TOTAL: &str = "meridian_connections_refused_total";
+pub const CONNECTIONS_TOTAL: &str = "meridian_connections_total";
+pub const EVICTED_TOTAL: &str = "meridian_evicted_total";
+pub const EXPIRED_TOTAL: &str = "meridian_expired_total";
+pub const FILLS: &str = "meridian_fills";
+/// By `outcome`: `kept`, `refused`.
+pub const FILLS_TOTAL: &str = "meridian_fills_total";
+pub const FILL_TOKENS_TOTAL: &str = "meridian_fill_tokens_total";
+pub const FORGOTTEN_EARLY_TOTAL: &str = "meridian_forgotten_early_total";
+pub const FRONTIER_AGE_SECONDS: &str = "meridian_frontier_age_seconds";
+/// Of a gateway.
+pub const GATEWAY_NODES: &str = "meridian_gateway_nodes";
+pub const GATEWAY_NODES_ATTACHED: &str = "meridian_gateway_nodes_attached";
+pub const HITS_TOTAL: &str = "meridian_hits_total";
+pub const HOT_KEYS: &str = "meridian_hot_keys";
+pub const HOTTEST_KEY_REQUESTS_PER_SECOND: &str = "meridian_hottest_key_requests_per_second";
+pub const KEYS: &str = "meridian_keys";
+pub const MEMORY_MAX_BYTES: &str = "meridian_memory_max_bytes";
+pub const MEMORY_RESIDENT_BYTES: &str = "meridian_memory_resident_bytes";
+pub const MEMORY_USED_BYTES: &str = "meridian_memory_used_bytes";
+pub const MISSES_TOTAL: &str = "meridian_misses_total";
+pub const PANICS_TOTAL: &str = "meridian_panics_total";
+pub const PROTOCOL_ERRORS_TOTAL: &str = "meridian_protocol_errors_total";
+/// By `replica`.
+pub const REPLICA_LAG_SECONDS: &str = "meridian_replica_lag_seconds";
+/// By `replica`.
+pub const REPLICA_UP: &str = "meridian_replica_up";
+pub const SLOTS_HELD_SECONDS: &str = "meridian_slots_held_seconds";
+pub const TOMBSTONES: &str = "meridian_tombstones";
+pub const TOMBSTONE_BYTES: &str = "meridian_tombstone_bytes";
+/// By `max_bytes`, cumulative.
+pub const VALUES: &str = "meridian_values";
+pub const WRITES_TOTAL: &str = "meridian_writes_total";
