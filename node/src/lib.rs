@@ -10,6 +10,7 @@ mod command;
 pub mod container;
 pub mod credentials;
 mod functions;
+pub mod gateway_streams;
 mod hot_keys;
 mod latency;
 pub mod limits;

@@ -603,8 +603,8 @@ impl Drop for StripeGuard<'_> {
 /// Frees a buffer. Kept out of line, so that unlocking a stripe saves no registers.
 #[cold]
 #[inline(never)]
-fn free(buffer: &mut Vec<u8>) {
-    *buffer = Vec::new();
+fn free(buffer: &mut impl Default) {
+    std::mem::take(buffer);
 }
 
 /// When dropped, wakes the readers that wait for news, if there is any.

@@ -152,7 +152,7 @@ impl Stripe {
     pub(super) fn end_writer(&mut self) {
         self.writer = 0;
         if self.readers.last.is_some() {
-            self.readers.last = None;
+            super::free(&mut self.readers.last);
         }
     }
 

@@ -13,7 +13,7 @@
 //!
 //! ```text
 //! attaching   announces this gateway to every node of the region, several times a second; follows the cluster map
-//! reach       connects to the primaries in the cluster map
+//! owners      keeps the owners of slots in line with the cluster map
 //! peers       keeps the other regions in line with the cluster map
 //! status      reports the state of the gateway over HTTP
 //! ```
@@ -29,8 +29,8 @@
 //! 3. The admin server ends last, and responds until then.
 
 mod attaching;
+mod owners;
 mod peers;
-mod reach;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -38,7 +38,6 @@ mod tests;
 use std::{
     net::{self, SocketAddr},
     sync::Arc,
-    thread,
 };
 
 use anyhow::Context as _;
@@ -50,7 +49,12 @@ use geo_link::{
     tls::{self, Credentials},
     tunnel::{TunnelOptions, Tunnels},
 };
-use meridian_node::{limits::FEEDS_WAITING, links, process, server::acceptor};
+use meridian_node::{
+    gateway_streams::{self, Reach, Receiving},
+    limits::FEEDS_WAITING,
+    links, process,
+    server::acceptor,
+};
 use node_core::cluster::{
     Addresses as Reached, Id, NodeId,
     control::{Request, Response},
@@ -69,7 +73,7 @@ use tokio_util::{
     sync::{CancellationToken, DropGuard},
 };
 
-use self::{attaching::Attaching, reach::Reach, status::Looks};
+use self::{attaching::Attaching, status::Looks};
 use crate::{
     admin::{self, Subject},
     certificates::Certificates,
@@ -185,7 +189,7 @@ impl Gateway {
         );
         let (owners, owned) = watch::channel(Arc::default());
         let mut tasks = JoinSet::new();
-        tasks.spawn(reach::follow(view.maps.clone(), owners, stopping.clone()));
+        tasks.spawn(owners::follow(view.maps.clone(), owners, stopping.clone()));
         let reach = Reach::new(&config.gateway.name.to_string(), bus.clone(), owned);
         let clock = Arc::new(OsClock::with_offset(Offset::from_nanos(config.clock.offset.as_nanos())));
         let options = LinkOptions { max_drift: config.clock.max_drift, ..LinkOptions::default() };
@@ -196,8 +200,8 @@ impl Gateway {
         let looks = Arc::new(looks);
         let (arrivals, arrived) = mpsc::channel(FEEDS_WAITING);
         let certificates = certificates(config, (tunnels.clone(), links.clone()), credentials.clone());
-        let receiving = door.zip(links).map(|(door, credentials)| Receiving { splitter, credentials, door });
-        let tunnelling = start_streams(tunnels, arrived, receiving, stopping.clone())?;
+        let receiving = door.zip(links).map(|(listener, credentials)| Receiving { splitter, credentials, listener });
+        let tunnelling = gateway_streams::start(tunnels, arrived, receiving, stopping.clone())?;
         let (until, broken) = (stopping.clone(), stopping.clone());
         let door = Arc::new(BusHandlers { arrivals, witness: witness.clone() });
         tasks.spawn(async move {
@@ -321,72 +325,6 @@ fn attachment(config: &GatewayConfig, bus: SocketAddr, voter: NodeId) -> Attachm
         peers: config.peers.iter().map(|peer| peer.id).collect(),
         voter: Some(voter),
         leaves: false,
-    }
-}
-
-/// The half of a gateway that receives links from other regions.
-struct Receiving {
-    splitter: Arc<Splitter<Reach>>,
-    credentials: Arc<Credentials>,
-    door: net::TcpListener,
-}
-
-/// Runs both halves of the gateway on a thread of its own until `stopping` is cancelled: it forwards the streams of
-/// nodes and receives those of other regions. The returned channel reports the end of the thread.
-fn start_streams(
-    tunnels: Arc<Tunnels>,
-    arrivals: mpsc::Receiver<Arrival>,
-    receiving: Option<Receiving>,
-    stopping: CancellationToken,
-) -> anyhow::Result<oneshot::Receiver<()>> {
-    let (ended, has_ended) = oneshot::channel();
-    let runtime = Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
-    let body = move || {
-        runtime.block_on(async {
-            tokio::join!(serve_tunnels(tunnels, arrivals, stopping.clone()), receive_all(receiving, stopping));
-        });
-        // A name look-up may hang for too long.
-        runtime.shutdown_timeout(geo_link::limits::FAREWELL);
-        // The receiver may be gone.
-        let _ = ended.send(());
-    };
-    thread::Builder::new().name("streams".to_owned()).spawn(body).context("cannot start a thread")?;
-    Ok(has_ended)
-}
-
-async fn receive_all(receiving: Option<Receiving>, stopping: CancellationToken) {
-    let Some(Receiving { splitter, credentials, door }) = receiving else { return };
-    match tokio::net::TcpListener::from_std(door) {
-        Ok(door) => splitter.run(credentials, door, stopping).await,
-        Err(error) => {
-            tracing::error!(%error, "cannot receive links");
-            stopping.cancel();
-        }
-    }
-}
-
-async fn serve_tunnels(tunnels: Arc<Tunnels>, mut arrivals: mpsc::Receiver<Arrival>, stopping: CancellationToken) {
-    // Bounded by the tunnels, which refuse excess streams at once.
-    let mut streams = JoinSet::new();
-    loop {
-        tokio::select! {
-            () = stopping.cancelled() => break,
-            arrival = arrivals.recv() => {
-                let Some(Arrival { first, stream, .. }) = arrival.map(Arrival::moved_here) else { break };
-                let (tunnels, until) = (tunnels.clone(), stopping.clone());
-                streams.spawn(async move { tunnels.serve(&first, stream, &until).await });
-            }
-            Some(ended) = streams.join_next() => tell(ended),
-        }
-    }
-    while let Some(ended) = streams.join_next().await {
-        tell(ended);
-    }
-}
-
-fn tell(ended: Result<(), tokio::task::JoinError>) {
-    if let Err(error) = ended {
-        tracing::error!(%error, "a stream panicked");
     }
 }
 

@@ -7,13 +7,13 @@ use geo_link::{
     SplitStatus, Splitter,
     tunnel::{Tunnels, TunnelsStatus},
 };
-use meridian_node::names;
+use meridian_node::{gateway_streams::Reach, names};
 use metrics::gauge;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{Addresses, attaching::View, reach::Reach};
+use super::{Addresses, attaching::View};
 use crate::admin::{Subject, metrics::publish_process};
 
 /// The sources of a gateway's state.
