@@ -250,8 +250,8 @@ impl Worker {
             return Admission::No(Failure::text("ERR key is longer than max-key-len"));
         }
         let is_exec = command.id == CommandId::Exec;
-        let queued = if is_exec { transaction::queued_flags(session) } else { Flags::NONE };
-        let is = |flag| command.is(flag) || queued.contains(flag);
+        let flags = if is_exec { command.flags.with(transaction::queued_flags(session)) } else { command.flags };
+        let is = |flag| flags.contains(flag);
         let writes = is(Flags::WRITE);
         let routed = &turn.routed;
         // The readers of a replica may run scripts there that only read.
