@@ -326,7 +326,7 @@ impl<'i> Changes<'i> {
 /// Returns whether two consecutive items belong to one change.
 fn are_one(store: &Store, one: &FeedItem<'_>, next: &FeedItem<'_>) -> bool {
     let place = |item: &FeedItem<'_>| item.stamp().zip(item.slot().map(|slot| store.stripe_of(slot)));
-    place(one).is_some() && place(one) == place(next)
+    one.stamp() == next.stamp() && place(one).is_some() && place(one) == place(next)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::{
     table::{Bucket, SlotTable},
 };
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, FEED_HOLDS_PER_CHANGE, FEED_ITEMS_PER_HOLD, SCAN_ENTRIES_PER_HOLD},
+    limits::{FEED_BYTES_PER_HOLD, FEED_HOLDS_PER_CHANGE, FEED_ITEMS_PER_HOLD, PREFETCHED_KEYS, SCAN_ENTRIES_PER_HOLD},
     slot::{Slot, SlotRange},
 };
 
@@ -69,13 +69,24 @@ impl Stripe {
         from: ScanPosition,
         mut visit: impl FnMut(Entry<'_>) -> usize,
     ) -> Option<ScanPosition> {
+        let (table, mut from) = (self.table(slot), from.0);
         let (mut visits, mut bytes) = (0, 0);
-        let stopped = self.table(slot).walk(from.0, |handle| {
-            bytes += visit(Entry::at(&self.heap, handle));
-            visits += 1;
-            visits < SCAN_ENTRIES_PER_HOLD && bytes < FEED_BYTES_PER_HOLD
-        });
-        stopped.map(ScanPosition)
+        let has_room = |visits, bytes| visits < SCAN_ENTRIES_PER_HOLD && bytes < FEED_BYTES_PER_HOLD;
+        while has_room(visits, bytes) {
+            // Each entry is a cache miss, so several are loaded at once.
+            let mut loaded = visits;
+            table.walk(from, |handle| {
+                self.heap.prefetch(handle);
+                loaded += 1;
+                loaded < visits + 2 * PREFETCHED_KEYS
+            });
+            from = table.walk(from, |handle| {
+                bytes += visit(Entry::at(&self.heap, handle));
+                visits += 1;
+                visits < loaded && has_room(visits, bytes)
+            })?;
+        }
+        Some(ScanPosition(from))
     }
 
     /// Visits the records of a slot that all regions share, from `from` on, each as of its latest change, until `visit`
