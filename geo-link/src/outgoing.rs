@@ -213,7 +213,8 @@ impl<C> Source for Link<'_, C> {
         let relayed = feed.relayed().clone();
         fill(feed, sender, &self.region.store, now);
         if *feed.relayed() != relayed {
-            tracing::info!(parent: &self.span, regions = ?feed.relayed(), "relaying the writes of regions that do not reach the peer");
+            let regions = feed.relayed();
+            tracing::info!(parent: &self.span, ?regions, "relaying the writes of regions that do not reach the peer");
         }
     }
 

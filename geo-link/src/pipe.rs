@@ -2,8 +2,8 @@
 //!
 //! A link has a single task, which must read answers while it cannot write, and write answers while it does not want to
 //! read. So reading and writing are one operation, [`Pipe::turn`]: it transfers whatever is possible, and returns when
-//! the task has something to do. The future may be dropped at any await without losing a byte, since all state is in the
-//! pipe.
+//! the task has something to do. The future may be dropped at any await without losing a byte, since all state is in
+//! the pipe.
 
 use std::{
     future::poll_fn,

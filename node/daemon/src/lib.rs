@@ -1,8 +1,8 @@
 //! The processes `meridian node` and `meridian gateway`: how they start, what they do in the background, and how they
 //! end.
 //!
-//! Start with [`node`], where one function assembles a process around the server of [`meridian_node`]. No command and no
-//! record passes through this package, so a release build optimises it less.
+//! Start with [`node`], where one function assembles a process around the server of [`meridian_node`]. No command and
+//! no record passes through this package, so a release build optimises it less.
 
 mod admin;
 pub mod authority;
