@@ -3,7 +3,7 @@
 //! The store knows exactly how many bytes its entries use. The process uses more: free space in pages, the log,
 //! buffers, memory that the allocator holds back, and the program itself. No sum of estimates is as accurate as the
 //! kernel's number for the process. So every round of housekeeping reads the resident set size, and entries get what
-//! remains of the limit ([`entries_max`]). The resident set stays below 110% of `maxmemory`, plus [`PROCESS_BYTES`].
+//! remains of the limit (`entries_max`). The resident set stays below 110% of `maxmemory`, plus `PROCESS_BYTES`.
 //!
 //! An eviction alone returns no memory to the system: it leaves a hole, which the next entry fills. So the limit for
 //! entries depends on how far the resident set is over `maxmemory`, not on how long it has been. It settles where new
@@ -12,7 +12,7 @@
 //! This module also returns memory that is no longer needed, since nothing else may trigger that for a long time:
 //! - It empties pages of the heap that are mostly unused ([`Stripe::compact`]).
 //! - It moves the heap together when the allocator holds much more than is in use ([`Stripe::renew`]).
-//! - It makes the allocator return freed memory ([`give_back`]).
+//! - It makes the allocator return freed memory (`give_back`).
 
 use std::{
     sync::{Once, atomic::Ordering::Relaxed},

@@ -1,6 +1,6 @@
 //! CLIENT PAUSE: delays all commands, or all writes, for a while.
 //!
-//! A connection affected by a pause keeps its request and waits for [`Pause::until_over`]. The check before each
+//! A connection affected by a pause keeps its request and waits for `Pause::until_over`. The check before each
 //! command is one load of a number that rarely changes.
 
 use std::{

@@ -5,7 +5,7 @@
 //! # Files
 //! Each client needs a file, and the node needs some itself: for its state, its admin server and its connections to
 //! other nodes. Three measures keep clients from using them all up: [`clients_within`] lowers `maxclients`,
-//! [`is_reserved`] rejects clients when few files are left, and [`SpareFiles`] keeps two for the state directory,
+//! `is_reserved` rejects clients when few files are left, and [`SpareFiles`] keeps two for the state directory,
 //! without which there are no writes.
 
 use std::{

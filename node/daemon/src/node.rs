@@ -6,7 +6,7 @@
 //!
 //! # Shutdown order
 //! 1. `ending` is cancelled: /health/ready returns 503. A primary hands over to a replica while clients are still
-//!    served, for [`LEAVE_MAX`] at most. A second signal skips this step.
+//!    served, for `LEAVE_MAX` at most. A second signal skips this step.
 //! 2. `stopping` is cancelled: the node accepts no connections, and the links say goodbye.
 //! 3. Each connection finishes its current turn and writes the replies. A client that does not read them within
 //!    [`DRAIN_MAX`](meridian_node::limits::DRAIN_MAX) is disconnected.

@@ -331,7 +331,7 @@ impl Cluster {
         self.superseded_by.send_replace(Some(by));
     }
 
-    /// Subscribes to the lives recorded by [`note_superseded`](Self::note_superseded).
+    /// Subscribes to the lives recorded by `note_superseded`.
     pub fn watch_superseded(&self) -> watch::Receiver<Option<Incarnation>> {
         self.superseded_by.subscribe()
     }

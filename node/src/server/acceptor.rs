@@ -3,7 +3,7 @@
 //! It runs on a thread of its own, so that an overloaded worker does not delay the clients of others. It is the one
 //! place that limits the number of clients. A client beyond `maxclients` gets Redis's error and is disconnected at
 //! once. The same happens to a client whose socket is one of the last files that the process may open, which are
-//! [reserved](is_reserved) for the node itself.
+//! reserved for the node itself.
 
 use std::{
     io,
