@@ -31,7 +31,7 @@ fn regions_keep_their_promises_whatever_goes_wrong() {
 
 #[test]
 fn same_seed_makes_the_same_world_byte_for_byte() {
-    for (seed, is_stormy) in [(3, false), (3, true)] {
+    for (seed, is_stormy) in [(3, false), (4, true)] {
         let traces = [(); 2].map(|()| {
             let mut world = World::new(WorldOptions { is_traced: true, ..WorldOptions::new(seed, is_stormy) });
             let verdict = world.run();
