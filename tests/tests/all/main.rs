@@ -19,6 +19,7 @@ mod gateway;
 mod late_writes;
 mod linearizable;
 mod linked_clusters;
+mod losses;
 mod membership;
 mod package;
 mod pressure;

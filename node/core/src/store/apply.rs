@@ -65,7 +65,11 @@ impl Stripe {
                     self.compress_written(at, record.key, bytes);
                 }
             }
-            Outcome::Refused => self.note_refused(at.slot),
+            Outcome::Refused => {
+                let is_value = matches!(record.state, State::Value { .. });
+                self.counters.refused_news += u64::from(is_value && self.is_news(at.slot, record.stamp));
+                self.note_refused(at.slot);
+            }
             Outcome::Stale => {}
         }
         Ok(outcome)

@@ -19,6 +19,8 @@ pub struct Counters {
     pub evicted: u64,
     /// Stamps forgotten before the frontier had passed them.
     pub forgotten_early: u64,
+    /// Values that were news here and were refused at a floor.
+    pub refused_news: u64,
     /// Records that were concurrent with the record held of their key.
     pub conflicts: u64,
 
@@ -38,6 +40,7 @@ impl Counters {
         self.expired += other.expired;
         self.evicted += other.evicted;
         self.forgotten_early += other.forgotten_early;
+        self.refused_news += other.refused_news;
         self.conflicts += other.conflicts;
         self.writes += other.writes;
         self.fill_tokens += other.fill_tokens;
@@ -54,6 +57,7 @@ impl Counters {
             expired: self.expired.saturating_sub(base.expired),
             evicted: self.evicted.saturating_sub(base.evicted),
             forgotten_early: self.forgotten_early.saturating_sub(base.forgotten_early),
+            refused_news: self.refused_news.saturating_sub(base.refused_news),
             conflicts: self.conflicts.saturating_sub(base.conflicts),
             writes: self.writes.saturating_sub(base.writes),
             fill_tokens: self.fill_tokens.saturating_sub(base.fill_tokens),

@@ -1,0 +1,1 @@
+//! No key is lost without a reason, and no answer is wrong: ordinary operations, each with the faults that it meets.
