@@ -69,10 +69,12 @@ impl Planner<'_> {
             // An earlier lab in the same folder may have used other ports.
             file.set("cluster", "seeds", self.buses(first, |other| other != index));
         }
+        let proxy = layout.proxy(index);
+        proxy.into_iter().for_each(|proxy| file.set("cluster", "proxy", text(proxy)));
         self.apply_settings(&mut file, region);
         file.set_peers(self.peers(region, !is_cluster));
         let config = file.checked(&self.dir.join(format!("{name}.toml")), NodeConfig::parse)?;
-        Ok(NodePlan { id, name, redis, admin, gateway, bus, config })
+        Ok(NodePlan { id, name, redis, proxy, admin, gateway, bus, config })
     }
 
     /// Plans a gateway that is a process.

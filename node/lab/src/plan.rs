@@ -77,6 +77,8 @@ pub(super) struct NodePlan {
     pub(super) name: String,
     /// The address for clients.
     pub(super) redis: SocketAddr,
+    /// The address for clients that do not support clusters; only in a cluster of a scenario.
+    pub(super) proxy: Option<SocketAddr>,
     /// The address for metrics, health and status.
     pub(super) admin: SocketAddr,
     /// The address for links from other regions; `None` in a cluster.
@@ -167,6 +169,7 @@ impl Plan {
             gateways: regions * shape.doors(),
             routes: regions * (regions - 1) * shape.doors(),
             has_bus: shape.is_cluster(),
+            has_proxies: args.scenario.is_some(),
             has_prometheus: args.prometheus.is_some(),
             are_machines: args.inside_namespaces,
         };

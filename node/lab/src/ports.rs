@@ -12,6 +12,7 @@
 //! BASE+200+i  gateway i, for links from other regions, or the gateway inside node i
 //! BASE+300    control of the WAN
 //! BASE+301... routes of the WAN
+//! BASE+600+i  proxy of node i, if it is in a cluster of a scenario
 //! BASE+700+i  bus of node i, if its region is a cluster
 //! BASE+800+i  bus of gateway i, if it is a process
 //! BASE+900+i  admin of gateway i, if it is a process
@@ -39,6 +40,7 @@ const ADMIN: u16 = 100;
 const GATEWAY: u16 = 200;
 const CONTROL: u16 = 300;
 const ROUTES: u16 = 301;
+const PROXY: u16 = 600;
 const BUS: u16 = 700;
 const GATEWAY_BUS: u16 = 800;
 const GATEWAY_ADMIN: u16 = 900;
@@ -54,6 +56,8 @@ pub(super) struct Wanted {
     pub(super) routes: u16,
     /// Whether the nodes have a bus. If so, gateways are processes and have one too.
     pub(super) has_bus: bool,
+    /// Whether nodes with a bus have a proxy port, if the routes leave room for that.
+    pub(super) has_proxies: bool,
     /// Whether there is a Prometheus.
     pub(super) has_prometheus: bool,
     /// Whether each process is a separate machine.
@@ -105,8 +109,9 @@ impl Block {
     }
 
     fn take_at(base: u16, wanted: Wanted) -> Result<Self, PortError> {
-        let Wanted { nodes, gateways, routes, has_bus, has_prometheus, are_machines } = wanted;
-        let layout = Layout { base, has_bus, are_machines };
+        let Wanted { nodes, gateways, routes, has_bus, has_proxies, has_prometheus, are_machines } = wanted;
+        let has_proxies = has_proxies && has_bus && ROUTES + routes <= PROXY;
+        let layout = Layout { base, has_bus, has_proxies, are_machines };
         let needed = match (has_bus, gateways) {
             (false, _) => ROUTES + routes,
             (true, 0) => BUS + nodes,
@@ -125,7 +130,7 @@ impl Block {
         let of_gateways = of_gateways.flat_map(|index| [layout.gateway_bus(index), layout.gateway_admin(index)]);
         let of_prometheus = has_prometheus.then(|| layout.prometheus());
         let all = of_nodes.chain(of_wan).chain(of_links).chain(of_buses).chain(of_gateways).chain(of_prometheus);
-        for address in all {
+        for address in all.chain((0..nodes).filter_map(|index| layout.proxy(index))) {
             listen(address.port())?;
         }
         Ok(Self { layout, _held: held })
@@ -142,6 +147,7 @@ impl Block {
 pub(super) struct Layout {
     base: u16,
     has_bus: bool,
+    has_proxies: bool,
     are_machines: bool,
 }
 
@@ -160,6 +166,11 @@ impl Layout {
     pub(super) fn gateway(self, index: u16) -> SocketAddr {
         let host = if self.has_bus { Host::Gateway(index) } else { Host::Node(index) };
         self.at(host, GATEWAY + 1 + index)
+    }
+
+    /// Returns the address of a node for clients that do not support clusters, if it has one.
+    pub(super) fn proxy(self, index: u16) -> Option<SocketAddr> {
+        self.has_proxies.then(|| self.at(Host::Node(index), PROXY + 1 + index))
     }
 
     /// Returns the bus address of a node.
@@ -210,8 +221,15 @@ fn local(port: u16) -> SocketAddr {
 mod tests {
     use super::{Block, PortError, Wanted};
 
-    const WANTED: Wanted =
-        Wanted { nodes: 3, gateways: 3, routes: 6, has_bus: true, has_prometheus: true, are_machines: false };
+    const WANTED: Wanted = Wanted {
+        nodes: 3,
+        gateways: 3,
+        routes: 6,
+        has_bus: true,
+        has_proxies: true,
+        has_prometheus: true,
+        are_machines: false,
+    };
 
     #[test]
     fn block_is_taken_once_and_free_again_afterwards() {

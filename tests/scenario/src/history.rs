@@ -12,9 +12,17 @@
 //!
 //! All times are distances from the start of the run, on one clock.
 
-use std::{fmt, str::FromStr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    str::FromStr,
+    time::Duration,
+};
 
+use node_core::resp::Value;
 use serde::{Serialize, Serializer};
+
+pub use crate::key::{Key, Kind};
 
 /// A region, by its index in the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -30,28 +38,6 @@ pub struct ValueId {
     /// The writer.
     pub client: ClientId,
     /// The number of the value among those of its writer, starting at 1.
-    pub number: u32,
-}
-
-/// The use of a key; see [`load`](crate::load).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
-    /// A register that all regions use.
-    Shared,
-    /// A register that one region uses.
-    Own(RegionIndex),
-    /// A counter.
-    Counter,
-    /// A value whose expiry changes.
-    Expiring,
-}
-
-/// A key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key {
-    /// What the key is used for.
-    pub kind: Kind,
-    /// Its number among the keys of this kind.
     pub number: u32,
 }
 
@@ -85,9 +71,17 @@ pub enum Action {
     Get,
     /// `GET` of a value that the same client wrote in another region, after `REGION AWAIT` with its token.
     Follow(ValueId),
+    /// `GET` of a value that the same client wrote in another region, after `REGION WAIT` there had counted this one.
+    Confirm(ValueId),
+    /// `CACHE SET`, with the token of a miss that was answered at this time.
+    Fill(ValueId, Duration),
+    /// A transfer from or to this account.
+    Transfer,
+    /// A read with tracking, a change by another connection, and the wait for its invalidation.
+    Track,
     /// `DEL`.
     Delete,
-    /// `FLUSHALL`, recorded for this key.
+    /// A [`Flush`], recorded for this key.
     Flush,
     /// `PEXPIRE`.
     Expire(Duration),
@@ -103,8 +97,9 @@ pub enum Outcome {
     /// The value that was read; `None` if the key was absent.
     Found(Option<Found>),
     /// The number after an increment.
-    Number(u64),
-    /// Whether the key existed, for a delete or a change of its expiry.
+    Number(i64),
+    /// Whether the key existed, for a delete or a change of its expiry; whether a fill was kept; whether an invalidation
+    /// came.
     Was(bool),
     /// The command was not executed.
     Refused(String),
@@ -118,22 +113,59 @@ pub enum Found {
     /// A value that a client wrote.
     Value(ValueId),
     /// A number.
-    Number(u64),
+    Number(i64),
     /// A value that no client writes.
     Unexpected(String),
 }
 
-/// The state of a key in one region at the end, after writes have stopped and links are up.
+/// The state of a key on one node at the end, after writes have stopped and links are up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Last {
     /// The region.
     pub region: RegionIndex,
+    /// The name of the node, if it is a replica.
+    pub replica: Option<String>,
     /// The key.
     pub key: Key,
     /// The value; `None` if the key is absent.
     pub found: Option<Found>,
     /// When the key expires, in milliseconds since 1970; negative if it does not expire or is absent.
     pub expires_ms: i64,
+}
+
+/// What one node showed of a [set](Key::set) of accounts or pieces at one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct View {
+    /// The region.
+    pub region: RegionIndex,
+    /// The first key of the set.
+    pub key: Key,
+    /// When the reply arrived.
+    #[serde(serialize_with = "seconds")]
+    pub at: Duration,
+    /// The value of each key.
+    pub found: Vec<Option<Found>>,
+}
+
+/// `FLUSHDB` or `FLUSHALL`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Flush {
+    /// The client.
+    pub client: ClientId,
+    /// The region that the client asked.
+    pub region: RegionIndex,
+    /// The database; `None` for all.
+    pub database: Option<u8>,
+    /// The numbers of the keys in the slots that were flushed; `None` for all.
+    pub numbers: Option<BTreeSet<u32>>,
+    /// When the client sent the command.
+    #[serde(serialize_with = "seconds")]
+    pub called: Duration,
+    /// When the client received the reply, or gave up.
+    #[serde(serialize_with = "seconds")]
+    pub returned: Duration,
+    /// The result.
+    pub outcome: Outcome,
 }
 
 /// A period in which a region may have lost acknowledged writes.
@@ -169,12 +201,28 @@ pub struct History {
     pub regions: Vec<String>,
     /// All operations.
     pub operations: Vec<Operation>,
-    /// The state of all keys at the end.
+    /// All flushes. [`close`](Self::close) adds them to the operations.
+    pub flushes: Vec<Flush>,
+    /// All reads of several keys at once.
+    pub views: Vec<View>,
+    /// All keys that are written once.
+    pub bystanders: Vec<Key>,
+    /// The state of all keys at the end, on their primaries.
     pub last: Vec<Last>,
+    /// The same on replicas.
+    pub on_replicas: Vec<Last>,
     /// The regions that are compared at the end.
     pub judged: Vec<RegionIndex>,
     /// Regions that have evicted keys or forgotten stamps early. Keys that are missing there are not lost.
     pub may_miss: Vec<RegionIndex>,
+    /// Regions whose nodes have counted evictions.
+    pub evicted: Vec<RegionIndex>,
+    /// The numbers of the keys in whose slots a node may have forgotten a stamp early, by its counter.
+    pub forgotten: BTreeSet<u32>,
+    /// Regions that the others did not know for a while. The others forgot stamps without waiting for them.
+    pub outsiders: Vec<RegionIndex>,
+    /// How many new values the nodes of each region have refused.
+    pub refused_news: BTreeMap<RegionIndex, u64>,
     /// Losses that faults may have caused.
     pub losses: Vec<Loss>,
     /// The clock offsets, in the order of the regions; regions without an entry have right clocks.
@@ -197,7 +245,7 @@ impl Operation {
     /// Returns the value that the operation wrote, if any.
     pub fn value(&self) -> Option<ValueId> {
         match self.action {
-            Action::Set(value, _) => Some(value),
+            Action::Set(value, _) | Action::Fill(value, _) => Some(value),
             _ => None,
         }
     }
@@ -205,7 +253,7 @@ impl Operation {
     /// Returns the result of a read that was answered.
     pub fn read(&self) -> Option<Option<&Found>> {
         match (&self.action, &self.outcome) {
-            (Action::Get | Action::Follow(_), Outcome::Found(found)) => Some(found.as_ref()),
+            (Action::Get | Action::Follow(_) | Action::Confirm(_), Outcome::Found(found)) => Some(found.as_ref()),
             _ => None,
         }
     }
@@ -219,6 +267,18 @@ impl Operation {
     }
 }
 
+impl Flush {
+    /// Returns whether the flush is for the database and the slot of a key.
+    pub fn covers(&self, key: Key) -> bool {
+        self.database.is_none_or(|database| database == key.database) && self.covers_slot(key)
+    }
+
+    /// Returns whether the flush is for the slot of a key.
+    pub fn covers_slot(&self, key: Key) -> bool {
+        self.numbers.as_ref().is_none_or(|numbers| numbers.contains(&key.number))
+    }
+}
+
 impl Loss {
     /// Returns whether an operation between these times may have been lost.
     pub fn covers(&self, region: RegionIndex, from: Duration, to: Duration) -> bool {
@@ -227,6 +287,49 @@ impl Loss {
 }
 
 impl History {
+    /// Returns the keys that clients have used.
+    pub fn keys(&self) -> BTreeSet<Key> {
+        let used: BTreeSet<Key> = self.operations.iter().map(|operation| operation.key).collect();
+        used.iter().flat_map(|key| key.set()).chain(used.iter().copied()).collect()
+    }
+
+    /// Records each flush as an operation on every key that it covers. Call it once, when the load is over.
+    pub fn close(&mut self) {
+        let keys = self.keys();
+        for flush in self.flushes.iter().filter(|flush| !matches!(flush.outcome, Outcome::Refused(_))) {
+            let Flush { client, region, called, returned, .. } = *flush;
+            self.operations.extend(keys.iter().filter(|key| flush.covers(**key)).map(|key| {
+                let (action, outcome) = (Action::Flush, flush.outcome.clone());
+                Operation { client, region, key: *key, called, returned, action, outcome }
+            }));
+        }
+    }
+
+    /// Returns the operations that were requests of their own: all but those that stand for a flush.
+    pub fn requests(&self) -> impl Iterator<Item = &Operation> {
+        self.operations.iter().filter(|operation| operation.action != Action::Flush)
+    }
+
+    /// Returns whether eviction or early forgetting may have taken a key from a region.
+    pub fn may_lack(&self, region: RegionIndex, key: Key) -> bool {
+        self.may_miss.contains(&region) || self.forgotten.contains(&key.number)
+    }
+
+    /// Describes the node of a final state.
+    pub fn place(&self, last: &Last) -> String {
+        let region = self.name(last.region);
+        last.replica.as_ref().map_or_else(|| region.to_owned(), |node| format!("the replica {node} of {region}"))
+    }
+
+    /// Describes a view in words.
+    pub fn show_view(&self, view: &View) -> String {
+        let found =
+            view.found.iter().map(|found| found.as_ref().map_or_else(|| "nothing".to_owned(), Found::to_string));
+        let when =
+            if view.at == Duration::MAX { "the end".to_owned() } else { format!("{:.3} s", view.at.as_secs_f64()) };
+        format!("in {} at {when}: {}", self.name(view.region), found.collect::<Vec<_>>().join(", "))
+    }
+
     /// Returns the name of a region.
     pub fn name(&self, region: RegionIndex) -> &str {
         self.regions.get(usize::from(region.0)).map_or("?", String::as_str)
@@ -263,7 +366,7 @@ impl History {
 
     /// Returns the longest period before `end` in which no client operation succeeded in a region.
     pub fn longest_pause(&self, region: RegionIndex, end: Duration) -> Duration {
-        let done = self.operations.iter().filter(|operation| operation.region == region && operation.is_done());
+        let done = self.requests().filter(|operation| operation.region == region && operation.is_done());
         let mut times: Vec<_> = done.map(|operation| operation.returned.min(end)).collect();
         times.extend([Duration::ZERO, end]);
         times.sort();
@@ -280,7 +383,11 @@ impl History {
             Action::Get => "GET".to_owned(),
             Action::Follow(value) => format!("GET, after the token of {value}"),
             Action::Delete => "DEL".to_owned(),
-            Action::Flush => "FLUSHALL".to_owned(),
+            Action::Confirm(value) => format!("GET, after REGION WAIT for {value}"),
+            Action::Fill(value, missed) => format!("CACHE SET {value}, after a miss at {:.3} s", missed.as_secs_f64()),
+            Action::Transfer => "a transfer".to_owned(),
+            Action::Track => "GET with tracking, and a change".to_owned(),
+            Action::Flush => "a flush".to_owned(),
             Action::Expire(ttl) => format!("PEXPIRE {}", ttl.as_millis()),
             Action::Increment => "INCR".to_owned(),
         };
@@ -289,6 +396,7 @@ impl History {
             Outcome::Found(None) => "nothing".to_owned(),
             Outcome::Found(Some(found)) => found.to_string(),
             Outcome::Number(number) => number.to_string(),
+            Outcome::Was(was) if matches!(action, Action::Fill(..) | Action::Track) => was.to_string(),
             Outcome::Was(was) => (if *was { "it existed" } else { "it did not exist" }).to_owned(),
             Outcome::Refused(error) => format!("refused: {error}"),
             Outcome::Unknown(error) => format!("no answer: {error}"),
@@ -312,6 +420,12 @@ impl fmt::Display for ValueId {
 }
 
 impl Found {
+    /// Parses a reply; `None` if it is not a string.
+    pub fn of(reply: &Value) -> Option<Self> {
+        let Value::Bulk(bytes) = reply else { return None };
+        Some(Self::parse(&String::from_utf8_lossy(bytes)))
+    }
+
     /// Parses the text of a value that a client has read.
     pub fn parse(text: &str) -> Self {
         if let Ok(number) = text.parse() {
@@ -340,27 +454,9 @@ impl fmt::Display for Found {
     }
 }
 
-impl fmt::Display for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = self.number;
-        match self.kind {
-            Kind::Shared => write!(f, "shared:{number}"),
-            Kind::Own(region) => write!(f, "own:{}:{number}", region.0),
-            Kind::Counter => write!(f, "counter:{number}"),
-            Kind::Expiring => write!(f, "fading:{number}"),
-        }
-    }
-}
-
 /// Serializes a time in seconds.
 fn seconds<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64(time.as_secs_f64())
-}
-
-impl Serialize for Key {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
 }
 
 impl Serialize for ValueId {

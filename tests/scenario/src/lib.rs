@@ -6,7 +6,7 @@
 //!
 //! - [`document`] reads the file into a [`Scenario`], with [`target`], [`timeline`] and [`expectation`] for its
 //!   sentences and [`settings`] for the configuration files that it names;
-//! - [`load`] generates the requests of each client from a seed;
+//! - [`load`] is the workload of scenarios and simulated worlds, and [`key`] names its keys;
 //! - [`history`] records what the clients saw, and [`order`] derives the order of writes from it;
 //! - [`oracles`] judge a history, one promise each, and [`verdict`] puts the result into words;
 //! - [`linearizable`] decides whether a key was linearizable; [`rules`] makes alert rules faster.
@@ -23,6 +23,7 @@
 pub mod document;
 pub mod expectation;
 pub mod history;
+pub mod key;
 pub mod limits;
 pub mod linearizable;
 pub mod load;

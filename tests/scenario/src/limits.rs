@@ -32,3 +32,18 @@ pub const EXPIRY_SLACK: Duration = Duration::from_millis(250);
 
 /// Violations of one promise that a verdict lists. Policy: the verdict says how many more there are.
 pub const VIOLATIONS_SHOWN: usize = 3;
+
+/// The time to live of sessions. Policy: the file is refused.
+pub const SESSION: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(60);
+
+/// The time to live that sessions get when the load ends: longer than any comparison takes.
+pub const SESSION_AT_END: Duration = Duration::from_secs(3_600);
+
+/// Bystanders that one client writes. At the end all are read on all nodes. Policy: it writes no more.
+pub const BYSTANDERS_MAX: u32 = 200;
+
+/// Slots that have bystanders, so that each has several, however many keys there are. Policy: the others have none.
+pub const BYSTANDER_SLOTS_MAX: u32 = 64;
+
+/// Flushes that one client sends. Each is an operation on every key. Policy: it sends no more.
+pub const FLUSHES_MAX: u32 = 2;

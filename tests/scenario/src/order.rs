@@ -15,7 +15,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::history::{Action, Found, History, Kind, Operation, RegionIndex, ValueId};
+use crate::history::{Action, Found, History, Key, Kind, Last, Operation, RegionIndex, ValueId};
 
 /// How far stamps may be ahead of their own clock: after a restart they begin above the persisted clock mark, which is
 /// 400 ms ahead.
@@ -28,6 +28,8 @@ pub struct Order<'a> {
     writes: BTreeMap<ValueId, &'a Operation>,
     /// The earliest time at which each region had certainly seen each value.
     seen: BTreeMap<(RegionIndex, ValueId), Duration>,
+    /// The operations on each key, and its final states in the judged regions.
+    keys: BTreeMap<Key, (Vec<&'a Operation>, Vec<&'a Last>)>,
 }
 
 impl<'a> Order<'a> {
@@ -35,7 +37,13 @@ impl<'a> Order<'a> {
     pub fn new(history: &'a History) -> Self {
         let mut writes = BTreeMap::new();
         let mut seen = BTreeMap::new();
+        let mut keys = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for last in history.last.iter().chain(&history.on_replicas).filter(|last| history.judged.contains(&last.region))
+        {
+            keys.entry(last.key).or_default().1.push(last);
+        }
         for operation in &history.operations {
+            keys.entry(operation.key).or_default().0.push(operation);
             if let Some(value) = operation.value() {
                 writes.insert(value, operation);
             }
@@ -45,7 +53,29 @@ impl<'a> Order<'a> {
                 *first = operation.returned.min(*first);
             }
         }
-        Self { history, writes, seen }
+        Self { history, writes, seen, keys }
+    }
+
+    /// Returns all keys.
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
+        self.keys.keys().copied()
+    }
+
+    /// Returns the operations on a key.
+    pub fn operations(&self, key: Key) -> &[&'a Operation] {
+        self.keys.get(&key).map_or(&[], |(operations, _)| operations)
+    }
+
+    /// Returns the final states of a key on all nodes of the judged regions.
+    pub fn copies(&self, key: Key) -> &[&'a Last] {
+        self.keys.get(&key).map_or(&[], |(_, copies)| copies)
+    }
+
+    /// Returns the other write of a transaction that wrote two pieces. Their values have consecutive numbers.
+    pub fn partner(&self, write: &Operation) -> Option<&'a Operation> {
+        let value = write.value()?;
+        let beside = [value.number - 1, value.number + 1].map(|number| self.write(ValueId { number, ..value }));
+        beside.into_iter().flatten().find(|other| other.called == write.called)
     }
 
     /// Returns the operation that wrote a value.
@@ -64,10 +94,12 @@ impl<'a> Order<'a> {
     /// Returns whether the first of two writes or deletes of one key certainly has the lesser stamp, provided that the
     /// second was executed.
     pub fn is_before(&self, first: &Operation, second: &Operation) -> bool {
-        if !matches!(first.key.kind, Kind::Shared | Kind::Own(_)) || !first.may_be_done() {
+        if !(first.key.is_register() || matches!(first.key.kind, Kind::Bystander(_))) || !first.may_be_done() {
             return false;
         }
-        self.is_before_in_region(first, second) || self.was_seen_before(first, second) || self.is_earlier(first, second)
+        // A flush promises to remove what its region has seen, however late it is called.
+        let is_earlier = || second.action != Action::Flush && self.is_earlier_by_clocks(first, second);
+        self.is_before_in_region(first, second) || self.was_seen_before(first, second) || is_earlier()
     }
 
     fn is_before_in_region(&self, first: &Operation, second: &Operation) -> bool {
@@ -90,9 +122,9 @@ impl<'a> Order<'a> {
         seen.is_some_and(|&seen| seen < second.called && is_known(seen))
     }
 
-    fn is_earlier(&self, first: &Operation, second: &Operation) -> bool {
-        // A FLUSHALL removes what its region has seen, however late it is called.
-        if !first.is_done() || second.action == Action::Flush {
+    /// Returns whether the second operation was called so much later that clocks cannot explain a lesser stamp.
+    pub fn is_earlier_by_clocks(&self, first: &Operation, second: &Operation) -> bool {
+        if !first.is_done() {
             return false;
         }
         let (ahead, behind) = (self.history.skew(first.region).most_ms, self.history.skew(second.region).least_ms);

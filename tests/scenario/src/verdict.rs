@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::{
     history::{History, Operation, Outcome},
     limits,
-    oracles::{self, Violation, ledger},
+    oracles::{self, Violation, bystanders, ledger},
     order::Order,
 };
 
@@ -82,7 +82,7 @@ impl Verdict {
 
 /// Describes a violation, with the operations that prove it.
 fn show(history: &History, violation: &Violation) -> Vec<String> {
-    let mut lines = vec![format!("{}: {}", violation.key, violation.what)];
+    let mut lines = vec![format!("{}: {}", violation.about, violation.what)];
     let shown = violation.operations.iter().take(OPERATIONS_SHOWN);
     lines.extend(shown.map(|operation| format!("  {}", history.show(operation))));
     let more = violation.operations.len().saturating_sub(OPERATIONS_SHOWN);
@@ -97,7 +97,7 @@ fn figures(history: &History, order: &Order<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for (place, name) in (0u8..).zip(&history.regions) {
         let of_region = |operation: &&Operation| operation.region.0 == place;
-        let operations: Vec<_> = history.operations.iter().filter(of_region).collect();
+        let operations: Vec<_> = history.requests().filter(of_region).collect();
         let unknown = operations.iter().filter(|operation| matches!(operation.outcome, Outcome::Unknown(_))).count();
         let refused = operations.iter().filter(|operation| !operation.may_be_done()).count();
         let count = operations.len();
@@ -106,6 +106,8 @@ fn figures(history: &History, order: &Order<'_>) -> Vec<String> {
     let fates: BTreeMap<_, _> = ledger::count(history, order);
     let words: Vec<_> = fates.iter().map(|(fate, count)| format!("{count} {}", word(*fate))).collect();
     lines.push(format!("acknowledged writes to registers: {}", words.join(", ")));
+    let (judged, all) = bystanders::coverage(history, order);
+    lines.push(format!("bystanders: {judged} of {all} were judged"));
     lines
 }
 
@@ -143,14 +145,14 @@ mod tests {
         let mut scribe = testing::well();
         let verdict = Verdict::of(&scribe.history);
         assert!(verdict.passed(), "{verdict}");
-        assert!(verdict.to_string().contains("ok     written: every value read was really written (9 judged"));
+        assert!(verdict.to_string().contains("ok     written: every value read was really written ("));
         scribe.set(HERE, 200..201, 12);
         scribe.read(HERE, 202..203, Some(11));
         let verdict = Verdict::of(&scribe.history);
         let text = verdict.to_string();
         assert!(!verdict.passed() && !verdict.oracles_held(true).0, "{text}");
         assert!(text.contains("FAILED stale"), "{text}");
-        assert!(text.contains("0.202 to 0.203 s, here, client 1: own:0:0 GET -> c1.11"), "{text}");
+        assert!(text.contains("0.202 to 0.203 s, here, client 1: own:0{0} GET -> c1.11"), "{text}");
     }
 
     #[test]

@@ -42,6 +42,22 @@ pub enum Broken {
     // Records and links.
     /// `REGION AWAIT` does not wait.
     AwaitsNothing,
+    /// `REGION WAIT` does not wait.
+    WaitsForNoRegion,
+    /// A transaction is executed command by command.
+    SplitsTransactions,
+    /// `FLUSHDB` ends all databases.
+    FlushesAllDatabases,
+    /// `CACHE SET` ignores its token.
+    FillsWithoutToken,
+    /// Nodes have no rules for prefixes.
+    IgnoresReach,
+    /// New expiries do not reach other regions.
+    LosesExpiries,
+    /// A primary forgets stamps at once, and does not count that as early.
+    FrontierRunsAhead,
+    /// The target of a slot move loses some of the records that it receives.
+    MoveLosesRecords,
     /// A record that arrives always wins, whatever its stamp.
     ArrivalDecides,
     /// Only a part of a value arrives.

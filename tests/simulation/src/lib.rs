@@ -2,6 +2,7 @@
 
 mod agenda;
 mod broken;
+mod journal;
 mod names;
 #[path = "../../../node/core/tests/store/support/parcel.rs"]
 mod parcel;

@@ -91,7 +91,7 @@ impl Weather {
 
 fn run_all(weather: Weather) {
     let seeds = Seeds::choose(ONCE_FAILED, SEEDS);
-    let (mut operations, mut faults, mut moved, mut undone) = (0, 0, 0, 0);
+    let (mut operations, mut faults, mut moved, mut undone, mut bystanders) = (0, 0, 0, 0, 0);
     for seed in seeds.all() {
         let mut region = weather.region(seed, None);
         if let Err(wrong) = region.run() {
@@ -99,6 +99,7 @@ fn run_all(weather: Weather) {
         }
         operations += region.operations();
         faults += region.faults();
+        bystanders += region.bystanders();
         let count =
             |what: &str| region.trace().iter().filter(|line| line.contains(what) && line.contains("Ok(")).count();
         (moved, undone) = (moved + count("Moved {"), undone + count("Unprepare {"));
@@ -106,7 +107,7 @@ fn run_all(weather: Weather) {
     let Seeds { first, count, .. } = seeds;
     println!(
         "{count} worlds from seed {first}: {operations} operations, {faults} faults, {moved} moves confirmed, \
-         {undone} undone"
+         {undone} undone, {bystanders} copies of bystanders judged"
     );
 }
 
@@ -144,6 +145,7 @@ shows! {
     feeding_slots_again_that_were_taken_is_detected: FeedsWhatItTook Calm 63,
     withdrawing_slots_that_were_given_is_detected: WithdrawsWhatItGave Calm 1,
     resigning_with_unconfirmed_slots_is_detected: ResignsThoughItTook Calm 205,
+    losing_records_in_a_move_is_detected: MoveLosesRecords Calm 1,
     moving_slots_without_replicas_is_detected: MovesWithoutReplicas ReplicasAway 3,
     acknowledging_wait_without_a_replica_is_detected: WaitsForNobody Stormy 8,
     acknowledging_wait_with_unconfirmed_slots_is_detected: ConfirmsTooSoon ReplicasAway 44,

@@ -45,10 +45,14 @@ fn same_seed_makes_the_same_world_byte_for_byte() {
 fn run_all(is_stormy: bool) {
     let seeds = Seeds::choose(ONCE_FAILED, SEEDS);
     let (mut operations, mut faults, mut judged) = (0, 0, BTreeMap::new());
+    let (mut bystanders, mut thorough) = ((0, 0), 0);
     for seed in seeds.all() {
         match World::new(WorldOptions::new(seed, is_stormy)).run() {
             Ok(verdict) => {
                 (operations, faults) = (operations + verdict.operations, faults + verdict.faults);
+                let (owed, all) = verdict.bystanders;
+                (bystanders, thorough) =
+                    ((bystanders.0 + owed, bystanders.1 + all), thorough + u64::from(owed * 2 > all));
                 verdict.judged.into_iter().for_each(|(name, count)| *judged.entry(name).or_insert(0) += count);
             }
             Err(wrong) => fail(seed, is_stormy, &wrong),
@@ -56,6 +60,12 @@ fn run_all(is_stormy: bool) {
     }
     let Seeds { first, count, .. } = seeds;
     println!("{count} worlds from seed {first}: {operations} operations, {faults} faults, judged {judged:?}");
+    let worlds = seeds.all().count() as u64;
+    println!(
+        "{} of {} bystanders were judged, and most of them in {thorough} of {worlds} worlds",
+        bystanders.0, bystanders.1
+    );
+    assert!(worlds < SEEDS || thorough * 2 > worlds, "too many bystanders are excused");
 }
 
 fn fail(seed: u64, is_stormy: bool, wrong: &str) -> ! {
@@ -107,6 +117,17 @@ shows! {
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
+    bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
+    bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
+    flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
+    flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
+    whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 1,
+    waits_detects_a_token_that_does_not_wait: AwaitsNothing to "waits" false 1,
+    waits_detects_a_wait_for_no_region: WaitsForNoRegion to "waits" false 1,
+    sessions_detects_lost_expiries: LosesExpiries to "sessions" false 1,
+    fills_detects_a_fill_without_a_token: FillsWithoutToken to "fills" false 1,
+    reach_detects_nodes_without_rules: IgnoresReach to "reach" false 1,
+    refusals_detects_a_frontier_that_runs_ahead: FrontierRunsAhead to "refusals" false 1,
 }
 
 fn shows(broken: Broken, only: &'static str, is_stormy: bool, likely: u64) {

@@ -1,8 +1,9 @@
 //! After any fault, the regions end equal and hold correct data.
 //!
-//! Two regions, each with two shards of a primary and a replica and with two gateways, have a mixed load: sets,
-//! deletes, expiries and counters, on shared keys and on keys of their own. The test injects each fault at each place,
-//! and a few pairs of faults at once, and ends them four seconds later. Then `meridian region verify` must find the
+//! Two regions, each with two shards of a primary and a replica and with two gateways, have the default load of
+//! scenarios, with all its features. The test injects each fault at each place, and a few pairs of faults or of a fault
+//! and an operator's command at once, and ends them four seconds later.
+//! Then `meridian region verify` must find the
 //! regions equal, and all oracles of `tests/scenario` must accept what was read and what remains. Among other things,
 //! the greatest stamp must have won.
 //!
@@ -37,6 +38,10 @@ enum Fault {
     CutOut,
     CutBoth,
     Slow,
+    /// Slots move to another shard, and back.
+    Rebalance,
+    /// A replica is promoted, and then its former primary.
+    HandOver,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,19 +56,23 @@ enum Site {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FaultAt(Fault, Site, &'static str);
 
-use Fault::{CutBoth, CutIn, CutOut, Kill, Slow, Stop};
+use Fault::{CutBoth, CutIn, CutOut, HandOver, Kill, Rebalance, Slow, Stop};
 use Site::{Gateway, Primary, Region, Replica};
 
 const FAULTS: [Fault; 6] = [Kill, Stop, CutIn, CutOut, CutBoth, Slow];
 const PLACES: [Site; 4] = [Primary, Replica, Gateway, Region];
 
 /// Pairs of faults that happen at the same time.
-const PAIRS: [[FaultAt; 2]; 5] = [
+const PAIRS: [[FaultAt; 2]; 9] = [
     [FaultAt(Kill, Primary, WHERE), FaultAt(CutBoth, Region, ELSEWHERE)],
     [FaultAt(Stop, Gateway, WHERE), FaultAt(Kill, Primary, ELSEWHERE)],
     [FaultAt(CutOut, Primary, WHERE), FaultAt(Slow, Gateway, ELSEWHERE)],
     [FaultAt(CutBoth, Primary, WHERE), FaultAt(CutBoth, Primary, ELSEWHERE)],
     [FaultAt(Slow, Region, WHERE), FaultAt(CutIn, Replica, ELSEWHERE)],
+    [FaultAt(CutBoth, Region, ELSEWHERE), FaultAt(Rebalance, Region, WHERE)],
+    [FaultAt(CutBoth, Region, ELSEWHERE), FaultAt(HandOver, Replica, WHERE)],
+    [FaultAt(Kill, Region, ELSEWHERE), FaultAt(Rebalance, Region, WHERE)],
+    [FaultAt(Kill, Primary, ELSEWHERE), FaultAt(Rebalance, Region, WHERE)],
 ];
 
 #[test]
@@ -181,6 +190,8 @@ impl FaultAt {
         let one = |deed: String, end: String| (vec![deed], end);
         match (fault, place) {
             (Kill, _) => one(format!("kill {target}"), format!("restart {target}")),
+            (Rebalance, _) => one(format!("weigh {region} 1=40"), format!("weigh {region} 1=100")),
+            (HandOver, _) => one(format!("failover {target}"), format!("failover {target}")),
             (Stop, _) => one(format!("stop {target}"), format!("continue {target}")),
             (CutIn, Region) => one(format!("cut {other} -> {region}"), format!("mend {other} -> {region}")),
             (CutOut, Region) => one(format!("cut {region} -> {other}"), format!("mend {region} -> {other}")),
@@ -207,6 +218,8 @@ impl fmt::Display for FaultAt {
             CutOut => "cut what leaves",
             CutBoth => "cut off",
             Slow => "slow",
+            Rebalance => "rebalance",
+            HandOver => "promote",
         };
         write!(f, "{fault} {place} in {region}")
     }

@@ -1,7 +1,7 @@
 //! Runs scenarios with the command that operators use, and checks the verdict, the exit code and the files that remain
 //! after a failure.
 //!
-//! Three short scenarios of `tests/scenarios` run here; the others take longer and are run by hand. One of the three
+//! Four short scenarios of `tests/scenarios` run here; the others take longer and are run by hand. One of the four
 //! must fail, to show that the verdict can fail.
 
 use std::{
@@ -37,6 +37,17 @@ fn a_killed_primary_loses_no_shared_write() -> Result<()> {
 fn a_flapping_link_loses_nothing() -> Result<()> {
     let outcome = run("flapping-link", &[])?;
     ensure!(outcome.code == Some(0), "{}", outcome.said);
+    Ok(())
+}
+
+#[test]
+fn copies_of_slots_keep_every_bystander() -> Result<()> {
+    let outcome = run("lone-region", &[])?;
+    ensure!(outcome.code == Some(0), "{}", outcome.said);
+    for oracle in ["bystanders:", "flushes:", "whole:", "sessions:", "fills:", "tracking:"] {
+        let line = outcome.said.lines().find(|line| line.contains(&format!("ok     {oracle}")));
+        ensure!(line.is_some_and(|line| line.contains("judged)")), "{oracle} has judged nothing:\n{}", outcome.said);
+    }
     Ok(())
 }
 

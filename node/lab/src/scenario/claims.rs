@@ -39,8 +39,7 @@ fn of(run: &Run<'_>, expectation: &Expectation, settled: &Settled, verified: Opt
         Expectation::Serves { percent, region } => {
             let place = region.as_ref().and_then(|region| run.place(region.as_str()));
             let history = run.history.borrow();
-            let asked =
-                history.operations.iter().filter(|operation| place.is_none_or(|place| operation.region == place));
+            let asked = history.requests().filter(|operation| place.is_none_or(|place| operation.region == place));
             let (mut all, mut done) = (0u64, 0u64);
             asked.for_each(|operation| {
                 all += 1;

@@ -18,8 +18,8 @@ pub(super) const REDIRECTIONS_AT_ONCE: usize = 4;
 /// The longest reply to a client, in bytes. Policy: the connection is closed.
 pub(super) const REPLY_BYTES_MAX: usize = 8 << 20;
 
-/// How long a client waits for its own write to arrive in another region. Policy: it skips the read there.
-pub(super) const FOLLOW_MAX: Duration = Duration::from_millis(1_500);
+/// How long after a node has shown a new value its invalidation may arrive. Policy: it counts as never sent.
+pub(super) const INVALIDATION_MAX: Duration = Duration::from_secs(3);
 
 /// The pause between two looks at lag and health.
 pub(super) const WATCH_EVERY: Duration = Duration::from_millis(200);

@@ -1,160 +1,156 @@
-//! The load: clients in each region that send the requests that the seed determines, and record the answers.
+//! Runs the clients of the shared load ([`scenario::load`]) against real processes.
 
-use std::time::Duration;
+use std::{cell::RefCell, time::Duration};
 
 use futures_util::future::join_all;
-use node_core::resp::Value;
-use scenario::{
-    history::{Action, ClientId, Found, Key, Operation, Outcome, RegionIndex, ValueId},
-    load::{Ask, Request, Requests},
+use node_core::{
+    resp::Value,
+    slot::{SlotRange, SlotSet},
 };
-use tokio::time::{self, MissedTickBehavior};
+use scenario::{
+    History,
+    history::RegionIndex,
+    limits::OPERATIONS_MAX,
+    load::{self, Door, Failure, Node, Reply, Request, Route},
+};
+use tokio::time;
 
 use super::{
-    client::{Client, Failure, text},
-    limits,
+    client::{Client, text},
     run::Run,
+    tracking::Tracking,
 };
 
 /// Runs all clients until the load is over.
 pub(super) async fn drive(run: &Run<'_>) {
     let load = &run.scenario.load;
     let has_clients = |place: &RegionIndex| load.has_clients(&run.plan.regions[usize::from(place.0)].name);
-    let regions = run.places().into_iter().filter(has_clients);
-    let clients = regions.flat_map(|region| (0..load.clients).map(move |_| region)).zip(0..);
-    join_all(clients.map(|(region, number)| Driver::new(run, region, ClientId(number)).drive())).await;
+    let regions = u8::try_from(run.plan.regions.len()).expect("limits::REGIONS fits");
+    let seats = load.seats::<Sockets<'_>>(run.places().into_iter().filter(has_clients));
+    let client = |seat| load::Client::new(Sockets::new(run), load, run.seed, seat, regions).run();
+    join_all(seats.into_iter().map(client)).await;
 }
 
-/// One client of the load.
-struct Driver<'a> {
+/// Returns the hash tag of the keys with this number.
+pub(super) fn tag(number: u32) -> String {
+    number.to_string()
+}
+
+/// The connections of one client.
+struct Sockets<'a> {
     run: &'a Run<'a>,
-    id: ClientId,
-    region: RegionIndex,
-    requests: Requests,
-    /// A client of each region. Only reads that follow a write use another region than their own.
-    clients: Vec<Client>,
+    regions: Vec<Ways>,
+    tracking: Option<Tracking>,
 }
 
-impl<'a> Driver<'a> {
-    fn new(run: &'a Run<'a>, region: RegionIndex, id: ClientId) -> Self {
-        let regions = &run.plan.regions;
-        let requests = Requests::new(&run.scenario.load, run.seed, id, region, regions.len());
-        let nodes = |index: usize| regions[index].nodes.iter().map(|node| node.redis).collect();
-        Self { run, id, region, requests, clients: (0..regions.len()).map(|index| Client::new(nodes(index))).collect() }
+/// The ways into a region.
+struct Ways {
+    primaries: Client,
+    copies: Client,
+    proxies: Option<Client>,
+}
+
+impl<'a> Sockets<'a> {
+    fn new(run: &'a Run<'a>) -> Self {
+        let regions = run.plan.regions.iter().map(|region| {
+            let nodes: Vec<_> = region.nodes.iter().map(|node| node.redis).collect();
+            let proxies = region.nodes.iter().map(|node| node.proxy).collect::<Option<_>>().map(Client::new);
+            Ways { primaries: Client::new(nodes.clone()), copies: Client::of_replicas(nodes), proxies }
+        });
+        Self { run, regions: regions.collect(), tracking: None }
+    }
+}
+
+impl Door for Sockets<'_> {
+    const HAS_SERVERS: bool = true;
+
+    fn now(&self) -> Duration {
+        self.run.now()
     }
 
-    async fn drive(mut self) {
-        let load = &self.run.scenario.load;
-        let mut pace = time::interval(Duration::from_secs(load.clients.into()) / load.rate);
-        // A client that was delayed does not catch up.
-        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !self.run.is_over.get() {
-            pace.tick().await;
-            let request = self.requests.next_request();
-            self.ask(request).await;
+    fn is_over(&self) -> bool {
+        if self.run.history.borrow().operations.len() >= OPERATIONS_MAX && !self.run.is_over.replace(true) {
+            self.run.say(operator::terminal::Style::Warn, "the load ends early: there is no room for more operations");
         }
+        self.run.is_over.get()
     }
 
-    async fn ask(&mut self, Request { key, ask }: Request) {
-        let name = key.to_string();
-        let size = self.run.scenario.load.value_size.as_usize();
-        let action = action(ask);
-        match ask {
-            Ask::Set(value, None) => self.in_own_region(key, action, &["SET", &name, &value.text(size)]).await,
-            Ask::Set(value, Some(ttl)) => {
-                let ttl = ttl.as_millis().to_string();
-                self.in_own_region(key, action, &["SET", &name, &value.text(size), "PX", &ttl]).await
+    fn tag(&self, number: u32) -> String {
+        tag(number)
+    }
+
+    fn history(&self) -> &RefCell<History> {
+        &self.run.history
+    }
+
+    async fn pause(&mut self, time: Duration) {
+        time::sleep(time).await;
+    }
+
+    async fn send(&mut self, request: Request) -> Result<Reply, Failure> {
+        let (region, Request { key, commands, .. }) = (usize::from(request.region.0), &request);
+        let (nodes, ways) = (&self.run.plan.regions[region].nodes, &mut self.regions[region]);
+        let client = match (request.route, &mut ways.proxies) {
+            (Route::Node(node), _) => {
+                let (client, address) = (&mut ways.primaries, nodes[node.0 as usize].redis);
+                let before = if request.is_flush() { owned(client, address).await } else { None };
+                let value = client.run_at(address, key.database, commands).await?;
+                let after = if before.is_some() { owned(client, address).await } else { None };
+                return Ok(Reply { value, node, flushed: before.filter(|before| Some(before) == after.as_ref()) });
             }
-            Ask::Get => self.in_own_region(key, action, &["GET", &name]).await,
-            Ask::Delete => self.in_own_region(key, action, &["DEL", &name]).await,
-            Ask::Expire(ttl) => {
-                self.in_own_region(key, action, &["PEXPIRE", &name, &ttl.as_millis().to_string()]).await;
+            (Route::Tracking(node), _) => {
+                let (tracking, value) =
+                    Tracking::read(nodes[node.0 as usize].redis, key.database, &commands[0]).await?;
+                self.tracking = Some(tracking);
+                return Ok(Reply { value, node, flushed: None });
             }
-            Ask::Increment => self.in_own_region(key, action, &["INCR", &name]).await,
-            Ask::Follow(value, to) => self.follow(key, &name, value, to).await,
-        }
+            (Route::Proxy, Some(proxies)) => proxies,
+            (Route::AnyCopy, _) => &mut ways.copies,
+            (Route::Primary | Route::Proxy, _) => &mut ways.primaries,
+        };
+        let reply = client.run(*key, commands).await?;
+        let node = nodes.iter().position(|node| node.redis == reply.node || node.proxy == Some(reply.node));
+        let node = node.ok_or_else(|| Failure::Unknown(format!("{} is no node of the region", reply.node)))?;
+        Ok(Reply { value: reply.value, node: Node(node as u64), flushed: None })
     }
 
-    async fn in_own_region(&mut self, key: Key, action: Action, words: &[&str]) {
-        self.in_region(self.region, key, action, words).await;
-    }
-
-    /// Runs a command, and records the outcome. Returns the node that answered.
-    async fn in_region(
-        &mut self,
-        region: RegionIndex,
-        key: Key,
-        action: Action,
-        words: &[&str],
-    ) -> Option<std::net::SocketAddr> {
-        let called = self.run.now();
-        let result = self.clients[usize::from(region.0)].run(words[1], words).await;
-        let node = result.as_ref().ok().map(|answer| answer.node);
-        let outcome = outcome(action, result.map(|answer| answer.value));
-        self.note(region, key, called, action, outcome);
-        node
-    }
-
-    fn note(&self, region: RegionIndex, key: Key, called: Duration, action: Action, outcome: Outcome) {
-        let returned = self.run.now();
-        self.run.note(Operation { client: self.id, region, key, called, returned, action, outcome });
-    }
-
-    /// Writes a value in the client's own region, and reads it in another once that region has reached the write's
-    /// token.
-    async fn follow(&mut self, key: Key, name: &str, value: ValueId, to: RegionIndex) {
-        let size = self.run.scenario.load.value_size.as_usize();
-        let set = Action::Set(value, None);
-        let taken = self.in_region(self.region, key, set, &["SET", name, &value.text(size)]).await;
-        let Some(writer) = taken else { return };
-        let home = &mut self.clients[usize::from(self.region.0)];
-        let token = home.run_at(writer, &["REGION", "TOKEN"], false, limits::ANSWER_MAX).await;
-        let Some(token) = token.ok().as_ref().and_then(text) else { return };
-        // This read also shows which node owns the key there.
-        let Some(reader) = self.in_region(to, key, Action::Get, &["GET", name]).await else { return };
-        let patience = limits::FOLLOW_MAX.as_millis().to_string();
-        let away = &mut self.clients[usize::from(to.0)];
-        let words = ["REGION", "AWAIT", &token, &patience];
-        let reached = away.run_at(reader, &words, false, limits::FOLLOW_MAX + limits::ANSWER_MAX).await;
-        if !matches!(reached, Ok(Value::Integer(1))) {
-            return;
-        }
-        let called = self.run.now();
-        let found = away.run_at(reader, &["GET", name], false, limits::ANSWER_MAX).await;
-        let action = Action::Follow(value);
-        self.note(to, key, called, action, outcome(action, found));
+    async fn is_told(&mut self, name: &str) -> Option<bool> {
+        self.tracking.take()?.is_told(name).await
     }
 }
 
-fn action(ask: Ask) -> Action {
-    match ask {
-        Ask::Set(value, ttl) => Action::Set(value, ttl),
-        Ask::Get => Action::Get,
-        Ask::Delete => Action::Delete,
-        Ask::Expire(ttl) => Action::Expire(ttl),
-        Ask::Increment => Action::Increment,
-        Ask::Follow(value, _) => Action::Set(value, None),
+/// Returns the slots that a node owns; `None` while any of them moves, or if the node does not say.
+async fn owned(client: &mut Client, node: std::net::SocketAddr) -> Option<SlotSet> {
+    match client.ask_at(node, 0, &["CLUSTER", "NODES"]).await {
+        Ok(reply) => own_slots(&reply),
+        Err(Failure::Refused(error)) if error.contains("cluster support disabled") => Some(SlotSet::all()),
+        Err(_) => None,
     }
 }
 
-/// Returns the outcome of an answer.
-fn outcome(action: Action, result: Result<Value, Failure>) -> Outcome {
-    let value = match result {
-        Ok(value) => value,
-        Err(Failure::Refused(error)) => return Outcome::Refused(error),
-        Err(Failure::Unknown(error)) => return Outcome::Unknown(error),
+fn own_slots(nodes: &Value) -> Option<SlotSet> {
+    let nodes = text(nodes)?;
+    let own = nodes.lines().find(|line| line.contains("myself"))?;
+    let range = |word: &str| {
+        let (first, last) = word.split_once('-').unwrap_or((word, word));
+        SlotRange::new(first.parse().ok()?..last.parse::<u16>().ok()? + 1)
     };
-    match (action, value) {
-        (Action::Set(..), Value::Simple(_)) => Outcome::Done,
-        (Action::Get | Action::Follow(_), Value::Null) => Outcome::Found(None),
-        (Action::Get | Action::Follow(_), Value::Bulk(bytes)) => Outcome::Found(Some(found(&bytes))),
-        (Action::Delete | Action::Expire(_), Value::Integer(count)) => Outcome::Was(count > 0),
-        (Action::Increment, Value::Integer(number)) => Outcome::Number(number.unsigned_abs()),
-        (_, other) => Outcome::Unknown(format!("an answer of another kind: {other:?}")),
-    }
+    // The mark of a moving slot is no range.
+    own.split(' ').skip(8).map(range).collect()
 }
 
-/// Parses the bytes of a value.
-pub(super) fn found(bytes: &[u8]) -> Found {
-    Found::parse(&String::from_utf8_lossy(bytes))
+#[cfg(test)]
+mod tests {
+    use super::{Value, own_slots};
+
+    #[test]
+    fn the_slots_of_a_node_are_known_unless_one_moves() {
+        let count = |slots: &str| {
+            let nodes =
+                format!("b :2@2 master - 0 0 1 connected 11-20\na :1@1 myself,master - 0 0 1 connected {slots}\n");
+            own_slots(&Value::Bulk(nodes.into())).map(|slots| slots.len())
+        };
+        assert_eq!(count("0-9 30"), Some(11));
+        assert_eq!(count("0-9 [7->-b]"), None);
+    }
 }

@@ -16,6 +16,7 @@ use node_core::{
 use scenario::history::{History, Key, RegionIndex};
 
 use super::{
+    load::tag,
     run::Run,
     targets::{self, Process},
 };
@@ -75,7 +76,7 @@ fn failed(former: &ClusterMap, map: &ClusterMap) -> Vec<ShardId> {
 }
 
 fn owner(map: &ClusterMap, key: Key) -> Option<ShardId> {
-    map.owner(Slot::of(key.to_string().as_bytes()))
+    map.owner(Slot::of(tag(key.number).as_bytes()))
 }
 
 /// Returns when a region last answered a request for one of these keys, up to this time.
@@ -128,7 +129,7 @@ mod tests {
     fn last_answer_counts_only_from_the_shard_and_before_its_replacement() {
         let ms = Duration::from_millis;
         let [here, there] = [RegionIndex(0), RegionIndex(1)];
-        let key = |number| Key { kind: Kind::Shared, number };
+        let key = |number| Key::new(Kind::Shared, number);
         let answered = |region, number, returned, outcome| Operation {
             client: ClientId(0),
             region,

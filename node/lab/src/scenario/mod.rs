@@ -8,10 +8,10 @@
 //! A failed run keeps its folder: the trace, the logs, the scenario, and the command that repeats the run ([`trace`]).
 //!
 //! # Modules
-//! `run` has the shared state. `load` and `client` are the clients. `director` carries out the timeline: `targets`
+//! `run` has the shared state. `load`, `client` and `tracking` connect the clients. `director` carries out the timeline: `targets`
 //! finds the processes, `wan`, `commands`, `slowness` and `flush` act on them, and `losses` records what this may cost.
 //! `watch` follows lag and health, and [`prometheus`](super::prometheus) the alerts. `settle` compares the regions at
-//! the end, `claims` checks the expectations, and `trace` writes the files of a failed run.
+//! the end, `replicas` reads their replicas, `claims` checks the expectations, and `trace` writes the files of a failed run.
 
 mod claims;
 mod client;
@@ -21,18 +21,21 @@ mod flush;
 mod limits;
 mod load;
 mod losses;
+mod replicas;
 mod run;
 mod settle;
 mod slowness;
 mod targets;
 mod trace;
+mod tracking;
 mod wan;
 mod watch;
 
-use std::{collections::BTreeMap, path::Path, process::ExitCode};
+use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
 
 use config::RegionName;
 use director::Director;
+use node_core::store::Rule;
 use operator::{
     USAGE,
     terminal::{Line, Screen, Style},
@@ -133,10 +136,33 @@ fn lab_of(args: &LabArgs, scenario: &Scenario) -> Result<LabArgs, String> {
         gateways: scenario.lab.gateways,
         wan: scenario.lab.wan.clone(),
         node_set,
+        prefix: args
+            .prefix
+            .iter()
+            .cloned()
+            .chain(scenario.load.rules().iter().map(|rule| prefix(scenario, rule)))
+            .collect(),
         clock_offset: clocks.map(offset).collect(),
         prometheus: expects_alerts(scenario).then_some(limits::ALERTS_FASTER),
         ..args.clone()
     })
+}
+
+/// Returns a rule of the load as a table for the file of a node.
+fn prefix(scenario: &Scenario, (starts_with, rule): &(String, Rule)) -> toml::Value {
+    let ms = |time: Duration| format!("{}ms", time.as_millis());
+    let mut table = toml::Table::from_iter([
+        ("starts_with".to_owned(), starts_with.as_str().into()),
+        ("reach".to_owned(), format!("{:?}", rule.reach).to_lowercase().into()),
+        ("hold".to_owned(), ms(rule.hold).into()),
+        ("fill_timeout".to_owned(), ms(rule.fill_timeout).into()),
+        ("ship_fills".to_owned(), rule.ships_fills.into()),
+    ]);
+    if let Some(ids) = &rule.regions {
+        let names = ids.iter().map(|id| scenario.regions[usize::from(id.number()) - 1].name().as_str());
+        table.insert("regions".to_owned(), names.collect::<Vec<_>>().into());
+    }
+    table.into()
 }
 
 /// All that a run needs before its first process starts.
@@ -170,6 +196,9 @@ impl Stage<'_> {
         }
         let settled = settle::settle(&run).await;
         watch::look(&run).await;
+        replicas::read(&run).await;
+        watch::note_refusals(&run).await;
+        run.history.borrow_mut().close();
         let verified = verified(&run).await?;
         run.say(
             Style::Dim,

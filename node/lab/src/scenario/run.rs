@@ -12,8 +12,7 @@ use node_core::cluster::ClusterMap;
 use operator::terminal::{Line, Screen, Style};
 use scenario::{
     Scenario,
-    history::{History, Loss, Operation, RegionIndex, Skew},
-    limits::OPERATIONS_MAX,
+    history::{History, Loss, RegionIndex, Skew},
 };
 use tokio::time::Instant;
 
@@ -112,15 +111,6 @@ impl<'a> Run<'a> {
     /// Returns the instant of a time in the run.
     pub(super) fn moment(&self, time: Duration) -> Instant {
         self.started + time
-    }
-
-    /// Records an operation. The load ends when there is no more room.
-    pub(super) fn note(&self, operation: Operation) {
-        let operations = &mut self.history.borrow_mut().operations;
-        operations.push(operation);
-        if operations.len() >= OPERATIONS_MAX && !self.is_over.replace(true) {
-            self.say(Style::Warn, "the load ends early: there is no room for more operations");
-        }
     }
 
     /// Returns whether a process runs at full speed and is not cut off.

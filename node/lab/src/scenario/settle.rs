@@ -7,15 +7,11 @@ use node_core::resp::Value;
 use scenario::{
     expectation::Expectation,
     history::{Found, Key, Last, RegionIndex},
+    load::Failure,
 };
 use tokio::time;
 
-use super::{
-    client::{Client, Failure},
-    limits,
-    load::found,
-    run::Run,
-};
+use super::{client::Client, limits, load::tag, run::Run};
 
 /// The result of waiting for the regions to agree.
 #[derive(Debug)]
@@ -35,7 +31,7 @@ pub(super) async fn settle(run: &Run<'_>) -> Settled {
     });
     let most = most.unwrap_or(limits::AGREE_MAX);
     let judged = run.history.borrow().judged.clone();
-    let keys = run.scenario.load.all_keys(&run.places());
+    let keys: Vec<_> = run.history.borrow().keys().into_iter().collect();
     let mut readers: Vec<_> = judged.iter().map(|place| Reader::new(run, *place)).collect();
     // Reading all keys may take seconds on a busy machine. So after a difference only the keys that differ are read,
     // until they agree; then all once more.
@@ -93,9 +89,10 @@ async fn read_regions(
 /// Returns the indexes of the keys at which regions differ.
 fn differing(run: &Run<'_>, held: &[Vec<Last>]) -> Vec<usize> {
     let history = run.history.borrow();
-    let may_lack = |last: &Last| last.found.is_none() && history.may_miss.contains(&last.region);
+    let may_lack = |last: &Last| last.found.is_none() && history.may_lack(last.region, last.key);
     let differs = |index: &usize| {
-        let present = held.iter().map(|lasts| &lasts[*index]).filter(|last| !may_lack(last));
+        let present =
+            held.iter().map(|lasts| &lasts[*index]).filter(|last| last.key.is_everywhere() && !may_lack(last));
         let mut values = present.map(|last| (&last.found, last.expires_ms));
         let one = values.next();
         one.is_some_and(|one| values.any(|other| other != one))
@@ -139,13 +136,12 @@ impl Reader {
     }
 
     async fn read_one(&mut self, key: Key) -> Result<Last, Failure> {
-        let name = key.to_string();
+        let name = key.name(&tag(key.number));
         // Expiry first: if a key expires between the two reads, the pair differs from that of every other region.
-        let expires = self.client.run(&name, &["PEXPIRETIME", &name]).await?.value;
-        let value = self.client.run(&name, &["GET", &name]).await?.value;
+        let expires = self.client.ask(key, &["PEXPIRETIME", &name]).await?.value;
+        let value = self.client.ask(key, &["GET", &name]).await?.value;
         let expires_ms = if let Value::Integer(ms) = expires { ms } else { -1 };
-        let found = if let Value::Bulk(bytes) = value { Some(found(&bytes)) } else { None };
         // This treats a missing key and one without expiry alike.
-        Ok(Last { region: self.region, key, found, expires_ms: expires_ms.max(-1) })
+        Ok(Last { region: self.region, replica: None, key, found: Found::of(&value), expires_ms: expires_ms.max(-1) })
     }
 }

@@ -30,8 +30,11 @@ pub(super) fn write(run: &Run<'_>, file: &Path, verdict: &Verdict, replay: &str)
     fs::write(dir.join("verdict.txt"), format!("{verdict}\nreplay: {replay}\n"))?;
     let mut trace = BufWriter::new(File::create(dir.join("trace.jsonl"))?);
     let history = run.history.borrow();
-    let History { regions, judged, may_miss, losses, skews, .. } = &*history;
-    let judge = json!({ "regions": regions, "judged": judged, "may_miss": may_miss, "losses": losses, "skews": skews });
+    let History { regions, judged, may_miss, evicted, forgotten, losses, skews, .. } = &*history;
+    let judge = json!({
+        "regions": regions, "judged": judged, "may_miss": may_miss, "evicted": evicted, "forgotten": forgotten,
+        "losses": losses, "skews": skews,
+    });
     writeln!(trace, "{}", json!({ "run": judge, "seed": run.seed }))?;
     for (at, event) in run.events.borrow().iter() {
         writeln!(trace, "{}", json!({ "at": at.as_secs_f64(), "event": event }))?;
@@ -39,7 +42,10 @@ pub(super) fn write(run: &Run<'_>, file: &Path, verdict: &Verdict, replay: &str)
     for operation in &history.operations {
         writeln!(trace, "{}", json!({ "operation": operation }))?;
     }
-    for last in &history.last {
+    for view in &history.views {
+        writeln!(trace, "{}", json!({ "view": view }))?;
+    }
+    for last in history.last.iter().chain(&history.on_replicas) {
         writeln!(trace, "{}", json!({ "last": last }))?;
     }
     trace.flush()

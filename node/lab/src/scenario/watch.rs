@@ -79,35 +79,43 @@ pub(super) fn is_well(run: &Run<'_>, snapshot: &Snapshot, region: RegionIndex) -
 }
 
 /// Records the regions that may lack keys, because they have evicted some, or forgotten some before all others had seen
-/// them.
+/// them. Nodes do not say in which slots they have forgotten, so that counts for all.
 async fn note_misses(run: &Run<'_>, snapshot: &Snapshot) {
     for place in run.places() {
         let index = usize::from(place.0);
-        if run.history.borrow().may_miss.contains(&place) {
-            continue;
+        let has_forgotten =
+            snapshot.nodes_of(run.plan, index).iter().flatten().any(|status| status.forgotten_early > 0);
+        let may_evict = run.scenario.regions[index].set.contains_key("memory.maxmemory")
+            && !run.history.borrow().evicted.contains(&place);
+        let has_evicted = may_evict && count(run, index, "meridian_evicted_total").await > 0;
+        let mut history = run.history.borrow_mut();
+        history.evicted.extend(has_evicted.then_some(place));
+        if has_forgotten && history.forgotten.is_empty() {
+            history.forgotten.extend(0..run.scenario.load.keys);
         }
-        let statuses = snapshot.nodes_of(run.plan, index).iter().flatten();
-        let has_forgotten = statuses.into_iter().any(|status| status.forgotten_early > 0);
-        if has_forgotten || evicts(run, index).await {
-            run.history.borrow_mut().may_miss.push(place);
+        if (has_forgotten || has_evicted) && !history.may_miss.contains(&place) {
+            history.may_miss.push(place);
         }
     }
 }
 
-/// Returns whether a region has evicted anything. Only regions with a memory limit are asked.
-async fn evicts(run: &Run<'_>, index: usize) -> bool {
-    if !run.scenario.regions[index].set.contains_key("memory.maxmemory") {
-        return false;
+/// Records how many new values the nodes of each region have refused.
+pub(super) async fn note_refusals(run: &Run<'_>) {
+    for place in run.places() {
+        let refused = count(run, place.0.into(), "meridian_refused_news_total").await;
+        run.history.borrow_mut().refused_news.insert(place, refused);
     }
+}
+
+/// Returns the sum of a counter over the nodes of a region that answer.
+async fn count(run: &Run<'_>, index: usize, name: &str) -> u64 {
+    let mut sum = 0.0;
     for node in &run.plan.regions[index].nodes {
         let metrics = look::read_text(node.admin, "/metrics").await.unwrap_or_default();
-        let evicted = metrics.lines().filter(|line| line.starts_with("meridian_evicted_total"));
         let count = |line: &str| line.rsplit(' ').next().and_then(|count| count.parse::<f64>().ok());
-        if evicted.filter_map(count).any(|count| count > 0.0) {
-            return true;
-        }
+        sum += metrics.lines().filter(|line| line.starts_with(name)).filter_map(count).sum::<f64>();
     }
-    false
+    sum as u64
 }
 
 /// Returns a line of progress.

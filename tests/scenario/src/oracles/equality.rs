@@ -15,7 +15,7 @@ use crate::{
 /// Reports every key whose final state differs between regions.
 pub fn judge(history: &History, order: &Order<'_>) -> Finding {
     let mut keys: BTreeMap<Key, Vec<&Last>> = BTreeMap::new();
-    for last in history.last.iter().filter(|last| history.judged.contains(&last.region)) {
+    for last in history.last.iter().filter(|last| last.key.is_everywhere() && history.judged.contains(&last.region)) {
         keys.entry(last.key).or_default().push(last);
     }
     let mut finding = Finding::default();
@@ -25,7 +25,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
         let held = |last: &Last| (last.found.clone(), last.expires_ms);
         let some = lasts.iter().find(present);
         let differs = |last: &&&Last| {
-            let is_missing = last.found.is_none() && history.may_miss.contains(&last.region);
+            let is_missing = last.found.is_none() && history.may_lack(last.region, key);
             some.is_some_and(|some| held(some) != held(last)) && !is_missing
         };
         if lasts.iter().any(|last| differs(&last)) {

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::Finding;
 use crate::{
-    history::{Action, History, Key, Kind, Operation},
+    history::{Action, History, Key, Operation},
     order::Order,
 };
 
@@ -68,7 +68,7 @@ fn fates<'a>(history: &'a History, order: &Order<'a>) -> Vec<(&'a Operation, Fat
         standing.entry(last.key).or_default().push(written);
     }
     let mut fates = Vec::new();
-    for (key, standing) in standing.iter().filter(|(key, _)| matches!(key.kind, Kind::Shared | Kind::Own(_))) {
+    for (key, standing) in standing.iter().filter(|(key, _)| key.is_register()) {
         let operations = by_key.get(key).map_or(&[][..], Vec::as_slice);
         // Operations that may have ended a write, the latest first, because it is the most likely one.
         let mut ends: Vec<_> = operations.iter().copied().filter(|operation| may_end(operation)).collect();
@@ -112,7 +112,7 @@ fn fate(
     if is_absent && ends.iter().any(|end| !order.is_before(end, write)) {
         return Fate::Ended;
     }
-    if is_absent && !history.may_miss.is_empty() {
+    if is_absent && (!history.may_miss.is_empty() || history.forgotten.contains(&write.key.number)) {
         return Fate::Evicted;
     }
     Fate::Vanished

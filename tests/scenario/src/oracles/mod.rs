@@ -17,17 +17,32 @@
 //! | [`equality`] | 4: when links are up and writes have stopped, regions hold the same data |
 //! | [`winner`] | 4: the greatest stamp wins |
 //! | [`ledger`] | 2, 4 and 6: every acknowledged write is accounted for |
+//! | [`bystanders`] | a miss needs a reason |
+//! | [`flushes`] | 5: a flush ends its database, and nothing else |
+//! | [`whole`] | a transaction or a script is seen whole |
+//! | [`waits`] | no wait says yes early |
+//! | [`sessions`] | a session that is extended all the time lives in every region |
+//! | [`fills`] | the old row never returns, and no value leaves its reach |
+//! | [`told`] | each change of a tracked key is announced; no new value is refused |
 
+pub mod bystanders;
 pub mod equality;
+pub mod fills;
 pub mod finality;
+pub mod flushes;
 pub mod ledger;
 pub mod monotone;
 pub mod own_writes;
+mod reasons;
 pub mod register;
+pub mod sessions;
 pub mod stale;
 mod sweep;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod told;
+pub mod waits;
+pub mod whole;
 pub mod winner;
 pub mod written;
 
@@ -41,8 +56,8 @@ use crate::{
 /// A result that is impossible if the promise was kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Violation {
-    /// The affected key.
-    pub key: Key,
+    /// The affected key or region.
+    pub about: String,
     /// A description, in one sentence.
     pub what: String,
     /// The operations that prove it.
@@ -71,13 +86,22 @@ pub struct Oracle {
 }
 
 /// All oracles.
-pub const ALL: [Oracle; 9] = [
+pub const ALL: [Oracle; 18] = [
     Oracle::of_reads("written", "every value read was really written", written::judge),
     Oracle::of_reads("monotone", "in a region no key goes back", monotone::judge),
     Oracle::of_reads("stale", "no read is older than what its region had seen", stale::judge),
     Oracle::of_reads("finality", "deleted, flushed and expired values do not return", finality::judge),
     Oracle::of_reads("own-writes", "a client that moves with a token reads its own writes", own_writes::judge),
     Oracle::of_reads("register", "a key of one region is linearizable", register::judge),
+    Oracle::of_reads("whole", "a change is seen whole", whole::judge),
+    Oracle::of_reads("waits", "no wait says yes early", waits::judge),
+    Oracle::of_reads("fills", "the old row never returns", fills::judge),
+    Oracle::of_reads("reach", "no value leaves its reach", fills::judge_reach),
+    Oracle::of_reads("tracking", "each change of a tracked key is announced", told::judge_tracking),
+    Oracle::of_writes("bystanders", "no key is gone without a reason", bystanders::judge),
+    Oracle::of_writes("flushes", "a flush ends its database and nothing else", flushes::judge),
+    Oracle::of_writes("sessions", "a session that is extended lives in every region", sessions::judge),
+    Oracle::of_writes("refusals", "no new value is refused", told::judge_refusals),
     Oracle::of_writes("equality", "at rest the regions hold the same data", equality::judge),
     Oracle::of_writes("winner", "the greatest stamp wins", winner::judge),
     Oracle::of_writes("ledger", "each acknowledged write is accounted for", ledger::judge),
@@ -109,7 +133,7 @@ impl Oracle {
 impl Finding {
     fn complain(&mut self, key: Key, what: String, operations: &[&Operation]) {
         let operations = operations.iter().map(|operation| (*operation).clone()).collect();
-        self.violations.push(Violation { key, what, operations });
+        self.violations.push(Violation { about: key.to_string(), what, operations });
     }
 }
 

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::Finding;
 use crate::{
-    history::{Action, Found, History, Key, Kind, Operation, Outcome, RegionIndex, ValueId},
+    history::{Action, Found, History, Key, Operation, Outcome, RegionIndex, ValueId},
     order::Order,
 };
 
@@ -30,7 +30,7 @@ pub fn judge(history: &History, _: &Order<'_>) -> Finding {
     let expiries: BTreeMap<ValueId, Duration> = expiring.collect();
     let mut finding = Finding::default();
     for ((region, key), sights) in groups {
-        if matches!(key.kind, Kind::Shared | Kind::Own(_)) {
+        if key.is_register() {
             finding.judged += sights.len();
             judge_one(history, region, sights, &expiries, &mut finding);
         }
@@ -82,8 +82,8 @@ fn judge_one(
             *first = operation;
         }
     }
-    let misses_excused = history.may_miss.contains(&region);
     for (value, (first, last)) in ends {
+        let misses_excused = history.may_lack(region, last.key);
         let start = sights.partition_point(|sight| sight.operation.called <= first.returned);
         let end = sights.partition_point(|sight| sight.operation.called < last.called);
         let has_expired = |other: &Observation<'_>| {

@@ -17,7 +17,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
     let mut finding = Finding::default();
     for read in &history.operations {
         let (Action::Follow(value), Some(found)) = (read.action, read.read()) else { continue };
-        let Some(own) = order.write(value) else { continue };
+        let Some(own) = order.write(value).filter(|own| own.key.is_register()) else { continue };
         let may_be_lost =
             |operation: &Operation| history.may_be_lost(operation.region, operation.called, operation.returned);
         if may_be_lost(own) || may_be_lost(read) {
@@ -29,7 +29,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
                 let what = "a client that moved read a value older than its own write";
                 finding.complain(read.key, what.to_owned(), &[written, own, read]);
             }
-            None if !history.may_miss.contains(&read.region) && !may_be_gone(history, order, own, read) => {
+            None if !history.may_lack(read.region, read.key) && !may_be_gone(order, own, read) => {
                 let what = "a client that moved did not find the key that it had written";
                 finding.complain(read.key, what.to_owned(), &[own, read]);
             }
@@ -40,17 +40,17 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
 }
 
 /// Returns whether another operation may have ended the value, or replaced it with one that has ended.
-fn may_be_gone(history: &History, order: &Order<'_>, own: &Operation, read: &Operation) -> bool {
+fn may_be_gone(order: &Order<'_>, own: &Operation, read: &Operation) -> bool {
     let ends = |other: &Operation| match other.action {
         Action::Delete | Action::Flush | Action::Expire(_) => true,
         Action::Set(_, ttl) => ttl.is_some(),
         _ => false,
     };
     let may_end = |other: &&Operation| {
-        let is_possible = other.key == own.key && other.may_be_done() && other.called <= read.returned;
+        let is_possible = other.may_be_done() && other.called <= read.returned;
         is_possible && ends(other) && !order.is_before(other, own)
     };
-    history.operations.iter().any(|other| may_end(&other))
+    order.operations(own.key).iter().any(may_end)
 }
 
 #[cfg(test)]

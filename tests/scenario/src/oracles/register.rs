@@ -4,12 +4,10 @@
 //! failed primary lost. So the history of such a key must be that of a register ([`linearizable`]), up to the first
 //! failure in its region. Where a region evicts, a key may be absent at any time, so there is nothing to judge.
 //!
-//! A region that forgets a stamp early raises the floor of its slot in all regions (promise 6). So a miss proves
-//! nothing after such a region has changed another key of the same slot.
+//! A region that forgets a stamp early raises the floor of its slot in all regions (promise 6). So a miss in
+//! that slot proves nothing.
 
 use std::{collections::BTreeMap, time::Duration};
-
-use node_core::slot::Slot;
 
 use super::Finding;
 use crate::{
@@ -29,20 +27,13 @@ pub fn judge(history: &History, _: &Order<'_>) -> Finding {
             keys.entry(operation.key).or_default().push(operation);
         }
     }
-    let mut forgettable: BTreeMap<Slot, Vec<&Operation>> = BTreeMap::new();
-    for operation in history.operations.iter().filter(|operation| history.may_miss.contains(&operation.region)) {
-        if matches!(operation.action, Action::Set(..) | Action::Delete) {
-            forgettable.entry(slot(operation.key)).or_default().push(operation);
-        }
-    }
     let mut finding = Finding::default();
     for (key, operations) in keys {
         let Kind::Own(region) = key.kind else { continue };
         let death = first_death(history, region);
-        let neighbours = forgettable.get(&slot(key)).into_iter().flatten();
-        let floor_from = neighbours.map(|operation| operation.called).min().unwrap_or(Duration::MAX);
         let is_miss = |operation: &Operation| matches!(operation.outcome, Outcome::Found(None) | Outcome::Was(false));
-        let judged = operations.iter().filter(|operation| !is_miss(operation) || operation.returned < floor_from);
+        let judged =
+            operations.iter().filter(|operation| !is_miss(operation) || !history.forgotten.contains(&key.number));
         let told: Vec<_> = judged.filter_map(|operation| told(operation, region, death)).collect();
         finding.judged += told.len();
         if !is_linearizable(&told) {
@@ -51,10 +42,6 @@ pub fn judge(history: &History, _: &Order<'_>) -> Finding {
         }
     }
     finding
-}
-
-fn slot(key: Key) -> Slot {
-    Slot::of(key.to_string().as_bytes())
 }
 
 /// Returns the first time at which a region may have lost a write.
@@ -91,9 +78,9 @@ fn number(ValueId { client, number }: ValueId) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{judge, slot};
+    use super::judge;
     use crate::{
-        history::{Action, Key, Kind, Loss, Outcome},
+        history::{Action, Loss, Outcome},
         oracles::testing::{HERE, HistoryBuilder, OWN, THERE, ms},
     };
 
@@ -113,14 +100,11 @@ mod tests {
 
     #[test]
     fn a_miss_is_excused_only_by_early_forgetting_in_the_same_slot() {
-        let shared = || (0..).map(|number| Key { kind: Kind::Shared, number });
-        for (is_same_slot, forgets, complaints) in [(true, true, 0), (true, false, 1), (false, true, 1)] {
+        for (number, complaints) in [(OWN.number, 0), (OWN.number + 1, 1)] {
             let mut scribe = scribe();
             scribe.set(HERE, 0..1, 1);
             scribe.read(HERE, 4..5, None);
-            scribe.key = shared().find(|key| (slot(*key) == slot(OWN)) == is_same_slot).unwrap();
-            scribe.note(THERE, 2..3, Action::Delete, Outcome::Was(false));
-            scribe.history.may_miss.extend(forgets.then_some(THERE));
+            scribe.history.forgotten.insert(number);
             assert_eq!(scribe.complaints(judge), complaints);
         }
     }

@@ -5,15 +5,18 @@ use std::{ops::Range, time::Duration};
 
 use super::Finding;
 use crate::{
-    history::{Action, ClientId, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId},
+    history::{
+        Action, ClientId, Flush, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId, View,
+    },
+    key::Prefix,
     order::Order,
 };
 
 pub(crate) const HERE: RegionIndex = RegionIndex(0);
 pub(crate) const THERE: RegionIndex = RegionIndex(1);
-pub(crate) const KEY: Key = Key { kind: Kind::Shared, number: 0 };
-pub(crate) const OWN: Key = Key { kind: Kind::Own(HERE), number: 0 };
-pub(crate) const COUNTER: Key = Key { kind: Kind::Counter, number: 0 };
+pub(crate) const KEY: Key = Key::new(Kind::Shared, 0);
+pub(crate) const OWN: Key = Key::new(Kind::Own(HERE), 0);
+pub(crate) const COUNTER: Key = Key::new(Kind::Counter, 0);
 
 /// Builds a history.
 #[derive(Debug)]
@@ -74,6 +77,32 @@ impl HistoryBuilder {
         self.note(region, times, Action::Get, Outcome::Found(found));
     }
 
+    /// Writes a bystander here, and makes it the key of what follows.
+    pub(crate) fn bystander(&mut self, prefix: Prefix, times: Range<u64>, number: u32) {
+        self.key = Key { prefix, ..Key::new(Kind::Bystander(value(number)), 0) };
+        self.history.bystanders.push(self.key);
+        self.set(HERE, times, number);
+    }
+
+    /// Flushes a database, and closes the history.
+    pub(crate) fn flush(&mut self, region: RegionIndex, times: Range<u64>, database: u8) {
+        let (client, called, returned) = (ClientId(1), ms(times.start), ms(times.end));
+        let (database, outcome) = (Some(database), Outcome::Done);
+        self.history.flushes.push(Flush { client, region, database, numbers: None, called, returned, outcome });
+        self.history.close();
+    }
+
+    /// Records what the other region showed of the key's set.
+    pub(crate) fn view(&mut self, at: u64, found: [Option<Found>; 4]) {
+        self.history.views.push(View { region: THERE, key: self.key.set()[0], at: ms(at), found: found.into() });
+    }
+
+    /// Records the final value of the key on a replica.
+    pub(crate) fn ends_on_replica(&mut self, region: RegionIndex, number: Option<u32>) {
+        let (replica, found) = (Some("2".to_owned()), number.map(|number| Found::Value(value(number))));
+        self.history.on_replicas.push(Last { region, replica, key: self.key, found, expires_ms: -1 });
+    }
+
     /// Returns how many violations an oracle finds in the history.
     pub(crate) fn complaints(&self, oracle: for<'a> fn(&'a History, &Order<'a>) -> Finding) -> usize {
         judge(oracle, &self.history).violations.len()
@@ -83,7 +112,7 @@ impl HistoryBuilder {
     pub(crate) fn ends(&mut self, numbers: [Option<u32>; 2]) {
         for (region, number) in [HERE, THERE].into_iter().zip(numbers) {
             let found = number.map(|number| Found::Value(value(number)));
-            self.history.last.push(Last { region, key: self.key, found, expires_ms: -1 });
+            self.history.last.push(Last { region, replica: None, key: self.key, found, expires_ms: -1 });
         }
     }
 }
@@ -105,6 +134,20 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.set(HERE, 66..67, 3);
     scribe.note(THERE, 68..140, Action::Follow(value(3)), Outcome::Found(Some(Found::Value(value(3)))));
     scribe.ends([Some(3), Some(3)]);
+    scribe.bystander(Prefix::Plain, 0..1, 21);
+    scribe.note(THERE, 70..71, Action::Confirm(value(21)), Outcome::Found(Some(Found::Value(value(21)))));
+    scribe.ends([Some(21), Some(21)]);
+    scribe.bystander(Prefix::Deletes, 0..1, 22);
+    scribe.ends([Some(22), None]);
+    scribe.key = Key::new(Kind::Session(HERE), 0);
+    scribe.set_for(HERE, 0..1, 23, 1_000);
+    scribe.ends([Some(23), Some(23)]);
+    scribe.key = Key::new(Kind::Account(HERE, 0), 0);
+    scribe.view(5, [Some(Found::Number(-1)), Some(Found::Number(1)), None, None]);
+    scribe.key = Key::new(Kind::Tracked(HERE), 0);
+    scribe.note(HERE, 0..1, Action::Track, Outcome::Was(true));
+    scribe.history.refused_news.insert(HERE, 0);
+    scribe.flush(THERE, 80..81, 1);
     scribe.key = OWN;
     scribe.set(HERE, 0..1, 11);
     scribe.read(HERE, 2..3, Some(11));

@@ -36,7 +36,7 @@ fn newest_by_region(history: &History) -> BTreeMap<Key, Vec<&Operation>> {
         let Operation { region, called, returned, .. } = **operation;
         let is_change = matches!(operation.action, Action::Set(..) | Action::Delete | Action::Flush);
         let stays = history.judged.contains(&region) && !history.may_be_lost(region, called, returned);
-        is_change && operation.is_done() && stays
+        is_change && operation.key.is_register() && operation.is_done() && stays
     };
     for operation in history.operations.iter().filter(is_rival) {
         let rivals = newest.entry(operation.key).or_default();

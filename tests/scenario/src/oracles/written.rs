@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::Finding;
 use crate::{
-    history::{Action, Found, History, Key, Operation, Outcome},
+    history::{Action, Found, History, Key, Kind, Operation, Outcome},
     order::Order,
 };
 
@@ -29,7 +29,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
             finding.complain(read.key, what, &shown);
         }
     }
-    for last in &history.last {
+    for last in history.last.iter().chain(&history.on_replicas) {
         let Some(found) = &last.found else { continue };
         finding.judged += 1;
         if let Some((what, written)) = complaint(order, &counted, last.key, found, Duration::MAX) {
@@ -60,15 +60,20 @@ fn complaint<'a>(
     by: Duration,
 ) -> Option<(String, Option<&'a Operation>)> {
     if let Found::Number(number) = found {
+        if matches!(key.kind, Kind::Account(..)) {
+            return None;
+        }
         let times = counted.get(&key).map_or(&[][..], Vec::as_slice);
-        let most = times.partition_point(|called| *called <= by) as u64;
+        let most = times.partition_point(|called| *called <= by) as i64;
         let what = format!("the counter is {number}, but INCR was called {most} times");
         return (!(1..=most).contains(number)).then_some((what, None));
     }
     let Some(written) = order.write_of(found) else { return Some((format!("no client has written {found}"), None)) };
     let what = match written {
         _ if written.key != key => format!("{found} was written to {}", written.key),
-        _ if !written.may_be_done() => format!("{found} was refused, but is there"),
+        _ if !written.may_be_done() || written.outcome == Outcome::Was(false) => {
+            format!("{found} was refused, but is there")
+        }
         _ if written.called > by => format!("{found} was read before it was written"),
         _ => return None,
     };

@@ -29,7 +29,7 @@ impl Region {
             // There is no leader where nothing has to be agreed on.
             What::Leadership if self.make.is_single => return,
             What::Tick => {
-                let process = &self.processes[index];
+                let process = &mut self.processes[index];
                 process.keep_house(process.clock.at(self.now));
                 self.report(index);
                 let run = process_run(self, index);
@@ -65,7 +65,7 @@ impl Region {
             What::Pump(connection) => self.pump(index, connection),
             What::HandOver(to) => self.hand_over(index, to),
             What::Request(request) => self.request(index, request),
-            What::Turn(turn) => self.turn(index, &turn),
+            What::Turn(turn) => self.turn(index, *turn),
             What::Wait { client, attempt, stamp, until } => self.wait(index, client, attempt, stamp, until),
         }
         if governs {

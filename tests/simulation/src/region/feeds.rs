@@ -11,7 +11,7 @@ use node_core::{
         feeds::{Change, Inflow, Need, Outflow, Target},
     },
     slot::{SlotRange, SlotSet},
-    store::{Feed, FeedItem, Seen, SeenTable},
+    store::{Changes, Feed, FeedItem, Seen, SeenTable},
 };
 use rand::RngExt;
 
@@ -271,21 +271,30 @@ impl Region {
     fn apply(&mut self, pid: ProcessId, connection: u64, parcels: &[Parcel], saw: &Seen, settled: Option<Settled>) {
         let process = &mut self.processes[pid.0];
         let now = process.clock.at(self.now);
-        let Some(Sink { from, inflow }) = process.sinks.get_mut(&connection) else { return };
+        let Some(Sink { from, mut inflow }) = process.sinks.remove(&connection) else { return };
         if inflow.is_replaced(host!(process)) {
-            return self.refuse(pid, connection);
+            return self.transmit(pid, from, connection, Frame::Refused);
         }
         inflow.handle_report(&process.store, saw);
-        let loses = inflow.purpose == Purpose::Follow && self.broken == Some(Broken::ReplicaLosesRecords);
+        let loses = match inflow.purpose {
+            Purpose::Follow => self.broken == Some(Broken::ReplicaLosesRecords),
+            Purpose::Move(_) => self.broken == Some(Broken::MoveLosesRecords),
+            _ => false,
+        };
+        let mut changes = Changes::default();
+        let mut take = |change: &[FeedItem<'_>]| {
+            inflow.intake.take_change(&process.store, change, saw, now).map(|()| process.view_after(change, now))
+        };
         for parcel in parcels {
             if !(loses && matches!(parcel, Parcel::Record { .. }) && self.random.random_ratio(1, 10)) {
-                inflow.intake.take(&process.store, &parcel.item(), saw, now).expect("the heap has room");
+                changes.add(&process.store, parcel.item(), &mut take).expect("the heap has room");
             }
         }
+        changes.end(&process.store, take).expect("the heap has room");
         if parcels.iter().any(|parcel| matches!(parcel, Parcel::Watermark { .. })) {
             inflow.handle_watermark(&process.store, host!(process));
         }
-        let from = *from;
+        process.sinks.insert(connection, Sink { from, inflow });
         self.transmit(pid, from, connection, Frame::Applied(settled));
     }
 

@@ -163,6 +163,7 @@ impl Region {
 
     /// Drops the slots of other shards, and records that a map was carried out.
     pub(crate) fn drop_slots(&mut self, index: usize, id: WorkId, slots: &SlotSet, map: Arc<ClusterMap>) {
+        self.count_reasons(index);
         let process = &mut self.processes[index];
         process.store.clear_slots(slots);
         process.carried = map;

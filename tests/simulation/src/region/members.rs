@@ -44,7 +44,12 @@ impl Process {
 impl Region {
     /// Returns whether another region exists, according to the newest map.
     pub(crate) fn knows(&self, other: RegionId) -> bool {
-        peers(&self.make.peers, self.raft.map().regions()).iter().any(|peer| peer.id == other)
+        let newest = Some(self.raft.newest());
+        if self.known.get().0 != newest {
+            let peers = peers(&self.make.peers, self.raft.map().regions());
+            self.known.set((newest, peers.iter().fold(0, |known, peer| known | 1 << peer.id.number())));
+        }
+        self.known.get().1 & 1 << other.number() != 0
     }
 
     /// Adds or removes another region, as an operator would. The caller has to check whether the change was applied.

@@ -22,11 +22,12 @@ macro_rules! note {
     };
 }
 
+mod bystanders;
 mod clients;
+mod commands;
 mod control;
 mod events;
 mod feeds;
-mod flush;
 mod load;
 mod member;
 mod members;
@@ -35,41 +36,45 @@ mod orders;
 mod primaries;
 mod process;
 mod raft;
+mod reasons;
 mod register;
 mod single;
 mod unrest;
+mod waits;
 mod weather;
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
-use clock::{Offset, RegionId, Stamp, State, Time};
+use clock::{Offset, RegionId, State, Time};
 use node_core::{
     cluster::{Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run, Shard, ShardId},
     slot::{Slot, SlotRange, SlotSet},
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
-use scenario::history::Key;
+use scenario::load::{Failure, Reply};
 
-pub(crate) use self::{
-    clients::CLIENTS,
-    load::{Load, RemoteRead, Written},
-    process::{Clock, DRIFT_MAX, Process, START_MS, place},
-    weather::PossibleLoss,
-};
 use self::{
-    clients::Client,
+    clients::{CLIENTS, Client},
     events::{Asked, Event, What},
     feeds::Frame,
     primaries::may_change_primary,
     raft::{ProcessId, Raft},
+    reasons::Reasons,
     register::History,
     unrest::DISTURB_MS,
     weather::FAULT_MS,
+};
+pub(crate) use self::{
+    commands::Written,
+    load::Load,
+    process::{Clock, DRIFT_MAX, Process, START_MS, place},
+    weather::PossibleLoss,
 };
 use crate::{Broken, agenda::Agenda};
 
@@ -104,8 +109,6 @@ pub(crate) struct Make {
     pub(crate) max_memory: Option<usize>,
     /// Whether any region of the world evicts, or forgets stamps early. What it forgets, other regions may drop.
     pub(crate) may_miss: bool,
-    /// Whether clients sometimes run FLUSHALL.
-    pub(crate) flushes: bool,
     /// Whether the region is a single node without a cluster map, which begins its lives by itself.
     pub(crate) is_single: bool,
     /// A factor for the pauses of clients, the operator and faults.
@@ -126,16 +129,15 @@ pub struct Region {
     pub(crate) clients: Vec<Client>,
     pub(crate) load: Load,
     pub(crate) history: History,
-    /// Finished operations; only in a region of a world.
-    pub(crate) operations: Vec<scenario::history::Operation>,
-    /// Writes that the world has not processed yet; only in a region of a world.
-    pub(crate) written: Vec<Written>,
+    /// Replies that the world has not passed to its clients yet.
+    pub(crate) replies: Vec<(usize, Result<Reply, Failure>)>,
+    /// Writes that the world has not processed yet, with the index of their node.
+    pub(crate) written: Vec<(usize, Written)>,
+    pub(crate) reasons: Reasons,
+    /// How many copies of bystanders a single region has judged.
+    bystanders: usize,
     /// Nodes that have answered a client, with the slot, until the world has checked them.
     pub(crate) answered_by: Vec<(usize, Slot)>,
-    /// The keys that a flush affects, until its client is answered.
-    flushed: BTreeMap<Stamp, Vec<Key>>,
-    /// Clients that move to another region.
-    pub(crate) errands: Vec<RemoteRead>,
     /// Whether the other regions were told to remove this one.
     pub(crate) is_removed: bool,
     /// Possible losses through faults, and whether each fault has ended.
@@ -178,6 +180,8 @@ pub struct Region {
     runs: u64,
     /// Events for stopped processes, in order.
     waiting: Vec<(usize, Event)>,
+    /// The index of a map, and the other regions by that map, as bits.
+    known: Cell<(Option<usize>, u64)>,
     /// Whether faults are suspended.
     pub(crate) are_faults_suspended: bool,
     /// The disk contents of a region without a cluster map, once it has run.
@@ -216,7 +220,6 @@ impl Region {
             tombstone_budget: None,
             max_memory: None,
             may_miss: false,
-            flushes: false,
             is_single: false,
             pace: 1,
         };
@@ -225,7 +228,8 @@ impl Region {
 
     /// Creates a region with these parameters.
     pub(crate) fn new(make: Make, random: Pcg64Mcg) -> Self {
-        let Make { shards, replicas, lease, load, is_stormy, broken, offset_max, .. } = make;
+        let Make { shards, replicas, lease, is_stormy, broken, offset_max, .. } = make;
+        let (load, is_traced) = (make.load.clone(), make.load.is_of_registers());
         let nodes: Vec<_> =
             (0..shards * (replicas + 1)).map(|index| founder(index, Run(u64::from(index) + 1))).collect();
         let map = founded(make.id, &nodes, (shards, replicas), load.slots());
@@ -240,17 +244,17 @@ impl Region {
             clients: (0..CLIENTS).map(|_| Client::default()).collect(),
             load,
             history: History::default(),
-            operations: Vec::new(),
+            replies: Vec::new(),
+            reasons: Reasons::default(),
+            bystanders: 0,
             written: Vec::new(),
             answered_by: Vec::new(),
-            flushed: BTreeMap::new(),
-            errands: Vec::new(),
             is_removed: false,
             injuries: Vec::new(),
             has_news: Arc::new(AtomicBool::new(false)),
             has_changed: true,
             trace: Vec::new(),
-            is_traced: load == Load::Registers,
+            is_traced,
             connections: 0,
             faults: 0,
             values: 0,
@@ -271,6 +275,7 @@ impl Region {
             runs: nodes.len() as u64,
             waiting: Vec::new(),
             are_faults_suspended: false,
+            known: Cell::default(),
             disk: None,
             random,
         };
@@ -294,6 +299,8 @@ impl Region {
     /// What is wrong.
     pub fn run(&mut self) -> Result<(), String> {
         self.rest()?;
+        let written = self.place_bystanders()?;
+        (0..CLIENTS).for_each(|client| self.after_ms(50, Event::Ask(client)));
         self.set_to_work();
         // Each fault takes two nodes here, one after the other.
         self.pass(if self.loses_replicas { TIME * 2 } else { TIME })?;
@@ -303,6 +310,7 @@ impl Region {
         self.is_over = true;
         self.pass(Duration::from_millis(700))?;
         self.history.check(self.is_stormy)?;
+        self.bystanders = self.check_bystanders(written)?;
         if self.is_restless {
             self.restart_all();
             self.rest()?;
@@ -325,14 +333,18 @@ impl Region {
         self.history.len()
     }
 
+    /// Returns how many copies of bystanders were judged.
+    pub const fn bystanders(&self) -> usize {
+        self.bystanders
+    }
+
     /// Returns how many faults have happened.
     pub const fn faults(&self) -> u64 {
         self.faults
     }
 
-    /// Starts the clients, the operator and the faults.
+    /// Starts the operator and the faults.
     pub(crate) fn set_to_work(&mut self) {
-        (0..CLIENTS).for_each(|client| self.after_ms(50, Event::Ask(client)));
         self.after_ms(ORDER_MS * self.make.pace, Event::Operate);
         if self.is_stormy && !self.loses_replicas {
             self.after_ms(FAULT_MS * self.make.pace, Event::Fault);

@@ -14,7 +14,8 @@ use rand::{
 use super::{Load, Region, What, clients::KEYS};
 
 /// How many slots are moved at once, at most.
-const SLOTS_MOVED: usize = 8;
+const SLOTS_MOVED: usize = 5;
+
 impl Region {
     /// Runs a command of the operator: a hand-over, or a move of the slots of some keys.
     pub(crate) fn operate(&mut self) {
@@ -36,6 +37,19 @@ impl Region {
         }
     }
 
+    /// Starts to move half the slots of one shard to another, as a rebalance does.
+    pub(crate) fn rebalance(&mut self) {
+        let map = self.raft.map().clone();
+        let mut shards: Vec<_> = self.shards().map(|(id, _)| id).collect();
+        shards.sort_by_key(|id| map.slots(*id).len());
+        let [to, .., from] = shards[..] else { return };
+        let slots = map.slots(from);
+        let slots: SlotSet = slots.iter().filter(|slot| map.target(*slot).is_none() && self.random.random()).collect();
+        if !slots.is_empty() {
+            self.append(None, MapCommand::Move { slots, to });
+        }
+    }
+
     /// Starts to move the slot of one key between two shards, if there is such a slot.
     fn begin_move_of_key(&mut self, from: ShardId, to: ShardId) {
         let map = self.raft.map().clone();
@@ -54,7 +68,7 @@ impl Region {
                 let keys = self.random.random_range(1..=2);
                 KEYS.sample(&mut self.random, keys).map(|key| Slot::of(key)).collect()
             }
-            Load::Kinds { .. } => self.slots_of_one_shard(&map),
+            Load::Mixed { .. } => self.slots_of_one_shard(&map),
         };
         let owners: BTreeSet<_> = slots.iter().map(|slot| map.owner(slot)).collect();
         if owners.len() == 1 && slots.iter().all(|slot| map.target(slot).is_none()) {

@@ -7,12 +7,12 @@
 
 use node_core::{cluster::Run, slot::Slot};
 
-use super::{Load, Region, What, clients::KEYS};
+use super::{Region, What, clients::KEYS};
 
 impl Region {
     /// Checks the effect of an event at a node.
     pub(super) fn check_primaries(&mut self) {
-        if self.load == Load::Registers && self.wrong.is_none() {
+        if self.load.is_of_registers() && self.wrong.is_none() {
             self.wrong = self.two_primaries().or_else(|| self.early_promotion());
         }
         self.maps_checked = self.raft.newest();
@@ -26,7 +26,7 @@ impl Region {
         let Some(term) = process.controller.term().filter(|_| process.is_up && !process.is_stopped) else { return };
         // No primary has this run, so nothing is granted.
         let reply = process.controller.answer(local, term, process.node.id, Run(0));
-        if self.load == Load::Registers && reply.is_some_and(|reply| reply.epoch < known) {
+        if self.load.is_of_registers() && reply.is_some_and(|reply| reply.epoch < known) {
             self.wrong.get_or_insert_with(|| format!("{index} has replied by a map from before {known:?}"));
         }
     }

@@ -19,15 +19,16 @@ use node_core::{
         MemberOptions, Peer, Progress, Regions, Route, Routing, SlotOverride,
         member::{RequestId, WorkId},
     },
+    resp::Value,
     slot::Slot,
-    store::{Expiry, Store, StoreOptions},
+    store::{Counters, EvictionPolicy, Prefixes, Store, StoreOptions},
 };
 
 use super::{
-    Make,
+    Load, Make,
     clients::{Command, Outcome, Request},
+    commands::{Parsed, Written},
     feeds::{Sink, Source},
-    load::Wrote,
     member::HOLD_BUDGET,
     members::peers,
     raft::ProcessId,
@@ -41,6 +42,8 @@ pub(crate) const HOLD_MAX: Duration = Duration::from_millis(100);
 /// How far two clocks may differ.
 pub(crate) const DRIFT_MAX: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(3);
+/// The pause between two sweeps for expired values. Each visits all slots.
+const SWEEP_EVERY: Duration = Duration::from_secs(2);
 const STRIPES: usize = 2;
 const HASH_SEED: u64 = 7;
 /// The start time of all worlds, in milliseconds since the Unix epoch.
@@ -92,8 +95,13 @@ pub(crate) struct Process {
     pub(crate) has_news: Arc<AtomicBool>,
     /// The clock mark on the disk; only in a region without a cluster map.
     pub(super) marks: Option<HighWater>,
-    /// The write of the last request.
-    pub(super) wrote: Option<Wrote>,
+    /// The writes of the last request.
+    pub(super) wrote: Vec<Written>,
+    /// The counters and the frontier when the region last looked at them.
+    pub(super) counted: (Counters, Time),
+    /// The local time of the next sweep.
+    sweep_at: Duration,
+    pub(super) load: Load,
     pub(crate) broken: Option<Broken>,
 }
 
@@ -186,7 +194,10 @@ impl Process {
             speaks: None,
             has_news,
             marks: None,
-            wrote: None,
+            wrote: Vec::new(),
+            counted: (Counters::default(), Time::ZERO),
+            sweep_at: Duration::ZERO,
+            load: make.load.clone(),
             broken: make.broken,
         }
     }
@@ -209,13 +220,27 @@ impl Process {
     }
 
     /// Does periodic work: updates what may be forgotten, and forgets it.
-    pub(crate) fn keep_house(&self, now: Now) {
+    pub(crate) fn keep_house(&mut self, now: Now) {
         let least = self.followers.least().unwrap_or(Time::MAX);
         self.store.settings().set_frontier_limit(least);
         if self.progress.serving().is_some() {
             self.store.advance_frontier(now);
+            if self.broken == Some(Broken::FrontierRunsAhead) {
+                self.store.settings().set_frontier(now.wall);
+            }
         }
-        (0..self.store.stripes()).for_each(|index| _ = self.store.lock(index).collect(100));
+        let sweeps = now.monotonic >= self.sweep_at;
+        if sweeps {
+            self.sweep_at = now.monotonic + SWEEP_EVERY;
+        }
+        for index in 0..self.store.stripes() {
+            let mut stripe = self.store.lock(index);
+            if sweeps {
+                stripe.sweep(now.wall, usize::MAX);
+            }
+            stripe.tend_fills(now.wall);
+            stripe.collect(100);
+        }
     }
 
     /// Begins to handle a request.
@@ -228,24 +253,24 @@ impl Process {
         let Turn { request, routing, leased, now } = turn;
         let writes = request.command.writes();
         let waited = request.held_since.is_some_and(|since| now.monotonic.saturating_sub(since) >= HOLD_MAX);
-        let access = Access { writes, leased: *leased, waited, ..Access::default() };
-        if request.command == Command::Flush {
-            let outcome = self.flush(turn, access);
-            if let Outcome::Flushed(stamp) = outcome {
-                self.wrote = Some(Wrote::All(stamp));
-            }
-            let is_lost = matches!(outcome, Outcome::Flushed(_)) && !self.has_lease(end);
-            return if is_lost { Outcome::Lost } else { outcome };
+        let readonly_session = request.command.route() == scenario::load::Route::AnyCopy;
+        let access = Access { writes, readonly_session, leased: *leased, waited, ..Access::default() };
+        let parsed = if let Command::Load(parsed) = &request.command { Some(&**parsed) } else { None };
+        if let Some((command, args)) = parsed.map(|parsed| &parsed.commands[0])
+            && let Some(outcome) = self.wait_for_regions((command.id, args.as_args()), request.waiting, *now)
+        {
+            return outcome;
         }
-        let slot = Slot::of(request.key);
-        match self.decide(routing, slot, access) {
+        let is_flush = parsed.is_some_and(|parsed| parsed.request.is_flush());
+        match if is_flush { routing.route_keyless(access) } else { self.decide(routing, Slot::of(request.key), access) }
+        {
             Route::Here => {}
             Route::Hold => return Outcome::Held(now.monotonic),
             Route::Moved(to) => return Outcome::Elsewhere(place(to)),
             Route::TryAgain | Route::Unserved | Route::Down | Route::ReadOnly => return Outcome::Refused,
         }
-        if writes && self.store.make_room(now.wall).is_err() {
-            return Outcome::Refused;
+        if parsed.is_some_and(Parsed::needs_memory) && self.store.make_room(now.wall).is_err() {
+            return Outcome::Replied(Value::Error(b"OOM".to_vec()), None);
         }
         let outcome = self.execute(request, *now);
         if writes && !self.has_lease(end) { Outcome::Lost } else { outcome }
@@ -284,52 +309,26 @@ impl Process {
     }
 
     fn execute(&mut self, request: &Request, now: Now) -> Outcome {
+        if let Command::Load(parsed) = &request.command {
+            return Outcome::Replied(self.run_commands(parsed, now), parsed.request.is_flush().then(|| self.owned()));
+        }
         let (store, key) = (&self.store, request.key);
         let at = store.address(key);
         let mut stripe = store.lock(store.stripe_of(at.slot));
-        let found = stripe.read(at, key, now.wall).map(|found| (number(found.value), found.stamp));
-        let value = found.map(|(value, _)| value);
-        let expiry = |ttl: Duration| Expiry::at_unix_ms(now.wall.after(ttl).unix_ms());
-        let mut put = |value: u64, expiry: Option<Expiry>| {
-            stripe.write(at, key, value.to_string().as_bytes(), expiry, now.wall).expect("the heap has room")
+        let value = stripe.read(at, key, now.wall).map(|found| number(found.value));
+        let mut put = |value: u64| {
+            let stamp = stripe.write(at, key, value.to_string().as_bytes(), None, now.wall);
+            Outcome::Written(value, stamp.expect("the heap has room"))
         };
-        let outcome = match request.command {
-            Command::Get => Outcome::Read(value),
-            Command::Follow(_, Stamp { time, origin }) => {
-                let waits = self.broken != Some(Broken::AwaitsNothing);
-                let finish_feed = !waits || origin == store.origin() || stripe.seen().at(at.slot, origin) >= time;
-                if finish_feed { Outcome::Read(value) } else { Outcome::NotYet }
+        match request.command {
+            Command::Set(value) => put(value),
+            Command::Increment => put(value.unwrap_or(0) + 1),
+            Command::Delete => {
+                stripe.delete(at, key, now.wall).expect("the heap has room");
+                Outcome::Changed(value.is_some(), Stamp { time: stripe.watermark(Time::ZERO), origin: store.origin() })
             }
-            Command::Set(value) => Outcome::Written(value, put(value, None)),
-            Command::SetFor(value, ttl) => Outcome::Written(value, put(value, Some(expiry(ttl)))),
-            Command::Increment => {
-                let next = value.unwrap_or(0) + 1;
-                Outcome::Written(next, put(next, None))
-            }
-            Command::Delete | Command::Expire(_) => {
-                match request.command {
-                    Command::Expire(ttl) => stripe.set_expiry(at, key, Some(expiry(ttl)), now.wall),
-                    _ => stripe.delete(at, key, now.wall),
-                }
-                .expect("the heap has room");
-                let stamp = Stamp { time: stripe.watermark(Time::ZERO), origin: store.origin() };
-                Outcome::Changed(value.is_some(), stamp)
-            }
-            Command::Flush => unreachable!("a flush has no key"),
-        };
-        drop(stripe);
-        let stamped = |stamp: Stamp| match self.broken {
-            Some(Broken::StampsByTheWall) => Stamp { time: now.wall, ..stamp },
-            _ => stamp,
-        };
-        self.wrote = match outcome {
-            Outcome::Written(value, stamp) => Some(Wrote::One { key, stamp: stamped(stamp), value: Some(value) }),
-            Outcome::Changed(_, stamp) if request.command == Command::Delete => {
-                Some(Wrote::One { key, stamp: stamped(stamp), value: None })
-            }
-            _ => None,
-        };
-        outcome
+            Command::Get | Command::Load(_) => Outcome::Read(value),
+        }
     }
 
     /// Returns whether the process would accept a write in a slot at this local time.
@@ -357,6 +356,12 @@ fn store(make: &Make) -> Store {
         hash_seed: HASH_SEED,
     });
     make.tombstone_budget.into_iter().for_each(|bytes| store.settings().set_tombstone_budget(bytes));
+    make.max_memory.into_iter().for_each(|_| store.settings().set_policy(EvictionPolicy::AllKeysLru));
+    if let Load::Mixed { journal, .. } = &make.load
+        && make.broken != Some(Broken::IgnoresReach)
+    {
+        store.set_prefixes(Prefixes { rules: journal.load.rules().into_iter().collect(), checksum: 0 });
+    }
     store
 }
 

@@ -42,7 +42,7 @@ impl Region {
 
     /// Does the periodic work of the node.
     pub(super) fn keep_house_alone(&mut self) {
-        let process = &self.processes[0];
+        let process = &mut self.processes[0];
         process.keep_house(process.clock.at(self.now));
         let store = &process.store;
         let reached = (0..store.stripes()).map(|index| store.lock(index).issued()).max().unwrap_or(Time::ZERO);

@@ -195,6 +195,7 @@ impl Region {
         self.silent.remove(&index);
         self.cut_off = self.cut_off.filter(|(one, _)| *one != index);
         if !self.processes[index].is_up {
+            self.count_reasons(index);
             self.runs += 1;
             let (node, clock) = (founder(index as u16, Run(self.runs)), self.processes[index].clock);
             self.processes[index] = Process::new(node, clock, &self.make, &self.has_news, self.now);

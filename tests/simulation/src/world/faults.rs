@@ -15,6 +15,8 @@ use super::{Event, NAMES, World};
 pub(super) const EVERY: Duration = Duration::from_millis(400);
 /// The rate of a slow line, in kbit/s. A stream without writes needs about this much for itself.
 const SLOW_KBIT: std::ops::Range<u32> = 16..200;
+/// The length of a long cut, in milliseconds: sessions expire behind it, and are dropped. Only slow worlds last that long.
+const LONG_CUT_MS: std::ops::Range<u64> = 16_000..22_000;
 /// How far clocks jump ahead, in milliseconds.
 const AHEAD_MS: std::ops::Range<u64> = 300..2_000;
 /// The greatest jump of a clock.
@@ -54,7 +56,9 @@ impl World {
         let from = self.random.random_range(0..count);
         let to = (from + self.random.random_range(1..count)) % count;
         let gateway = self.random.random_range(0..self.gateways.len());
+        let is_long_cut = self.options.pace() > 1 && self.now < EVERY * 2 * self.options.pace() && self.random.random();
         let fault = match self.random.random_range(0..12) {
+            _ if is_long_cut => Fault::Isolated(from),
             0..2 => Fault::Cut(from, to),
             2..4 => Fault::Reset(from, to),
             4..5 => Fault::Isolated(from),
@@ -67,10 +71,17 @@ impl World {
             _ => Fault::Clocks(from),
         };
         let long = self.random.random_ratio(1, 3);
-        let length = self.random.random_range(if long { 800..2_500 } else { 20..400 });
+        let length = self.random.random_range(match fault {
+            _ if is_long_cut => LONG_CUT_MS,
+            _ if long => 800..2_500,
+            _ => 20..400,
+        });
         self.faults += 1;
         self.note(|| format!("{fault:?} for {length} ms"));
         self.strike(fault);
+        if long && matches!(fault, Fault::Cut(..) | Fault::Reset(..) | Fault::Isolated(_)) {
+            self.after(Duration::from_millis(length / 3), Event::Rebalance(from));
+        }
         self.after(Duration::from_millis(length), Event::Mend(fault));
     }
 

@@ -12,7 +12,10 @@ use geo_link_core::{
         Refusal, Sink, StreamEnd,
     },
 };
-use node_core::{cluster::Run, store::FeedItem};
+use node_core::{
+    cluster::Run,
+    store::{Changes, FeedItem},
+};
 
 use super::{
     EndId, Event, LOCAL, NAMES, TIMEOUT, World,
@@ -26,7 +29,7 @@ use crate::{
     region::{DRIFT_MAX, Process},
 };
 
-/// One of this many records is applied twice.
+/// One of this many changes is applied twice.
 const REPLAYED: u64 = 16;
 /// How soon a gateway tries again to connect to a process that hangs.
 const AGAIN: Duration = Duration::from_millis(20);
@@ -311,31 +314,24 @@ impl Sink for Owner<'_> {
         receiver: &mut Receiver,
         now: Now,
     ) -> Result<(), StreamEnd> {
-        let (store, links, part) = (&self.process.store, &mut self.inbound.links, &mut *self.part);
-        if part.stream.owned_slots_changed(store) {
+        let store = &self.process.store;
+        if self.part.stream.owned_slots_changed(store) {
             return Err(StreamEnd::Moved);
         }
-        let Some(id) = part.stream.id() else { return Ok(()) };
-        let matrix = store.matrix();
+        let Some(id) = self.part.stream.id() else { return Ok(()) };
+        let (matrix, mut changes) = (store.matrix(), Changes::default());
         for item in items {
+            let part = &mut *self.part;
             let item = part.stream.vet(receiver, store, &matrix, item.map_err(Malformed::from)?)?;
             part.taken += 1;
-            let is_record = matches!(item, FeedItem::Record { .. });
-            let times = if is_record && part.taken.is_multiple_of(REPLAYED) { 2 } else { 1 };
-            for _ in 0..times {
-                if !distort(part.broken, part.taken, store, &item, now) {
-                    let mut claim = part.stream.take(receiver, store, &item, now).expect("the heap has room");
-                    if let Some(claim) = &mut claim {
-                        distort_claim(part.broken, &matrix, id.origin, claim);
-                        links.claimed(store, id, claim);
-                    }
-                }
-            }
             if let Some(heard) = &mut part.heard {
                 heard.note(&item, receiver.sender_seen());
             }
+            if !distort(part.broken, part.taken, store, &item, now) {
+                changes.add(store, item, |change| self.take(receiver, id, change, now))?;
+            }
         }
-        Ok(())
+        changes.end(store, |change| self.take(receiver, id, change, now))
     }
 
     fn applied(&mut self, applied: Applied) {
@@ -361,6 +357,20 @@ impl Sink for Owner<'_> {
 }
 
 impl Owner<'_> {
+    /// Applies one change, sometimes twice.
+    fn take(&mut self, receiver: &Receiver, id: LinkId, change: &[FeedItem<'_>], now: Now) -> Result<(), StreamEnd> {
+        let (store, part) = (&self.process.store, &mut *self.part);
+        let is_repeated = matches!(change, [FeedItem::Record { .. }, ..]) && part.taken.is_multiple_of(REPLAYED);
+        for _ in 0..=usize::from(is_repeated) {
+            if let Some(mut claim) = part.stream.take_change(receiver, store, change, now)? {
+                distort_claim(part.broken, &store.matrix(), id.origin, &mut claim);
+                self.inbound.links.claimed(store, id, &claim);
+            }
+        }
+        self.process.view_after(change, now);
+        Ok(())
+    }
+
     /// Admits or refuses a sender after its greeting.
     fn admit(&mut self, hello: &Hello, receiver: &mut Receiver, now: Now) {
         let (store, part) = (&self.process.store, &mut *self.part);

@@ -12,9 +12,13 @@ const LOST: u64 = 10;
 
 /// If a rule is broken, treats an item wrongly instead of applying it. Returns whether it did.
 pub(super) fn distort(broken: Option<Broken>, taken: u64, store: &Store, item: &FeedItem<'_>, now: Now) -> bool {
+    if broken.is_none() {
+        return false;
+    }
     let (slot, record) = match item {
         FeedItem::Record { slot, record } => (slot, record),
         FeedItem::Flush { .. } => return broken == Some(Broken::FlushStaysHome),
+        FeedItem::Part { .. } => return broken == Some(Broken::LosesExpiries),
         FeedItem::Watermark { .. } if broken == Some(Broken::WatermarkOfAll) => {
             return Intake::default().take(store, item, &Seen::new(), now).is_ok();
         }

@@ -15,6 +15,7 @@
 //! faults     faults between regions
 //! replays    records and batches that arrive twice
 //! members    regions that are added and removed
+//! workers    the clients of the shared load
 //! misrule    rules that are broken on purpose
 //! verdict    the final state, and the judgement of the oracles
 //! ```
@@ -35,9 +36,11 @@ mod outgoing;
 mod replays;
 mod verdict;
 mod wires;
+mod workers;
 
 use std::{
     collections::BTreeMap,
+    rc::Rc,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -47,7 +50,7 @@ use geo_link_core::link::{BranchId, Owners, SplitOptions};
 use node_core::store::Forgetting;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
-use scenario::history::{Operation, RegionIndex};
+use scenario::history::RegionIndex;
 use sim_wan::model::{Bounds, ConnectionId, Delay, Direction, Event as Carried, Frame, LineId, LineSettings, Network};
 
 pub use self::verdict::Verdict;
@@ -60,12 +63,14 @@ use self::{
     outgoing::Outgoing,
     replays::Replays,
     wires::Wire,
+    workers::{Workers, draw_load},
 };
 use crate::{
     Broken,
     agenda::Agenda,
+    journal::Journal,
     names::REGIONS_MAX,
-    region::{CLIENTS, Load, Make, Region},
+    region::{Load, Make, Region},
 };
 
 /// The names of the regions.
@@ -79,9 +84,13 @@ const REST: Duration = Duration::from_secs(20);
 /// The tombstone budget of a node in a region that forgets early.
 const TOMBSTONE_BYTES: usize = 512;
 /// The memory of a primary in a region that evicts.
-const MEMORY_BYTES: usize = 1_024;
-/// Clients flush in one of this many worlds. Such worlds have little data left to lose.
-const FLUSHED: u32 = 3;
+const MEMORY_BYTES: usize = 4_096;
+/// How long clients run before the first fault, so that their first bystanders are everywhere.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// The pause between two searches for bystanders that have arrived, in a world that is not slow.
+const SIGHT: Duration = Duration::from_millis(500);
+/// No single node fails in one of this many stormy worlds, so that few losses have a reason.
+const ONLY_LINKS: u32 = 3;
 /// Clocks jump ahead in one of this many stormy worlds. The order of writes is mostly uncertain there.
 const JUMPS: u32 = 4;
 /// One of this many worlds is slow, and one of this many slow worlds is very slow. There all pauses of clients, the
@@ -152,6 +161,8 @@ pub struct World {
     now: Duration,
     random: Pcg64Mcg,
     regions: Vec<Region>,
+    journal: Rc<Journal>,
+    workers: Workers,
     network: Network<Frame<Vec<u8>>>,
     lines: BTreeMap<(usize, usize), LineId>,
     gateways: Vec<Gateway>,
@@ -222,6 +233,12 @@ enum Event {
     GatewayLeft(EndId),
     /// A gateway learns the owners of all slots.
     Owners(usize, Arc<Owners>),
+    /// The pause of a client ends.
+    WakeWorker(usize),
+    /// Bystanders are looked for.
+    Sight,
+    /// Slots move in a region whose writes cannot leave it.
+    Rebalance(usize),
     /// A fault starts or ends.
     Fault,
     Mend(faults::Fault),
@@ -237,13 +254,14 @@ impl World {
     /// Creates the world of a seed.
     pub fn new(options: WorldOptions) -> Self {
         let mut random = Pcg64Mcg::seed_from_u64(options.seed);
-        let drawn = (random.random_range(2..=3), random.random_range(1..=2), random.random_range(1..=2));
+        let drawn = (random.random_range(2..=3), 2, 1 + u16::from(random.random_ratio(1, 5)));
         let (count, shards, replicas) = options.shape.unwrap_or(drawn);
         let ids: Vec<RegionId> = (1..=count).filter_map(|id| RegionId::new(id).ok()).collect();
         // In a few worlds one region evicts, or forgets stamps early.
         let pressed = (random.random_range(0..12_usize), random.random_range(0..2));
         let has_jumps = options.is_stormy && random.random_ratio(1, JUMPS);
-        let flushes = random.random_ratio(1, FLUSHED);
+        let do_nodes_fail = options.is_stormy && !random.random_ratio(1, ONLY_LINKS);
+        let journal = Rc::new(Journal::new(draw_load(&mut random, options.pace()), count));
         let plan = if options.shape.is_some() { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
@@ -255,19 +273,18 @@ impl World {
             shards: match options.shape {
                 Some(_) => shards,
                 None if single == Some(place) => 1,
-                None => random.random_range(1..=shards),
+                None => 1 + u16::from(random.random_ratio(2, 5)),
             },
             replicas: if single == Some(place) { 0 } else { replicas },
             lease: Duration::from_millis([1_000, 400][random.random_range(0..2)]),
             offset_max: [1_000, 100_000_000, 240_000_000][random.random_range(0..3)],
-            load: Load::Kinds { place: RegionIndex(place as u8), first: (place * CLIENTS) as u16 },
-            is_stormy: options.is_stormy,
+            load: Load::Mixed { place: RegionIndex(place as u8), journal: journal.clone() },
+            is_stormy: do_nodes_fail,
             broken: options.broken,
             log_records: [64, 10_000][random.random_range(0..2)],
             tombstone_budget: (pressed == (place, 0)).then_some(TOMBSTONE_BYTES),
             max_memory: (pressed == (place, 1)).then_some(MEMORY_BYTES),
             may_miss: pressed.0 < usize::from(count),
-            flushes,
             is_single: single == Some(place),
             pace: u64::from(options.pace()),
         };
@@ -307,10 +324,13 @@ impl World {
             plan,
             steps_done: 0,
             regions,
+            journal,
+            workers: Workers::default(),
             random,
         };
         world.lay_lines();
         world.place_gateways();
+        world.keep_joiner_outside();
         world
     }
 
@@ -320,20 +340,23 @@ impl World {
     /// What is wrong.
     pub fn run(&mut self) -> Result<Verdict, String> {
         self.rest()?;
-        self.set_to_work();
-        self.pass(self.options.time * self.options.pace())?;
+        self.set_to_work()?;
+        self.pass((self.options.time * self.options.pace()).saturating_sub(HEAD_START))?;
         self.mend_all();
         self.rest()?;
         self.pass(Duration::from_millis(300))?;
-        self.regions.iter_mut().for_each(|region| region.is_over = true);
-        self.pass(Duration::from_millis(700))?;
-        self.settle()?;
-        self.check_at_rest()?;
-        self.judge()
+        self.end_load();
+        self.pass(Duration::from_millis(500))?;
+        let keys = self.settle()?;
+        self.check_at_rest(&keys)?;
+        self.judge(&keys)
     }
 
     /// Starts the clients, the operators and the faults, once all regions are ready.
-    fn set_to_work(&mut self) {
+    fn set_to_work(&mut self) -> Result<(), String> {
+        self.start_workers();
+        self.pass(HEAD_START)?;
+        self.handle(Event::Sight);
         for region in &mut self.regions {
             region.now = self.now;
             region.set_to_work();
@@ -343,6 +366,7 @@ impl World {
         if self.options.is_stormy {
             self.after(faults::EVERY * self.options.pace(), Event::Fault);
         }
+        Ok(())
     }
 
     /// Runs the world for this long without judging it, to measure its speed. Returns how many operations have
@@ -352,9 +376,9 @@ impl World {
     /// What is wrong.
     pub fn work(&mut self, time: Duration) -> Result<usize, String> {
         self.rest()?;
-        self.set_to_work();
+        self.set_to_work()?;
         self.pass(time)?;
-        Ok(self.regions.iter().map(|region| region.operations.len()).sum())
+        Ok(self.journal.history.borrow().operations.len())
     }
 
     /// Returns everything that has happened, one event per line, sorted by time.
@@ -383,6 +407,7 @@ impl World {
                 return Err(format!("the simulation is stuck: {STEPS_MAX} events within {LOOK:?}"));
             }
             self.now = look;
+            self.journal.now.set(look);
             self.look()?;
         }
         Ok(())
@@ -400,6 +425,7 @@ impl World {
             return false;
         }
         self.now = self.now.max(next);
+        self.journal.now.set(self.now);
         if own == next {
             if let Some((_, event)) = self.agenda.pop() {
                 self.handle(event);
@@ -418,19 +444,20 @@ impl World {
         if std::mem::take(&mut self.regions[index].has_changed) {
             self.follow_lives(index);
         }
-        let errands = std::mem::take(&mut self.regions[index].errands);
-        for errand in errands {
-            let others = self.regions.len() - 1;
-            let to = (index + 1 + self.random.random_range(0..others)) % (others + 1);
-            self.regions[to].now = self.now;
-            self.regions[to].visit(&errand);
-        }
         let written = std::mem::take(&mut self.regions[index].written);
         let noted = self.note_written(index, written);
         let answered = std::mem::take(&mut self.regions[index].answered_by);
         let checked = answered.into_iter().try_for_each(|(node, slot)| self.check_answered(index, node, slot));
         self.wrong = self.wrong.take().or(noted.and(checked).err());
         self.wake_for_news(index);
+        self.pass_replies(index);
+    }
+
+    /// Passes the replies of a region to their clients.
+    fn pass_replies(&mut self, index: usize) {
+        for (worker, reply) in std::mem::take(&mut self.regions[index].replies) {
+            self.resume(worker, Some(reply));
+        }
     }
 
     /// Wakes the streams of nodes whose logs have new records.
@@ -463,6 +490,15 @@ impl World {
             Event::ToGateway(end, bytes) => self.bytes_to_gateway(end, &bytes),
             Event::GatewayLeft(end) => self.lose_incoming(end),
             Event::Owners(gateway, owners) => self.hear_owners(gateway, owners),
+            Event::WakeWorker(worker) => self.wake_worker(worker),
+            Event::Sight => {
+                self.sight_bystanders();
+                self.after(SIGHT * self.options.pace(), Event::Sight);
+            }
+            Event::Rebalance(region) => {
+                self.regions[region].now = self.now;
+                self.regions[region].rebalance();
+            }
             Event::Fault => self.fault(),
             Event::Mend(fault) => self.mend(fault),
             Event::Replay => self.replay(),
@@ -471,6 +507,7 @@ impl World {
         }
         for region in 0..self.regions.len() {
             self.wake_for_news(region);
+            self.pass_replies(region);
         }
     }
 
@@ -501,6 +538,7 @@ impl World {
         for region in &mut self.regions {
             region.now = self.now;
             region.look_at_injuries();
+            (0..region.processes.len()).for_each(|index| region.count_reasons(index));
         }
         self.forget_lives_early();
         self.wrong.take().map_or(Ok(()), Err)?;
@@ -587,11 +625,4 @@ impl World {
             None => {}
         }
     }
-}
-
-/// Returns the operations of all regions, sorted by the time of the call.
-fn operations(regions: &[Region]) -> Vec<Operation> {
-    let mut all: Vec<Operation> = regions.iter().flat_map(|region| region.operations.iter().cloned()).collect();
-    all.sort_by_key(|operation| (operation.called, operation.client, operation.returned));
-    all
 }

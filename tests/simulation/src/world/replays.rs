@@ -22,7 +22,7 @@ use geo_link_core::{
 use node_core::{
     cluster::{Life, Run},
     slot::SlotSet,
-    store::{FeedItem, Intake, Seen},
+    store::{Changes, FeedItem, Intake, Seen},
 };
 use rand::RngExt;
 use sim_wan::model::ConnectionId;
@@ -114,7 +114,8 @@ impl World {
             return;
         }
         let (now, count) = (process.clock.at(self.now), heard.parcels.len());
-        let mut intake = Intake::of_slots(heard.about.clone());
+        let (mut intake, mut changes) = (Intake::of_region(Some(heard.about.clone())), Changes::default());
+        let mut take = |change: &[FeedItem<'_>]| intake.take_change(&process.store, change, &heard.saw, now);
         for parcel in &heard.parcels {
             let item = match parcel.item() {
                 FeedItem::Watermark { origin, .. } if self.options.broken == Some(Broken::ReplaysClaimMore) => {
@@ -122,8 +123,10 @@ impl World {
                 }
                 item => item,
             };
-            intake.take(&process.store, &item, &heard.saw, now).expect("the heap has room");
+            changes.add(&process.store, item, &mut take).expect("the heap has room");
         }
+        changes.end(&process.store, take).expect("the heap has room");
+        drop(changes);
         self.note(|| format!("{count} items are applied again at {index} of {region}"));
     }
 

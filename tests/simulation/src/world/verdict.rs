@@ -5,14 +5,14 @@ use std::{collections::BTreeMap, time::Duration};
 use clock::{Stamp, Time};
 use scenario::{
     History,
-    history::{Key, Last, Loss, RegionIndex, Skew},
-    oracles::ALL,
+    history::{Found, Key, Last, Loss, RegionIndex, Skew},
+    oracles::{ALL, bystanders},
     order::Order,
 };
 
-use super::{NAMES, World, faults::AHEAD_MAX, operations};
+use super::{NAMES, World, faults::AHEAD_MAX, members::Plan};
 use crate::{
-    names::{found, keys},
+    names::{slot, stored},
     region::{DRIFT_MAX, Process, Region},
 };
 
@@ -30,10 +30,15 @@ pub struct Verdict {
     pub faults: u64,
     /// How much each oracle has judged.
     pub judged: BTreeMap<&'static str, usize>,
+    /// How many bystanders were judged, and how many were written.
+    pub bystanders: (usize, usize),
 }
 
 /// The state of a key: its stamp, its value, and when it expires.
-type KeyState = Option<(Stamp, u64, i64)>;
+type KeyState = Option<(Stamp, Found, i64)>;
+
+/// All keys that clients have used, with their stored names.
+pub(super) type Keys = [(Key, Vec<u8>)];
 
 impl World {
     /// Returns whether all streams are up and every primary is complete, as far as the primaries know.
@@ -86,18 +91,28 @@ impl World {
     }
 
     /// Waits until all regions and replicas hold the same data and the frontiers are recent, at most for [`SETTLE`].
-    pub(super) fn settle(&mut self) -> Result<(), String> {
+    /// Returns all keys.
+    pub(super) fn settle(&mut self) -> Result<Box<Keys>, String> {
         let until = self.now + SETTLE;
-        let is_settled =
-            |world: &Self| world.are_equal() && world.check_frontier().is_ok() && world.check_replicas().is_ok();
+        while self.now < until && !self.have_workers_ended() {
+            self.pass(Duration::from_millis(50))?;
+        }
+        if !self.have_workers_ended() {
+            let open: String = self.regions.iter().map(Region::describe_requests).collect();
+            return Err(format!("clients: some have no answer after {SETTLE:?}{open}"));
+        }
+        let keys: Box<Keys> = self.journal.history.borrow().keys().into_iter().map(|key| (key, stored(key))).collect();
+        let is_settled = |world: &Self| {
+            world.check_frontier().is_ok() && world.are_equal(&keys) && world.check_replicas(&keys).is_ok()
+        };
         while self.now < until && !is_settled(self) {
             self.pass(Duration::from_millis(50))?;
         }
-        Ok(())
+        Ok(keys)
     }
 
-    fn are_equal(&self) -> bool {
-        keys().all(|(_, name)| {
+    fn are_equal(&self, keys: &Keys) -> bool {
+        keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
             let mut standing = self.members().map(|place| self.suitability(&self.regions[place], name));
             let first = standing.next().flatten();
             standing.all(|other| other == first)
@@ -115,17 +130,18 @@ impl World {
         let at = store.address(name);
         let mut stripe = store.lock(store.stripe_of(at.slot));
         let held = stripe.peek(at, name, wall)?;
-        let number = std::str::from_utf8(held.value).ok()?.parse().ok()?;
+        let found = Found::parse(&String::from_utf8_lossy(held.value));
         let expires = held.expiry.map_or(-1, |expiry| i64::try_from(expiry.unix_ms()).unwrap_or(i64::MAX));
-        Some((held.stamp, number, expires))
+        Some((held.stamp, found, expires))
     }
 
     /// Judges everything that clients saw.
-    pub(super) fn judge(&self) -> Result<Verdict, String> {
-        let history = self.history();
+    pub(super) fn judge(&self, keys: &Keys) -> Result<Verdict, String> {
+        let history = self.history(keys);
         let order = Order::new(&history);
         let faults = self.faults + self.regions.iter().map(|region| region.faults).sum::<u64>();
-        let mut verdict = Verdict { operations: history.operations.len(), faults, judged: BTreeMap::new() };
+        let (operations, bystanders) = (history.requests().count(), bystanders::coverage(&history, &order));
+        let mut verdict = Verdict { operations, faults, judged: BTreeMap::new(), bystanders };
         for oracle in ALL.iter().filter(|oracle| self.options.only.is_none_or(|only| only == oracle.name)) {
             let finding = oracle.judge(&history, &order);
             verdict.judged.insert(oracle.name, finding.judged);
@@ -134,7 +150,7 @@ impl World {
             }
             let told = finding.violations.iter().take(TOLD).map(|violation| {
                 let operations = violation.operations.iter().map(|one| format!("\n    {}", history.show(one)));
-                format!("\n  {}: {}{}", violation.key, violation.what, operations.collect::<String>())
+                format!("\n  {}: {}{}", violation.about, violation.what, operations.collect::<String>())
             });
             return Err(format!("{}: {}", oracle.name, told.collect::<String>()));
         }
@@ -142,29 +158,40 @@ impl World {
     }
 
     /// Returns the history of all clients, with the final state of all keys.
-    fn history(&self) -> History {
-        let places: Vec<RegionIndex> = (0..self.regions.len()).map(|place| RegionIndex(place as u8)).collect();
-        let last = |(key, name): (Key, &'static [u8])| {
-            self.regions.iter().zip(&places).map(move |(region, place)| {
-                let standing = self.suitability(region, name);
-                let found = standing.map(|(_, number, _)| found(number));
-                Last { region: *place, key, found, expires_ms: standing.map_or(-1, |(.., expires)| expires) }
-            })
-        };
+    fn history(&self, keys: &Keys) -> History {
+        let mut history = self.journal.history.take();
+        history.close();
+        history.operations.sort_by_key(|operation| (operation.called, operation.client, operation.returned));
+        let regions = || (0..).map(RegionIndex).zip(&self.regions);
+        for ((key, name), (place, region)) in keys.iter().flat_map(|key| regions().map(move |region| (key, region))) {
+            for (nth, index) in region.holders(slot(key.number)).into_iter().enumerate() {
+                let state = self.key_state_at(&region.processes[index], name);
+                let (found, expires_ms) = state.map_or((None, -1), |(_, found, expires)| (Some(found), expires));
+                let last =
+                    Last { region: place, replica: (nth > 0).then(|| index.to_string()), key: *key, found, expires_ms };
+                (if nth == 0 { &mut history.last } else { &mut history.on_replicas }).push(last);
+            }
+        }
+        let evicted: Vec<_> =
+            regions().filter(|(_, region)| region.reasons.evicted > 0).map(|(place, _)| place).collect();
         History {
             regions: NAMES[..self.regions.len()].iter().map(|name| (*name).to_owned()).collect(),
-            operations: operations(&self.regions),
-            last: keys().flat_map(last).collect(),
             judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
-            may_miss: places
-                .iter()
-                .zip(&self.regions)
-                .filter(|(_, region)| region.may_miss())
-                .map(|(place, _)| *place)
+            // A value that is evicted before it was sent is missing everywhere.
+            may_miss: regions().map(|(place, _)| place).filter(|_| !evicted.is_empty()).collect(),
+            evicted,
+            forgotten: self.regions.iter().flat_map(|region| &region.reasons.forgotten).copied().collect(),
+            outsiders: regions()
+                .last()
+                .map(|(place, _)| place)
+                .filter(|_| self.plan != Plan::Stays)
+                .into_iter()
                 .collect(),
-            losses: places.iter().zip(&self.regions).flat_map(|(place, region)| losses(*place, region)).collect(),
+            refused_news: regions().map(|(place, region)| (place, region.reasons.refused_news)).collect(),
+            losses: regions().flat_map(|(place, region)| losses(place, region)).collect(),
             skews: self.regions.iter().map(|region| self.skew(region)).collect(),
             max_drift: DRIFT_MAX,
+            ..history
         }
     }
 

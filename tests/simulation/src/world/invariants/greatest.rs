@@ -6,9 +6,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use scenario::history::{Key, Kind};
+use scenario::history::Key;
 
-use super::{World, held};
+use super::World;
 use crate::region::{Process, Written};
 
 /// All writes, by key.
@@ -17,9 +17,7 @@ pub(in crate::world) struct Greatest(BTreeMap<Key, Vec<(usize, Written)>>);
 
 impl Greatest {
     pub(super) fn note(&mut self, region: usize, written: &Written) {
-        if matches!(written.key.kind, Kind::Shared | Kind::Own(_)) {
-            self.0.entry(written.key).or_default().push((region, *written));
-        }
+        self.0.entry(written.key).or_default().push((region, written.clone()));
     }
 }
 
@@ -28,27 +26,27 @@ impl World {
     pub(in crate::world) fn oldest_lacking(&self, place: usize) -> Option<Duration> {
         let others = || (0..self.regions.len()).filter(|other| *other != place).map(|other| &self.regions[other]);
         let is_there = |written: &Written| {
-            let holds = |process: &Process| process.is_up && held(process, written.name) >= Some(written.stamp);
-            others().all(|region| region.owner(written.name).is_some_and(holds))
+            let holds = |process: &Process| process.is_up && self.held(process, written) >= written.stamp;
+            others().all(|region| region.owner(&written.name).is_some_and(holds))
         };
         let of_region = self.invariants.greatest.0.values().flatten().filter(|(from, _)| *from == place);
         of_region.map(|(_, written)| written).filter(|written| !is_there(written)).map(|written| written.at).min()
     }
 
     pub(super) fn check_greatest(&self) -> Result<(), String> {
-        for (key, all) in &self.invariants.greatest.0 {
+        for (key, all) in self.invariants.greatest.0.iter().filter(|(key, _)| key.is_register()) {
             let stays = all.iter().filter(|(from, written)| !self.regions[*from].may_have_lost(written.at));
             let Some((_, greatest)) = stays.max_by_key(|(_, written)| written.stamp) else { continue };
             for region in self.members().map(|place| &self.regions[place]).filter(|region| !region.may_miss()) {
-                let Some(process) = region.owner(greatest.name) else { continue };
-                let held = held(process, greatest.name);
-                if held < Some(greatest.stamp) {
+                let Some(process) = region.owner(&greatest.name) else { continue };
+                let held = self.held(process, greatest);
+                if held < greatest.stamp {
                     let id = region.make.id;
                     return Err(format!("{id} holds {held:?} of {key}, but {greatest:?} was written"));
                 }
-                let standing = self.suitability(region, greatest.name).filter(|(stamp, ..)| *stamp == greatest.stamp);
-                if let Some((_, number, _)) = standing.filter(|(_, number, _)| Some(*number) != greatest.value) {
-                    return Err(format!("{key} has the value {number} instead of {greatest:?}"));
+                let standing = self.suitability(region, &greatest.name).filter(|(stamp, ..)| *stamp == greatest.stamp);
+                if let Some((_, found, _)) = standing.filter(|(_, found, _)| Some(found) != greatest.value.as_ref()) {
+                    return Err(format!("{key} has the value {found} instead of {greatest:?}"));
                 }
             }
         }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clock::Time;
 
-use super::{super::faults::AHEAD_MAX, World, held_at};
+use super::{super::faults::AHEAD_MAX, World};
 use crate::{
     Broken,
     region::{DRIFT_MAX, Written},
@@ -24,7 +24,7 @@ const SLACK: Duration = Duration::from_millis(2 * 250 + 100).saturating_add(DRIF
 
 impl Missing {
     pub(super) fn note(&mut self, region: usize, written: &Written) {
-        self.0.push((region, *written));
+        self.0.push((region, written.clone()));
     }
 }
 
@@ -53,7 +53,7 @@ impl World {
         let lacks = process.is_up
             && process.speaks.is_some()
             && process.store.owned().is_none_or(|owned| owned.contains(written.address.slot))
-            && held_at(process, written.address, written.name) < Some(written.stamp);
+            && self.held(process, written) < written.stamp;
         lacks.then_some(index)
     }
 

@@ -24,11 +24,13 @@ mod replicas;
 mod seen;
 mod stamps;
 
-pub(super) use bounds::{BATCH_BYTES, WINDOW_BYTES};
-use clock::Stamp;
-use node_core::{slot::Slot, store::Address};
+use std::collections::BTreeMap;
 
-use super::World;
+pub(super) use bounds::{BATCH_BYTES, WINDOW_BYTES};
+use clock::{Stamp, Time};
+use node_core::slot::Slot;
+
+use super::{World, verdict::Keys};
 use crate::region::{Process, Written};
 
 /// The state of all invariants.
@@ -38,16 +40,22 @@ pub(super) struct Invariants {
     pub(super) stamps: stamps::Stamps,
     pub(super) lag: lag::Missing,
     pub(super) greatest: greatest::Greatest,
+    /// The greatest stamp of a flush, by the number of its slot and database.
+    flushed: BTreeMap<(u32, u8), Stamp>,
 }
 
 impl World {
     /// Records the writes of a region since the last call.
-    pub(super) fn note_written(&mut self, region: usize, written: Vec<Written>) -> Result<(), String> {
-        for one in written {
-            self.invariants.seen.note(&one);
+    pub(super) fn note_written(&mut self, region: usize, written: Vec<(usize, Written)>) -> Result<(), String> {
+        for (index, one) in written {
+            if one.is_flush {
+                let flushed = self.invariants.flushed.entry((one.key.number, one.key.database)).or_insert(one.stamp);
+                *flushed = one.stamp.max(*flushed);
+            }
+            self.invariants.seen.note(&one, &self.journal.load);
             self.invariants.lag.note(region, &one);
             self.invariants.greatest.note(region, &one);
-            let broken = self.invariants.stamps.note(&self.regions[region], region, &one);
+            let broken = self.invariants.stamps.note(&self.regions[region], (region, index), &one);
             self.asks("stamps", || broken)?;
         }
         Ok(())
@@ -67,10 +75,10 @@ impl World {
     }
 
     /// Checks the invariants that must hold at rest.
-    pub(super) fn check_at_rest(&self) -> Result<(), String> {
+    pub(super) fn check_at_rest(&self, keys: &Keys) -> Result<(), String> {
         self.asks("frontier", || self.check_frontier())?;
         self.asks("greatest", || self.check_greatest())?;
-        self.asks("replicas", || self.check_replicas())
+        self.asks("replicas", || self.check_replicas(keys))
     }
 
     /// Runs the check of an invariant or oracle, unless the options select another one.
@@ -80,18 +88,17 @@ impl World {
         }
         check().map_err(|wrong| format!("{name}: {wrong}"))
     }
-}
 
-/// Returns the greatest stamp that a node has or remembers at a key. Records with this stamp or a lesser one are not
-/// new there.
-fn held(process: &Process, name: &[u8]) -> Option<Stamp> {
-    held_at(process, process.store.address(name), name)
-}
-
-/// Does the same as [`held`], with the address of the key already known.
-fn held_at(process: &Process, at: Address, name: &[u8]) -> Option<Stamp> {
-    let store = &process.store;
-    let mut stripe = store.lock(store.stripe_of(at.slot));
-    let (record, floor) = (stripe.record(at, name).map(|record| record.stamp), stripe.floor(at.slot));
-    record.max(Some(floor))
+    /// Returns the greatest stamp that a node has or remembers at the key of a write. Records with this stamp or a lesser
+    /// one are not new there. A key without a value may have gone with any flush of its database.
+    fn held(&self, process: &Process, Written { key, name, address: at, .. }: &Written) -> Stamp {
+        let store = &process.store;
+        let mut stripe = store.lock(store.stripe_of(at.slot));
+        let floor = stripe.floor(at.slot);
+        if let Some(value) = stripe.probe(*at, name, Time::ZERO) {
+            return value.stamp.max(floor);
+        }
+        let flushed = self.invariants.flushed.get(&(key.number, key.database)).copied();
+        stripe.record(*at, name).map(|record| record.stamp).into_iter().chain(flushed).fold(floor, Stamp::max)
+    }
 }

@@ -2,14 +2,16 @@
 
 use node_core::slot::Slot;
 
-use super::World;
-use crate::names::keys;
+use scenario::history::Kind;
+
+use super::{Keys, World};
 
 impl World {
-    pub(in crate::world) fn check_replicas(&self) -> Result<(), String> {
+    pub(in crate::world) fn check_replicas(&self, keys: &Keys) -> Result<(), String> {
         for region in self.members().map(|place| &self.regions[place]).filter(|region| !region.may_miss()) {
             let map = region.raft.map();
-            for (key, name) in keys() {
+            // Each node ends the fills of rows by its own clock.
+            for (key, name) in keys.iter().filter(|(key, _)| key.kind != Kind::Row) {
                 let Some((shard, primary)) = map.owner(Slot::of(name)).zip(region.owner(name)) else { continue };
                 let held = self.key_state_at(primary, name);
                 for (node, _) in map.replicas(shard) {

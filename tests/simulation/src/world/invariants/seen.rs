@@ -7,25 +7,25 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use clock::{Origin, Time};
-use node_core::{cluster::Assignment, slot::SlotSet, store::Address};
-use scenario::history::{Key, Kind};
-
-use super::{World, held_at};
-use crate::{
-    names::LASTING,
-    region::{Process, Region, Written},
+use node_core::{cluster::Assignment, slot::SlotSet};
+use scenario::{
+    history::{Key, Kind},
+    load::Load,
 };
 
-/// The times of all writes to such keys, by key and origin, in the order of stamps.
+use super::World;
+use crate::region::{Process, Region, Written};
+
+/// The times of all writes to such keys, by key and origin, in the order of stamps, with the first write.
 #[derive(Debug, Default)]
-pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Address, Vec<Time>)>);
+pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Written, Vec<Time>)>);
 
 impl Claims {
-    pub(super) fn note(&mut self, written: &Written) {
-        let is_lasting = matches!(written.key.kind, Kind::Shared) && written.key.number < LASTING;
+    pub(super) fn note(&mut self, written: &Written, load: &Load) {
+        let is_lasting = matches!(written.key.kind, Kind::Shared) && written.key.number >= load.mortal();
         if is_lasting {
             let claims = self.0.entry((written.key, written.stamp.origin));
-            claims.or_insert_with(|| (written.address, Vec::new())).1.push(written.stamp.time);
+            claims.or_insert_with(|| (written.clone(), Vec::new())).1.push(written.stamp.time);
         }
     }
 }
@@ -44,7 +44,8 @@ impl World {
         let store = &process.store;
         let Some(owned) = claimed_slots(process) else { return Ok(()) };
         let matrix = store.matrix();
-        for ((key, origin), (at, times)) in &self.invariants.seen.0 {
+        for ((key, origin), (first, times)) in &self.invariants.seen.0 {
+            let at = first.address;
             // A claim about unlisted origins covers only linked regions. A region that is not linked may continue to
             // write.
             if *origin == store.origin() || !owned.contains(at.slot) || matrix.has_left(origin.region()) {
@@ -52,8 +53,8 @@ impl World {
             }
             let seen = store.lock(store.stripe_of(at.slot)).seen().at(at.slot, *origin);
             let claimed = times.partition_point(|time| *time <= seen).checked_sub(1).map(|last| times[last]);
-            let held = held_at(process, *at, crate::names::name_of(*key)).map(|stamp| (stamp.time, stamp.origin));
-            if let Some(time) = claimed.filter(|time| held < Some((*time, *origin))) {
+            let held = self.held(process, first);
+            if let Some(time) = claimed.filter(|time| (held.time, held.origin) < (*time, *origin)) {
                 let (id, node) = (region.make.id, process.node.id);
                 return Err(format!(
                     "{node:?} of {id} has seen {origin} up to {seen:?} in {key}, but holds {held:?}, not {time:?}"

@@ -22,13 +22,18 @@ pub(in crate::world) struct Stamps {
 }
 
 impl Stamps {
-    pub(super) fn note(&mut self, region: &Region, place: usize, written: &Written) -> Result<(), String> {
-        let Written { index, key, stamp, address, at, is_flush, .. } = *written;
+    pub(super) fn note(
+        &mut self,
+        region: &Region,
+        (place, index): (usize, usize),
+        written: &Written,
+    ) -> Result<(), String> {
+        let Written { key, stamp, address, at, is_joint, .. } = *written;
         let store = &region.processes[index].store;
         let stripe = store.stripe_of(address.slot);
         let last = self.of_origins.insert((stamp.origin, stripe), stamp.time);
-        // A flush has one stamp for all keys.
-        let is_above = |last: Time| stamp.time > last || is_flush && stamp.time == last;
+        // A flush or a transaction has one stamp for all its keys.
+        let is_above = |last: Time| stamp.time > last || is_joint && stamp.time == last;
         if let Some(last) = last.filter(|last| !is_above(*last)) {
             return Err(format!("{stamp:?} of {key} comes after {last:?} of the same origin"));
         }

@@ -1,0 +1,101 @@
+//! The reasons for which a bystander may be gone, and the proofs that it must be.
+//!
+//! Nobody deletes a bystander, and it does not expire. So it can leave a node only by a flush of its database, by an
+//! eviction, by early forgetting in its slot, or with a failed primary. Each reason counts only as far as it reaches:
+//! a failure costs nothing that a replica or another region was seen to have, and an eviction costs another region
+//! only what has not arrived there yet.
+
+use std::time::Duration;
+
+use crate::{
+    history::{Action, History, Kind, Last, Operation, Outcome, RegionIndex},
+    key::{LISTED, Prefix},
+    order::Order,
+};
+
+/// A bystander that may have been written.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bystander<'a, 'o> {
+    history: &'a History,
+    order: &'o Order<'a>,
+    pub(super) write: &'a Operation,
+}
+
+impl<'a, 'o> Bystander<'a, 'o> {
+    /// Returns all bystanders of a history.
+    pub(super) fn all(history: &'a History, order: &'o Order<'a>) -> impl Iterator<Item = Self> {
+        history.bystanders.iter().filter_map(move |key| {
+            let Kind::Bystander(value) = key.kind else { return None };
+            Some(Self { history, order, write: order.write(value).filter(|write| write.may_be_done())? })
+        })
+    }
+
+    /// Returns all operations on the key.
+    pub(super) fn operations(self) -> impl Iterator<Item = &'a Operation> {
+        self.order.operations(self.write.key).iter().copied()
+    }
+
+    /// Returns the final state of the key on each node.
+    pub(super) fn copies(self) -> impl Iterator<Item = &'a Last> {
+        self.order.copies(self.write.key).iter().copied()
+    }
+
+    /// Returns whether a reason covers a miss in a region at this time, whatever the region had before.
+    pub(super) fn may_be_dropped(self, region: RegionIndex, at: Duration) -> bool {
+        let (history, key) = (self.history, self.write.key);
+        history.evicted.contains(&region)
+            || history.forgotten.contains(&key.number)
+            || key.is_filled() && history.outsiders.contains(&region)
+            || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
+    }
+
+    /// Returns an operation that shows that a region had the key before this time, and cannot have lost it with a node.
+    pub(super) fn kept_by(self, region: RegionIndex, at: Duration) -> Option<&'a Operation> {
+        let shows =
+            |one: &Operation| one.value().is_some() && one.outcome == Outcome::Done || one.read_value().is_some();
+        self.operations().filter(|one| one.region == region && one.returned < at && shows(one)).find(|one| {
+            !self.history.may_be_lost(region, one.called, one.returned)
+                && !self.history.may_be_forgotten(region, one.returned, at)
+        })
+    }
+
+    /// Returns the operation by which every node of a region must hold the key at the end, if there is one.
+    pub(super) fn owed_to(self, region: RegionIndex) -> Option<&'a Operation> {
+        let (history, key) = (self.history, self.write.key);
+        if self.may_be_dropped(region, Duration::MAX) {
+            return None;
+        }
+        // A listed region has a miss if it hears of a write through a third region that is not listed.
+        let is_listed = key.prefix == Prefix::Listed && region == LISTED && history.regions.len() == 2;
+        let is_sent = (key.is_everywhere() || is_listed) && history.evicted.is_empty();
+        let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
+        [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))
+    }
+
+    /// Returns a flush that has certainly ended the key in every region.
+    pub(super) fn ended_by(self) -> Option<&'a Operation> {
+        let (history, write) = (self.history, self.write);
+        self.flushes().find(|flush| {
+            let stays = history.judged.contains(&flush.region)
+                && !history.may_be_lost(flush.region, flush.called, flush.returned);
+            // A flush drops the fills that it finds when it arrives.
+            let is_later = if write.key.is_filled() {
+                write.is_done() && write.returned < flush.called
+            } else {
+                self.order.is_before(write, flush) || self.order.is_earlier_by_clocks(write, flush)
+            };
+            flush.is_done() && stays && is_later
+        })
+    }
+
+    fn flushes(self) -> impl Iterator<Item = &'a Operation> {
+        self.operations().filter(|one| one.action == Action::Flush && one.may_be_done())
+    }
+
+    /// Returns whether the key was certainly written after a flush had done its work.
+    fn is_after(self, flush: &Operation) -> bool {
+        let has_arrived =
+            flush.region == self.write.region && !self.history.may_be_lost(flush.region, flush.called, flush.returned);
+        self.order.is_before(flush, self.write) && (has_arrived || !self.write.key.is_filled())
+    }
+}

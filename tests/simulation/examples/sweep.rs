@@ -1,0 +1,43 @@
+//! Runs many worlds, and lists those that fail instead of stopping at the first.
+//!
+//! ```text
+//! sweep FIRST COUNT calm|stormy [ORACLE]   one line for each world that fails, and a summary
+//! sweep SEED 0 calm|stormy [ORACLE]        the trace of one world, and its verdict
+//! ```
+//! With the name of an oracle or invariant, only that one judges.
+
+use std::{collections::BTreeMap, env, panic, process::ExitCode};
+
+use simulation::{World, WorldOptions};
+
+fn main() -> ExitCode {
+    let words: Vec<String> = env::args().skip(1).collect();
+    let number = |index: usize| words.get(index).and_then(|word| word.parse::<u64>().ok());
+    let (Some(first), Some(count), Some(weather @ ("calm" | "stormy"))) =
+        (number(0), number(1), words.get(2).map(String::as_str))
+    else {
+        eprintln!("usage: sweep FIRST COUNT calm|stormy [ORACLE]");
+        return ExitCode::from(2);
+    };
+    let only = words.get(3).map(|name| &*name.clone().leak());
+    let options = |seed| WorldOptions { only, ..WorldOptions::new(seed, weather == "stormy") };
+    if count == 0 {
+        let mut world = World::new(WorldOptions { is_traced: true, ..options(first) });
+        let verdict = world.run().map_or_else(|wrong| wrong, |verdict| format!("{verdict:?}"));
+        println!("{}\n{verdict}", world.trace().join("\n"));
+        return ExitCode::SUCCESS;
+    }
+    let (mut failed, mut bystanders) = (BTreeMap::<String, u64>::new(), (0, 0));
+    for seed in first..first + count {
+        let options = options(seed);
+        match panic::catch_unwind(|| World::new(options).run()).unwrap_or_else(|_| Err("panic".to_owned())) {
+            Ok(verdict) => bystanders = (bystanders.0 + verdict.bystanders.0, bystanders.1 + verdict.bystanders.1),
+            Err(wrong) => {
+                println!("{seed} {}", wrong.lines().take(2).collect::<String>());
+                *failed.entry(wrong.split(':').next().unwrap_or_default().to_owned()).or_default() += 1;
+            }
+        }
+    }
+    println!("{count} worlds, {} of {} bystanders judged; failed: {failed:?}", bystanders.0, bystanders.1);
+    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}

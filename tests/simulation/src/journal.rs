@@ -1,0 +1,34 @@
+//! What the clients and the observers of a world share: the time, and the history.
+
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
+
+use scenario::{
+    History,
+    history::{Key, RegionIndex},
+    load::Load,
+};
+
+use crate::names::stored;
+
+/// The shared state of a world's load.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    pub(crate) load: Load,
+    pub(crate) now: Cell<Duration>,
+    pub(crate) is_over: Cell<bool>,
+    pub(crate) history: RefCell<History>,
+    /// The first key of each set of accounts or pieces, and the stored names of the whole set.
+    pub(crate) sets: Vec<(Key, Vec<Vec<u8>>)>,
+}
+
+impl Journal {
+    /// Creates the journal of a load in this many regions.
+    pub(crate) fn new(load: Load, regions: u8) -> Self {
+        let firsts = (0..regions).map(|home| load.accounts(RegionIndex(home))).chain(load.pieces());
+        let sets = firsts.map(|first| (first, first.set().into_iter().map(stored).collect())).collect();
+        Self { load, now: Cell::default(), is_over: Cell::new(false), history: RefCell::default(), sets }
+    }
+}

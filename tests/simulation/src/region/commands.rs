@@ -1,0 +1,197 @@
+//! Executes the requests of the load with the real commands, as a server does once it has routed them.
+//!
+//! It also notes the stamps of what they write, which no client sees, for the invariants.
+
+use std::{rc::Rc, time::Duration};
+
+use clock::{Now, Stamp};
+use node_core::{
+    cluster::{Access, Route},
+    command::{self, Call, cache},
+    command_table::{Command, CommandId, Flags, resolve},
+    keyspace::Keyspace,
+    limits::VALUE_BYTES_MAX,
+    resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
+    slot::{Slot, SlotSet},
+    store::{Address, FeedItem},
+};
+use scenario::{
+    history::{Found, Key, Kind, View},
+    load::Request,
+};
+
+use super::{Load, Process};
+use crate::{
+    Broken,
+    names::{self, SLOTS, stored},
+};
+
+/// A request of the load, with its keys as they are stored.
+#[derive(Debug)]
+pub(crate) struct Parsed {
+    pub(super) request: Request,
+    pub(super) commands: Vec<(&'static Command, ArgsBuf)>,
+}
+
+/// A write that a node has stamped.
+#[derive(Clone, Debug)]
+pub(crate) struct Written {
+    pub(crate) key: Key,
+    pub(crate) name: Rc<[u8]>,
+    /// The address of the key. It is the same in every store, because all stores of a world have the same hash seed.
+    pub(crate) address: Address,
+    pub(crate) stamp: Stamp,
+    /// The value; `None` for a delete or a flush.
+    pub(crate) value: Option<Found>,
+    /// Whether the write is part of a flush, which stands for all keys of its slot and database.
+    pub(crate) is_flush: bool,
+    /// Whether other writes have the same stamp.
+    pub(crate) is_joint: bool,
+    pub(crate) at: Duration,
+}
+
+impl Parsed {
+    pub(super) fn new(request: Request, broken: Option<Broken>) -> Self {
+        let database = names::database(request.key);
+        let parse = |words: &Vec<String>| {
+            let sent: ArgsBuf = match (broken, &words.iter().map(String::as_str).collect::<Vec<_>>()[..]) {
+                (Some(Broken::FlushesAllDatabases), ["FLUSHDB"]) => ["FLUSHALL"].into_iter().collect(),
+                (Some(Broken::FillsWithoutToken), ["CACHE", "SET", key, _, value]) => {
+                    ["SETNX", key, value].into_iter().collect()
+                }
+                (_, words) => words.iter().collect(),
+            };
+            let command = resolve(sent.as_args()).expect("the load sends valid commands");
+            (command, if database.is_first() { sent } else { database.request(command, sent.as_args()) })
+        };
+        Self { commands: request.commands.iter().map(parse).collect(), request }
+    }
+
+    pub(super) fn writes(&self) -> bool {
+        self.commands.iter().any(|(command, _)| command.is(Flags::WRITE))
+    }
+
+    pub(super) fn needs_memory(&self) -> bool {
+        self.commands.iter().any(|(command, _)| command.is(Flags::DENYOOM))
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.commands.iter().flat_map(|(command, args)| command.keys_of(args.as_args()))
+    }
+}
+
+impl Process {
+    /// Executes a request, and returns its reply.
+    pub(super) fn run_commands(&mut self, parsed: &Parsed, now: Now) -> Value {
+        let (mut out, writes) = (Vec::new(), self.store.counters().writes);
+        let (mut keyspace, mut reply) = (Keyspace::new(&self.store, now), Reply::new(&mut out, Protocol::Resp2));
+        if parsed.commands.len() > 1 {
+            reply.array(parsed.commands.len());
+            if self.broken != Some(Broken::SplitsTransactions) {
+                keyspace.hold(parsed.keys());
+            }
+        }
+        for (command, args) in &parsed.commands {
+            let (args, database) = (args.as_args(), names::database(parsed.request.key));
+            let (keyspace, reply) = (&mut keyspace, &mut reply);
+            let mut call = Call { args, keyspace, reply, value_bytes_max: VALUE_BYTES_MAX, random: 0, database };
+            let done = match command.id {
+                CommandId::CacheGet => {
+                    cache::Read::parse(args).map(|read| read.answer(call.keyspace, call.reply, || 1.0))
+                }
+                CommandId::Flushall if self.broken == Some(Broken::FlushesOneStripe) => {
+                    self.flush_one_stripe(now);
+                    call.reply.ok();
+                    Ok(())
+                }
+                id => command::execute(id, &mut call).expect("the load sends only commands on keys"),
+            };
+            done.unwrap_or_else(|error| call.reply.error(error));
+        }
+        drop(keyspace);
+        if parsed.request.is_flush() {
+            self.note_flush(parsed);
+        } else if self.store.counters().writes > writes {
+            self.note_writes(parsed, now);
+        }
+        Decoder::default().decode(&out).ok().and_then(|decoded| decoded.value).expect("each request has a reply")
+    }
+
+    fn flush_one_stripe(&self, now: Now) {
+        let mut stripe = self.store.lock(0);
+        let stamp = stripe.issue_flush(now.wall);
+        self.owned().ranges().iter().for_each(|slots| stripe.flush(slots, stamp));
+    }
+
+    /// Returns the slots that the store owns.
+    pub(super) fn owned(&self) -> SlotSet {
+        self.store.owned().map_or_else(SlotSet::all, |owned| (*owned).clone())
+    }
+
+    /// Notes a flush as a write of each shared key that it covers.
+    fn note_flush(&mut self, parsed: &Parsed) {
+        let (owned, of_all) = (self.owned(), parsed.commands[0].0.id == CommandId::Flushall);
+        let stamp = Stamp { time: self.store.last_stamp(), origin: self.store.origin() };
+        for database in (0..Key::DATABASES).filter(|database| of_all || *database == parsed.request.key.database) {
+            for number in (0..SLOTS).filter(|number| owned.contains(names::slot(*number))) {
+                let written = self.written(Key { database, ..Key::new(Kind::Shared, number) }, stamp, None);
+                self.wrote.push(Written { is_flush: true, is_joint: true, ..written });
+            }
+        }
+    }
+
+    /// Notes the new lives and deletes of keys that are the same in all regions.
+    fn note_writes(&mut self, parsed: &Parsed, now: Now) {
+        let (key, is_joint) = (parsed.request.key, parsed.commands.len() > 1);
+        if !key.is_everywhere() || parsed.commands[0].0.id == CommandId::Pexpire {
+            return;
+        }
+        let mut keys = if is_joint { key.set() } else { vec![key] };
+        keys.retain(|key| !is_joint || parsed.keys().any(|name| name == stored(*key)));
+        let issued = self.store.lock(self.store.stripe_of(names::slot(key.number))).issued();
+        let time = if self.broken == Some(Broken::StampsByTheWall) { now.wall } else { issued };
+        for key in keys {
+            let value = self.found(&stored(key), now);
+            let written = self.written(key, Stamp { time, origin: self.store.origin() }, value);
+            self.wrote.push(Written { is_joint, ..written });
+        }
+    }
+
+    fn written(&self, key: Key, stamp: Stamp, value: Option<Found>) -> Written {
+        let name: Rc<[u8]> = stored(key).into();
+        let (address, at) = (self.store.address(&name), self.load.now());
+        Written { key, name, address, stamp, value, is_flush: false, is_joint: false, at }
+    }
+
+    /// Returns the value of a stored key.
+    pub(crate) fn found(&self, name: &[u8], now: Now) -> Option<Found> {
+        let at = self.store.address(name);
+        let mut stripe = self.store.lock(self.store.stripe_of(at.slot));
+        stripe.peek(at, name, now.wall).map(|found| Found::parse(&String::from_utf8_lossy(found.value)))
+    }
+
+    /// Records what a reader would see of accounts and pieces right after this change has arrived. Clients would hit
+    /// few of these moments.
+    pub(crate) fn view_after(&self, change: &[FeedItem<'_>], now: Now) {
+        let Load::Mixed { place: region, journal } = &self.load else { return };
+        for (key, names) in &journal.sets {
+            let own = names::slot(key.number);
+            let concerns = |item: &FeedItem<'_>| match item {
+                FeedItem::Record { slot, record } => *slot == own && names.iter().any(|name| name == record.key),
+                FeedItem::SlotEnd { slot, .. } => *slot == own,
+                _ => false,
+            };
+            if change.iter().any(concerns) && self.would_read(own, now) {
+                let found = names.iter().map(|name| self.found(name, now)).collect();
+                let view = View { region: *region, key: *key, at: journal.now.get(), found };
+                journal.history.borrow_mut().views.push(view);
+            }
+        }
+    }
+
+    /// Returns whether the process would answer a client that accepts replicas.
+    fn would_read(&self, slot: Slot, now: Now) -> bool {
+        let access = Access { readonly_session: true, leased: self.has_lease(now.monotonic), ..Access::default() };
+        self.routing.route(slot, access) == Route::Here
+    }
+}
