@@ -198,6 +198,26 @@ tests:
         exp_alerts:
           - { exp_labels: { severity: warning, instance: "us:7102" }, exp_annotations: *forgotten }
 
+  - name: refused news are a warning at once, which resolves five minutes later; a restart is none
+    interval: 5s
+    input_series:
+      - series: meridian_refused_news_total{instance="us:7102"}
+        values: 0x60 100x120
+      - series: meridian_refused_news_total{instance="eu:7202"}
+        values: 100x60 0x120
+    alert_rule_test:
+      - { eval_time: 5m, alertname: MeridianNewsRefused }
+      - eval_time: 5m5s
+        alertname: MeridianNewsRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: "us:7102" }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNewsRefused.md"
+              summary: "us:7102 refused values that it had never seen"
+              description: "100 values in 5m were older than deletes that their slots have forgotten, so they might have been deleted. These keys are missing there."
+              runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region). Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
+      - { eval_time: 10m10s, alertname: MeridianNewsRefused }
+
   - name: regions that differ are a warning until they agree
     interval: 5s
     input_series:

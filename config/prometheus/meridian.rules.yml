@@ -125,6 +125,16 @@ groups:
           runbook: "Find the region that is behind (meridian_replication_lag_seconds) and repair its link first. If there are simply many deletes, raise memory.tombstone_budget."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianForgottenEarly.md"
 
+      - alert: MeridianNewsRefused
+        expr: increase(meridian_refused_news_total[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refused values that it had never seen"
+          description: "{{ printf \"%.0f\" $value }} values in 5m were older than deletes that their slots have forgotten, so they might have been deleted. These keys are missing there."
+          runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region). Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNewsRefused.md"
+
       # Regions also differ after evictions, and after deletes that were forgotten early. That is expected, so the alert
       # is silent then.
       - alert: MeridianRegionsDiffer

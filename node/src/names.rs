@@ -14,6 +14,7 @@ pub const CLIENT_BYTES_TOTAL: &str = "meridian_client_bytes_total";
 pub const CLOCK_ANCHOR_OFFSET_SECONDS: &str = "meridian_clock_anchor_offset_seconds";
 pub const CLUSTER_CLOCK_OUTVOTED: &str = "meridian_cluster_clock_outvoted";
 pub const CLUSTER_EPOCH: &str = "meridian_cluster_epoch";
+pub const CLUSTER_FAILOVERS_TOTAL: &str = "meridian_cluster_failovers_total";
 /// Of a node.
 pub const CLUSTER_GATEWAYS: &str = "meridian_cluster_gateways";
 /// Of a node.
@@ -49,6 +50,7 @@ pub const MEMORY_USED_BYTES: &str = "meridian_memory_used_bytes";
 pub const MISSES_TOTAL: &str = "meridian_misses_total";
 pub const PANICS_TOTAL: &str = "meridian_panics_total";
 pub const PROTOCOL_ERRORS_TOTAL: &str = "meridian_protocol_errors_total";
+pub const REFUSED_NEWS_TOTAL: &str = "meridian_refused_news_total";
 /// By `replica`.
 pub const REPLICA_LAG_SECONDS: &str = "meridian_replica_lag_seconds";
 /// By `replica`.

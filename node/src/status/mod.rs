@@ -27,6 +27,8 @@ pub struct Status {
     tombstone_budget_bytes: usize,
     /// Stamps that were forgotten before the frontier had passed them, since the start.
     forgotten_early: u64,
+    /// Values that were new here and were refused at a floor, since the start.
+    refused_news: u64,
     /// The age of the frontier.
     frontier_age_seconds: f64,
     pub(crate) links: LinksStatus,
@@ -57,7 +59,7 @@ impl Status {
     /// Collects the state as of `now`.
     pub fn of(server: &Server, now: Now) -> Self {
         let (store, region) = (&server.store, &server.config.region);
-        let census = store.census();
+        let (census, counters) = (store.census(), store.counters());
         Self {
             version: env!("CARGO_PKG_VERSION"),
             region: Region {
@@ -76,7 +78,8 @@ impl Status {
             tombstones: census.tombstones,
             tombstone_bytes: store.settings().tombstone_bytes(),
             tombstone_budget_bytes: store.settings().tombstone_budget(),
-            forgotten_early: store.counters().forgotten_early,
+            forgotten_early: counters.forgotten_early,
+            refused_news: counters.refused_news,
             frontier_age_seconds: now.wall.since(store.settings().frontier()).as_secs_f64(),
             links: server.links.status(now),
             cluster: ClusterStatus::of(server, now),

@@ -55,6 +55,8 @@ fn writes_acknowledged_by_wait_survive_a_killed_primary() {
             let accepted = killed.elapsed();
             until_written(region, &probe, &heir.member.addr)?;
             note(&format!("try {turn}: killed; writes were accepted again after {accepted:?}"));
+            let failovers = region.nodes[heir.place].metric("meridian_cluster_failovers_total")?;
+            ensure!(failovers >= 1.0, "the failover is not counted");
             // Only the other shard promises writes now: the new primary has no replica, so each WAIT there times out.
             load.until_promised(PROMISED / 10)?;
             region.nodes[victim.place].restart()?;

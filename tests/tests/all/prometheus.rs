@@ -80,11 +80,14 @@ fn differing_regions_early_forgetting_and_dead_nodes_raise_alerts() {
         a.run::<()>(&["REGION", "MERGE", "another", &fetched[0], "VALUE", "of a alone"])?;
         fires("MeridianRegionsDiffer")?;
         lab.wan.partition(&["c"])?;
+        c.run::<()>(&["SET", "{deleted 0}late", "older than the deletes that are forgotten"])?;
         for key in 0..1_000 {
             a.run::<()>(&["SET", &format!("deleted {key}"), "value"])?;
             a.run::<()>(&["DEL", &format!("deleted {key}")])?;
         }
         fires("MeridianForgottenEarly")?;
+        lab.wan.heal()?;
+        fires("MeridianNewsRefused")?;
         b.kill()?;
         fires("MeridianNodeDown")?;
         fires("MeridianMetricMissing")

@@ -161,7 +161,13 @@ fn health_status_and_metrics_are_served() {
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!((code, &status["region"]["name"], &status["keys"]), (200, &"local".into(), &1.into()));
     let (_, metrics) = server.admin_get("/metrics");
-    for name in ["meridian_keys", "meridian_tombstones", "meridian_forgotten_early_total", "meridian_conflicts_total"] {
+    for name in [
+        "meridian_keys",
+        "meridian_tombstones",
+        "meridian_forgotten_early_total",
+        "meridian_refused_news_total",
+        "meridian_conflicts_total",
+    ] {
         assert!(metrics.lines().any(|line| line.starts_with(name)), "{name} in {metrics}");
     }
 }

@@ -65,6 +65,8 @@ pub(super) fn publish(server: &Server, now: Now) {
     publish_own(server, now);
     if let Some(status) = ClusterStatus::of(server, now) {
         status.publish();
+        // Shows the counter before the first failover, so that a query sees it rise.
+        counter!(names::CLUSTER_FAILOVERS_TOTAL).increment(0);
     }
     server.links.refresh_metrics(now);
 }
@@ -106,6 +108,7 @@ fn publish_own(server: &Server, now: Now) {
     counter!(names::EVICTED_TOTAL).absolute(counters.evicted);
     counter!(names::EXPIRED_TOTAL).absolute(counters.expired);
     counter!(names::FORGOTTEN_EARLY_TOTAL).absolute(counters.forgotten_early);
+    counter!(names::REFUSED_NEWS_TOTAL).absolute(counters.refused_news);
     counter!(names::CONFLICTS_TOTAL).absolute(counters.conflicts);
 }
 
@@ -136,6 +139,10 @@ fn describe() {
         "1 while this node refuses writes because its clock disagrees with most of its region"
     );
     describe_gauge!(names::CLUSTER_EPOCH, "epoch of the cluster map that this process has");
+    describe_counter!(
+        names::CLUSTER_FAILOVERS_TOTAL,
+        "how often this node replaced a primary that may have had more writes"
+    );
     describe_gauge!(names::CLUSTER_GATEWAYS, "gateways of the region that are attached to this node");
     describe_gauge!(
         names::CLUSTER_GATEWAYS_LOST,
@@ -189,5 +196,6 @@ fn describe() {
     describe_counter!(names::EVICTED_TOTAL, "values evicted to free memory");
     describe_counter!(names::EXPIRED_TOTAL, "values that expired");
     describe_counter!(names::FORGOTTEN_EARLY_TOTAL, "tombstones and markers dropped before every region had seen them");
+    describe_counter!(names::REFUSED_NEWS_TOTAL, "values that were new here and were refused as perhaps deleted");
     describe_counter!(names::CONFLICTS_TOTAL, "records that conflicted with a concurrent write of the same key");
 }

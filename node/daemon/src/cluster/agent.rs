@@ -25,9 +25,9 @@ use meridian_node::{
     server::Server,
     ticks::ticks,
 };
-use metrics::histogram;
+use metrics::{counter, histogram};
 use node_core::cluster::{
-    Founder, MapCommand, Member, NodeId, NodeState, Report, ReportReply,
+    Assignment, Founder, MapCommand, Member, NodeId, NodeState, Report, ReportReply, Start,
     control::{Introduction, Request, Response},
     member::{Declined, Effect, News, RequestId, Work, WorkId, limits::CHANGE_MAX},
 };
@@ -203,6 +203,11 @@ impl NodeAgent {
             Effect::Assign(next) => {
                 _ = self.parts.replication.assignments.send_if_modified(|current| {
                     let is_news = *current != *next;
+                    if let (Assignment::Replica { .. }, Assignment::Primary { start: Start::Past(_), .. }) =
+                        (&*current, &*next)
+                    {
+                        counter!(names::CLUSTER_FAILOVERS_TOTAL).increment(1);
+                    }
                     *current = *next;
                     is_news
                 })
