@@ -34,13 +34,17 @@ fn build() -> Result<PathBuf> {
     // finds everything already built. Benches get the program that users build.
     let selection: &[&str] = if cfg!(debug_assertions) { &["--workspace", "--test=program"] } else { &[] };
     let build = escargot::CargoBuild::new().manifest_path(manifest).args(selection).bin("meridian");
-    // Cargo sets these for a test. The build script of `ring` watches them, so all that needs it would be built again.
-    let is_of_test = |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(is_of_test);
-    let run = names
+    let run = variables_of_test()
         .fold(build, escargot::CargoBuild::env_remove)
         .current_release()
         .run()
         .context("cannot build meridian; `cargo build --workspace --bin meridian` says why")?;
     Ok(run.path().to_owned())
+}
+
+/// Returns the environment variables that Cargo has set for this test. A build must not see them: the build script of
+/// `ring` watches them, so all that needs it would be built again.
+pub(crate) fn variables_of_test() -> impl Iterator<Item = String> {
+    let is_of_test = |name: &String| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(is_of_test)
 }

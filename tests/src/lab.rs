@@ -5,13 +5,14 @@ use std::{
     io::{BufRead, BufReader},
     path::Path,
     process::{Command, Stdio},
+    time::Instant,
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use tempfile::TempDir;
 
-use crate::{Gateway, Node, Region, Wan, meridian, process::ChildProcess, share::Share};
+use crate::{Gateway, Node, Region, Wan, meridian, process::ChildProcess, share::Share, until};
 
 /// How many lines of each log the message of a failed test includes.
 const LOG_LINES: usize = 25;
@@ -153,7 +154,8 @@ impl Lab {
     /// # Errors
     /// If it has none.
     pub fn proxy_of(&self, node: &crate::Node) -> Result<String> {
-        let log = self.dir.path().join(format!("{}.log", node.name));
+        let run = if node.restarted.is_some() { ".restarted" } else { "" };
+        let log = self.dir.path().join(format!("{}{run}.log", node.name));
         let log = fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))?;
         let port = log.split_once("proxy: Some(").and_then(|(_, rest)| rest.split_once(')'));
         Ok(port.context("the node's log names no proxy port")?.0.to_owned())
@@ -177,6 +179,41 @@ impl Lab {
         }
         for (from, to) in self.pairs() {
             to.until_result(&["GET", &key(from)], &Some(marker.to_owned()))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until every region is complete, and has all that the others had written when this was called.
+    ///
+    /// # Errors
+    /// If a region is still behind at the deadline.
+    pub fn until_caught_up(&self) -> Result<()> {
+        let start = Instant::now();
+        for region in &self.regions {
+            for primary in region.primaries()? {
+                until(&format!("{} has caught up", primary.name), || {
+                    let (waited, status) = (start.elapsed().as_secs_f64(), primary.status()?);
+                    let links = &status.links.incoming;
+                    let current =
+                        links.iter().filter(|link| link.up && link.lag_seconds.is_some_and(|lag| lag < waited));
+                    ensure!(status.complete && current.count() == self.regions.len() - 1, "{status:?}");
+                    Ok(Some(()))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no node counts a loss: none has forgotten early, or refused a value that it had not seen before.
+    ///
+    /// # Errors
+    /// If one has, or does not answer.
+    pub fn check_no_counted_loss(&self) -> Result<()> {
+        for node in self.regions.iter().flat_map(|region| &region.nodes) {
+            for name in ["meridian_forgotten_early_total", "meridian_refused_news_total"] {
+                let count = node.metric(name)?;
+                ensure!(count == 0.0, "{name} is {count} at {}", node.name);
+            }
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ mod clients;
 pub mod decoders;
 mod entries;
 mod http;
+mod keys;
 mod lab;
 mod load;
 mod lone;
@@ -32,6 +33,8 @@ mod process;
 mod prometheus;
 mod region;
 mod released;
+mod releases;
+mod rolling;
 mod seed;
 mod share;
 mod verified;
@@ -43,6 +46,7 @@ pub use client::{Client, Failure, check_redirections_alone};
 pub use clients::{is_missing, node_js, python};
 pub use entries::{Entry, delete, entries, set, until_same_entries};
 pub use http::read_json;
+pub use keys::{KEY, Keys};
 pub use lab::{Lab, of_one_node, with_lab};
 pub use load::{Load, Promise, Written};
 pub use lone::{LoneNode, info};
@@ -54,9 +58,10 @@ pub use process::{ChildProcess, CpuTime, Frozen, is_running, kill, pin, pin_thre
 pub use prometheus::{Alert, Prometheus};
 pub use region::{Gateway, Region};
 pub use released::{Build, Builds, with_released_lab};
+pub use releases::Release;
 pub use seed::Seed;
 pub use verified::{Differing, Said, Verified, verify};
-pub use wait::{DEADLINE, until};
+pub use wait::{DEADLINE, meanwhile, until};
 pub use wan::Wan;
 
 /// Prints a message that is worth reading even when the test passes.

@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use anyhow::Result;
 use serde::Deserialize;
 
-use crate::{Client, Node, http};
+use crate::{Client, Node, http, members};
 
 /// A region: a single node, or the nodes of a cluster.
 ///
@@ -62,6 +62,29 @@ impl Region {
     pub fn place(&self, addr: &str) -> usize {
         let place = self.nodes.iter().position(|node| node.addr == addr);
         place.unwrap_or_else(|| panic!("{} has no node at {addr}", self.name))
+    }
+
+    /// Returns the nodes that are primaries now.
+    ///
+    /// # Errors
+    /// If the first node does not answer.
+    pub fn primaries(&self) -> Result<Vec<&Node>> {
+        if let [node] = &self.nodes[..] {
+            return Ok(vec![node]);
+        }
+        let primaries = members(self)?.into_iter().filter(|member| member.is_primary);
+        Ok(primaries.map(|member| &self.nodes[self.place(&member.addr)]).collect())
+    }
+
+    /// Flushes one database at every primary.
+    ///
+    /// # Errors
+    /// If a primary refuses that, or does not answer.
+    pub fn flush(&self, database: u8) -> Result<()> {
+        for primary in self.primaries()? {
+            redis::pipe().cmd("SELECT").arg(database).cmd("FLUSHDB").arg("ASYNC").exec(&mut primary.connect()?)?;
+        }
+        Ok(())
     }
 
     /// Returns the nodes that had this role when the lab was ready.

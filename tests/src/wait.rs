@@ -1,6 +1,7 @@
 //! Waiting for conditions.
 
 use std::{
+    sync::mpsc::{self, RecvTimeoutError},
     thread,
     time::{Duration, Instant},
 };
@@ -36,4 +37,31 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<Option<T>>) -> Resu
         }
         thread::sleep(POLL);
     }
+}
+
+/// Runs `test`, and meanwhile repeats `step` in another thread, with a pause after each. One step comes before the test.
+///
+/// # Errors
+/// That of the first step that fails, or else that of the test.
+///
+/// # Panics
+/// If a step or the test does.
+pub fn meanwhile<T>(
+    pause: Duration,
+    mut step: impl FnMut() -> Result<()> + Send,
+    test: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    step()?;
+    thread::scope(|scope| {
+        let (running, ended) = mpsc::channel::<()>();
+        let steps = scope.spawn(move || {
+            while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                step()?;
+            }
+            Ok(())
+        });
+        let result = test();
+        drop(running);
+        steps.join().expect("a step does not panic").and(result)
+    })
 }

@@ -10,8 +10,8 @@ use std::{collections::BTreeSet, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
-    Build, Builds, Lab, Load, Member, Node, Promise, Region, entries, fail_over, members, note, of_one_node, read_json,
-    until, until_feeds, until_follows, until_gone, until_same_entries, verify, with_released_lab,
+    Builds, Lab, Load, Member, Node, Promise, Region, Release, entries, fail_over, members, note, of_one_node,
+    read_json, until, until_follows, until_gone, until_same_entries, verify, with_released_lab,
 };
 use node_core::slot::{SLOTS, Slot};
 use serde_json::Value;
@@ -30,12 +30,12 @@ const CHANGES: usize = 520;
 
 #[test]
 fn region_is_upgraded_one_process_at_a_time_while_linked_to_a_released_one() {
-    with_released_lab(&["--regions=us-east,eu-west"], |lab, builds| {
+    with_released_lab(Release::Previous, &["--regions=us-east,eu-west"], |lab, builds| {
         let load = start_load(&lab.regions[0]);
         // Replicas first, so that each primary hands over to a node that is already upgraded.
         for place in [2, 3, 0, 1] {
             load.until_promised(PROMISED)?;
-            replace(lab, place, builds.new)?;
+            builds.new.roll(lab, 0, place)?;
         }
         load.until_promised(PROMISED)?;
         let _gateway = builds.new.replace_gateway(lab.dir.path(), &mut lab.regions[0].gateways[0])?;
@@ -46,12 +46,12 @@ fn region_is_upgraded_one_process_at_a_time_while_linked_to_a_released_one() {
 
 #[test]
 fn upgraded_nodes_can_be_downgraded_while_others_still_run_the_released_version() {
-    with_released_lab(&["--regions=us-east"], |lab, builds| {
+    with_released_lab(Release::Previous, &["--regions=us-east"], |lab, builds| {
         let load = start_load(&lab.regions[0]);
         // Replaces both nodes of a shard, so that a node of the new version is its primary for a while.
         for (place, build) in [(2, builds.new), (0, builds.new), (0, builds.released), (2, builds.released)] {
             load.until_promised(PROMISED)?;
-            replace(lab, place, build)?;
+            build.roll(lab, 0, place)?;
         }
         ends_well(load, lab, builds)
     });
@@ -59,7 +59,7 @@ fn upgraded_nodes_can_be_downgraded_while_others_still_run_the_released_version(
 
 #[test]
 fn region_of_one_node_is_upgraded_and_refilled_by_a_released_one() {
-    with_released_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab, builds| {
+    with_released_lab(Release::Previous, &of_one_node(&["--regions=us-east,eu-west"]), |lab, builds| {
         let keys = names("before");
         write(&lab.regions[1], &keys)?;
         until_same_entries(&lab.regions, &keys)?;
@@ -73,7 +73,7 @@ fn region_of_one_node_is_upgraded_and_refilled_by_a_released_one() {
 
 #[test]
 fn new_version_opens_the_state_directories_of_a_released_cluster() {
-    with_released_lab(&["--regions=us-east"], |lab, builds| {
+    with_released_lab(Release::Previous, &["--regions=us-east"], |lab, builds| {
         let config = lab.dir.path().join("us-east-1.toml");
         let config = config.to_string_lossy();
         builds.released.run(&["cluster", "rebalance", "--weight", "0=50", "--yes", "--config", &config])?;
@@ -110,7 +110,7 @@ fn new_version_opens_the_state_directories_of_a_released_cluster() {
 
 #[test]
 fn new_version_opens_the_state_directories_of_released_single_nodes() {
-    with_released_lab(&of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab, builds| {
+    with_released_lab(Release::Previous, &of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab, builds| {
         let (left, remaining) = (&lab.regions[0], ["eu-west".to_owned(), "sa-east".to_owned()]);
         change_region(left, &["ADD", "sa-east", "9", "127.0.0.1:1"])?;
         change_region(left, &["REMOVE", "ap-south"])?;
@@ -132,44 +132,6 @@ fn new_version_opens_the_state_directories_of_released_single_nodes() {
         }
         Ok(())
     });
-}
-
-/// Replaces a node of the first region as the manual describes: a primary hands over before it ends, and the next step
-/// waits until the node follows its primary and is fed.
-fn replace(lab: &mut Lab, place: usize, build: Build) -> Result<()> {
-    let context = format!("cannot replace {} with {build}", lab.regions[0].nodes[place].name);
-    replace_in_steps(lab, place, build).context(context)
-}
-
-fn replace_in_steps(lab: &mut Lab, place: usize, build: Build) -> Result<()> {
-    let region = &lab.regions[0];
-    let all = members(region)?;
-    let member = member_at(&all, &region.nodes[place])?;
-    if member.is_primary {
-        let heir = all
-            .iter()
-            .find(|other| other.follows.as_ref() == Some(&member.id))
-            .context("the primary has no replica")?;
-        let heir = &region.nodes[region.place(&heir.addr)];
-        fail_over(lab, region, heir)?;
-        until_follows(&region.nodes[place])?;
-        until_feeds(heir, &region.nodes[place])?;
-    }
-    build.replace(&mut lab.regions[0].nodes[place])?;
-    let region = &lab.regions[0];
-    let node = &region.nodes[place];
-    until_follows(node)?;
-    let primary = until(&format!("{} knows its primary", node.name), || {
-        let all = members(node)?;
-        let follows = member_at(&all, node)?.follows.clone();
-        Ok(all.into_iter().find(|member| Some(&member.id) == follows.as_ref()))
-    })?;
-    until_feeds(&region.nodes[region.place(&primary.addr)], node)
-}
-
-fn member_at<'a>(members: &'a [Member], node: &Node) -> Result<&'a Member> {
-    let member = members.iter().find(|member| member.addr == node.addr);
-    member.with_context(|| format!("{} is not among {members:?}", node.name))
 }
 
 fn start_load(region: &Region) -> Load {
