@@ -1,1 +1,7 @@
 //! No key is lost without a reason, and no answer is wrong: ordinary operations, each with the faults that it meets.
+
+mod changes;
+mod copies;
+mod expiries;
+mod flushes;
+mod reach;
