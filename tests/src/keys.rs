@@ -56,14 +56,13 @@ impl Keys {
 
     /// Runs a command for each key at the primary that owns it. The results are in no particular order.
     ///
+    /// If a command fails, as it does while its slot moves or its primary has no lease, all are sent again.
+    ///
     /// # Errors
-    /// If a command fails, as it does while its slot moves.
+    /// If one still fails at the deadline.
     pub fn run<T: FromRedisValue>(&self, region: &Region, words: &[&str]) -> Result<Vec<T>> {
-        let mut results = Vec::new();
-        for (primary, keys) in self.by_primary(region)? {
-            results.extend(keys.send(&mut primary.connect()?, words).with_context(|| format!("at {}", primary.name))?);
-        }
-        Ok(results)
+        let results = self.at_primaries(region, |primary, keys| keys.send(&mut primary.connect()?, words))?;
+        Ok(results.into_iter().flatten().collect())
     }
 
     /// Sets each key to its name.
@@ -85,7 +84,7 @@ impl Keys {
     /// Fills each key with its name, as a reader does after a miss.
     ///
     /// # Errors
-    /// As for [`run`](Self::run), and if a key gets no token or its fill is not kept.
+    /// If a command fails, or a key gets no token or its fill is not kept.
     pub fn fill(&self, region: &Region) -> Result<()> {
         for (primary, keys) in self.by_primary(region)? {
             let mut connection = primary.connect()?;
@@ -146,9 +145,16 @@ impl Keys {
     }
 
     fn check(&self, region: &Region, expected: usize) -> Result<()> {
-        let held = self.by_primary(region)?.iter().map(|(node, keys)| keys.held_by(node)).sum::<Result<usize>>()?;
+        let held: usize = self.at_primaries(region, |primary, keys| keys.held_by(primary))?.into_iter().sum();
         ensure!(held == expected, "{} holds {held} of {self}, instead of {expected}", region.name);
         Ok(())
+    }
+
+    /// Asks each primary about its share of the keys, until all of them answer.
+    fn at_primaries<T>(&self, region: &Region, ask: impl Fn(&Node, &Self) -> Result<T>) -> Result<Vec<T>> {
+        until(&format!("{} serves", region.name), || {
+            self.by_primary(region)?.iter().map(|(primary, keys)| ask(primary, keys).map(Some)).collect()
+        })
     }
 
     fn by_primary<'r>(&self, region: &'r Region) -> Result<Vec<(&'r Node, Self)>> {

@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use anyhow::Result;
 use serde::Deserialize;
 
-use crate::{Client, Node, http, members};
+use crate::{Client, Node, http, members, until};
 
 /// A region: a single node, or the nodes of a cluster.
 ///
@@ -79,10 +79,12 @@ impl Region {
     /// Flushes one database at every primary.
     ///
     /// # Errors
-    /// If a primary refuses that, or does not answer.
+    /// If a primary has not done that by the deadline.
     pub fn flush(&self, database: u8) -> Result<()> {
         for primary in self.primaries()? {
-            redis::pipe().cmd("SELECT").arg(database).cmd("FLUSHDB").arg("ASYNC").exec(&mut primary.connect()?)?;
+            let mut flush = redis::pipe();
+            flush.cmd("SELECT").arg(database).cmd("FLUSHDB").arg("ASYNC");
+            until(&format!("{} flushes", primary.name), || Ok(Some(flush.exec(&mut primary.connect()?)?)))?;
         }
         Ok(())
     }

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use meridian_tests::{Lab, Node, meanwhile, of_one_node, until, until_members, with_lab};
+use meridian_tests::{Frozen, Lab, Node, meanwhile, of_one_node, until, until_members, with_lab};
 use redis::{Connection, Pipeline, cmd};
 
 const ACCOUNTS: usize = 10;
 const BALANCE: i64 = 1_000;
 /// How many transfers are sent at once, half of them by a script.
-const TRANSFERS: usize = 100;
+const TRANSFERS: usize = 1_000;
 /// How many different states of the accounts a reader has to see.
 const STATES: usize = 300;
 const TRANSFER: &str = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])";
@@ -50,21 +50,24 @@ fn cut_leaves_no_half_of_a_change_in_a_slot_that_is_scanned() {
 
 #[test]
 fn promoted_replica_has_no_half_of_a_change_that_was_partly_overwritten() {
-    // With one stripe, the feed sends the writes of all slots in their order.
-    with_lab(&["--regions=a", "--primaries=1", "--node-set=memory.stripes=1"], |lab| {
+    // With one stripe, the feed sends the writes of all slots in their order. Slow gossip overlooks a short stop.
+    let settings = ["--node-set=memory.stripes=1", "--node-set=cluster.gossip_every=500ms"];
+    with_lab(&[&["--regions=a", "--primaries=1"], &settings[..]].concat(), |lab| {
         let [primary, replica] = &mut lab.regions[0].nodes[..] else { panic!("two nodes") };
         let (mut writer, mut reader) = (primary.connect()?, reader_at(replica)?);
         write_pairs(&mut redis::pipe(), "old").exec(&mut writer)?;
         until("the replica has the old values", || Ok((count(&mut reader, "old")? == PAIRS).then_some(())))?;
-        // These writes are much faster than their copies, so the feed finds the change when it is overwritten.
-        let large = |pipeline: &mut Pipeline, name: &str| {
-            (0..16).for_each(|number| _ = pipeline.setrange(format!("{name}:{number}"), 1 << 20, "large"));
+        // The feed waits for the replica within the first large values, and finds the change when it is overwritten.
+        let large = |pipeline: &mut Pipeline, name: &str, count: usize| {
+            (0..count).for_each(|number| _ = pipeline.setrange(format!("{name}:{number}"), 1 << 20, "large"));
         };
         let mut pipeline = redis::pipe();
-        large(&mut pipeline, "before");
+        large(&mut pipeline, "before", 48);
         write_pairs(&mut pipeline, "new");
-        large(&mut pipeline, "between");
+        large(&mut pipeline, "between", 32);
+        let frozen = Frozen::freeze(replica.pid)?;
         overwrite_halves(&mut pipeline).exec(&mut writer)?;
+        drop(frozen);
         let first = until_any_is_new(&mut reader)?;
         primary.kill()?;
         until_members(replica, "the replica has taken over", |members| {

@@ -18,7 +18,7 @@ fn flush_in_a_region_that_has_just_restarted_ends_only_its_database() {
         lab.wan.partition(&["us-east"])?;
         lab.regions[0].kill()?;
         lab.regions[0].restart()?;
-        until("us-east takes the flush", || lab.regions[0].flush(1).map(Some))?;
+        lab.regions[0].flush(1)?;
         lab.wan.heal()?;
         check_everywhere(lab, &kept, &flushed)
     });
