@@ -4,7 +4,10 @@
 //! An upgrade replaces one process after another. Until it is finished, one region has nodes of two versions, and
 //! regions of different versions are linked. Each test starts a lab of the released version, and replaces processes
 //! with those of the new version. If no program of the released version is available, the tests are skipped with a
-//! message (`tests/src/released.rs`).
+//! message (`tests/src/releases.rs`).
+
+mod features;
+mod flushes;
 
 use std::{collections::BTreeSet, fs, thread};
 
@@ -59,7 +62,24 @@ fn upgraded_nodes_can_be_downgraded_while_others_still_run_the_released_version(
 
 #[test]
 fn region_of_one_node_is_upgraded_and_refilled_by_a_released_one() {
-    with_released_lab(Release::Previous, &of_one_node(&["--regions=us-east,eu-west"]), |lab, builds| {
+    is_upgraded_and_refilled(Release::Previous);
+}
+
+#[test]
+fn region_of_one_node_is_upgraded_and_refilled_by_one_of_the_first_release() {
+    is_upgraded_and_refilled(Release::First);
+}
+
+#[test]
+fn upgraded_cluster_is_linked_to_one_of_the_first_release() {
+    with_released_lab(Release::First, &["--regions=us-east,eu-west", "--primaries=1"], |lab, builds| {
+        let _gateways = builds.new.roll_region(lab, 0)?;
+        exchange(lab, builds)
+    });
+}
+
+fn is_upgraded_and_refilled(release: Release) {
+    with_released_lab(release, &of_one_node(&["--regions=us-east,eu-west"]), |lab, builds| {
         let keys = names("before");
         write(&lab.regions[1], &keys)?;
         until_same_entries(&lab.regions, &keys)?;
