@@ -129,7 +129,7 @@ mod tests {
         scribe.history.operations.pop();
         scribe.key = OWN;
         scribe.read(HERE, 7..8, Some(1));
-        assert!(complaint(&scribe).unwrap().contains("was written to shared:0"));
+        assert!(complaint(&scribe).unwrap().contains("was written to shared{0}"));
     }
 
     #[test]
