@@ -18,7 +18,7 @@
 
 use std::{fmt, io};
 
-use geo_link_core::limits::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use geo_link_core::limits::{PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Channel;
@@ -42,14 +42,20 @@ impl Version {
     pub const ADMIT: Self = Self(4);
     /// Knows [`Request::Libraries`](node_core::cluster::control::Request::Libraries).
     pub const LIBRARIES: Self = Self(5);
+    /// Reads feeds with the flushes of single databases.
+    pub const DATABASES: Self = Self(6);
     /// The version of this build.
-    pub const OWN: Self = Self::LIBRARIES;
+    pub const OWN: Self = Self::DATABASES;
 
     /// Returns the latest version of the protocol between regions that such a node can read; feeds use this protocol,
-    /// too. A receiver of 0.1.0 does not refuse a later version: it accepts the greeting, and ends the connection at
-    /// the first batch.
+    /// too. A receiver does not refuse a later version: it accepts the greeting, and ends the connection at the first
+    /// batch. So each new version of that protocol needs a new version of the bus.
     pub const fn feeds(self) -> u16 {
-        if self.0 == Self::FIRST.0 { PROTOCOL_VERSION_MIN } else { PROTOCOL_VERSION }
+        match self {
+            Self::FIRST => PROTOCOL_VERSION_MIN,
+            _ if self.0 < Self::DATABASES.0 => PARTS_SINCE,
+            _ => PROTOCOL_VERSION,
+        }
     }
 }
 
