@@ -9,14 +9,16 @@ use std::{ops::RangeInclusive, time::Duration};
 use node_core::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// The latest version of the protocol that this build speaks.
-pub const PROTOCOL_VERSION: u16 = 4;
+pub const PROTOCOL_VERSION: u16 = 5;
 
-/// The oldest version that this build speaks: the version of the previous release. Peers that speak an older one are
-/// refused.
+/// The oldest version that this build speaks: that of the first release. Peers that speak an older one are refused.
 pub const PROTOCOL_VERSION_MIN: u16 = 3;
 
 /// The first version that sends the parts of a life as separate items.
 pub const PARTS_SINCE: u16 = 4;
+
+/// The first version with flushes of one database.
+pub const DATABASES_SINCE: u16 = 5;
 
 /// The first version whose bodies may be compressed with a dictionary.
 pub const DICTIONARY_SINCE: u16 = 4;

@@ -85,7 +85,10 @@ fn set_new(bencher: Bencher<'_, '_>) {
 
 #[divan::bench(sample_count = 5)]
 fn flush(bencher: Bencher<'_, '_>) {
-    bencher.counter(ItemsCount::new(KEYS)).with_inputs(|| filled(KEYS)).bench_local_refs(|store| store.flush(NOON));
+    bencher
+        .counter(ItemsCount::new(KEYS))
+        .with_inputs(|| filled(KEYS))
+        .bench_local_refs(|store| store.flush(None, NOON));
 }
 
 #[divan::bench(sample_count = 10)]

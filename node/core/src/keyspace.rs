@@ -13,6 +13,7 @@ use std::thread;
 use clock::{Now, Stamp};
 
 use crate::{
+    database::Database,
     limits::{HOLD_TRIES, PREFETCHED_KEYS, PREFETCHES_PER_HOLD, STRIPES_MAX},
     slot::Slot,
     store::{Address, Store, Stripe, StripeGuard, prefetch_in},
@@ -200,12 +201,12 @@ impl<'s> Keyspace<'s> {
         (0..self.store.stripes()).map(|index| self.on_stripe(index, |stripe| stripe.log_end())).sum()
     }
 
-    /// Drops everything, here and in every region. Holds all stripes from this call on.
-    pub fn flush(&mut self) -> Stamp {
+    /// Ends a database, or all of them, here and in every region. Holds all stripes from this call on.
+    pub fn flush(&mut self, database: Option<Database>) -> Stamp {
         self.hold_all();
         let held = self.held.as_deref_mut().unwrap_or_default();
         assert_eq!(held.len(), self.store.stripes(), "a transaction with a flush holds all stripes");
-        self.store.flush_held(held.iter_mut().map(|(_, stripe)| &mut **stripe), self.now.wall)
+        self.store.flush_held(held.iter_mut().map(|(_, stripe)| &mut **stripe), database, self.now.wall)
     }
 
     fn hold_stripes(&mut self, wanted: u64) {
@@ -284,7 +285,7 @@ mod tests {
                         keys.iter().for_each(|key| write(&mut keyspace, key, new.as_bytes()));
                         if round % 100 == 0 {
                             drop(keyspace);
-                            Keyspace::new(store, NOW).flush();
+                            Keyspace::new(store, NOW).flush(None);
                         }
                     }
                 });
@@ -296,7 +297,7 @@ mod tests {
     fn held_stripes_are_released_at_the_end() {
         let store = store();
         let mut keyspace = Keyspace::new(&store, NOW);
-        keyspace.flush();
+        keyspace.flush(None);
         write(&mut keyspace, b"a", b"1");
         keyspace.hold([&b"a"[..], b"b"].into_iter());
         drop(keyspace);

@@ -14,8 +14,9 @@ use node_core::{
         control::{Request, Response},
         gossip::{Gossip, GossipOptions},
     },
+    database::Database,
     slot::{Slot, SlotRange, SlotSet},
-    store::{Claim, Expiry, FeedItem, Record, Seen, SeenTable, State},
+    store::{Claim, Expiry, FeedItem, Flush, Record, Seen, SeenTable, State},
 };
 
 use super::{NOW, map, node, origin};
@@ -157,7 +158,9 @@ fn body() -> BodyWriter {
         body.push(&FeedItem::Record { slot, record: Record { key: b"key", stamp, state } });
     }
     body.push(&FeedItem::SlotEnd { slot, floor: Some(stamp), seen: seen() });
-    body.push(&FeedItem::Flush { slots: SlotRange::ALL, stamp });
+    for database in [None, Database::new(3)] {
+        body.push(&FeedItem::Flush { slots: SlotRange::ALL, flush: Flush { database, stamp } });
+    }
     body.push(&FeedItem::Watermark { origin: origin(2), time: NOW.wall });
     body
 }

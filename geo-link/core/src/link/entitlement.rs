@@ -53,7 +53,8 @@ pub fn check_own(own: Origin, item: &FeedItem<'_>, issued: impl FnOnce(Slot) -> 
         }
         // A floor is the stamp of a record that was forgotten.
         FeedItem::SlotEnd { slot, floor, seen } => (*slot, *floor, seen.listed(own).unwrap_or_default()),
-        // `Receiver::check` rejects flushes, watermarks and claims in this node's name.
+        FeedItem::Flush { slots, flush } => (slots.first, Some(flush.stamp), Time::ZERO),
+        // `Receiver::check` rejects watermarks and claims in this node's name.
         _ => return Ok(()),
     };
     let stamp = stamp.filter(|stamp| stamp.origin == own);
@@ -87,8 +88,8 @@ mod tests {
 
     use clock::{Incarnation, Origin, RegionId, Stamp, Time};
     use node_core::{
-        slot::Slot,
-        store::{FeedItem, Record, Seen, State},
+        slot::{Slot, SlotRange},
+        store::{FeedItem, Flush, Record, Seen, State},
     };
 
     use super::{check_own, of_known_regions};
@@ -109,6 +110,10 @@ mod tests {
         FeedItem::Record { slot: Slot::of(b"key"), record: Record { key: b"key", stamp, state: State::Tombstone } }
     }
 
+    fn flush(stamp: Stamp) -> FeedItem<'static> {
+        FeedItem::Flush { slots: SlotRange::ALL, flush: Flush { database: None, stamp } }
+    }
+
     fn end(floor: Option<Stamp>) -> FeedItem<'static> {
         FeedItem::SlotEnd { slot: Slot::of(b"key"), floor, seen: Seen::new() }
     }
@@ -116,11 +121,11 @@ mod tests {
     #[test]
     fn issued_stamps_are_accepted_and_forged_ones_refused() {
         let own = |time| Stamp { time, origin: origin(1, 4) };
-        for good in [record(own(ISSUED)), end(Some(own(ISSUED))), end(None)] {
+        for good in [record(own(ISSUED)), flush(own(ISSUED)), end(Some(own(ISSUED))), end(None)] {
             assert_eq!(check(&good), Ok(()));
         }
         let forged = own(ISSUED.next());
-        for bad in [record(forged), end(Some(forged))] {
+        for bad in [record(forged), flush(forged), end(Some(forged))] {
             assert_eq!(check(&bad), Err(Malformed::NeverIssued(forged)));
         }
     }

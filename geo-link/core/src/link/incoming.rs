@@ -274,7 +274,7 @@ mod tests {
     use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
     use node_core::{
         slot::{Slot, SlotRange, SlotSet},
-        store::{Feed, FeedItem, Intake, Scope, Seen, Store, StoreOptions},
+        store::{Feed, FeedItem, Flush, Intake, Scope, Seen, Store, StoreOptions},
     };
 
     use super::{CloneProgress, Incoming};
@@ -330,7 +330,10 @@ mod tests {
             // For the flushing region, the replica has seen everything up to a later time than that of the flush.
             let (mut flushed, slot) = (intake(), Slot::of(b"b"));
             let items = [
-                FeedItem::Flush { slots: SlotRange::ALL, stamp: Stamp { time: at_ms(20), origin: origin(3) } },
+                FeedItem::Flush {
+                    slots: SlotRange::ALL,
+                    flush: Flush { database: None, stamp: Stamp { time: at_ms(20), origin: origin(3) } },
+                },
                 FeedItem::Watermark { origin: origin(3), time: at_ms(30) },
             ];
             items.iter().for_each(|item| flushed.take(&source, item, &Seen::new(), NOW).unwrap());

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use node_core::{
+    database::Database,
     slot::{Slot, SlotRange},
-    store::{Change, Expiry, FeedItem, Fill, Part, Record, Seen, State, Terms},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
 };
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
@@ -74,9 +75,9 @@ fn items() -> impl Strategy<Value = Owned> {
     ];
     let record = (bytes(), stamps(), state).prop_map(|(key, stamp, state)| Owned::Record { key, stamp, state });
     let other = prop_oneof![
-        (slots(), slots(), stamps()).prop_map(|(a, b, stamp)| FeedItem::Flush {
+        (slots(), slots(), stamps(), -8..16_i64).prop_map(|(a, b, stamp, number)| FeedItem::Flush {
             slots: SlotRange::new(a.min(b).number()..a.max(b).number() + 1).unwrap(),
-            stamp,
+            flush: Flush { database: Database::new(number), stamp },
         }),
         (slots(), any::<bool>()).prop_map(|(slot, whole)| FeedItem::SlotBegin { slot, whole }),
         (slots(), proptest::option::of(stamps()), seens()).prop_map(|(slot, floor, seen)| FeedItem::SlotEnd {
@@ -158,7 +159,7 @@ proptest! {
             FeedItem::Record { record, .. } => vec![record.stamp.time],
             FeedItem::Part { part, .. } => vec![part.stamp.time],
             FeedItem::Fill { fill, .. } => vec![fill.stamp.time],
-            FeedItem::Flush { stamp, .. } | FeedItem::Bid { stamp, .. } => vec![stamp.time],
+            FeedItem::Flush { flush: Flush { stamp, .. }, .. } | FeedItem::Bid { stamp, .. } => vec![stamp.time],
             FeedItem::SlotEnd { floor, seen, .. } => {
                 floor.map(|floor| floor.time).into_iter().chain(seen.iter().map(|(_, time)| time)).collect()
             }

@@ -62,7 +62,7 @@ pub struct ReceiverOptions {
 /// Which statements a sender may make, in addition to the records that it sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authority {
-    /// For another region: how far its own origin is seen, and what its own region has flushed.
+    /// For another region: how far its own origin is seen, and those that it relays.
     Own,
     /// For a node of the same region, which is fully trusted: everything that it has seen, of any origin.
     Everything,
@@ -341,9 +341,6 @@ impl Receiver {
             FeedItem::Fill { .. } | FeedItem::Bid { .. } | FeedItem::Prefixes { .. } => {}
             FeedItem::SlotBegin { slot, .. } => drop(self.scanning.insert(*slot)),
             FeedItem::SlotEnd { slot, .. } => drop(self.scanning.remove(slot)),
-            FeedItem::Flush { stamp, .. } if !is_trusted && stamp.origin == self.options.origin => {
-                return Err(Malformed::Authority(stamp.origin));
-            }
             FeedItem::Speaks { origin, .. } | FeedItem::Watermark { origin, .. }
                 if !is_trusted && *origin != speaker && !self.was_deaf.contains(&origin.region()) =>
             {

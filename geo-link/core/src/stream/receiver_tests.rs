@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use node_core::{
     slot::{Slot, SlotRange},
-    store::{Claim, FeedItem, Record, SeenTable, State},
+    store::{Claim, FeedItem, Flush, Record, SeenTable, State},
 };
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
@@ -259,9 +259,12 @@ fn receiver_answers_once_a_second_without_batches() {
 }
 
 #[test]
-fn watermarks_and_flushes_of_other_origins_are_restricted() {
+fn watermarks_of_other_origins_are_restricted() {
     let mut receiver = streaming();
-    let flush = |origin| FeedItem::Flush { slots: SlotRange::ALL, stamp: Stamp { time: START.wall, origin } };
+    let flush = |origin| FeedItem::Flush {
+        slots: SlotRange::ALL,
+        flush: Flush { database: None, stamp: Stamp { time: START.wall, origin } },
+    };
     let watermark = |origin| FeedItem::Watermark { origin, time: START.wall };
     let speaks =
         |origin| FeedItem::Speaks { origin, epoch: 1, slots: Arc::new([Slot::of(b"a")].into_iter().collect()) };
@@ -273,7 +276,6 @@ fn watermarks_and_flushes_of_other_origins_are_restricted() {
         assert_eq!(receiver.check(&flush(other)), Ok(()));
     }
     assert_eq!(receiver.check(&speaks(origin(1))), Ok(()));
-    assert_eq!(receiver.check(&flush(origin(2))), Err(Malformed::Authority(origin(2))));
 }
 
 #[test]

@@ -43,12 +43,12 @@ use std::{
 };
 
 use clock::{Estimate, Exchange, Now, Origin, RegionId, Skew, Time};
-use node_core::store::{Claim, Feed, FeedItem, Polled, Seen, Store};
+use node_core::store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{
-        BATCHES_IN_FLIGHT_MAX, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, ORPHANS_INTERVAL, PARTS_SINCE,
-        PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+        BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT,
+        ORPHANS_INTERVAL, PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
     },
     stream::{
         Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Malformed, Packed, Packer, Refusal, StreamEnd, TimeRange,
@@ -406,7 +406,11 @@ impl Sender {
     /// Prepares the feed for a turn: sets which items the peer understands and, at intervals, lets the feed search for
     /// records of origins that no longer speak.
     pub fn prepare(&mut self, feed: &mut Feed, store: &Store, now: Now) {
-        feed.set_parts(self.version >= PARTS_SINCE);
+        feed.set_vocabulary(match self.version {
+            ..PARTS_SINCE => Vocabulary::Records,
+            PARTS_SINCE..DATABASES_SINCE => Vocabulary::Parts,
+            DATABASES_SINCE.. => Vocabulary::All,
+        });
         if now.monotonic >= self.orphans_queued + ORPHANS_INTERVAL {
             self.orphans_queued = now.monotonic;
             feed.queue_orphans(store);

@@ -8,13 +8,9 @@
 //! SWAPDB index1 index2            exchanges the keys of two databases
 //! ```
 //!
-//! FLUSHALL has one stamp. It takes effect on every write under that stamp, including writes that are still in transit
-//! from other regions. It leaves no tombstones: the floors of all slots rise to the stamp. ASYNC and SYNC are accepted
-//! and have the same effect: memory is released as a whole, without reading its content, and no client sees a partial
-//! flush.
-//!
-//! FLUSHDB is the same as long as no other database has keys. Otherwise it deletes the keys that it finds, one by one,
-//! while all stripes are held.
+//! A flush has one stamp. It takes effect on every write under that stamp, including writes that are still in transit
+//! from other regions, and leaves no tombstones. ASYNC and SYNC are accepted and have the same effect: the keys are gone
+//! at once, and their memory is released in the background.
 //!
 //! DBSIZE and RANDOMKEY lock one stripe after the other. Writes in between may be counted or not.
 
@@ -79,7 +75,7 @@ pub fn randomkey(call: &mut Call<'_, '_, '_>) -> Done {
 /// [`CommandError::Syntax`]; nothing changed.
 pub fn flushall(call: &mut Call<'_, '_, '_>) -> Done {
     check_mode(call)?;
-    call.keyspace.flush();
+    call.keyspace.flush(None);
     call.reply.ok();
     Ok(())
 }
@@ -87,20 +83,10 @@ pub fn flushall(call: &mut Call<'_, '_, '_>) -> Done {
 /// `FLUSHDB [ASYNC | SYNC]`
 ///
 /// # Errors
-/// [`CommandError::Syntax`]; nothing changed. [`CommandError::HeapFull`]; some keys are deleted.
+/// [`CommandError::Syntax`]; nothing changed.
 pub fn flushdb(call: &mut Call<'_, '_, '_>) -> Done {
     check_mode(call)?;
-    call.keyspace.hold_all();
-    let census = census(call.keyspace);
-    if census.of(call.database).values == census.values {
-        call.keyspace.flush();
-    } else {
-        let now = call.keyspace.now().wall;
-        for name in names_in(call.keyspace, &[call.database]) {
-            let key = call.database.stored(&name);
-            call.keyspace.on(&key, |stripe, at| stripe.delete(at, &key, now))?;
-        }
-    }
+    call.keyspace.flush(Some(call.database));
     call.reply.ok();
     Ok(())
 }

@@ -19,7 +19,6 @@ use super::{
     seen::Seen,
     settings::Sabotage,
     stripe::{Address, Stripe},
-    table::SlotTable,
 };
 use crate::slot::{Slot, SlotRange, SlotSet};
 
@@ -39,6 +38,11 @@ impl Stripe {
         sender_seen: &Seen,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
+        if self.has_flushed(at.slot, record.key, record.stamp) {
+            self.disturb_fill(at, record.key, record.stamp, Outcome::Refused);
+            return Ok(Outcome::Refused);
+        }
+        self.drop_flushed(at);
         let found = self.find(at, record.key);
         let held = found.map(|handle| Entry::at(&self.heap, handle).version());
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);
@@ -80,6 +84,11 @@ impl Stripe {
     /// # Errors
     /// [`HeapFull`]; nothing changed.
     pub fn apply_part(&mut self, at: Address, part: &Part<'_>) -> Result<Outcome, HeapFull> {
+        if self.has_flushed(at.slot, part.key, part.life) {
+            self.disturb_fill(at, part.key, part.stamp, Outcome::Refused);
+            return Ok(Outcome::Refused);
+        }
+        self.drop_flushed(at);
         let found = self.find(at, part.key);
         let held = found.map(|handle| Entry::at(&self.heap, handle).life());
         let merged = merge_part(held, self.table(at.slot).floor, part.life, part.stamp);
@@ -156,60 +165,12 @@ impl Stripe {
         Ok(outcome)
     }
 
-    /// Returns a new stamp for a flush of this stripe: above everything that was ever held or forgotten here.
-    pub fn issue_flush(&mut self, now: Time) -> Stamp {
-        let newest = |table: &SlotTable| table.newest.max(table.floor.time);
-        let above = self.tables.iter().map(newest).max().unwrap_or(Time::ZERO);
-        self.hlc.issue(now, above)
-    }
-
-    /// Drops everything at or under `stamp` in the part of `slots` that is here, raises the floors to it, and logs the
-    /// flush. The raised floor keeps any record that old from coming back, from any source.
-    pub fn flush(&mut self, slots: &SlotRange, stamp: Stamp) {
-        let Some(slots) = self.slots.intersection(slots) else { return };
-        // Another region may have stamped a record above the flush in the same tick.
-        let ends = |table: &SlotTable| table.newest < stamp.time;
-        let leaves_nothing = |slot| {
-            let table = self.table(slot);
-            table.len() == 0 || slots.contains(slot) && ends(table)
-        };
-        let is_empty = self.slots.iter().all(leaves_nothing);
-        self.tell_all_readers();
-        if is_empty {
-            self.empty();
-        }
-        for slot in slots.iter() {
-            if is_empty {
-                // Nothing is left to remove.
-            } else if ends(self.table(slot)) {
-                self.remove_all(slot);
-            } else {
-                _ = self.drop_where(slot, |entry| entry.stamp() <= stamp);
-            }
-            // A feed that resumes repeats the flushes in its log.
-            if self.fills.are_used() && (stamp > self.floor(slot) || self.is_news(slot, stamp)) {
-                self.drop_fills(slot);
-            }
-            let table = self.table_mut(slot);
-            (table.floor, table.newest) = (table.floor.max(stamp), table.newest.max(stamp.time));
-        }
-        self.hlc_observe_own(stamp);
-        if stamp.origin != self.hlc.origin() {
-            self.heard.advance(&slots, stamp.origin, stamp.time);
-        }
-        if slots == self.slots {
-            self.append(Item::flush(stamp));
-        } else {
-            slots.iter().for_each(|slot| self.append(Item::flush_slot(slot, stamp)));
-        }
-        self.publish();
-    }
-
     /// Drops a slot with everything that is known about it, as if it had never been here: it has moved to another
     /// shard, or is about to arrive again. Nothing is stamped and nothing is logged; replicas of this stripe learn of
     /// it from the map.
     pub fn clear_slot(&mut self, slot: Slot) {
         self.remove_all(slot);
+        self.clear_flushes(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
         self.fills.tokens.void_slot(slot);
@@ -244,9 +205,7 @@ impl Stripe {
 
     /// Issues only stamps above every time that a slot holds or has held from this call on.
     pub(super) fn stamp_above_slot(&mut self, slot: Slot) {
-        let table = self.table(slot);
-        let newest = table.newest.max(table.floor.time);
-        self.hlc.observe(newest);
+        self.hlc.observe(self.table(slot).latest());
     }
 
     /// Completes a slot of which a source has sent everything that this stripe lacked. If the source sent the slot
@@ -323,13 +282,6 @@ impl Stripe {
         origin != self.hlc.origin() && origin.incarnation() != Incarnation::UNBORN
     }
 
-    /// Moves the clock past a stamp of the own origin that was issued in another stripe of this node.
-    fn hlc_observe_own(&mut self, stamp: Stamp) {
-        if stamp.origin == self.hlc.origin() {
-            self.hlc.observe(stamp.time);
-        }
-    }
-
     /// Removes the entries that meet a condition. Returns whether there were any.
     pub(super) fn drop_where(&mut self, slot: Slot, condition: impl Fn(Entry<'_>) -> bool) -> bool {
         let handles = self.table(slot).handles();
@@ -349,7 +301,7 @@ mod tests {
 
     use crate::{
         slot::SlotRange,
-        store::{EvictionPolicy, Expiry, Outcome, Record, Seen, State, Store, StoreOptions},
+        store::{EvictionPolicy, Expiry, Flush, Outcome, Record, Seen, State, Store, StoreOptions},
     };
 
     fn stamp(time: u64, region: u8) -> Stamp {
@@ -419,7 +371,7 @@ mod tests {
                         continue;
                     }
                     2 if time < 5 => {
-                        stripe.flush(&SlotRange::ALL, stamp);
+                        stripe.flush(&[SlotRange::ALL], Flush { database: None, stamp });
                         continue;
                     }
                     // A stamp belongs to one write, so it determines the state.
@@ -455,7 +407,7 @@ mod tests {
                 }
             }
             assert_eq!((store.census().values, store.census().tombstones), (400, 100), "round {round}");
-            store.flush(now);
+            store.flush(None, now);
             assert_eq!(books(&store), empty);
         }
     }
@@ -466,7 +418,7 @@ mod tests {
         apply(&store, b"kept", stamp(5, 3), VALUE);
         apply(&store, b"deleted", stamp(5, 3), State::Tombstone);
         apply(&store, b"flushed", stamp(5, 1), VALUE);
-        store.lock(0).flush(&SlotRange::ALL, stamp(5, 2));
+        store.lock(0).flush(&[SlotRange::ALL], Flush { database: None, stamp: stamp(5, 2) });
         assert_eq!(apply(&store, b"kept", stamp(5, 3), VALUE), Outcome::Stale);
         assert_eq!(apply(&store, b"deleted", stamp(5, 2), VALUE), Outcome::Stale);
         assert_eq!(apply(&store, b"flushed", stamp(5, 1), VALUE), Outcome::Refused);

@@ -139,8 +139,17 @@ impl Census {
 
 impl Stripe {
     /// Returns the amount of data in the stripe.
-    pub const fn census(&self) -> Census {
-        self.census
+    pub fn census(&self) -> Census {
+        let mut census = self.census;
+        for (number, ended) in self.flushes.ended.iter().enumerate() {
+            census.values -= ended.values;
+            census.volatile -= ended.volatile;
+            if let Some(share) = number.checked_sub(1).map(|other| &mut census.others[other]) {
+                share.values -= ended.values;
+                share.volatile -= ended.volatile;
+            }
+        }
+        census
     }
 
     /// Returns the events in the stripe since the start.
@@ -150,7 +159,8 @@ impl Stripe {
 
     /// Returns the number of values in a slot.
     pub fn count_values(&self, slot: Slot) -> usize {
-        self.table(slot).values as usize
+        let table = self.table(slot);
+        if table.is_unswept { self.keys_with_values(slot).count() } else { table.values as usize }
     }
 
     /// Adds an entry to the census.
@@ -179,7 +189,12 @@ impl Stripe {
 
     /// Removes an entry from the census.
     pub(super) fn uncount(&mut self, slot: Slot, handle: Handle) {
-        self.note_change(slot, handle);
+        if self.flushes.is_sweeping() && self.is_flushed(slot, Entry::at(&self.heap, handle)) {
+            // Its readers were told of the flush.
+            self.uncount_ended(handle);
+        } else {
+            self.note_change(slot, handle);
+        }
         let held = Entry::at(&self.heap, handle);
         if held.kind() == Kind::Value {
             self.tables[self.slots.index(slot)].values -= 1;
@@ -195,6 +210,15 @@ impl Stripe {
         } else {
             self.census.tombstones -= 1;
             self.graveyard.entry_bytes -= self.heap.block_size(handle);
+        }
+    }
+
+    fn uncount_ended(&mut self, handle: Handle) {
+        let held = Entry::at(&self.heap, handle);
+        let ended = &mut self.flushes.ended[Database::split(held.key()).0.number()];
+        if held.kind() == Kind::Value {
+            ended.values = ended.values.saturating_sub(1);
+            ended.volatile = ended.volatile.saturating_sub(usize::from(held.expiry().is_some()));
         }
     }
 }

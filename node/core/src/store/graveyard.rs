@@ -76,9 +76,14 @@ impl Graveyard {
 }
 
 impl Stripe {
-    /// Forgets the entries that the frontier has passed, and then the oldest ones while the budget is exceeded.
-    /// Examines at most `items_max` items. Returns whether there may be more to do.
+    /// Removes what flushes have ended. Forgets the entries that the frontier has passed, and then the oldest ones
+    /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
+    /// to do.
     pub fn collect(&mut self, items_max: usize) -> bool {
+        self.sweep_flushed(items_max) | self.collect_buried(items_max)
+    }
+
+    fn collect_buried(&mut self, items_max: usize) -> bool {
         let forgettable = self.forgettable();
         for _ in 0..items_max {
             let Some(&item) = self.graveyard.queue.front() else { break };
@@ -121,7 +126,7 @@ impl Stripe {
         if held.is_fill() {
             return self.drop_fill(at, handle);
         }
-        if held.newest().time <= self.forgettable() {
+        if held.newest().time <= self.forgettable() || self.is_flushed(at.slot, held) {
             self.forget(at.slot, handle);
             self.publish();
             return;
@@ -135,9 +140,13 @@ impl Stripe {
     /// Removes an entry from its slot for good and raises the slot's floor to the latest stamp of the entry and its
     /// parts.
     pub(super) fn forget(&mut self, slot: Slot, handle: Handle) {
-        let stamp = Entry::at(&self.heap, handle).newest();
-        let hash = self.hash_of(handle);
-        self.remove(slot, hash, handle);
+        let held = Entry::at(&self.heap, handle);
+        let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
+        self.remove(slot, self.hash_of(handle), handle);
+        if is_flushed {
+            // The stamp of the flush stands in for it.
+            return;
+        }
         let early = stamp.time > self.settings.frontier();
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;

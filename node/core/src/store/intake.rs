@@ -120,9 +120,11 @@ impl Intake {
                 store.lock(store.stripe_of(*slot)).accept_bid(store.address_in(*slot, key), key, *stamp, now.wall);
             }
             FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
-            FeedItem::Flush { slots, stamp } => {
+            FeedItem::Flush { slots, flush } => {
+                let accepted: Vec<_> =
+                    self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
                 for index in store.stripes_of(slots) {
-                    store.lock(index).flush(slots, *stamp);
+                    store.lock(index).flush(&accepted, *flush);
                 }
             }
             FeedItem::SlotBegin { slot, whole } => {

@@ -19,8 +19,7 @@ use crate::slot::{SLOTS, Slot};
 
 /// A change: the key with this hash in this slot was given this stamp.
 ///
-/// An item has 16 bytes. Two bits above the slot number say what has changed. A flush of the whole stripe is told from
-/// that of a slot by its hash.
+/// An item has 16 bytes. Two bits above the slot number say what has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Item {
     time: Time,
@@ -36,10 +35,8 @@ pub(super) enum Subject {
     Key(Slot, KeyHash),
     /// The fills of the keys with this hash in this slot, or the bid for one.
     Fill(Slot, KeyHash),
-    /// Everything in the stripe at or under the item's stamp was flushed.
+    /// Slots of the stripe were flushed. The item only wakes the readers: the slots keep the stamps of their flushes.
     Flush,
-    /// Everything in this slot at or under the item's stamp was flushed.
-    FlushSlot(Slot),
     /// This slot was received whole: its floor is the item's stamp, and everything at or under it that was not sent was
     /// dropped.
     Reset(Slot),
@@ -67,10 +64,6 @@ impl Item {
         Self { time: stamp.time, origin: stamp.origin, slot: FLUSH, hash: KeyHash::MAX }
     }
 
-    pub(super) const fn flush_slot(slot: Slot, stamp: Stamp) -> Self {
-        Self { time: stamp.time, origin: stamp.origin, slot: slot.number() | FLUSH, hash: KeyHash::ZERO }
-    }
-
     pub(super) const fn reset(slot: Slot, floor: Stamp) -> Self {
         Self { time: floor.time, origin: floor.origin, slot: slot.number() | RESET, hash: KeyHash::ZERO }
     }
@@ -79,7 +72,7 @@ impl Item {
         Stamp { time: self.time, origin: self.origin }
     }
 
-    /// Returns the slot of the item; `None` for a flush of the whole stripe.
+    /// Returns the slot of the item; `None` for a flush.
     pub(super) fn slot(&self) -> Option<Slot> {
         if self.slot == FLUSH && self.hash == KeyHash::MAX { None } else { Slot::new(self.slot & SLOT_MASK) }
     }
@@ -93,7 +86,6 @@ impl Item {
         let Some(slot) = self.slot() else { return Subject::Flush };
         match self.slot & !SLOT_MASK {
             KEY => Subject::Key(slot, self.hash),
-            FLUSH => Subject::FlushSlot(slot),
             RESET => Subject::Reset(slot),
             _ => Subject::Fill(slot, self.hash),
         }
@@ -254,7 +246,6 @@ mod tests {
         let last = Slot::new(16_383).unwrap();
         assert_eq!(Item::flush(Stamp::ZERO).subject(), Subject::Flush);
         assert_eq!(Item::flush(Stamp::ZERO).slot(), None);
-        assert_eq!(Item::flush_slot(last, Stamp::ZERO).subject(), Subject::FlushSlot(last));
         assert_eq!(Item::reset(last, Stamp::ZERO).subject(), Subject::Reset(last));
         assert_eq!(Item::key(last, KeyHash::ZERO, Stamp::ZERO).subject(), Subject::Key(last, KeyHash::ZERO));
         assert_eq!(item(1).subject(), Subject::Key(Slot::new(7).unwrap(), KeyHash::ZERO));

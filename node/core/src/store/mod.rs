@@ -28,6 +28,7 @@ mod evict;
 mod expire;
 mod feed;
 mod fills;
+mod flush;
 mod frontier;
 mod graveyard;
 mod heap;
@@ -63,7 +64,7 @@ use std::{
     },
 };
 
-use clock::{Hlc, Incarnation, Now, Origin, Stamp, Time};
+use clock::{Hlc, Incarnation, Now, Origin, Time};
 use foldhash::fast::FixedState;
 
 pub(crate) use self::prefetch::prefetch_in;
@@ -73,8 +74,9 @@ pub use self::{
     digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
     evict::{Access, Eviction, Usage},
     expire::Swept,
-    feed::{Feed, FeedItem, Polled, Scope},
+    feed::{Feed, FeedItem, Polled, Scope, Vocabulary},
     fills::{Asking, Computed, Fill, Freshness, Lookup, Terms},
+    flush::Flush,
     frontier::{Claim, Matrix},
     heap::HeapFull,
     intake::{Changes, Intake, OutcomeCounts},
@@ -464,6 +466,7 @@ impl Store {
 
     #[cold]
     fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
+        self.sweep_flushed_down_to(limit);
         let (mut hopeless, mut steps) = (0_u64, 0);
         while self.settings.used_bytes() > limit {
             let due = (self.settings.usage() == Usage::Queues).then(|| self.settings.order.due_stripe()).flatten();
@@ -478,27 +481,6 @@ impl Store {
             }
         }
         Ok(())
-    }
-
-    /// Drops everything that this node owns, here and in every region: FLUSHALL. Atomic within this node.
-    pub fn flush(&self, now: Time) -> Stamp {
-        let mut stripes: Vec<_> = (0..self.stripes()).map(|index| self.lock(index)).collect();
-        self.flush_held(stripes.iter_mut().map(|stripe| &mut **stripe), now)
-    }
-
-    /// As [`flush`](Self::flush), for a caller that already holds the locks of all stripes.
-    ///
-    /// # Panics
-    /// If there is no stripe.
-    pub fn flush_held<'a>(&self, stripes: impl Iterator<Item = &'a mut Stripe>, now: Time) -> Stamp {
-        let mut stripes: Vec<_> = stripes.collect();
-        let stamp =
-            stripes.iter_mut().map(|stripe| stripe.issue_flush(now)).max().expect("a store has at least one stripe");
-        let owned = self.owned().unwrap_or_else(|| Arc::new(SlotSet::all()));
-        for stripe in stripes {
-            owned.ranges().iter().for_each(|slots| stripe.flush(slots, stamp));
-        }
-        stamp
     }
 
     /// Returns the latest time that was stamped here, or the start of this life if there was no stamp. Times that were

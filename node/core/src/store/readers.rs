@@ -231,7 +231,7 @@ mod tests {
 
     use crate::{
         slot::{Slot, SlotRange},
-        store::{Record, Seen, State, Store, StoreOptions},
+        store::{Flush, Record, Seen, State, Store, StoreOptions},
     };
 
     /// A store, and what its listener was told: each key with the readers and the writer.
@@ -299,7 +299,7 @@ mod tests {
         let (store, told) = store();
         read(&store, "k", 1);
         let stamp = store.lock(0).issue_flush(Time::from_unix_ms(1));
-        store.lock(0).flush(&SlotRange::ALL, stamp);
+        store.lock(0).flush(&[SlotRange::ALL], Flush { database: None, stamp });
         assert_eq!(take(&told), ["everything {} 0"]);
     }
 

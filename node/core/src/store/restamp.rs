@@ -23,7 +23,7 @@
 //!   floor remains, an hour ahead. That floor is lowered to the first stamp of the new life, and not merely to the
 //!   limit. Everything that it has refused so far lies under that stamp. No consumer has `seen` the new life beyond its
 //!   birth, which is not later than the limit, so every consumer lies under that floor, gets the slot whole and drops
-//!   the keys that were deleted. The floor lies under all restamped records, so it refuses none of them.
+//!   the keys that were deleted. The floor lies under all restamped records, so it refuses none of them. Flushes are lowered to the same stamp.
 //! - *No stamp is issued twice.* New stamps have a new origin. The old origin has ended and issues no more stamps.
 //! - *`seen` claims less, never more.* After it was lowered it is as true as before: the old life has no records of the
 //!   future any more, and a record of the future that another region has sent is requested again, and held.
@@ -171,7 +171,7 @@ impl Stripe {
         let beyond = |time: Time| if time > horizon { time } else { Time::ZERO };
         let mut ahead = Ahead { latest: beyond(self.hlc.last()), ..Ahead::default() };
         for slot in self.slots_ahead(horizon) {
-            let (mut records, mut latest) = (0, beyond(self.floor(slot).time));
+            let (mut records, mut latest) = (0, beyond(self.table(slot).bound()));
             for (stamp, _) in self.entries_ahead(slot, horizon) {
                 (records, latest) = (records + 1, latest.max(stamp.time));
             }
@@ -181,6 +181,7 @@ impl Stripe {
     }
 
     fn restamp(&mut self, life: Origin, limit: Time, horizon: Time) -> Ahead {
+        self.sweep_flushed(usize::MAX);
         self.drop_fills_ahead(horizon);
         let ahead = self.ahead(horizon);
         let (former, reached) = (self.hlc.origin(), self.hlc.last());
@@ -207,16 +208,19 @@ impl Stripe {
         }
     }
 
-    /// Lowers the floors of these slots that lie in the future to the next stamp.
+    /// Lowers the floors and flushes of these slots that lie in the future to the next stamp.
     fn lower_floors(&mut self, slots: &[Slot], limit: Time, horizon: Time) {
+        if slots.iter().all(|slot| self.table(*slot).bound() <= horizon) {
+            return;
+        }
+        let floor = self.hlc.issue(limit, Time::ZERO);
+        self.lower_flushes(horizon, |_| floor);
         let ahead: Vec<_> = slots.iter().copied().filter(|slot| self.floor(*slot).time > horizon).collect();
-        let floor = (!ahead.is_empty()).then(|| self.hlc.issue(limit, Time::ZERO));
         for slot in ahead {
-            let table = self.table_mut(slot);
-            table.floor = floor.unwrap_or(table.floor);
+            self.table_mut(slot).floor = floor;
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
-            let item = Item::key(slot, KeyHash::ZERO, table.floor);
+            let item = Item::key(slot, KeyHash::ZERO, floor);
             self.append(item);
         }
     }
@@ -256,6 +260,7 @@ impl Stripe {
     fn follow_restamped(&mut self, restamping: Restamping) -> Ahead {
         let Restamping { birth, .. } = restamping;
         let horizon = restamping.horizon();
+        self.sweep_flushed(usize::MAX);
         self.drop_fills_ahead(horizon);
         let (ahead, limit) = (self.ahead(horizon), birth.max(self.latest_under(horizon)));
         self.lower_times(self.hlc.origin(), limit, |stamp| restamping.has_replaced(stamp));
@@ -267,6 +272,7 @@ impl Stripe {
             // The primary's floor is above everything that this slot has refused, and is sent with the slot.
             table.floor.time = if table.floor.time > horizon { birth } else { table.floor.time };
         }
+        self.lower_flushes(horizon, |stamp| Stamp { time: birth, ..stamp });
         self.publish();
         ahead
     }
@@ -316,7 +322,7 @@ impl Stripe {
     /// Returns the latest time under the horizon that was stamped here or heard of.
     fn latest_under(&self, horizon: Time) -> Time {
         let tables = self.slots.iter().map(|slot| self.table(slot));
-        let of_tables = tables.flat_map(|table| [table.newest, table.floor.time]);
+        let of_tables = tables.flat_map(|table| [table.newest, table.floor.time, table.flushed]);
         // In these slots the newest time lies in the future, and hides all others.
         let hidden = self.slots_ahead(horizon);
         let hidden = hidden.iter().flat_map(|slot| self.entries_ahead(*slot, Time::ZERO)).map(|(stamp, _)| stamp.time);
@@ -329,7 +335,7 @@ impl Stripe {
 
     /// Returns the slots that contain, or did contain, a time above `limit`.
     fn slots_ahead(&self, limit: Time) -> Vec<Slot> {
-        let is_ahead = |slot: &Slot| self.table(*slot).newest.max(self.floor(*slot).time) > limit;
+        let is_ahead = |slot: &Slot| self.table(*slot).latest() > limit;
         self.slots.iter().filter(is_ahead).collect()
     }
 
@@ -349,7 +355,7 @@ mod tests {
     use crate::{
         slot::{Slot, SlotRange},
         store::{
-            Expiry, Feed, FeedItem, Intake, Kind, Outcome, Polled, Record, Scope, Seen, SeenTable, State, Store,
+            Expiry, Feed, FeedItem, Flush, Intake, Kind, Outcome, Polled, Record, Scope, Seen, SeenTable, State, Store,
             StoreOptions,
         },
     };
@@ -416,7 +422,7 @@ mod tests {
                 apply(&store, &[key], stamp(time * 13 + u64::from(key), origin(region, 0)), state);
             }
             if let Some(time) = flush {
-                store.lock(0).flush(&SlotRange::ALL, stamp(time, origin(1, 0)));
+                store.lock(0).flush(&[SlotRange::ALL], Flush { database: None, stamp: stamp(time, origin(1, 0)) });
             }
             let all = || (0..12_u8).filter_map(|key| Some((key, held(&store, &[key])?)));
             let before: Vec<_> = all().collect();
@@ -465,7 +471,9 @@ mod tests {
     fn lowered_floor_still_refuses_all_forgotten_records() {
         let store = store();
         apply(&store, b"{a}kept", stamp(9_000, origin(1, 0)), State::Value { bytes: b"v", expiry: None });
-        store.lock(store.stripe_of(Slot::of(b"a"))).flush(&SlotRange::ALL, stamp(8_000, origin(1, 0)));
+        store
+            .lock(store.stripe_of(Slot::of(b"a")))
+            .flush(&[SlotRange::ALL], Flush { database: None, stamp: stamp(8_000, origin(1, 0)) });
         store.restamp(Restamping { life: origin(1, 1), birth: NOW }, NOW);
         let old = stamp(NOW.ntp64(), origin(2, 0));
         assert_eq!(apply(&store, b"{a}flushed", old, State::Value { bytes: b"v", expiry: None }), Outcome::Refused);

@@ -122,6 +122,8 @@ pub struct Settings {
     frontier_limit: AtomicU64,
     pub(super) used_bytes: AtomicUsize,
     pub(super) tombstone_bytes: AtomicUsize,
+    /// How many slots may hold values that a flush has ended.
+    pub(super) sweeping: AtomicUsize,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
     /// Whether there are other regions.
@@ -155,6 +157,7 @@ impl Default for Settings {
             frontier_limit: AtomicU64::new(u64::MAX),
             used_bytes: AtomicUsize::new(0),
             tombstone_bytes: AtomicUsize::new(0),
+            sweeping: AtomicUsize::new(0),
             keeps_expired: AtomicBool::new(false),
             has_peers: AtomicBool::new(false),
             prefixes_checksum: AtomicU64::new(0),

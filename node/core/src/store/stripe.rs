@@ -3,7 +3,7 @@
 //! Everything that changes a record ends in [`Stripe::install`]: local writes after a stamp was issued, records from
 //! other nodes after [`merge`] has accepted them. The neighbouring files add the other operations of a stripe:
 //! `values` (reads and writes of clients), `graveyard` (tombstones, floor), `apply` (records from other nodes),
-//! `expire`, `evict`, `walk` (for feeds and SCAN) and `census`.
+//! `expire`, `evict`, `flush`, `walk` (for feeds and SCAN) and `census`.
 //!
 //! Invariants:
 //! - Each key has at most one record and one fill, and the handle in the table is the only one to its block.
@@ -27,6 +27,7 @@ use super::{
     evict::{self, Pool},
     expire::SweepHand,
     fills::Fills,
+    flush::Flushes,
     graveyard::Graveyard,
     heap::{Handle, Heap, HeapFull},
     log::{Item, Log, LogPosition},
@@ -123,6 +124,7 @@ pub struct Stripe {
     pub(super) settings: Arc<Settings>,
     pub(super) readers: Readers,
     pub(super) fills: Fills,
+    pub(super) flushes: Flushes,
     pub(super) prefixes: Arc<Prefixes>,
     pub(super) ledger: Arc<Ledger>,
     pub(super) hasher: FixedState,
@@ -159,6 +161,7 @@ impl Stripe {
             settings,
             readers: Readers::default(),
             fills: Fills::default(),
+            flushes: Flushes::default(),
             prefixes: Arc::default(),
             ledger,
             hasher,
@@ -216,7 +219,7 @@ impl Stripe {
     /// Returns a stamp for a write to a key whose latest stamp is `held`.
     #[inline(always)]
     pub(super) fn issue(&mut self, slot: Slot, held: Stamp, now: Time) -> Stamp {
-        let above = held.time.max(self.table(slot).floor.time);
+        let above = held.time.max(self.table(slot).bound());
         if self.joint == Joint::Off { self.hlc.issue(now, above) } else { self.issue_joint(slot, held, above, now) }
     }
 
@@ -236,6 +239,13 @@ impl Stripe {
     /// Gives the writes from this call on one stamp, until [`end_joint`](Self::end_joint).
     pub(crate) const fn begin_joint(&mut self) {
         self.joint = Joint::Open;
+    }
+
+    /// Gives the next write of the current change another stamp than the earlier ones.
+    pub(super) const fn renew_joint(&mut self) {
+        if let Joint::At(_) = self.joint {
+            self.joint = Joint::Open;
+        }
     }
 
     /// Ends a change of several writes.
@@ -348,6 +358,7 @@ impl Stripe {
     /// Returns the key's value, or else its fill, unless it has expired. An expired value is dropped on the way.
     #[inline(always)]
     pub(super) fn find_value(&mut self, at: Address, key: &[u8], now: Time) -> Option<Handle> {
+        self.drop_flushed(at);
         match self.table(at.slot).find_entry(&self.heap, at.hash, key) {
             Some((handle, held)) if held.is_lasting() => Some(handle),
             None if !self.fills.are_used() => None,
@@ -481,6 +492,7 @@ impl Stripe {
 
     /// Removes all entries of all slots for good, without reading any of them.
     pub(super) fn empty(&mut self) {
+        (0..self.tables.len()).for_each(|index| self.set_unswept(index, false));
         if self.table_bytes == 0 && self.heap.used_bytes() == 0 {
             return;
         }

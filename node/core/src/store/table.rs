@@ -60,6 +60,8 @@ pub(super) struct SlotTable {
     pub(super) floor: Stamp,
     /// The greatest time of any stamp that was ever applied in this slot.
     pub(super) newest: Time,
+    /// No write may be stamped at or before this time, since a flush would end it.
+    pub(super) flushed: Time,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(super) fills_dropped: Time,
     /// No entry expires before this, in milliseconds since the Unix epoch.
@@ -69,6 +71,8 @@ pub(super) struct SlotTable {
     /// Whether a record was dropped here for memory, and other nodes may still hold it, since consumers that follow
     /// this node in everything were last told to fetch the slot whole.
     pub(super) has_early_drops: bool,
+    /// Whether the slot may hold values that a flush has ended.
+    pub(super) is_unswept: bool,
 }
 
 impl SlotTable {
@@ -78,10 +82,23 @@ impl SlotTable {
             values: 0,
             floor: Stamp::ZERO,
             newest: Time::ZERO,
+            flushed: Time::ZERO,
             fills_dropped: Time::ZERO,
             due_ms: NEVER,
             has_early_drops: false,
+            is_unswept: false,
         }
+    }
+
+    /// Returns the time above which every write has to be stamped, even that of an absent key.
+    #[inline(always)]
+    pub(super) fn bound(&self) -> Time {
+        self.floor.time.max(self.flushed)
+    }
+
+    /// Returns the latest time of anything that the slot holds, has forgotten or has flushed.
+    pub(super) fn latest(&self) -> Time {
+        self.newest.max(self.bound())
     }
 
     /// Returns the entry with the record of `key`.

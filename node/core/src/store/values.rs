@@ -63,7 +63,8 @@ impl Stripe {
 
     /// Returns the record that is held of a key, whatever its state, as of its latest change. Records no access.
     pub fn record(&mut self, at: Address, key: &[u8]) -> Option<Record<'_>> {
-        self.find(at, key).map(|handle| Entry::at(&self.heap, handle).plain(&mut self.unpacked).as_of_newest())
+        let handle = self.find(at, key).filter(|handle| !self.is_flushed(at.slot, Entry::at(&self.heap, *handle)));
+        handle.map(|handle| Entry::at(&self.heap, handle).plain(&mut self.unpacked).as_of_newest())
     }
 
     /// Returns the current life of a key, if something has changed within it.
@@ -113,6 +114,7 @@ impl Stripe {
         expiry: Option<Expiry>,
         now: Time,
     ) -> Result<Stamp, HeapFull> {
+        self.drop_flushed(at);
         if self.fills.are_used() {
             if let Some(stamp) = self.write_as_fill(at, key, value, expiry, now)? {
                 return Ok(stamp);

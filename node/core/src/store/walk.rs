@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, FEED_HOLDS_PER_CHANGE, FEED_ITEMS_PER_HOLD, PREFETCHED_KEYS, SCAN_ENTRIES_PER_HOLD},
-    slot::{Slot, SlotRange},
+    slot::Slot,
 };
 
 /// The position of a scan within one slot.
@@ -45,8 +45,6 @@ pub(super) enum Change {
     Emitted,
     /// The record was forgotten before it was read, or more than one record has changed: the slot must be scanned.
     Gone(Slot),
-    /// These slots were flushed.
-    Flushed(SlotRange),
     /// A fill was made here, or a bid for one.
     Filled(Address),
 }
@@ -81,7 +79,8 @@ impl Stripe {
                 loaded < visits + 2 * PREFETCHED_KEYS
             });
             from = table.walk(from, |handle| {
-                bytes += visit(Entry::at(&self.heap, handle));
+                let held = Entry::at(&self.heap, handle);
+                bytes += if self.is_flushed(slot, held) { 0 } else { visit(held) };
                 visits += 1;
                 visits < loaded && has_room(visits, bytes)
             })?;
@@ -103,7 +102,8 @@ impl Stripe {
         let stopped = table.walk(table.recall(from.0), |handle| {
             *budget = budget.saturating_sub(1);
             let held = Entry::at(&self.heap, handle);
-            let is_shared = !held.is_fill() && self.prefixes.rule(held.key()).is_everywhere();
+            let is_shared =
+                !held.is_fill() && !self.is_flushed(slot, held) && self.prefixes.rule(held.key()).is_everywhere();
             (!is_shared || visit(&held.plain(&mut Vec::new()).as_of_newest())) && *budget > 0
         });
         stopped.map(ScanPosition)
@@ -130,7 +130,7 @@ impl Stripe {
         let stopped = table.walk(table.recall(from.0), |handle| {
             *budget = budget.saturating_sub(1);
             let held = Entry::at(&self.heap, handle);
-            (!held.is_readable(now_ms) || visit(held.key())) && *budget > 0
+            (!self.is_visible(slot, held, now_ms) || visit(held.key())) && *budget > 0
         });
         stopped.map(ScanPosition)
     }
@@ -138,15 +138,18 @@ impl Stripe {
     /// Returns the keys of a slot that hold a value or a fill, even one that no reader sees.
     pub fn keys_with_values(&self, slot: Slot) -> impl Iterator<Item = &[u8]> {
         let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
-        entries.filter(|entry| entry.kind() == Kind::Value).map(Entry::key)
+        entries.filter(move |entry| entry.kind() == Kind::Value && !self.is_flushed(slot, *entry)).map(Entry::key)
     }
 
     /// Visits the keys whose entries are too large for a page of the heap, with the bytes that each takes, from the
     /// place `from` on. Returns where to continue.
     pub fn scan_large(&self, from: usize, now: Time, mut visit: impl FnMut(&[u8], usize)) -> Option<usize> {
         let (handles, next) = self.heap.large_blocks(from..from + SCAN_ENTRIES_PER_HOLD);
-        for handle in handles.filter(|handle| Entry::at(&self.heap, *handle).is_readable(now.unix_ms())) {
-            visit(Entry::at(&self.heap, handle).key(), self.heap.block_size(handle));
+        for handle in handles {
+            let held = Entry::at(&self.heap, handle);
+            if self.is_visible(Slot::of(held.key()), held, now.unix_ms()) {
+                visit(held.key(), self.heap.block_size(handle));
+            }
         }
         next
     }
@@ -169,7 +172,8 @@ impl Stripe {
         let mut look = |table: &SlotTable, from| {
             table.walk(from, |handle| {
                 let held = Entry::at(&self.heap, handle);
-                found = (held.is_readable(now_ms) && is_wanted(held.key())).then(|| held.key());
+                let key = held.key();
+                found = (is_wanted(key) && self.is_visible(Slot::of(key), held, now_ms)).then_some(key);
                 found.is_none()
             });
             found
@@ -178,6 +182,11 @@ impl Stripe {
         let (before, after) = self.tables.split_at(drawn);
         look(&after[0], after[0].bucket(random))
             .or_else(|| after.iter().chain(before).find_map(|table| look(table, table.first_bucket())))
+    }
+
+    /// Returns whether an entry is a value that a client would get.
+    fn is_visible(&self, slot: Slot, entry: Entry<'_>, now_ms: u64) -> bool {
+        entry.is_readable(now_ms) && !self.is_flushed(slot, entry)
     }
 
     /// Returns whether a slot may hold a record newer than `since`.
@@ -214,8 +223,7 @@ impl Stripe {
         mut emit: impl FnMut(Slot, Entry<'_>, News),
     ) -> Change {
         let (slot, hash) = match item.subject() {
-            Subject::Flush => return Change::Flushed(self.slots().clone()),
-            Subject::FlushSlot(slot) => return Change::Flushed(SlotRange { first: slot, last: slot }),
+            Subject::Flush => return Change::Superseded,
             Subject::Reset(slot) => return Change::Gone(slot),
             Subject::Fill(slot, hash) => return Change::Filled(Address { slot, hash }),
             Subject::Key(slot, hash) => (slot, hash),
@@ -224,7 +232,7 @@ impl Stripe {
         let floor = self.table(slot).floor;
         for handle in self.table(slot).with_hash(hash) {
             let held = Entry::at(&self.heap, handle);
-            if held.is_fill() || KeyHash::of(&self.hasher, held.key()) != hash {
+            if held.is_fill() || KeyHash::of(&self.hasher, held.key()) != hash || self.is_flushed(slot, held) {
                 continue;
             }
             let (life, part) = (held.stamp(), held.end().map(|end| end.stamp));

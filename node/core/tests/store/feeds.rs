@@ -36,7 +36,7 @@ fn slot_that_moves_during_writes_arrives_complete_and_alone() {
             match random.random_range(0..10) {
                 0..6 => drop(write(&source, key, ms.to_string().as_bytes(), None, at_ms(ms))),
                 6..9 => drop(delete(&source, key, at_ms(ms))),
-                _ => drop(source.flush(at_ms(ms).wall)),
+                _ => drop(source.flush(None, at_ms(ms).wall)),
             }
         };
         (0..30).for_each(|_| {
@@ -143,7 +143,7 @@ fn flush_spares_slots_that_are_not_owned_also_on_replicas() {
         let mut intake = Intake::default();
         pump(&mut feed, &primary, &follower, &mut intake, at_ms(2), usize::MAX);
         primary.set_owned([Slot::of(b"{a}")].into_iter().collect(), 1);
-        primary.flush(at_ms(3).wall);
+        primary.flush(None, at_ms(3).wall);
         pump(&mut feed, &primary, &follower, &mut intake, at_ms(4), usize::MAX);
         for key in KEYS {
             let stays = Slot::of(key) != Slot::of(b"{a}");

@@ -10,8 +10,8 @@ use node_core::{
     limits::{FEED_LOOKS_PER_POLL, SCAN_ENTRIES_PER_HOLD},
     slot::{Slot, SlotRange},
     store::{
-        Claim, EvictionPolicy, Expiry, Feed, FeedItem, Intake, Polled, Record, ScanPosition, Scope, Seen, SeenTable,
-        State, Store, StoreOptions,
+        Claim, EvictionPolicy, Expiry, Feed, FeedItem, Flush, Intake, Polled, Record, ScanPosition, Scope, Seen,
+        SeenTable, State, Store, StoreOptions,
     },
 };
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
@@ -138,10 +138,11 @@ impl Subject {
             Step::Collect(items) => (0..store.stripes()).for_each(|index| _ = store.lock(index).collect(*items)),
             Step::Frontier => _ = store.advance_frontier(now),
             Step::Budget(bytes) => store.settings().set_tombstone_budget(*bytes),
-            Step::Flush => _ = store.flush(now.wall),
+            Step::Flush => _ = store.flush(None, now.wall),
             Step::ApplyFlush { region, at_ms: ms } => {
                 let stamp = Stamp { time: at_ms(*ms).wall, origin: origin(*region, 0) };
-                (0..store.stripes()).for_each(|index| store.lock(index).flush(&SlotRange::ALL, stamp));
+                (0..store.stripes())
+                    .for_each(|index| store.lock(index).flush(&[SlotRange::ALL], Flush { database: None, stamp }));
             }
             Step::Read(key) => {
                 let at = store.address(key);
@@ -292,7 +293,7 @@ proptest! {
             // Each stamp belongs to one write, so the key and the value follow from the stamp.
             let stamp = Stamp { time: at_ms(*ms).wall, origin: origin(*region, u16::from(*kind)) };
             if *kind == 0 {
-                (0..store.stripes()).for_each(|index| store.lock(index).flush(&SlotRange::ALL, stamp));
+                (0..store.stripes()).for_each(|index| store.lock(index).flush(&[SlotRange::ALL], Flush { database: None, stamp }));
                 return;
             }
             let key = &[&key[..3], &[b'0' + ms.wrapping_add(u64::from(*kind)) as u8 % 3]].concat();
@@ -514,7 +515,7 @@ fn records_of_an_ended_origin_ahead_of_its_watermark_reach_all_regions() {
         write(&third.store, b"key", b"old", None, at_ms(0));
         write(&dead.store, b"key", b"new", None, at_ms(1));
         if flushes {
-            dead.store.flush(at_ms(2).wall);
+            dead.store.flush(None, at_ms(2).wall);
         }
         // One byte at a time: the watermark would come last, and is never sent.
         assert_eq!(second.poll(&dead, &mut first_feed, &mut Intake::default(), 1), Polled::More);

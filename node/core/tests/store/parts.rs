@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use node_core::store::{
-    Change, EvictionPolicy, Expiry, Feed, FeedItem, Intake, Outcome, Part, Polled, Record, Scope, Seen, State, Store,
-    StoreOptions,
+    Change, EvictionPolicy, Expiry, Feed, FeedItem, Flush, Intake, Outcome, Part, Polled, Record, Scope, Seen, State,
+    Store, StoreOptions, Vocabulary,
 };
 use proptest::prelude::{Strategy, any, prop_assert_eq, prop_oneof, proptest};
 
@@ -50,7 +50,7 @@ fn read(store: &Store, now: Now) -> Option<(Vec<u8>, Option<Expiry>)> {
 fn sync(from: &Store, to: &Store, now: Now, parts: bool) -> Vec<&'static str> {
     let scope = Scope::Region(from.origin().region());
     let mut feed = Feed::resume(from, scope, to.origin(), to.seen_table(now));
-    feed.set_parts(parts);
+    feed.set_vocabulary(if parts { Vocabulary::All } else { Vocabulary::Records });
     let (mut intake, mut kinds) = (Intake::default(), Vec::new());
     let mut take = |item: &FeedItem<'_>| {
         match item {
@@ -209,7 +209,7 @@ proptest! {
         let shuffled: Vec<_> = shuffled.into_iter().map(|(news, _)| news).collect();
         for store in &stores {
             let slots = node_core::slot::SlotRange::ALL;
-            store.lock(0).flush(&slots, stamp(floor, 1));
+            store.lock(0).flush(&[slots], Flush { database: None, stamp: stamp(floor, 1) });
         }
         news.iter().for_each(|news| apply(&stores[0], *news));
         shuffled.iter().chain(&news).for_each(|news| apply(&stores[1], *news));

@@ -13,7 +13,7 @@ use node_core::{
     limits::VALUE_BYTES_MAX,
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotSet},
-    store::{Address, FeedItem},
+    store::{Flush, Address, FeedItem},
 };
 use scenario::{
     history::{Found, Key, Kind, View},
@@ -120,7 +120,7 @@ impl Process {
     fn flush_one_stripe(&self, now: Now) {
         let mut stripe = self.store.lock(0);
         let stamp = stripe.issue_flush(now.wall);
-        self.owned().ranges().iter().for_each(|slots| stripe.flush(slots, stamp));
+        stripe.flush(self.owned().ranges(), Flush { database: None, stamp });
     }
 
     /// Returns the slots that the store owns.

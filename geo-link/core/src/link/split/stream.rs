@@ -392,11 +392,11 @@ impl Split {
                         self.branches[place].push(&item);
                     }
                 }
-                FeedItem::Flush { slots, stamp } => {
+                FeedItem::Flush { slots, flush } => {
                     for branch in &mut self.branches {
                         let theirs = branch.owner().slots.clone();
                         for slots in theirs.ranges_in(slots) {
-                            branch.push(&FeedItem::Flush { slots, stamp: *stamp });
+                            branch.push(&FeedItem::Flush { slots, flush: *flush });
                         }
                     }
                 }

@@ -13,14 +13,15 @@
 //! seens   = per end of a slot: count, then each origin and its time (zigzag difference from the previous time);
 //!           per claim: origin, epoch, count (varints), then the first and last slot of each run;
 //!           per part: the origin of its life, and how far the life's time lies below the part's (varint);
-//!           per fill: which optional fields it has (one byte), then its terms; per checksum of prefixes: a varint
+//!           per fill: which optional fields it has (one byte), then its terms; per checksum of prefixes: a varint;
+//!           per flush of one database: its number (varint)
 //! expiries= per value or part that expires, the difference from the previous expiry in ms (zigzag varint)
 //! lengths = per record or part, the length of the key; per value, also that of the value (varint)
 //! keys, values = the bytes
 //! ```
 //!
 //! A fill uses the columns of a value, a bid those of a tombstone. Parts, fills, bids and checksums of prefixes are
-//! items of version 4 of the protocol; the feed creates none for a peer of version 3.
+//! items of version 4 of the protocol; flushes of one database are items of version 5. A feed creates none that its peer does not know.
 //!
 //! A record's slot is not sent: it is computed from the key, so no sender can put a key into the wrong slot.
 //!
@@ -104,7 +105,8 @@ mod kind {
     pub(super) const FILL: u8 = 13;
     pub(super) const BID: u8 = 14;
     pub(super) const PREFIXES: u8 = 15;
-    pub(super) const LAST: u8 = PREFIXES;
+    pub(super) const FLUSH_DATABASE: u8 = 16;
+    pub(super) const LAST: u8 = FLUSH_DATABASE;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 

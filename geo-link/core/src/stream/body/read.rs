@@ -5,8 +5,9 @@ use std::sync::Arc;
 use clock::{Origin, Stamp, Time};
 use integer_encoding::VarInt;
 use node_core::{
+    database::Database,
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Part, Record, Seen, State, Terms},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
 };
 
 use super::{BodyError, COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
@@ -63,7 +64,7 @@ impl Layout {
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
                 (kind::FILL, _) => drop(reader.take_terms()?),
-                (kind::PREFIXES, _) => drop(take_number("seens", &mut reader.columns.seens)?),
+                (kind::PREFIXES | kind::FLUSH_DATABASE, _) => drop(take_number("seens", &mut reader.columns.seens)?),
                 (kind::ENDS | kind::LASTS, Some(stamp)) => drop(reader.take_life(stamp)?),
                 _ => {}
             }
@@ -113,11 +114,12 @@ impl<'a> Items<'a> {
     fn take_item(&mut self, byte: u8) -> Result<FeedItem<'a>, BodyError> {
         match byte & !kind::NEW_ORIGIN {
             kind @ (kind::VALUE | kind::EXPIRING | kind::TOMBSTONE | kind::EVICTED) => self.take_record(byte, kind),
-            kind::FLUSH => {
+            kind @ (kind::FLUSH | kind::FLUSH_DATABASE) => {
                 let stamp = self.take_stamp(byte)?;
+                let database = (kind == kind::FLUSH_DATABASE).then(|| self.take_database()).transpose()?;
                 let (first, last) = (self.take_slot()?, self.take_slot()?);
                 let slots = SlotRange::new(first.number()..last.number() + 1).ok_or(BodyError::Slot)?;
-                Ok(FeedItem::Flush { slots, stamp })
+                Ok(FeedItem::Flush { slots, flush: Flush { database, stamp } })
             }
             kind @ (kind::BEGIN | kind::BEGIN_WHOLE) => {
                 Ok(FeedItem::SlotBegin { slot: self.take_slot()?, whole: kind == kind::BEGIN_WHOLE })
@@ -203,6 +205,11 @@ impl<'a> Items<'a> {
         let origin = Origin::from_bits(self.last.origin).map_err(|_| BodyError::Origin)?;
         let time = take_difference("times", &mut self.columns.times, &mut self.last.time)?;
         Ok(Stamp { time: Time::from_ntp64(time), origin })
+    }
+
+    fn take_database(&mut self) -> Result<Database, BodyError> {
+        let number = take_number("seens", &mut self.columns.seens)?;
+        Database::new(number.cast_signed()).ok_or(BodyError::Number("seens"))
     }
 
     fn take_slot(&mut self) -> Result<Slot, BodyError> {

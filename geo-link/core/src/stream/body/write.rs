@@ -4,7 +4,7 @@ use clock::{Origin, Stamp};
 use integer_encoding::VarInt;
 use node_core::{
     slot::{Slot, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Part, Record, Seen, State, Terms},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
 };
 
 use super::{COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
@@ -68,8 +68,9 @@ impl BodyWriter {
                 self.kinds.push(kind::PREFIXES);
                 put_varint(&mut self.seens, *checksum);
             }
-            FeedItem::Flush { slots, stamp } => {
-                self.put_stamped(kind::FLUSH, *stamp);
+            FeedItem::Flush { slots, flush: Flush { database, stamp } } => {
+                self.put_stamped(if database.is_some() { kind::FLUSH_DATABASE } else { kind::FLUSH }, *stamp);
+                database.iter().for_each(|database| put_varint(&mut self.seens, database.number() as u64));
                 self.put_slot(slots.first);
                 self.put_slot(slots.last);
             }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 
-use super::{Cover, Scope};
+use super::{Cover, Scope, Vocabulary};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
-    store::{Seen, SeenTable, frontier::Matrix},
+    store::{Flush, Seen, SeenTable, frontier::Matrix},
 };
 
 /// Returns whether a consumer stamps as `origin`, and therefore has all of its records. A consumer without a life
@@ -25,8 +25,7 @@ pub(super) struct Context<'a> {
     pub(super) covers: &'a BTreeMap<Origin, Cover>,
     pub(super) own: RegionId,
     pub(super) consumer: Origin,
-    /// Whether the consumer supports parts and fills.
-    pub(super) parts: bool,
+    pub(super) vocabulary: Vocabulary,
     pub(super) now: Now,
 }
 
@@ -44,7 +43,22 @@ impl Context<'_> {
 
     /// Returns whether the consumer gets all fills: it is a replica, or the slots move to it.
     pub(super) fn copies_fills(&self) -> bool {
-        self.parts && self.scope == Scope::Everything
+        self.takes_parts() && self.scope == Scope::Everything
+    }
+
+    /// Returns whether the consumer understands parts and fills.
+    pub(super) fn takes_parts(&self) -> bool {
+        self.vocabulary >= Vocabulary::Parts
+    }
+
+    /// Returns whether the consumer is sent a flush of these slots.
+    ///
+    /// It is sent whatever the consumer has seen: an older node may have told it so without passing the flush on. An
+    /// older consumer gets no flush of one database, and others only if they are news.
+    pub(super) fn takes_flush(&self, slots: &SlotRange, Flush { database, stamp }: Flush, seen: &SeenTable) -> bool {
+        let is_news = || seen.runs_in(slots, stamp.origin).any(|(_, seen)| seen < stamp.time);
+        self.vocabulary == Vocabulary::All
+            || database.is_none() && slots.iter().any(|slot| self.carries(stamp.origin, Some(slot))) && is_news()
     }
 
     pub(super) fn is_in_scope(&self, origin: Origin) -> bool {

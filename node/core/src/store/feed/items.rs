@@ -33,13 +33,13 @@ impl Context<'_> {
             let record = Record { key: entry.key(), stamp: entry.stamp(), state };
             let is_sent = has_life && !is_idle && rule.reach != Reach::Nothing;
             let mut bytes = if is_sent { emit(&FeedItem::Record { slot, record }) } else { 0 };
-            if let Some(part) = entry.part().filter(|_| news.part && self.parts && rule.shares_parts()) {
+            if let Some(part) = entry.part().filter(|_| news.part && self.takes_parts() && rule.shares_parts()) {
                 bytes += emit(&FeedItem::Part { slot, part });
             }
             return bytes;
         }
         let buffer = &mut Vec::new();
-        if !self.parts {
+        if !self.takes_parts() {
             let is_sent = (news.life || news.part) && !entry.is_partial();
             return if is_sent {
                 emit(&FeedItem::Record { slot, record: entry.plain(buffer).as_of_newest() })
@@ -99,7 +99,8 @@ impl Context<'_> {
         }
         let entries = table.with_hash(at.hash).map(|handle| Entry::at(&stripe.heap, handle));
         let is_named = |entry: &Entry<'_>| entry.stamp() == stamp && stripe.address(slot, entry.key()) == at;
-        let mut fills = entries.filter(|entry| entry.is_fill()).filter(is_named).peekable();
+        let mut fills =
+            entries.filter(|entry| entry.is_fill() && !stripe.is_flushed(slot, *entry)).filter(is_named).peekable();
         if fills.peek().is_none() && self.copies_fills() && stamp.time <= table.fills_dropped {
             return Err(slot);
         }
@@ -114,6 +115,6 @@ impl Context<'_> {
     /// Returns whether the consumer is another region that gets this fill or bid. Neither is ever relayed.
     fn ships(&self, stripe: &Stripe, key: &[u8], stamp: Stamp) -> bool {
         let is_shared = |region| stripe.prefixes.rule(key).shares_fills_with(region);
-        self.parts && stamp.origin.region() == self.own && self.other_region().is_some_and(is_shared)
+        self.takes_parts() && stamp.origin.region() == self.own && self.other_region().is_some_and(is_shared)
     }
 }

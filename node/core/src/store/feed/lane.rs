@@ -42,6 +42,8 @@ pub(super) struct Lane {
     /// The slots that the feed is about; `None` means all. Other slots are never queued.
     pub(super) slots: Option<Arc<SlotSet>>,
     pub(super) position: LogPosition,
+    /// The version of the stripe's flushes that the consumer was told.
+    pub(super) flushes: u64,
     /// Slots that wait for a scan, in order.
     pub(super) waiting: VecDeque<Slot>,
     /// The same slots, for fast lookup.
@@ -74,6 +76,7 @@ impl Lane {
         Self {
             slots: None,
             position,
+            flushes: 0,
             waiting: VecDeque::new(),
             queued: SlotSet::new(),
             reset: BTreeSet::new(),
@@ -101,7 +104,28 @@ impl Lane {
 
     /// Returns whether the stripe has nothing left to send.
     pub(super) fn is_drained(&self, stripe: &Stripe) -> bool {
-        self.position >= stripe.log.end() && self.scan.is_none() && self.waiting.is_empty()
+        self.position >= stripe.log.end()
+            && self.scan.is_none()
+            && self.waiting.is_empty()
+            && self.flushes == stripe.flushes.version()
+    }
+
+    /// Sends the flushes that the consumer was not told yet.
+    pub(super) fn tell_flushes(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        seen: &SeenTable,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) {
+        let told = std::mem::replace(&mut self.flushes, stripe.flushes.version());
+        if told == self.flushes {
+            return;
+        }
+        for (slots, flush) in stripe.flushes_since(told) {
+            let wanted = context.wanted(slots).into_iter().filter(|slots| context.takes_flush(slots, flush, seen));
+            wanted.for_each(|slots| _ = emit(&FeedItem::Flush { slots, flush }));
+        }
     }
 
     /// Returns the slots whose scan is not complete.
@@ -359,11 +383,6 @@ fn tail_item(
     match change {
         Change::Gone(slot) => return Err(slot),
         Change::Filled(at) => return context.emit_filled(stripe, at, stamp, emit),
-        Change::Flushed(slots) => {
-            for slots in context.wanted(slots) {
-                bytes += emit(&FeedItem::Flush { slots, stamp });
-            }
-        }
         Change::Superseded | Change::Emitted => {}
     }
     Ok(bytes)

@@ -57,6 +57,7 @@ use self::{
 use super::{
     Store,
     fills::Fill,
+    flush::Flush,
     record::{Part, Record},
     seen::{Seen, SeenTable},
 };
@@ -103,12 +104,12 @@ pub enum FeedItem<'a> {
         /// The [checksum](super::Prefixes::checksum) of the rules.
         checksum: u64,
     },
-    /// Everything at or under `stamp` in these slots was flushed.
+    /// The latest flush of these slots, for one database or for all.
     Flush {
         /// Slots of one stripe.
         slots: SlotRange,
-        /// The stamp of the flush.
-        stamp: Stamp,
+        /// The database and the stamp.
+        flush: Flush,
     },
     /// A scan of a slot begins; it may have begun before.
     SlotBegin {
@@ -189,6 +190,18 @@ impl Scope {
     }
 }
 
+/// The items that a consumer understands. Each vocabulary includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Vocabulary {
+    /// Records, and flushes of all databases. After each change within a life, the consumer gets the whole life with
+    /// the stamp of that change.
+    Records,
+    /// Also parts, fills, bids and the checksum of prefixes.
+    Parts,
+    /// Every item.
+    All,
+}
+
 /// Whether more items are available at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Polled {
@@ -221,8 +234,7 @@ pub struct Feed {
     followed: Option<(u64, Option<Arc<SlotSet>>)>,
     /// The origin under which the consumer writes. The consumer lacks none of its records.
     consumer: Origin,
-    /// Whether the consumer supports parts and fills.
-    parts: bool,
+    vocabulary: Vocabulary,
     /// The checksum of the rules for key prefixes that the consumer was told.
     prefixes: u64,
     /// Regions that the consumer cannot hear itself.
@@ -301,10 +313,9 @@ impl Feed {
         true
     }
 
-    /// Sets whether the consumer supports parts and fills. A consumer that does not gets no fills, and the whole life
-    /// after each change in it, with the stamp of the change.
-    pub const fn set_parts(&mut self, parts: bool) {
-        self.parts = parts;
+    /// Sets which items the consumer understands. Until the first call it gets all.
+    pub const fn set_vocabulary(&mut self, vocabulary: Vocabulary) {
+        self.vocabulary = vocabulary;
     }
 
     /// Returns the regions that are carried because the consumer cannot hear them itself.
@@ -343,7 +354,7 @@ impl Feed {
             owned: None,
             followed: None,
             consumer,
-            parts: true,
+            vocabulary: Vocabulary::All,
             prefixes: 0,
             relayed: BTreeSet::new(),
             seen,
@@ -528,7 +539,7 @@ impl Feed {
         self.has_begun = true;
         let (matrix, owned_changes) = (store.matrix(), store.owned_changes.load(Relaxed));
         let checksum = store.settings().prefixes_checksum();
-        if self.parts && self.prefixes != checksum {
+        if self.vocabulary >= Vocabulary::Parts && self.prefixes != checksum {
             self.prefixes = checksum;
             emit(&FeedItem::Prefixes { checksum });
         }
@@ -541,7 +552,7 @@ impl Feed {
             covers: &self.covers,
             own: store.origin().region(),
             consumer: self.consumer,
-            parts: self.parts,
+            vocabulary: self.vocabulary,
             now,
         };
         let visited =
@@ -568,6 +579,7 @@ impl Feed {
                 taken
             };
             if !lane.is_drained(stripe) {
+                lane.tell_flushes(stripe, &context, &self.seen, &mut emit);
                 let read = lane.tail(stripe, &context, &self.seen, &mut emit);
                 let scanned = lane.scan(stripe, &context, &mut self.seen, &mut emit);
                 looks += 1 + read + scanned.unwrap_or(0);

@@ -108,6 +108,7 @@ impl Stripe {
         now: Time,
     ) -> Result<bool, HeapFull> {
         let Computed { value, fresh_until, stale_ms } = computed;
+        self.drop_flushed(at);
         let expiry = fresh_until.map(|soft| Expiry::at_unix_ms(soft.unix_ms().saturating_add(stale_ms)));
         let grant = self.fills.tokens.find(at).and_then(|filling| filling.redeem(token));
         let expiry = earlier(expiry, grant.and_then(|grant| grant.hold));

@@ -160,6 +160,7 @@ impl Stripe {
         has_room: bool,
         now: Time,
     ) -> Result<(), HeapFull> {
+        self.drop_flushed(at);
         // The source has evicted the value.
         if let Some(value) = self.find(at, fill.key).filter(|_| self.has_written_value(at, fill.key, now)) {
             self.drop_value(at, value);
@@ -177,6 +178,7 @@ impl Stripe {
         let Some(terms) = fill.terms.filter(|_| self.takes_from_abroad(at, fill.key, fill.stamp)) else {
             return Ok(());
         };
+        self.drop_flushed(at);
         let missed = if self.settings.is_sabotaged(Sabotage::ShipAsOfArrival) { now } else { terms.missed };
         let filled = self.held_fill(at, fill.key).map(|handle| Entry::at(&self.heap, handle));
         let filled = filled.map(|held| held.terms().map_or(held.stamp().time, |terms| terms.missed));
@@ -294,7 +296,7 @@ impl Stripe {
     /// Returns a time at or after the last write or delete of a key that is known here.
     fn last_write(&self, at: Address, key: &[u8]) -> Time {
         let held = self.find(at, key).map_or(Stamp::ZERO, |handle| Entry::at(&self.heap, handle).newest());
-        held.max(self.floor(at.slot)).time
+        held.max(self.floor(at.slot)).max(self.flush_stamp(at.slot, key)).time
     }
 
     fn has_written_value(&self, at: Address, key: &[u8], now: Time) -> bool {

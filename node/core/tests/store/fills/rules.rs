@@ -61,7 +61,7 @@ fn replaced_fill_does_not_return_from_a_replica_that_missed_its_successor() {
 #[test]
 fn flush_ends_later_fills_of_other_regions_once() {
     let mut cache = Regions::new(RULE);
-    cache.primary(0).flush(cache.now(0).wall);
+    cache.primary(0).flush(None, cache.now(0).wall);
     cache.read_through(2, "k", 1);
     let token = cache.token(2, "late");
     cache.pass(2 * HOLD_MS);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clock::{Origin, Stamp, Time};
 use node_core::{
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Part, Record, Seen, State},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State},
 };
 
 /// A [`FeedItem`] that owns its bytes.
@@ -16,7 +16,7 @@ pub(crate) enum Parcel {
     Fill { slot: Slot, key: Vec<u8>, value: Vec<u8>, rest: Fill<'static> },
     Bid { slot: Slot, key: Vec<u8>, stamp: Stamp },
     Prefixes { checksum: u64 },
-    Flush { slots: SlotRange, stamp: Stamp },
+    Flush { slots: SlotRange, flush: Flush },
     SlotBegin { slot: Slot, whole: bool },
     SlotEnd { slot: Slot, floor: Option<Stamp>, seen: Seen },
     Speaks { origin: Origin, epoch: u64, slots: Arc<SlotSet> },
@@ -56,7 +56,7 @@ impl Parcel {
             },
             FeedItem::Bid { slot, key, stamp } => Self::Bid { slot: *slot, key: key.to_vec(), stamp: *stamp },
             FeedItem::Prefixes { checksum } => Self::Prefixes { checksum: *checksum },
-            FeedItem::Flush { slots, stamp } => Self::Flush { slots: slots.clone(), stamp: *stamp },
+            FeedItem::Flush { slots, flush } => Self::Flush { slots: slots.clone(), flush: *flush },
             FeedItem::SlotBegin { slot, whole } => Self::SlotBegin { slot: *slot, whole: *whole },
             FeedItem::SlotEnd { slot, floor, seen } => Self::SlotEnd { slot: *slot, floor: *floor, seen: seen.clone() },
             FeedItem::Speaks { origin, epoch, slots } => {
@@ -83,7 +83,7 @@ impl Parcel {
             Self::Fill { slot, key, value, rest } => FeedItem::Fill { slot: *slot, fill: Fill { key, value, ..*rest } },
             Self::Bid { slot, key, stamp } => FeedItem::Bid { slot: *slot, key, stamp: *stamp },
             Self::Prefixes { checksum } => FeedItem::Prefixes { checksum: *checksum },
-            Self::Flush { slots, stamp } => FeedItem::Flush { slots: slots.clone(), stamp: *stamp },
+            Self::Flush { slots, flush } => FeedItem::Flush { slots: slots.clone(), flush: *flush },
             Self::SlotBegin { slot, whole } => FeedItem::SlotBegin { slot: *slot, whole: *whole },
             Self::SlotEnd { slot, floor, seen } => FeedItem::SlotEnd { slot: *slot, floor: *floor, seen: seen.clone() },
             Self::Speaks { origin, epoch, slots } => {

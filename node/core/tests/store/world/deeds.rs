@@ -66,7 +66,7 @@ impl World {
     }
 
     pub(super) fn flush(&mut self, id: u8) {
-        let stamp = self.regions[&id].store.flush(self.now(id).wall);
+        let stamp = self.regions[&id].store.flush(None, self.now(id).wall);
         self.note(format!("{id} flushes {stamp}"));
         (0..KEYS.len()).for_each(|key| self.wrote(id, key, stamp, None));
     }

@@ -145,9 +145,9 @@ pub(super) fn take(store: &Store, intake: &mut Intake, parcel: &Parcel, now: Now
             let key = KEYS.iter().position(|name| *name == record.key).expect("no other keys are written");
             heard.push((key, record.stamp));
         }
-        FeedItem::Flush { slots, stamp } => {
+        FeedItem::Flush { slots, flush } => {
             let flushed = (0..KEYS.len()).filter(|key| slots.contains(Slot::of(KEYS[*key])));
-            heard.extend(flushed.map(|key| (key, stamp)));
+            heard.extend(flushed.map(|key| (key, flush.stamp)));
         }
         _ => {}
     }

@@ -169,7 +169,8 @@ impl Parcel {
     /// Returns whether the link has to hold before this parcel.
     fn is_too_far_ahead(&self, now: Now) -> bool {
         let latest = match self {
-            Self::Record { stamp, .. } | Self::Part { stamp, .. } | Self::Flush { stamp, .. } => stamp.time,
+            Self::Record { stamp, .. } | Self::Part { stamp, .. } => stamp.time,
+            Self::Flush { flush, .. } => flush.stamp.time,
             Self::SlotEnd { floor, seen, .. } => {
                 let seen = seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO);
                 floor.map_or(seen, |floor| floor.time.max(seen))
