@@ -6,7 +6,7 @@
 //! locked already.
 //!
 //! What is written to a stripe while it is held is one change, with one stamp. So a replica or another region receives
-//! it as a whole.
+//! what it does to a slot as a whole.
 
 use std::thread;
 

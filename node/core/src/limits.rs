@@ -61,9 +61,16 @@ pub const FEED_BYTES_PER_HOLD: usize = 64 * 1024;
 /// Log items that a feed reads while it holds a stripe's lock.
 pub const FEED_ITEMS_PER_HOLD: usize = 256;
 
-/// How many times these two limits one change may take, such as that of a script. Policy: a greater one is sent in
-/// several pieces.
-pub const FEED_HOLDS_PER_CHANGE: usize = 64;
+/// Bytes of one run: the records of a slot that a feed sends, and its consumer applies, during one hold of a stripe's
+/// lock. That takes about 2 ms. Policy: a greater run is sent in pieces, and the consumer may show a part of a change
+/// until the last piece has arrived.
+pub const RUN_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Keys of one run, with the same policy.
+pub const RUN_KEYS_MAX: usize = 16 * 1_024;
+
+/// Log items that a tail searches for the rest of a run, at about a nanosecond each. Policy: the slot is scanned.
+pub const LOOK_AHEAD_MAX: u64 = 64 * 1_024;
 
 /// Log items and slot entries that a feed visits in one poll, including those of no use to its consumer (after a cut,
 /// most have already arrived by another way). Each lock acquisition counts as one more. Then the polling task yields to

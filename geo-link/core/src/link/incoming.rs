@@ -201,10 +201,11 @@ impl Incoming {
         Ok(of_known_regions(item, |region| matrix.knows(region)))
     }
 
-    /// Applies a change whose items were [vetted](Self::vet), as [`take`](Self::take) does one item.
+    /// Applies a change whose items were [vetted](Self::vet). If it says for which slots the sender speaks, returns
+    /// that claim; the shell passes it to [`Links::claimed`].
     ///
     /// # Errors
-    /// As for [`take`](Self::take).
+    /// [`HeapFull`] if the store has no memory left for it. The caller must close the connection.
     pub fn take_change(
         &mut self,
         receiver: &Receiver,
@@ -212,18 +213,23 @@ impl Incoming {
         items: &[FeedItem<'_>],
         now: Now,
     ) -> Result<Option<Claim>, HeapFull> {
-        if let [item] = items {
-            return self.take(receiver, store, item, now);
-        }
         self.intake.take_change(store, items, receiver.sender_seen(), now)?;
+        for item in items {
+            match item {
+                FeedItem::SlotEnd { .. } => self.scanned.slots = (self.scanned.slots + 1).min(self.scanned.of),
+                FeedItem::Speaks { origin, epoch, slots } if self.id().is_some_and(|id| id.origin == *origin) => {
+                    return Ok(Some(Claim { epoch: *epoch, slots: slots.clone() }));
+                }
+                _ => {}
+            }
+        }
         Ok(None)
     }
 
-    /// Applies an item that was [vetted](Self::vet). If the item says for which slots the sender speaks, returns that
-    /// claim; the shell passes it to [`Links::claimed`].
+    /// As [`take_change`](Self::take_change), for a single item.
     ///
     /// # Errors
-    /// [`HeapFull`] if the store has no memory left for it. The caller must close the connection.
+    /// As for [`take_change`](Self::take_change).
     pub fn take(
         &mut self,
         receiver: &Receiver,
@@ -231,15 +237,7 @@ impl Incoming {
         item: &FeedItem<'_>,
         now: Now,
     ) -> Result<Option<Claim>, HeapFull> {
-        self.intake.take(store, item, receiver.sender_seen(), now)?;
-        match item {
-            FeedItem::SlotEnd { .. } => self.scanned.slots = (self.scanned.slots + 1).min(self.scanned.of),
-            FeedItem::Speaks { origin, epoch, slots } if self.id().is_some_and(|id| id.origin == *origin) => {
-                return Ok(Some(Claim { epoch: *epoch, slots: slots.clone() }));
-            }
-            _ => {}
-        }
-        Ok(None)
+        self.take_change(receiver, store, std::slice::from_ref(item), now)
     }
 
     /// Notes that all items of a batch were applied.

@@ -10,7 +10,10 @@
 use std::time::Duration;
 
 use clock::{Now, Origin, Stamp, Time};
-use node_core::store::{Feed, FeedItem, HeapFull, Store};
+use node_core::{
+    slot::Slot,
+    store::{Feed, FeedItem, HeapFull, Store},
+};
 
 use crate::{
     limits::{FRAMES_PER_TURN, GREETING_BYTES_MAX, ITEMS_PER_TURN, MARK_RECHECK},
@@ -365,23 +368,23 @@ impl ReceivingEnd {
 struct Turn<'t, 'a> {
     items: &'t mut Items<'a>,
     room: usize,
-    /// The stamp of the last item.
-    last: Option<Stamp>,
+    /// The slot and the stamp of the last item, if it was about a slot.
+    last: Option<(Slot, Option<Stamp>)>,
 }
 
 impl<'a> Iterator for Turn<'_, 'a> {
     type Item = Result<FeedItem<'a>, BodyError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let stamp = |item: &FeedItem<'_>| item.stamp();
+        let place = |item: &FeedItem<'_>| Some((item.slot()?, item.stamp()));
         if self.room > 0 {
             self.room -= 1;
         } else {
-            let next = self.items.clone().next()?.ok().as_ref().and_then(stamp);
-            next.filter(|next| self.last == Some(*next))?;
+            let ((slot, stamp), last) = (place(&self.items.clone().next()?.ok()?)?, self.last?);
+            (slot == last.0 || stamp.is_some() && stamp == last.1).then_some(())?;
         }
         let item = self.items.next()?;
-        self.last = item.as_ref().ok().and_then(stamp);
+        self.last = if self.room == 0 { item.as_ref().ok().and_then(place) } else { None };
         Some(item)
     }
 }

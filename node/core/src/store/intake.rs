@@ -15,7 +15,7 @@ use super::{
     apply::Kept,
     feed::FeedItem,
     heap::HeapFull,
-    record::{Outcome, Record},
+    record::Outcome,
     restamp::Restamping,
     seen::Seen,
     stripe::{Address, Stripe},
@@ -103,63 +103,7 @@ impl Intake {
     /// # Errors
     /// [`HeapFull`]; nothing changed, and `seen` does not claim the item.
     pub fn take(&mut self, store: &Store, item: &FeedItem<'_>, sender_seen: &Seen, now: Now) -> Result<(), HeapFull> {
-        if self.slots.as_ref().zip(item.slot()).is_some_and(|(slots, slot)| !slots.contains(slot)) {
-            // This slot was not requested. Its data would stay here without an owner.
-            return Ok(());
-        }
-        self.prefixes.get_or_insert(0);
-        match item {
-            FeedItem::Record { slot, .. } | FeedItem::Part { slot, .. } | FeedItem::Fill { slot, .. } => {
-                if self.restamping.is_some() {
-                    self.give_way(store, item);
-                }
-                let has_room = store.make_room(now.wall).is_ok();
-                self.take_change_of_key(&mut store.lock(store.stripe_of(*slot)), item, sender_seen, now, has_room)?;
-            }
-            FeedItem::Bid { slot, key, stamp } => {
-                store.lock(store.stripe_of(*slot)).accept_bid(store.address_in(*slot, key), key, *stamp, now.wall);
-            }
-            FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
-            FeedItem::Flush { slots, flush } => {
-                let accepted: Vec<_> =
-                    self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
-                for index in store.stripes_of(slots) {
-                    store.lock(index).flush(&accepted, *flush);
-                }
-            }
-            FeedItem::SlotBegin { slot, whole } => {
-                self.whole.remove(slot);
-                if *whole {
-                    self.whole.insert(*slot, Kept::new());
-                }
-                if *whole && self.source == Source::Original {
-                    store.lock(store.stripe_of(*slot)).reset_fills(*slot);
-                }
-            }
-            FeedItem::SlotEnd { slot, floor, seen } => {
-                let kept = self.whole.remove(slot).unwrap_or_default();
-                let whole = floor.map(|floor| (floor, &kept));
-                store.lock(store.stripe_of(*slot)).finish_slot(*slot, whole, seen, self.source);
-            }
-            FeedItem::Speaks { origin, slots, .. } => {
-                let slots = self.slots.as_ref().map_or_else(|| slots.clone(), |of| Arc::new(slots.intersection(of)));
-                self.covers.insert(*origin, slots);
-                self.watermark = None;
-            }
-            FeedItem::Watermark { .. } if self.source == Source::Replica => {}
-            FeedItem::Watermark { origin, time } if self.watermark == Some(Stamp { time: *time, origin: *origin }) => {}
-            FeedItem::Watermark { origin, time } => {
-                self.watermark = Some(Stamp { time: *time, origin: *origin });
-                let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
-                let all = [SlotRange::ALL];
-                for slots in about.map_or(&all[..], SlotSet::ranges) {
-                    for index in store.stripes_of(slots) {
-                        store.lock(index).advance_seen(slots, *origin, *time);
-                    }
-                }
-            }
-        }
-        Ok(())
+        self.take_change(store, std::slice::from_ref(item), sender_seen, now)
     }
 
     /// Processes the items of one [change](Changes), so that readers see either all of it or nothing.
@@ -173,15 +117,87 @@ impl Intake {
         sender_seen: &Seen,
         now: Now,
     ) -> Result<(), HeapFull> {
-        let index = items.first().and_then(FeedItem::slot).map(|slot| store.stripe_of(slot));
-        let (Some(index), 2.., None) = (index, items.len(), &self.restamping) else {
-            return items.iter().try_for_each(|item| self.take(store, item, sender_seen, now));
+        self.prefixes.get_or_insert(0);
+        let Some(first) = items.first().and_then(FeedItem::slot) else {
+            items.iter().for_each(|item| self.take_of_node(store, item));
+            return Ok(());
         };
-        let has_room = store.make_room(now.wall).is_ok();
-        let mut stripe = store.lock(index);
+        let has_room = items.iter().all(|item| item.stamp().is_none()) || store.make_room(now.wall).is_ok();
+        let mut stripe = store.lock(store.stripe_of(first));
         for item in items {
+            // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().zip(item.slot()).is_none_or(|(slots, slot)| slots.contains(slot)) {
-                self.take_change_of_key(&mut stripe, item, sender_seen, now, has_room)?;
+                self.take_of_slot(&mut stripe, item, sender_seen, now, has_room)?;
+            }
+        }
+        drop(stripe);
+        if self.restamping.as_ref().is_some_and(|(_, kept)| kept.len() > KEPT_MAX) {
+            // Missing records for a moment are better than unbounded memory.
+            self.drop_replaced(store);
+        }
+        Ok(())
+    }
+
+    /// Processes an item that is not about a single slot.
+    fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
+        match item {
+            FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
+            FeedItem::Flush { slots, flush } => {
+                let accepted: Vec<_> =
+                    self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
+                for index in store.stripes_of(slots) {
+                    store.lock(index).flush(&accepted, *flush);
+                }
+            }
+            FeedItem::Speaks { origin, slots, .. } => {
+                let slots = self.slots.as_ref().map_or_else(|| slots.clone(), |of| Arc::new(slots.intersection(of)));
+                self.covers.insert(*origin, slots);
+                self.watermark = None;
+            }
+            FeedItem::Watermark { origin, time } if self.source != Source::Replica => {
+                let watermark = Stamp { time: *time, origin: *origin };
+                if self.watermark.replace(watermark) == Some(watermark) {
+                    return;
+                }
+                let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
+                let all = [SlotRange::ALL];
+                for slots in about.map_or(&all[..], SlotSet::ranges) {
+                    for index in store.stripes_of(slots) {
+                        store.lock(index).advance_seen(slots, *origin, *time);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Processes an item of one slot.
+    fn take_of_slot(
+        &mut self,
+        stripe: &mut Stripe,
+        item: &FeedItem<'_>,
+        sender_seen: &Seen,
+        now: Now,
+        has_room: bool,
+    ) -> Result<(), HeapFull> {
+        match item {
+            FeedItem::Bid { slot, key, stamp } => stripe.accept_bid(stripe.address(*slot, key), key, *stamp, now.wall),
+            FeedItem::SlotBegin { slot, whole } => {
+                self.whole.remove(slot);
+                if *whole {
+                    self.whole.insert(*slot, Kept::new());
+                }
+                if *whole && self.source == Source::Original {
+                    stripe.reset_fills(*slot);
+                }
+            }
+            FeedItem::SlotEnd { slot, floor, seen } => {
+                let kept = self.whole.remove(slot).unwrap_or_default();
+                stripe.finish_slot(*slot, floor.map(|floor| (floor, &kept)), seen, self.source);
+            }
+            _ => {
+                self.give_way(stripe, item);
+                self.take_change_of_key(stripe, item, sender_seen, now, has_room)?;
             }
         }
         Ok(())
@@ -243,30 +259,20 @@ impl Intake {
         self.tally
     }
 
-    /// Removes a replaced record of a restamped source, if `record` takes its place.
-    fn remove_replaced(&mut self, store: &Store, at: Address, record: &Record<'_>) {
-        let Some((restamping, kept)) = &mut self.restamping else { return };
-        if !kept.contains(record.key) {
-            store.lock(store.stripe_of(at.slot)).remove_replaced(at, record, *restamping);
-        }
-        if restamping.has_replaced(record.stamp) {
-            kept.insert(record.key.into());
-            if kept.len() > KEPT_MAX {
-                // Missing records for a moment are better than unbounded memory.
-                self.drop_replaced(store);
-            }
-        }
-    }
-
     /// Makes what a restamped source has replaced give way to an item.
-    fn give_way(&mut self, store: &Store, item: &FeedItem<'_>) {
-        match (item, &self.restamping) {
-            (FeedItem::Record { slot, record }, _) => {
-                self.remove_replaced(store, store.address_in(*slot, record.key), record)
+    fn give_way(&mut self, stripe: &mut Stripe, item: &FeedItem<'_>) {
+        let Some((restamping, kept)) = &mut self.restamping else { return };
+        match item {
+            FeedItem::Record { slot, record } => {
+                if !kept.contains(record.key) {
+                    stripe.remove_replaced(stripe.address(*slot, record.key), record, *restamping);
+                }
+                if restamping.has_replaced(record.stamp) {
+                    kept.insert(record.key.into());
+                }
             }
-            (FeedItem::Part { slot, part }, Some((restamping, _))) => {
-                let at = store.address_in(*slot, part.key);
-                store.lock(store.stripe_of(*slot)).lower_replaced_part(at, part, *restamping);
+            FeedItem::Part { slot, part } => {
+                stripe.lower_replaced_part(stripe.address(*slot, part.key), part, *restamping);
             }
             _ => {}
         }
@@ -281,8 +287,9 @@ impl Intake {
     }
 }
 
-/// Finds the changes in a feed: consecutive records and parts that one script, transaction or command has written to
-/// one stripe, and which therefore have one stamp. It collects a few, so that their keys can be prefetched together.
+/// Finds the changes in a feed, which have to be applied at once: consecutive items of one slot, which lead from one
+/// state that the slot had to another, and consecutive items of one stripe with one stamp. It collects a few, so that
+/// their keys can be prefetched together.
 #[derive(Debug, Default)]
 pub struct Changes<'i> {
     items: SmallVec<[FeedItem<'i>; PREFETCHED_KEYS]>,
@@ -303,7 +310,9 @@ impl<'i> Changes<'i> {
         if self.items.len() >= PREFETCHED_KEYS && !self.items.last().is_some_and(|last| are_one(store, last, &item)) {
             self.end(store, apply)?;
         }
-        if let FeedItem::Record { slot, record } = &item {
+        if let FeedItem::Record { slot, record } = &item
+            && self.keys.len() < PREFETCHED_KEYS
+        {
             self.keys.push(store.address_in(*slot, record.key));
         }
         self.items.push(item);
@@ -327,8 +336,9 @@ impl<'i> Changes<'i> {
 
 /// Returns whether two consecutive items belong to one change.
 fn are_one(store: &Store, one: &FeedItem<'_>, next: &FeedItem<'_>) -> bool {
-    let place = |item: &FeedItem<'_>| item.stamp().zip(item.slot().map(|slot| store.stripe_of(slot)));
-    one.stamp() == next.stamp() && place(one).is_some() && place(one) == place(next)
+    let (Some(slot), Some(other)) = (one.slot(), next.slot()) else { return false };
+    slot == other
+        || one.stamp() == next.stamp() && one.stamp().is_some() && store.stripe_of(slot) == store.stripe_of(other)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 //! must go back to a scan of that slot. A reader that has dropped off the ring must do so for all slots of the stripe
 //! that have changed since; `lost` records what the ring no longer holds.
 
-use std::mem;
+use std::{mem, ops::Range};
 
 use clock::{Origin, Stamp, Time};
 
@@ -31,15 +31,25 @@ pub(super) struct Item {
 /// The subject of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// The keys with this hash in this slot.
-    Key(Slot, KeyHash),
-    /// The fills of the keys with this hash in this slot, or the bid for one.
-    Fill(Slot, KeyHash),
+    /// The keys at this address.
+    Key(Address),
+    /// The fills of the keys at this address, or the bid for one.
+    Fill(Address),
     /// Slots of the stripe were flushed. The item only wakes the readers: the slots keep the stamps of their flushes.
     Flush,
     /// This slot was received whole: its floor is the item's stamp, and everything at or under it that was not sent was
     /// dropped.
     Reset(Slot),
+}
+
+impl Subject {
+    /// Returns the address of the key whose record or fill has changed.
+    pub(super) const fn address(self) -> Option<Address> {
+        match self {
+            Self::Key(at) | Self::Fill(at) => Some(at),
+            Self::Flush | Self::Reset(_) => None,
+        }
+    }
 }
 
 /// The values of the two bits above the slot number.
@@ -79,15 +89,15 @@ impl Item {
 
     /// Returns the address of the key that has changed, if the item is about a key.
     pub(super) fn address(self) -> Option<Address> {
-        if let Subject::Key(slot, hash) = self.subject() { Some(Address { slot, hash }) } else { None }
+        if let Subject::Key(at) = self.subject() { Some(at) } else { None }
     }
 
     pub(super) fn subject(&self) -> Subject {
         let Some(slot) = self.slot() else { return Subject::Flush };
         match self.slot & !SLOT_MASK {
-            KEY => Subject::Key(slot, self.hash),
+            KEY => Subject::Key(Address { slot, hash: self.hash }),
             RESET => Subject::Reset(slot),
-            _ => Subject::Fill(slot, self.hash),
+            _ => Subject::Fill(Address { slot, hash: self.hash }),
         }
     }
 }
@@ -185,6 +195,26 @@ impl Log {
         }
     }
 
+    /// Returns the items at these positions that the ring still holds, with their positions.
+    pub(super) fn items(&self, positions: Range<LogPosition>) -> impl Iterator<Item = (LogPosition, Item)> {
+        let index = |position: LogPosition| (position.distance(self.start()) as usize).min(self.items.len());
+        let (first, end) = (index(positions.start.min(positions.end)), index(positions.end));
+        let (newer, older) = self.items.split_at(self.oldest);
+        let wrapped = |index: usize| index.saturating_sub(older.len());
+        let parts = [&older[first.min(older.len())..end.min(older.len())], &newer[wrapped(first)..wrapped(end)]];
+        let items = parts.into_iter().flatten().copied();
+        (self.start + first as u64..).map(LogPosition).zip(items)
+    }
+
+    /// As [`items`](Self::items), but only those of one slot.
+    pub(super) fn items_of(
+        &self,
+        slot: Slot,
+        positions: Range<LogPosition>,
+    ) -> impl Iterator<Item = (LogPosition, Item)> {
+        self.items(positions).filter(move |(_, item)| item.slot & SLOT_MASK == slot.number() && item.slot().is_some())
+    }
+
     /// Keeps only the `wanted` entries of the lost times. Other entries are covered by the base: see
     /// [`lives`](super::lives).
     pub(super) fn forget_lost(&mut self, wanted: impl Fn(Origin, Time) -> bool) {
@@ -207,7 +237,10 @@ mod tests {
     use clock::{Stamp, Time};
 
     use super::{Item, Log, LogPosition, Subject};
-    use crate::{slot::Slot, store::KeyHash};
+    use crate::{
+        slot::Slot,
+        store::{Address, KeyHash},
+    };
 
     fn item(time: u64) -> Item {
         let slot = Slot::new(7).unwrap();
@@ -247,7 +280,10 @@ mod tests {
         assert_eq!(Item::flush(Stamp::ZERO).subject(), Subject::Flush);
         assert_eq!(Item::flush(Stamp::ZERO).slot(), None);
         assert_eq!(Item::reset(last, Stamp::ZERO).subject(), Subject::Reset(last));
-        assert_eq!(Item::key(last, KeyHash::ZERO, Stamp::ZERO).subject(), Subject::Key(last, KeyHash::ZERO));
-        assert_eq!(item(1).subject(), Subject::Key(Slot::new(7).unwrap(), KeyHash::ZERO));
+        assert_eq!(
+            Item::key(last, KeyHash::ZERO, Stamp::ZERO).subject(),
+            Subject::Key(Address { slot: last, hash: KeyHash::ZERO })
+        );
+        assert_eq!(item(1).subject(), Subject::Key(Address { slot: Slot::new(7).unwrap(), hash: KeyHash::ZERO }));
     }
 }

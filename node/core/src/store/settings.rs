@@ -97,6 +97,8 @@ pub enum Sabotage {
     FillsSurviveResets,
     /// A shipped fill counts from its arrival, not from its miss.
     ShipAsOfArrival,
+    /// A tail passes over an overwritten record, and sends the rest of its change.
+    SkipOverwritten,
 }
 
 /// The settings and totals that all stripes share.

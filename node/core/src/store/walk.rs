@@ -6,7 +6,7 @@ use clock::{Stamp, Time};
 
 use super::{
     entry::Entry,
-    log::{Item, LogPosition, Subject},
+    log::{Item, LogPosition},
     record::{Kind, Record},
     seen::Seen,
     settings::Sabotage,
@@ -14,7 +14,7 @@ use super::{
     table::{Bucket, SlotTable},
 };
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, FEED_HOLDS_PER_CHANGE, FEED_ITEMS_PER_HOLD, PREFETCHED_KEYS, SCAN_ENTRIES_PER_HOLD},
+    limits::{PREFETCHED_KEYS, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
 };
 
@@ -37,18 +37,6 @@ impl ScanPosition {
     }
 }
 
-/// The current meaning of an item of the log.
-pub(super) enum Change {
-    /// Nothing that this reader needs: the record was overwritten, and a later item names the new one.
-    Superseded,
-    /// Entries were emitted.
-    Emitted,
-    /// The record was forgotten before it was read, or more than one record has changed: the slot must be scanned.
-    Gone(Slot),
-    /// A fill was made here, or a bid for one.
-    Filled(Address),
-}
-
 /// The parts of an entry that are news to a consumer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct News {
@@ -59,17 +47,18 @@ pub(super) struct News {
 }
 
 impl Stripe {
-    /// Visits the entries of a slot from `from` on. Stops after a bounded number of entries, or of bytes that `visit`
-    /// returned as taken. Returns where to continue, or `None` when the slot is done.
+    /// Visits the entries of a slot from `from` on. Stops after a bounded number of entries, or when `visit` has taken
+    /// `bytes_max`. Returns where to continue, or `None` when the slot is done.
     pub(super) fn scan_slot(
         &self,
         slot: Slot,
         from: ScanPosition,
+        bytes_max: usize,
         mut visit: impl FnMut(Entry<'_>) -> usize,
     ) -> Option<ScanPosition> {
         let (table, mut from) = (self.table(slot), from.0);
         let (mut visits, mut bytes) = (0, 0);
-        let has_room = |visits, bytes| visits < SCAN_ENTRIES_PER_HOLD && bytes < FEED_BYTES_PER_HOLD;
+        let has_room = |visits, bytes| visits < SCAN_ENTRIES_PER_HOLD && bytes < bytes_max;
         while has_room(visits, bytes) {
             // Each entry is a cache miss, so several are loaded at once.
             let mut loaded = visits;
@@ -194,62 +183,61 @@ impl Stripe {
         self.table(slot).newest > since
     }
 
-    /// Reads the log from `from` on and passes each item to `visit`, which returns the bytes that it took, until a
-    /// limit is reached. Items with one stamp are one change, and are read together if they stay within a much higher
-    /// limit. Returns where to continue. The ring must still hold `from`.
-    pub(super) fn read_log(&self, from: LogPosition, mut visit: impl FnMut(&Item) -> usize) -> LogPosition {
-        let (mut position, mut items, mut bytes) = (from, 0, 0);
-        let mut last = None;
-        while let Some(item) = self.log.item(position) {
-            let most = if last == Some(item.stamp()) { FEED_HOLDS_PER_CHANGE } else { 1 };
-            if items >= FEED_ITEMS_PER_HOLD * most || bytes >= FEED_BYTES_PER_HOLD * most {
+    /// Returns the position after the change that the log has at `position`, in the item `first`.
+    ///
+    /// The items of a change have one stamp. What has arrived from another node in one run is passed on as one change,
+    /// too: its items are consecutive and of one slot.
+    #[inline]
+    pub(super) fn change_end(&self, position: LogPosition, first: Item) -> LogPosition {
+        let has_arrived = |item: Item| item.stamp().origin != self.hlc.origin();
+        let (mut end, mut last) = (position.next(), first);
+        while let Some(item) = self.log.item(end) {
+            let is_of_run = || item.slot() == last.slot() && end.distance(position) < RUN_KEYS_MAX as u64;
+            if !(item.stamp() == last.stamp() || has_arrived(item) && has_arrived(last) && is_of_run()) {
                 break;
             }
-            bytes += visit(&item);
-            last = Some(item.stamp());
-            position = position.next();
-            items += 1;
+            (end, last) = (end.next(), item);
         }
-        position
+        end
     }
 
-    /// Looks up the current entries that an item of the log may name, and emits each of them with the parts of it that
-    /// are news. `comes_again` returns whether a stamp is in the scope of the reader, so that its own item will emit
-    /// it.
+    /// Returns the records and fills at an address, except those that a flush has ended.
+    #[inline]
+    pub(super) fn entries_at(&self, at: Address) -> impl Iterator<Item = Entry<'_>> {
+        let entries = self.table(at.slot).with_hash(at.hash).map(|handle| Entry::at(&self.heap, handle));
+        entries.filter(move |held| KeyHash::of(&self.hasher, held.key()) == at.hash && !self.is_flushed(at.slot, *held))
+    }
+
+    /// Returns whether the record or the fill that an item of the log names is still as the item left it.
+    pub(super) fn is_current(&self, item: Item) -> bool {
+        let is_named = |held: Entry<'_>| held.is_fill() == item.address().is_none() && held.newest() == item.stamp();
+        item.subject().address().is_none_or(|at| self.entries_at(at).any(is_named))
+    }
+
+    /// Returns whether the record that an item of the log names may have been forgotten.
+    pub(super) fn is_forgotten(&self, item: Item) -> bool {
+        let Some(at) = item.address().filter(|at| item.stamp() <= self.floor(at.slot)) else { return false };
+        // Only the exact stamp counts: a newer one might belong to another key with this hash.
+        !self.entries_at(at).any(|held| !held.is_fill() && [held.stamp(), held.newest()].contains(&item.stamp()))
+    }
+
+    /// Returns the current records that an item of the log may name, each with the parts of it that are news.
+    /// `comes_again` returns whether a stamp is in the scope of the reader, so that its own item will name it.
     pub(super) fn resolve(
         &self,
-        item: &Item,
+        item: Item,
         comes_again: impl Fn(Stamp) -> bool,
-        mut emit: impl FnMut(Slot, Entry<'_>, News),
-    ) -> Change {
-        let (slot, hash) = match item.subject() {
-            Subject::Flush => return Change::Superseded,
-            Subject::Reset(slot) => return Change::Gone(slot),
-            Subject::Fill(slot, hash) => return Change::Filled(Address { slot, hash }),
-            Subject::Key(slot, hash) => (slot, hash),
-        };
-        let (mut change, mut present) = (Change::Superseded, false);
-        let floor = self.table(slot).floor;
-        for handle in self.table(slot).with_hash(hash) {
-            let held = Entry::at(&self.heap, handle);
-            if held.is_fill() || KeyHash::of(&self.hasher, held.key()) != hash || self.is_flushed(slot, held) {
-                continue;
-            }
+    ) -> impl Iterator<Item = (Entry<'_>, News)> {
+        let records = item.address().into_iter().flat_map(|at| self.entries_at(at)).filter(|held| !held.is_fill());
+        records.filter_map(move |held| {
             let (life, part) = (held.stamp(), held.end().map(|end| end.stamp));
-            // At or under the floor only the exact stamp counts as present: a newer one might belong to another key
-            // with this hash.
-            present |= [Some(life), part].contains(&Some(item.stamp())) || item.stamp() > floor;
             let is_due = |stamp| stamp <= item.stamp() || !comes_again(stamp);
             // An item later than the life names a part of it, if there is one at least as late. The life has its own,
             // earlier item.
             let names_part = life < item.stamp() && part.is_some_and(|part| part >= item.stamp());
             let news = News { life: is_due(life) && !names_part, part: part.is_some_and(is_due) };
-            if news.life || news.part {
-                emit(slot, held, news);
-                change = Change::Emitted;
-            }
-        }
-        if present || item.stamp() > floor { change } else { Change::Gone(slot) }
+            (news.life || news.part).then_some((held, news))
+        })
     }
 
     /// Returns whether a scan sends a record to a consumer that has seen `since`.

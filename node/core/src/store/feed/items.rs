@@ -82,30 +82,25 @@ impl Context<'_> {
         bytes + emit(&FeedItem::Fill { slot, fill: entry.plain(&mut Vec::new()).fill() })
     }
 
-    /// Emits the fill or the bid that an item of the log names.
-    ///
-    /// # Errors
-    /// The slot, if the fill was dropped before it was sent, and the consumer may hold the one before it.
+    /// Emits the fill or the bid that an item of the log names. Returns `None` if the fill was dropped before it was
+    /// sent, and the consumer may hold the one before it.
     pub(super) fn emit_filled(
         &self,
         stripe: &Stripe,
         at: Address,
         stamp: Stamp,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> Result<usize, Slot> {
-        let (slot, table) = (at.slot, stripe.table(at.slot));
+    ) -> Option<usize> {
+        let slot = at.slot;
         if let Some(key) = stripe.fills.tokens.announced(at, stamp, self.now.wall) {
-            return Ok(if self.ships(stripe, key, stamp) { emit(&FeedItem::Bid { slot, key, stamp }) } else { 0 });
+            return Some(if self.ships(stripe, key, stamp) { emit(&FeedItem::Bid { slot, key, stamp }) } else { 0 });
         }
-        let entries = table.with_hash(at.hash).map(|handle| Entry::at(&stripe.heap, handle));
-        let is_named = |entry: &Entry<'_>| entry.stamp() == stamp && stripe.address(slot, entry.key()) == at;
-        let mut fills =
-            entries.filter(|entry| entry.is_fill() && !stripe.is_flushed(slot, *entry)).filter(is_named).peekable();
-        if fills.peek().is_none() && self.copies_fills() && stamp.time <= table.fills_dropped {
-            return Err(slot);
+        let mut fills = stripe.entries_at(at).filter(|entry| entry.is_fill() && entry.stamp() == stamp).peekable();
+        if fills.peek().is_none() && self.copies_fills() && stamp.time <= stripe.table(slot).fills_dropped {
+            return None;
         }
         let taken = fills.filter(|entry| self.takes_fill(stripe, *entry));
-        Ok(taken.map(|entry| emit(&FeedItem::Fill { slot, fill: entry.plain(&mut Vec::new()).fill() })).sum())
+        Some(taken.map(|entry| emit(&FeedItem::Fill { slot, fill: entry.plain(&mut Vec::new()).fill() })).sum())
     }
 
     fn takes_fill(&self, stripe: &Stripe, entry: Entry<'_>) -> bool {

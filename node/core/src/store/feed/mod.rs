@@ -2,7 +2,7 @@
 //!
 //! A feed starts from what its consumer has `seen`. First it scans the entries and sends everything newer, whichever
 //! origin stamped it; then it follows the log. Replica sync, slot moves, links after a cut of any length, region join
-//! and backup are all feeds. Scan and tail overlap and interleave freely, because records are states: there is no fork,
+//! and backup are all feeds. Scans and the tail overlap and interleave, because records are states: there is no fork,
 //! no snapshot barrier and no moment at which writers wait. A record that is sent twice is stale the second time.
 //!
 //! # A clone that was cut off
@@ -29,7 +29,9 @@
 //! uses.
 //!
 //! ```text
-//! lane       walks one stripe: its log, and the scans of its slots
+//! lane       keeps the place in one stripe, and the slots that wait for a scan
+//! tail       sends what the log names, in runs that end in a state that the slot had
+//! scan       sends what the consumer lacks of one slot
 //! context    decides what the consumer is sent
 //! items      turns entries into items, as far as their reach allows
 //! watermarks says how far everything was sent, and for which slots
@@ -40,6 +42,8 @@ mod backlog;
 mod context;
 mod items;
 mod lane;
+mod scan;
+mod tail;
 mod watermarks;
 
 use std::{
@@ -158,7 +162,7 @@ impl FeedItem<'_> {
     }
 
     /// Returns the slot of an item that is about a single slot.
-    pub(super) const fn slot(&self) -> Option<Slot> {
+    pub const fn slot(&self) -> Option<Slot> {
         match self {
             Self::Record { slot, .. }
             | Self::Part { slot, .. }

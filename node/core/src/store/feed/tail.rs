@@ -1,0 +1,208 @@
+//! The tail: sends the records that the log names.
+//!
+//! A consumer must only show states that a slot had here. It applies consecutive items of one slot at once, so the tail
+//! sends a slot's items in *runs*, each of which ends in such a state:
+//! - If the records of a change are still as it left them, the run is that change.
+//! - If one was overwritten since, its state is gone. The run then takes all items of the slot up to the end of the
+//!   log, and ends in the present state.
+//! - If one was forgotten, or the end of the log is too far, the slot is scanned instead.
+//!
+//! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use clock::Stamp;
+
+use super::{FeedItem, context::Context, lane::Lane};
+use crate::{
+    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX},
+    slot::Slot,
+    store::{
+        SeenTable, Stripe,
+        entry::Entry,
+        log::{Item, LogPosition, Subject},
+        settings::Sabotage,
+        walk::News,
+    },
+};
+
+/// One hold of a stripe's lock by a tail.
+struct Hold<'a, E> {
+    stripe: &'a Stripe,
+    context: &'a Context<'a>,
+    seen: &'a SeenTable,
+    emit: E,
+    /// The items that were examined.
+    looks: usize,
+    /// The bytes that were emitted.
+    bytes: usize,
+}
+
+/// The slot has to be scanned.
+struct NeedsScan;
+
+impl Lane {
+    /// Sends from the log. Returns the number of items examined.
+    pub(super) fn tail(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        seen: &SeenTable,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        if self.position < stripe.log.start() {
+            self.skip_lost(stripe, context, seen);
+        }
+        let mut hold = Hold { stripe, context, seen, emit, looks: 0, bytes: 0 };
+        let mut change_end = self.position;
+        while let Some(item) = stripe.log.item(self.position).filter(|_| hold.has_room(self.position < change_end)) {
+            let position = self.position;
+            (self.position, hold.looks) = (position.next(), hold.looks + 1);
+            let Some(slot) = item.slot().filter(|slot| context.wants(*slot)) else { continue };
+            if let Subject::Reset(_) = item.subject() {
+                // Other regions learn of the reset from its source, if they can.
+                if context.reports_others() {
+                    self.reset.insert(slot);
+                    self.queue_again(slot);
+                }
+            } else if hold.is_news(slot, item) && !self.is_covered(slot, position) {
+                if position >= change_end {
+                    change_end = stripe.change_end(position, item);
+                }
+                match hold.send_run(slot, item, position..change_end) {
+                    Ok(end) if end > self.position => _ = self.ahead.insert(slot, end),
+                    Ok(_) => {}
+                    Err(NeedsScan) => self.queue_again(slot),
+                }
+            }
+        }
+        if !self.ahead.is_empty() {
+            self.ahead.retain(|_, end| *end > self.position);
+        }
+        hold.looks
+    }
+
+    /// Goes on at the start of the ring, which has overtaken this reader, and queues the slots that it has missed.
+    fn skip_lost(&mut self, stripe: &Stripe, context: &Context<'_>, seen: &SeenTable) {
+        self.position = stripe.log.start();
+        self.queue_lost(stripe, |origin| context.is_in_scope(origin), seen);
+        if context.reports_others() {
+            self.queue_under_floor(stripe, |origin| context.is_in_scope(origin), seen);
+        }
+        let minima = seen.minima_in(stripe.slots());
+        for (origin, _) in stripe.log.lost().iter() {
+            let is_orphan = |slot| context.is_orphan(origin, Some(slot));
+            self.queue_newer(&stripe.heard, seen, &minima, origin, is_orphan);
+        }
+    }
+
+    /// Returns whether an item of a slot was sent in an earlier run, or will be sent by a scan.
+    fn is_covered(&self, slot: Slot, position: LogPosition) -> bool {
+        self.queued.contains(slot)
+            || self.ahead.get(&slot).is_some_and(|end| position < *end)
+            || self.scan.as_ref().is_some_and(|scan| scan.slot == slot && scan.is_surveying())
+    }
+}
+
+impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
+    /// Returns whether to read another item. A change over several slots gets more room than usual.
+    const fn has_room(&self, is_within_change: bool) -> bool {
+        if is_within_change {
+            self.looks < RUN_KEYS_MAX && self.bytes < RUN_BYTES_MAX
+        } else {
+            self.looks < FEED_ITEMS_PER_HOLD && self.bytes < FEED_BYTES_PER_HOLD
+        }
+    }
+
+    /// Returns whether the tail carries an item, and the consumer has not seen it.
+    fn is_news(&self, slot: Slot, item: Item) -> bool {
+        let Stamp { time, origin } = item.stamp();
+        self.context.carries(origin, Some(slot)) && time > self.seen.at(slot, origin)
+    }
+
+    /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
+    #[inline]
+    fn send_run(&mut self, slot: Slot, first: Item, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
+        if change.end == change.start.next() && self.send_if_current(first) {
+            return Ok(change.end);
+        }
+        let end = self.run_end(slot, change.clone())?;
+        self.send_items(slot, change.start..end)
+    }
+
+    /// Sends the record that an item names, unless it has changed since. Most writes take this path.
+    #[inline]
+    fn send_if_current(&mut self, item: Item) -> bool {
+        let (Some(at), stamp, mut is_current) = (item.address(), item.stamp(), false) else { return false };
+        for entry in self.stripe.entries_at(at).filter(|entry| !entry.is_fill() && entry.newest() == stamp) {
+            let life = entry.stamp() == stamp;
+            self.send_entry(at.slot, entry, News { life, part: !life });
+            is_current = true;
+        }
+        is_current
+    }
+
+    /// Returns how far the run of a slot has to go so that it ends in a state that the slot had.
+    fn run_end(&mut self, slot: Slot, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
+        let (stripe, end) = (self.stripe, self.stripe.log.end());
+        let news = |positions| {
+            stripe.log.items_of(slot, positions).map(|(_, item)| item).filter(|item| self.is_news(slot, *item))
+        };
+        let is_current = news(change.clone()).all(|item| stripe.is_current(item));
+        if is_current || stripe.settings.is_sabotaged(Sabotage::SkipOverwritten) {
+            return Ok(change.end);
+        }
+        let distance = end.distance(change.start);
+        if distance > LOOK_AHEAD_MAX || news(change.start..end).any(|item| stripe.is_forgotten(item)) {
+            return Err(NeedsScan);
+        }
+        self.looks += distance as usize / SKIPS_PER_LOOK;
+        Ok(end)
+    }
+
+    /// Sends the present state of what the items of a slot name. Returns the position after the last one.
+    fn send_items(&mut self, slot: Slot, positions: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
+        let (stripe, context, before) = (self.stripe, self.context, self.bytes);
+        let (mut end, mut last) = (positions.start, None);
+        // Changes of third regions that have overwritten something. The consumer must not get them in part.
+        let mut overwriting = BTreeSet::new();
+        for (position, item) in stripe.log.items_of(slot, positions) {
+            // A piece ends between two changes, unless a single change is too large.
+            let most = if last.replace(item.stamp()) == last { 2 * RUN_BYTES_MAX } else { RUN_BYTES_MAX };
+            if self.bytes - before >= most {
+                break;
+            }
+            (end, self.looks) = (position.next(), self.looks + 1);
+            if !self.is_news(slot, item) && !overwriting.contains(&item.stamp()) {
+                continue;
+            }
+            match item.subject() {
+                Subject::Key(..) if stripe.is_forgotten(item) => return Err(NeedsScan),
+                Subject::Key(..) => {
+                    let carries = |stamp: Stamp| context.carries(stamp.origin, Some(slot));
+                    for (entry, news) in stripe.resolve(item, carries) {
+                        let stamp = entry.newest();
+                        if !carries(stamp) && !context.is_the_consumers(stamp.origin, slot) {
+                            overwriting.insert(stamp);
+                        }
+                        self.send_entry(slot, entry, news);
+                    }
+                }
+                Subject::Fill(at) => {
+                    let sent = context.emit_filled(stripe, at, item.stamp(), &mut self.emit);
+                    self.bytes += sent.ok_or(NeedsScan)?;
+                }
+                Subject::Flush | Subject::Reset(_) => {}
+            }
+        }
+        Ok(end)
+    }
+
+    #[inline]
+    fn send_entry(&mut self, slot: Slot, entry: Entry<'_>, news: News) {
+        self.bytes += self.context.emit_record(self.stripe, slot, entry, news, &mut self.emit);
+    }
+}
+
+/// Passing over this many items of other slots takes as long as examining one.
+const SKIPS_PER_LOOK: usize = 16;
