@@ -17,7 +17,8 @@ pub const PROTOCOL_VERSION_MIN: u16 = 3;
 /// The first version that sends the parts of a life as separate items.
 pub const PARTS_SINCE: u16 = 4;
 
-/// The first version with flushes of one database.
+/// The first version with flushes of one database, with what a sender has seen or forgotten in a slot, and with requests
+/// for values.
 pub const DATABASES_SINCE: u16 = 5;
 
 /// The first version whose bodies may be compressed with a dictionary.

@@ -6,7 +6,7 @@ use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use node_core::{
     database::Database,
     slot::{Slot, SlotRange},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State, Terms},
 };
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
@@ -78,6 +78,11 @@ fn items() -> impl Strategy<Value = Owned> {
         (slots(), slots(), stamps(), -8..16_i64).prop_map(|(a, b, stamp, number)| FeedItem::Flush {
             slots: SlotRange::new(a.min(b).number()..a.max(b).number() + 1).unwrap(),
             flush: Flush { database: Database::new(number), stamp },
+        }),
+        (slots(), seens()).prop_map(|(slot, seen)| FeedItem::SlotSeen { slot, seen }),
+        (slots(), seens(), stamps()).prop_map(|(slot, latest, stamp)| FeedItem::SlotForgotten {
+            slot,
+            forgotten: Forgotten { latest, withheld: stamp.time }
         }),
         (slots(), any::<bool>()).prop_map(|(slot, whole)| FeedItem::SlotBegin { slot, whole }),
         (slots(), proptest::option::of(stamps()), seens()).prop_map(|(slot, floor, seen)| FeedItem::SlotEnd {
@@ -162,6 +167,9 @@ proptest! {
             FeedItem::Flush { flush: Flush { stamp, .. }, .. } | FeedItem::Bid { stamp, .. } => vec![stamp.time],
             FeedItem::SlotEnd { floor, seen, .. } => {
                 floor.map(|floor| floor.time).into_iter().chain(seen.iter().map(|(_, time)| time)).collect()
+            }
+            FeedItem::SlotSeen { seen, .. } | FeedItem::SlotForgotten { forgotten: Forgotten { latest: seen, .. }, .. } => {
+                seen.iter().map(|(_, time)| time).collect()
             }
             FeedItem::Watermark { time, .. } => vec![time],
             FeedItem::SlotBegin { .. } | FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } => Vec::new(),

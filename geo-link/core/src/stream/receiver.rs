@@ -347,7 +347,10 @@ impl Receiver {
                 return Err(Malformed::Authority(*origin));
             }
             FeedItem::Watermark { .. } => self.has_watermark = true,
-            FeedItem::Flush { .. } | FeedItem::Speaks { .. } => {}
+            FeedItem::Flush { .. }
+            | FeedItem::SlotSeen { .. }
+            | FeedItem::SlotForgotten { .. }
+            | FeedItem::Speaks { .. } => {}
         }
         Ok(())
     }

@@ -5,25 +5,20 @@
 //! and the slot's floor in any case, and more is not observable in a last-writer-wins register. So a region whose clock
 //! runs ahead does not drag along the watermarks of the other regions, which would falsify their lag.
 
-use std::{collections::HashSet, mem};
+use std::mem;
 
 use clock::{Incarnation, Origin, Stamp, Time};
 
 use super::{
     entry::{self, End, Entry},
     heap::{Handle, HeapFull},
-    intake::Source,
     log::Item,
-    prefixes::Reach,
     record::{Change, Outcome, Part, PartOutcome, Record, State, merge, merge_part, merge_where_partial},
     seen::Seen,
     settings::Sabotage,
     stripe::{Address, Stripe},
 };
 use crate::slot::{Slot, SlotRange, SlotSet};
-
-/// The keys that a source holds in a slot, collected while it sends the slot whole.
-pub(super) type Kept = HashSet<Box<[u8]>>;
 
 impl Stripe {
     /// Merges a record into its slot. `sender_seen` is what the sender had seen when it sent the record. A held record
@@ -37,6 +32,19 @@ impl Stripe {
         record: &Record<'_>,
         sender_seen: &Seen,
         now: Time,
+    ) -> Result<Outcome, HeapFull> {
+        self.apply_vouched(at, record, sender_seen, now, |_| false)
+    }
+
+    /// As [`apply`](Self::apply). A record that the floor would refuse is accepted if `is_vouched` says that it cannot
+    /// be older than one that was forgotten here.
+    pub(super) fn apply_vouched(
+        &mut self,
+        at: Address,
+        record: &Record<'_>,
+        sender_seen: &Seen,
+        now: Time,
+        is_vouched: impl FnOnce(&Self) -> bool,
     ) -> Result<Outcome, HeapFull> {
         if self.has_flushed(at.slot, record.key, record.stamp) {
             self.disturb_fill(at, record.key, record.stamp, Outcome::Refused);
@@ -54,6 +62,7 @@ impl Stripe {
             Some(entry) if entry.end().is_some_and(|end| end.stamp == record.stamp) => Outcome::Stale,
             _ => merge(held, floor, record.version()),
         };
+        let outcome = if outcome == Outcome::Refused && is_vouched(self) { Outcome::Applied } else { outcome };
         if let Some(held) = held {
             let other = held.stamp.origin.region() != record.stamp.origin.region();
             if other && held.stamp.time > sender_seen.at(held.stamp.origin) && self.is_news(at.slot, record.stamp) {
@@ -70,9 +79,13 @@ impl Stripe {
                 }
             }
             Outcome::Refused => {
-                let is_value = matches!(record.state, State::Value { .. });
-                self.counters.refused_news += u64::from(is_value && self.is_news(at.slot, record.stamp));
-                self.note_refused(at.slot);
+                let is_news = record.stamp.origin != self.hlc.origin() && self.is_news(at.slot, record.stamp);
+                let is_value = match record.state {
+                    State::Value { expiry, .. } => !expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms())),
+                    State::Tombstone | State::Evicted => false,
+                };
+                self.counters.refused_news += u64::from(is_news && is_value);
+                self.note_refused(at.slot, record.key, record.stamp);
             }
             Outcome::Stale => {}
         }
@@ -102,7 +115,7 @@ impl Stripe {
             }
             (PartOutcome::Waits, _) => self.keep_part(at, found, part).map(|()| Outcome::Applied),
             (PartOutcome::Refused, _) => {
-                self.note_refused(at.slot);
+                self.note_refused(at.slot, part.key, part.stamp);
                 Ok(Outcome::Refused)
             }
             (PartOutcome::Stale | PartOutcome::Joins, _) => Ok(Outcome::Stale),
@@ -115,7 +128,7 @@ impl Stripe {
     }
 
     /// Keeps a part in a marker because its life is not here. The marker replaces an older life if there is one.
-    fn keep_part(&mut self, at: Address, found: Option<Handle>, part: &Part<'_>) -> Result<(), HeapFull> {
+    pub(super) fn keep_part(&mut self, at: Address, found: Option<Handle>, part: &Part<'_>) -> Result<(), HeapFull> {
         let kept = if let Some(former) = found {
             self.uncount(at.slot, former);
             let replaced = entry::replace_by_partial(&mut self.heap, former, part);
@@ -140,7 +153,11 @@ impl Stripe {
     /// still hold an older version of the key: the record may have been evicted here, or the floor may have risen
     /// before all regions had seen what was forgotten. So the consumer gets the slot whole, and drops that older
     /// version. If nothing was forgotten early, no consumer can hold one, and nothing is logged.
-    fn note_refused(&mut self, slot: Slot) {
+    fn note_refused(&mut self, slot: Slot, key: &[u8], stamp: Stamp) {
+        self.note_heard(slot, stamp);
+        if self.prefixes.rule(key).is_withheld() {
+            self.raise_withheld_floor(slot, stamp.time);
+        }
         let table = self.table_mut(slot);
         if mem::take(&mut table.has_early_drops) {
             let floor = table.floor;
@@ -148,20 +165,20 @@ impl Stripe {
         }
     }
 
-    /// Merges a record without its value: there is no memory for it, so the value is evicted on arrival.
-    ///
-    /// # Errors
-    /// [`HeapFull`]; nothing changed.
-    pub fn apply_without_value(
+    /// As [`apply_vouched`](Self::apply_vouched), but without the value: there is no memory for it, so it is evicted on
+    /// arrival.
+    pub(super) fn apply_without_value(
         &mut self,
         at: Address,
         record: &Record<'_>,
         sender_seen: &Seen,
         now: Time,
+        is_vouched: impl FnOnce(&Self) -> bool,
     ) -> Result<Outcome, HeapFull> {
-        let State::Value { .. } = record.state else { return self.apply(at, record, sender_seen, now) };
-        let outcome = self.apply(at, &Record { state: State::Evicted, ..*record }, sender_seen, now)?;
-        self.counters.evicted += u64::from(outcome == Outcome::Applied);
+        let is_value = matches!(record.state, State::Value { .. });
+        let state = if is_value { State::Evicted } else { record.state };
+        let outcome = self.apply_vouched(at, &Record { state, ..*record }, sender_seen, now, is_vouched)?;
+        self.counters.evicted += u64::from(is_value && outcome == Outcome::Applied);
         Ok(outcome)
     }
 
@@ -173,6 +190,7 @@ impl Stripe {
         self.clear_flushes(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
+        table.withheld_floor = Time::ZERO;
         self.fills.tokens.void_slot(slot);
         self.seen.clear(slot);
         self.heard.clear(slot);
@@ -185,13 +203,16 @@ impl Stripe {
     /// again if the slot comes back.
     pub(super) fn begin_life(&mut self, origin: Origin, start: Time) {
         let former = self.hlc.origin();
-        let reached = self.hlc.last();
+        let (reached, issued) = (self.hlc.last(), self.hlc.issued());
         self.hlc.set_origin(origin);
         self.hlc.observe(start);
         if former != origin && former.incarnation() != Incarnation::UNBORN {
             let mut kept: SlotSet = [self.slots.clone()].into_iter().collect();
             kept.subtract(&self.dropped);
             self.seen.advance_all(kept.ranges(), former, reached);
+            for slot in kept.iter() {
+                self.note_heard(slot, Stamp { time: issued.min(self.table(slot).latest()), origin: former });
+            }
         }
         self.dropped = SlotSet::new();
         // Another node may have served these keys in the meantime.
@@ -208,62 +229,11 @@ impl Stripe {
         self.hlc.observe(self.table(slot).latest());
     }
 
-    /// Completes a slot of which a source has sent everything that this stripe lacked. If the source sent the slot
-    /// `whole`, it also sent its floor and all its keys: other records at or under that floor were forgotten there, and
-    /// are dropped here. From here on the slot has seen what the source had seen.
-    pub(super) fn finish_slot(&mut self, slot: Slot, whole: Option<(Stamp, &Kept)>, seen: &Seen, source: Source) {
-        if let Some((floor, kept)) = whole {
-            let has_dropped = self.drop_unsent(slot, floor, kept, source);
-            let has_risen = floor > self.floor(slot);
-            if has_risen {
-                self.raise_floor(slot, floor);
-                let table = self.table_mut(slot);
-                table.newest = table.newest.max(floor.time);
-                // The source may have forgotten records before all regions had seen them.
-                table.has_early_drops = true;
-            }
-            if has_risen || has_dropped {
-                // A consumer that follows this node in everything must drop those records as well.
-                self.append(Item::reset(slot, floor));
-            }
-            if source != Source::Original {
-                // The source may have forgotten the delete of any key.
-                self.reset_fills(slot);
-            } else if self.fills.are_used() {
-                self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
-            }
-        }
+    /// Completes a slot of which a source has sent everything that this stripe lacked. From here on the slot has seen
+    /// what the source had seen.
+    pub(super) fn finish_slot(&mut self, slot: Slot, seen: &Seen) {
         self.seen.join(slot, &seen.with(|origin, time| self.is_other(origin).then_some(time)));
         self.publish();
-    }
-
-    /// Drops the records at or under the floor of a source that has sent a slot whole but did not send them. If such a
-    /// life has a part later than that floor, the part stays: this node has seen it, and may be the one that has to
-    /// pass it on.
-    fn drop_unsent(&mut self, slot: Slot, floor: Stamp, kept: &Kept, source: Source) -> bool {
-        let stays_here = |key: &[u8]| source == Source::Region && self.prefixes.rule(key).reach == Reach::Nothing;
-        let is_gone = |entry: Entry<'_>| {
-            entry.stamp() <= floor
-                && !entry.is_partial()
-                && !entry.is_fill()
-                && !kept.contains(entry.key())
-                && !stays_here(entry.key())
-        };
-        let handles = self.table(slot).handles();
-        let gone = handles.filter(|handle| is_gone(Entry::at(&self.heap, *handle))).collect::<Vec<_>>();
-        for handle in &gone {
-            let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
-            let Some(part) = entry.part().filter(|part| part.stamp > floor) else {
-                self.remove(slot, hash, *handle);
-                continue;
-            };
-            let key = part.key.to_vec();
-            let part = Part { key: &key, ..part };
-            if self.keep_part(Address { slot, hash }, Some(*handle), &part).is_err() {
-                self.forget(slot, *handle);
-            }
-        }
-        !gone.is_empty()
     }
 
     /// Raises what is seen of `origin` to `time` in the part of `slots` that is here.
@@ -284,8 +254,7 @@ impl Stripe {
 
     /// Removes the entries that meet a condition. Returns whether there were any.
     pub(super) fn drop_where(&mut self, slot: Slot, condition: impl Fn(Entry<'_>) -> bool) -> bool {
-        let handles = self.table(slot).handles();
-        let doomed: Vec<_> = handles.filter(|handle| condition(Entry::at(&self.heap, *handle))).collect();
+        let doomed = self.handles_where(slot, condition);
         for handle in &doomed {
             let hash = self.hash_of(*handle);
             self.remove(slot, hash, *handle);
@@ -328,7 +297,7 @@ mod tests {
         let mut stripe = store.lock(0);
         for outcome in [Outcome::Applied, Outcome::Stale] {
             let at = store.address(b"key");
-            assert_eq!(stripe.apply_without_value(at, &record, &Seen::new(), Time::ZERO), Ok(outcome));
+            assert_eq!(stripe.apply_without_value(at, &record, &Seen::new(), Time::ZERO, |_| false), Ok(outcome));
             assert_eq!(stripe.counters().evicted, 1);
         }
         assert_eq!(stripe.census().tombstones, 1);
@@ -339,7 +308,7 @@ mod tests {
         let (store, unborn) = (store(), Origin::new(RegionId::new(1).unwrap(), Incarnation::UNBORN));
         let slot = SlotRange::ALL.first;
         let seen = [(unborn, Time::from_ntp64(5)), (stamp(0, 2).origin, Time::from_ntp64(6))].into_iter().collect();
-        store.lock(0).finish_slot(slot, None, &seen, super::Source::Original);
+        store.lock(0).finish_slot(slot, &seen);
         assert_eq!(store.lock(0).seen().at(slot, unborn), Time::ZERO);
         store.lock(0).advance_seen(&SlotRange::ALL, unborn, Time::from_ntp64(5));
         assert!(

@@ -23,6 +23,7 @@ use super::{
     stripe::{Address, Stripe},
     table::{Bucket, NEVER},
 };
+use crate::slot::Slot;
 
 /// The longest time for which an expired value is kept in case that another region has extended it: many times the
 /// delay between two regions, and short compared with a cut.
@@ -62,13 +63,14 @@ impl SweepHand {
 impl Stripe {
     /// Returns whether an expired value cannot have been extended any more, or the time to wait for an extension is
     /// over.
-    pub(super) fn is_expired_for_good(&self, held: Entry<'_>, expiry: Expiry, now_ms: u64) -> bool {
+    pub(super) fn is_expired_for_good(&self, slot: Slot, held: Entry<'_>, expiry: Expiry, now_ms: u64) -> bool {
         if self.settings.keeps_expired() {
             return false;
         }
         // A region that has just begun has seen nothing of the others yet.
         let is_alone = !self.settings.has_peers() && self.seen().origins().next().is_none();
-        let settled = held.is_fill() || is_alone || self.settings.frontier().unix_ms() > expiry.unix_ms();
+        let after = Time::from_unix_ms(expiry.unix_ms() + 1);
+        let settled = held.is_fill() || is_alone || self.is_behind_frontier(slot, after);
         settled || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
     }
 
@@ -115,7 +117,7 @@ impl Stripe {
             swept.visited += 1;
             let held = Entry::at(heap, handle);
             match held.expiry().filter(|_| held.kind() == Kind::Value) {
-                Some(expiry) if expiry.has_passed(now_ms) && self.is_expired_for_good(held, expiry, now_ms) => {
+                Some(expiry) if expiry.has_passed(now_ms) && self.is_expired_for_good(slot, held, expiry, now_ms) => {
                     ended.push(handle)
                 }
                 Some(expiry) => {

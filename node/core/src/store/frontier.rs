@@ -355,6 +355,11 @@ impl Matrix {
         self.regions.keys().any(|region| *region != self.own)
     }
 
+    /// Returns the other regions, with one bit for each id.
+    pub(super) fn peers(&self) -> u64 {
+        self.regions.keys().filter(|region| **region != self.own).fold(0, |bits, region| bits | 1 << region.number())
+    }
+
     /// Returns whether a region is a member, or was one of which a life is known.
     pub fn knows(&self, region: RegionId) -> bool {
         self.regions.contains_key(&region) || self.youngest(region).is_some()

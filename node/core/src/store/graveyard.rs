@@ -6,6 +6,10 @@
 //! so a record that might be the deleted one is refused from then on. An early drop costs cache misses, never a wrong
 //! answer, and the memory for deletes is bounded, however long a link stays cut.
 //!
+//! The frontier is that of the node, and says nothing about a slot that is still being copied to it, or has just been.
+//! So a slot also waits until it has seen every region itself. Otherwise its floor would rise above records that are
+//! yet to arrive.
+//!
 //! Where there are fills, a tombstone also stays until its hold is over: see `fills`.
 //!
 //! The graveyard is a queue in the order of arrival, with 8 bytes per item. Items name keys by hash, as in the log.
@@ -14,7 +18,7 @@
 
 use std::collections::VecDeque;
 
-use clock::Stamp;
+use clock::{Incarnation, Stamp, Time};
 
 use super::{
     entry::Entry,
@@ -53,11 +57,14 @@ pub(super) struct Graveyard {
     queue: VecDeque<Item>,
     /// Bytes in the blocks of tombstones and markers.
     pub(super) entry_bytes: usize,
+    /// When a record last arrived that the frontier had passed already. Other regions may lack it until the frontier
+    /// has passed this time as well.
+    pub(super) late: Time,
 }
 
 impl Graveyard {
     pub(super) const fn new() -> Self {
-        Self { queue: VecDeque::new(), entry_bytes: 0 }
+        Self { queue: VecDeque::new(), entry_bytes: 0, late: Time::ZERO }
     }
 
     /// Returns the bytes that count against the budget.
@@ -84,11 +91,11 @@ impl Stripe {
     }
 
     fn collect_buried(&mut self, items_max: usize) -> bool {
-        let forgettable = self.forgettable();
         for _ in 0..items_max {
             let Some(&item) = self.graveyard.queue.front() else { break };
             let buried = self.buried(item);
-            let waits = buried.is_some_and(|handle| Entry::at(&self.heap, handle).newest().time > forgettable);
+            let time = buried.map(|handle| Entry::at(&self.heap, handle).newest().time);
+            let waits = time.is_some_and(|time| !self.is_forgettable(item.slot, time));
             if waits && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
                 self.shrink_queue();
                 return false;
@@ -106,7 +113,7 @@ impl Stripe {
     /// Adds the entry at `handle`, a tombstone or marker that was just installed.
     pub(super) fn bury(&mut self, at: Address, handle: Handle) {
         let stamp = Entry::at(&self.heap, handle).newest();
-        if stamp.time <= self.forgettable() {
+        if self.is_forgettable(at.slot, stamp.time) {
             self.forget(at.slot, handle);
             self.publish();
             return;
@@ -126,7 +133,7 @@ impl Stripe {
         if held.is_fill() {
             return self.drop_fill(at, handle);
         }
-        if held.newest().time <= self.forgettable() || self.is_flushed(at.slot, held) {
+        if self.is_forgettable(at.slot, held.newest().time) || self.is_flushed(at.slot, held) {
             self.forget(at.slot, handle);
             self.publish();
             return;
@@ -142,17 +149,36 @@ impl Stripe {
     pub(super) fn forget(&mut self, slot: Slot, handle: Handle) {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
+        let is_withheld = self.prefixes.rule(held.key()).is_withheld();
         self.remove(slot, self.hash_of(handle), handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
             return;
         }
-        let early = stamp.time > self.settings.frontier();
+        let early = !self.is_behind_frontier(slot, stamp.time);
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.raise_floor(slot, stamp);
         }
+        if is_withheld {
+            self.raise_withheld_floor(slot, stamp.time);
+        }
+    }
+
+    /// Returns whether every region, and this slot itself, has seen everything up to `time`.
+    pub(super) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
+        let frontier = self.settings.frontier();
+        let has_arrived = || frontier > self.graveyard.late && time <= self.arrived(slot);
+        time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
+    }
+
+    /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
+    pub(super) fn arrived(&self, slot: Slot) -> Time {
+        let own = self.hlc.origin();
+        let is_owned = self.owned.as_ref().is_none_or(|owned| owned.contains(slot));
+        let is_copy = !is_owned || own.incarnation() == Incarnation::UNBORN;
+        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
     }
 
     pub(super) fn raise_floor(&mut self, slot: Slot, stamp: Stamp) {

@@ -12,13 +12,14 @@ use smallvec::SmallVec;
 
 use super::{
     Store,
-    apply::Kept,
     feed::FeedItem,
     heap::HeapFull,
-    record::Outcome,
+    record::{Outcome, Record},
     restamp::Restamping,
     seen::Seen,
+    settings::Sabotage,
     stripe::{Address, Stripe},
+    whole::{Kept, Whole, WholeEnd},
 };
 use crate::{
     limits::{KEPT_MAX, PREFETCHED_KEYS},
@@ -52,7 +53,9 @@ pub(super) enum Source {
 #[derive(Debug, Default)]
 pub struct Intake {
     /// The slots that are being received whole, with the keys received so far.
-    whole: BTreeMap<Slot, Kept>,
+    whole: BTreeMap<Slot, Whole>,
+    /// The slot of which the source has last said what it has seen, and that.
+    source_seen: Option<(Slot, Seen)>,
     /// The slots that are accepted; `None` means all.
     slots: Option<SlotSet>,
     /// For each origin, the slots that statements about it concern; all, if the source named none.
@@ -127,7 +130,7 @@ impl Intake {
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().zip(item.slot()).is_none_or(|(slots, slot)| slots.contains(slot)) {
-                self.take_of_slot(&mut stripe, item, sender_seen, now, has_room)?;
+                self.take_of_slot(store, &mut stripe, item, sender_seen, now, has_room)?;
             }
         }
         drop(stripe);
@@ -174,6 +177,7 @@ impl Intake {
     /// Processes an item of one slot.
     fn take_of_slot(
         &mut self,
+        store: &Store,
         stripe: &mut Stripe,
         item: &FeedItem<'_>,
         sender_seen: &Seen,
@@ -185,15 +189,23 @@ impl Intake {
             FeedItem::SlotBegin { slot, whole } => {
                 self.whole.remove(slot);
                 if *whole {
-                    self.whole.insert(*slot, Kept::new());
+                    self.whole.insert(*slot, Whole::default());
                 }
                 if *whole && self.source == Source::Original {
                     stripe.reset_fills(*slot);
                 }
             }
+            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, seen.clone())),
+            FeedItem::SlotForgotten { slot, forgotten } => {
+                self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
+            }
             FeedItem::SlotEnd { slot, floor, seen } => {
-                let kept = self.whole.remove(slot).unwrap_or_default();
-                stripe.finish_slot(*slot, floor.map(|floor| (floor, &kept)), seen, self.source);
+                let whole = self.whole.remove(slot).unwrap_or_default();
+                if let Some(floor) = *floor {
+                    let end = WholeEnd { source: self.source, rules_agree: !self.prefixes_differ(store), floor, seen };
+                    stripe.finish_whole(*slot, whole, end, &store.matrix());
+                }
+                stripe.finish_slot(*slot, seen);
             }
             _ => {
                 self.give_way(stripe, item);
@@ -217,9 +229,10 @@ impl Intake {
             FeedItem::Record { slot, record } => {
                 self.note_kept(slot, record.key);
                 let at = stripe.address(slot, record.key);
+                let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
                 match if is_foreign { stripe.prefixes.rule(record.key).narrow(record, own) } else { Some(record) } {
-                    Some(record) if has_room => stripe.apply(at, &record, sender_seen, now.wall)?,
-                    Some(record) => stripe.apply_without_value(at, &record, sender_seen, now.wall)?,
+                    Some(record) if has_room => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
+                    Some(record) => stripe.apply_without_value(at, &record, sender_seen, now.wall, is_vouched)?,
                     None => Outcome::Refused,
                 }
             }
@@ -242,6 +255,20 @@ impl Intake {
         Ok(())
     }
 
+    /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
+    fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
+        if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
+            return false;
+        }
+        // A copy holds what its original holds.
+        self.source == Source::Original
+            || self.source_seen.as_ref().is_some_and(|(of, seen)| {
+                // A value that was seen here before was evicted, or has expired.
+                let is_wanted = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
+            })
+    }
+
     /// Returns whether the source has other rules about what leaves a region than this node.
     pub fn prefixes_differ(&self, store: &Store) -> bool {
         self.prefixes.is_some_and(|theirs| theirs != store.settings().prefixes_checksum())
@@ -249,8 +276,8 @@ impl Intake {
 
     /// Notes that the source has sent a key of a slot that is being received whole.
     fn note_kept(&mut self, slot: Slot, key: &[u8]) {
-        if let Some(kept) = self.whole.get_mut(&slot) {
-            kept.insert(key.into());
+        if let Some(whole) = self.whole.get_mut(&slot) {
+            whole.kept.insert(key.into());
         }
     }
 

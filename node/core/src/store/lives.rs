@@ -95,6 +95,7 @@ impl Store {
             return;
         }
         let until = self.update_matrix(|matrix| matrix.poll_round(own, seen, frontier));
+        until.into_iter().for_each(|until| self.settings.raise_exchanged(until));
         let matrix = self.matrix();
         let Forgetting { lives_max, lives_kept, lives_bound, .. } = matrix.forgetting();
         let mut ended = self.ended_lives(&matrix);
@@ -143,6 +144,7 @@ impl Store {
 
     /// Lowers the base to `limit` at most: another region may have more records of unlisted origins than was known.
     pub(super) fn lower_base(&self, limit: Time) {
+        self.settings.lower_exchanged(limit);
         (0..self.stripes()).for_each(|index| self.lock(index).seen.lower_base(limit));
     }
 }

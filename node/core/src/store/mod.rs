@@ -23,6 +23,7 @@ mod compress;
 mod conflicts;
 mod cpu;
 mod digest;
+mod doubt;
 mod entry;
 mod evict;
 mod expire;
@@ -53,6 +54,7 @@ mod table;
 mod token;
 mod values;
 mod walk;
+mod whole;
 
 use std::{
     collections::BTreeMap,
@@ -72,6 +74,7 @@ pub use self::{
     census::{Census, Counters, Share},
     conflicts::{Conflict, Ledger},
     digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
+    doubt::Forgotten,
     evict::{Access, Eviction, Usage},
     expire::Swept,
     feed::{Feed, FeedItem, Polled, Scope, Vocabulary},
@@ -141,6 +144,8 @@ pub struct Store {
     /// How often the owned slots have changed. It rises before their data is dropped, so it can be read under the lock
     /// of a stripe alone.
     owned_changes: AtomicU64,
+    /// The value of `owned_changes` when the stripes were last told the owned slots.
+    owned_told: AtomicU64,
     /// The result of the last call of [`Store::covers`].
     covers: Mutex<Arc<Covers>>,
     /// The stripe at which eviction continues.
@@ -202,7 +207,7 @@ impl Store {
         };
         let stripes = (0..options.stripes as u16).map(|index| StripeLock(Mutex::new(stripe(index)))).collect();
         let matrix = Matrix::new(options.origin, options.start, options.peers.iter().copied());
-        settings.set_has_peers(matrix.has_peers());
+        settings.set_peers(matrix.peers());
         Self {
             stripes,
             shift: width.trailing_zeros(),
@@ -213,6 +218,7 @@ impl Store {
             origin: AtomicU16::new(options.origin.bits()),
             owned: Mutex::default(),
             owned_changes: AtomicU64::new(0),
+            owned_told: AtomicU64::new(0),
             covers: Mutex::default(),
             evict_hand: AtomicUsize::new(0),
             wake: RwLock::default(),
@@ -408,7 +414,7 @@ impl Store {
         let mut matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
         let matrix_now = Arc::make_mut(&mut matrix);
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
-        self.settings.set_has_peers(matrix_now.has_peers());
+        self.settings.set_peers(matrix_now.peers());
         drop(matrix);
         if let Some(limit) = doubt {
             self.lower_base(limit);
@@ -444,8 +450,12 @@ impl Store {
 
     /// Recomputes the frontier, which never goes back.
     pub fn advance_frontier(&self, now: Now) -> Time {
-        let seen = self.seen_minima(now);
-        let frontier = self.matrix().frontier(&seen, self.owned().as_deref());
+        let (changes, seen) = (self.owned_changes.load(Relaxed), self.seen_minima(now));
+        let owned = self.owned();
+        let frontier = self.matrix().frontier(&seen, owned.as_deref());
+        if self.owned_told.swap(changes, Relaxed) != changes {
+            (0..self.stripes()).for_each(|index| self.lock(index).owned.clone_from(&owned));
+        }
         self.settings.advance_frontier(frontier);
         self.forget_lives(&seen, frontier);
         self.settings.frontier()

@@ -85,6 +85,11 @@ impl Rule {
         self.reach == Reach::Values && self.regions.is_none()
     }
 
+    /// Returns whether deletes reach all regions, but values do not.
+    pub(super) fn is_withheld(&self) -> bool {
+        self.reach != Reach::Nothing && !self.is_everywhere()
+    }
+
     fn admits(&self, region: RegionId) -> bool {
         self.regions.as_ref().is_none_or(|regions| regions.contains(&region))
     }

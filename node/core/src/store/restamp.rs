@@ -53,12 +53,12 @@ use clock::{Hlc, Incarnation, Origin, Stamp, Time};
 
 use super::{
     KeyHash, Store, Stripe,
-    apply::Kept,
     entry::{self, Entry},
     heap::Handle,
     log::Item,
     record::{Kind, Part, Record},
     stripe::Address,
+    whole::Kept,
 };
 use crate::{limits::RESTAMP_HORIZON, slot::Slot};
 
@@ -163,6 +163,7 @@ impl Store {
 
     fn lower_frontier(&self, limit: Time) {
         self.settings().set_frontier(self.settings().frontier().min(limit));
+        self.settings().lower_exchanged(limit);
     }
 }
 
@@ -191,6 +192,12 @@ impl Stripe {
             // Everything that the former origin stamped was stamped here.
             let slots = self.slots.clone();
             self.seen.advance(&slots, former, reached.min(limit));
+            for slot in slots.iter() {
+                self.note_heard(
+                    slot,
+                    Stamp { time: limit.min(reached).min(self.table(slot).latest()), origin: former },
+                );
+            }
         }
         let slots = self.slots_ahead(horizon);
         self.lower_floors(&slots, limit, horizon);
@@ -217,7 +224,8 @@ impl Stripe {
         self.lower_flushes(horizon, |_| floor);
         let ahead: Vec<_> = slots.iter().copied().filter(|slot| self.floor(*slot).time > horizon).collect();
         for slot in ahead {
-            self.table_mut(slot).floor = floor;
+            let table = self.table_mut(slot);
+            (table.floor, table.withheld_floor) = (floor, table.withheld_floor.min(floor.time));
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
             let item = Item::key(slot, KeyHash::ZERO, floor);
@@ -271,6 +279,7 @@ impl Stripe {
             let table = self.table_mut(slot);
             // The primary's floor is above everything that this slot has refused, and is sent with the slot.
             table.floor.time = if table.floor.time > horizon { birth } else { table.floor.time };
+            table.withheld_floor = table.withheld_floor.min(table.floor.time);
         }
         self.lower_flushes(horizon, |stamp| Stamp { time: birth, ..stamp });
         self.publish();
@@ -317,6 +326,7 @@ impl Stripe {
         self.seen.lower(limit);
         self.heard.lower(limit);
         self.log.forget(limit, gone);
+        self.graveyard.late = self.graveyard.late.min(limit);
     }
 
     /// Returns the latest time under the horizon that was stamped here or heard of.

@@ -179,6 +179,23 @@ impl SeenTable {
         lengths(self.base.runs(0, self.slots.count()))
     }
 
+    /// Returns how far all these regions, given as one bit for each id, are seen in a slot. Of each region the latest
+    /// origin counts: it sends the records of its predecessors before its own watermark.
+    pub(super) fn least_of_regions(&self, slot: Slot, regions: u64) -> Time {
+        if regions == 0 {
+            return Time::MAX;
+        }
+        let (index, mut unseen, mut least) = (self.index(slot), regions, Time::MAX);
+        for origins in self.origins.chunk_by(|(one, _), (other, _)| one.region() == other.region()) {
+            let region = 1 << origins[0].0.region().number();
+            if regions & region != 0 {
+                unseen &= !region;
+                least = least.min(origins.iter().map(|(_, times)| times.at(index)).max().unwrap_or_default());
+            }
+        }
+        if unseen == 0 { least } else { self.base.at(index) }
+    }
+
     /// Returns the vector of one slot.
     pub fn of(&self, slot: Slot) -> Seen {
         let index = self.index(slot);

@@ -99,6 +99,10 @@ pub enum Sabotage {
     ShipAsOfArrival,
     /// A tail passes over an overwritten record, and sends the rest of its change.
     SkipOverwritten,
+    /// A slot that arrives whole drops all unsent entries under the floor, whatever this node has seen.
+    DoubtsAll,
+    /// A slot forgets at the frontier of its node, and refuses what arrives under that floor.
+    ForgetsWhileCopied,
 }
 
 /// The settings and totals that all stripes share.
@@ -122,14 +126,15 @@ pub struct Settings {
     pub(super) frontier: AtomicU64,
     /// How far the replicas of this node have followed; the frontier does not pass this time.
     frontier_limit: AtomicU64,
+    exchanged: AtomicU64,
     pub(super) used_bytes: AtomicUsize,
     pub(super) tombstone_bytes: AtomicUsize,
     /// How many slots may hold values that a flush has ended.
     pub(super) sweeping: AtomicUsize,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
-    /// Whether there are other regions.
-    has_peers: AtomicBool,
+    /// The other regions, with one bit for each id.
+    peers: AtomicU64,
     pub(super) prefixes_checksum: AtomicU64,
     /// Is told when keys change that clients have read.
     pub(super) listening: Listening,
@@ -157,11 +162,12 @@ impl Default for Settings {
             tombstone_budget: AtomicUsize::new(64 * 1024 * 1024),
             frontier: AtomicU64::new(0),
             frontier_limit: AtomicU64::new(u64::MAX),
+            exchanged: AtomicU64::new(0),
             used_bytes: AtomicUsize::new(0),
             tombstone_bytes: AtomicUsize::new(0),
             sweeping: AtomicUsize::new(0),
             keeps_expired: AtomicBool::new(false),
-            has_peers: AtomicBool::new(false),
+            peers: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
             listening: Listening::default(),
             news: News::new(),
@@ -334,7 +340,12 @@ impl Settings {
 
     /// Returns whether there are other regions, which may extend a value that has just expired here.
     pub(super) fn has_peers(&self) -> bool {
-        self.has_peers.load(Relaxed)
+        self.peers() != 0
+    }
+
+    /// Returns the other regions, with one bit for each id.
+    pub(super) fn peers(&self) -> u64 {
+        self.peers.load(Relaxed)
     }
 
     /// Returns the checksum of the rules for key prefixes.
@@ -342,9 +353,24 @@ impl Settings {
         self.prefixes_checksum.load(Relaxed)
     }
 
-    /// Sets whether there are other regions.
-    pub(super) fn set_has_peers(&self, has_peers: bool) {
-        self.has_peers.store(has_peers, Relaxed);
+    /// Sets the other regions, with one bit for each id.
+    pub(super) fn set_peers(&self, peers: u64) {
+        self.peers.store(peers, Relaxed);
+    }
+
+    /// Returns the time up to which every record that any region has is known to have arrived here.
+    pub(super) fn exchanged(&self) -> Time {
+        Time::from_ntp64(self.exchanged.load(Relaxed))
+    }
+
+    /// Raises that time, after a [round](super::lives) of reports.
+    pub(super) fn raise_exchanged(&self, time: Time) {
+        self.exchanged.fetch_max(time.ntp64(), Relaxed);
+    }
+
+    /// Lowers that time to `limit` at most.
+    pub(super) fn lower_exchanged(&self, limit: Time) {
+        self.exchanged.fetch_min(limit.ntp64(), Relaxed);
     }
 
     /// Sets whether expired values stay: while clients are paused, nothing changes.

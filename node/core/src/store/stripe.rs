@@ -110,11 +110,13 @@ pub struct Stripe {
     pub(super) tables: Box<[SlotTable]>,
     pub(super) heap: Heap,
     pub(super) seen: SeenTable,
-    /// Per slot and origin, the latest stamp that was installed here. Records beyond `seen` arrived ahead of the
+    /// Per slot and origin, the latest stamp that was installed or forgotten here. Records beyond `seen` arrived ahead of the
     /// watermark that would have covered them. That watermark never comes if the origin has fallen silent.
     pub(super) heard: SeenTable,
     /// The slots that were dropped since the current origin began to stamp here.
     pub(super) dropped: SlotSet,
+    /// The slots that the node owned when the frontier was last computed; `None` means all.
+    pub(super) owned: Option<Arc<SlotSet>>,
     pub(super) graveyard: Graveyard,
     pub(super) pool: Pool,
     pub(super) queues: Queues,
@@ -152,6 +154,7 @@ impl Stripe {
             seen: SeenTable::new(slots.clone()),
             heard: SeenTable::new(slots.clone()),
             dropped: SlotSet::new(),
+            owned: None,
             graveyard: Graveyard::new(),
             pool: Pool::new(u64::from(slots.first.number()) + 1),
             queues: Queues::default(),
@@ -381,7 +384,7 @@ impl Stripe {
         match held.expiry().filter(|expiry| expiry.has_passed(now.unix_ms())) {
             None => Some(handle),
             Some(expiry) => {
-                if self.is_expired_for_good(held, expiry, now.unix_ms()) {
+                if self.is_expired_for_good(at.slot, held, expiry, now.unix_ms()) {
                     self.counters.expired += 1;
                     self.drop_value(at, handle);
                 }
@@ -432,6 +435,9 @@ impl Stripe {
         table.newest = table.newest.max(stamp.time);
         if stamp.origin != self.hlc.origin() {
             self.heard.advance_slot(slot, stamp.origin, stamp.time);
+            if stamp.time <= self.settings.frontier() {
+                self.graveyard.late = self.hlc.last();
+            }
         }
         if self.joint == Joint::Off || self.log.last() != Some(item) {
             self.append(item);

@@ -62,6 +62,8 @@ pub(super) struct SlotTable {
     pub(super) newest: Time,
     /// No write may be stamped at or before this time, since a flush would end it.
     pub(super) flushed: Time,
+    /// The part of the floor that is due to keys whose values do not reach all regions.
+    pub(super) withheld_floor: Time,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(super) fills_dropped: Time,
     /// No entry expires before this, in milliseconds since the Unix epoch.
@@ -83,6 +85,7 @@ impl SlotTable {
             floor: Stamp::ZERO,
             newest: Time::ZERO,
             flushed: Time::ZERO,
+            withheld_floor: Time::ZERO,
             fills_dropped: Time::ZERO,
             due_ms: NEVER,
             has_early_drops: false,

@@ -192,7 +192,7 @@ impl World {
         self.links.iter_mut().filter(|((a, b), _)| [*a, *b].contains(&region)).for_each(|(_, link)| link.feed = None);
         let store = &self.regions[region].store;
         let feed = Feed::clone_all(&self.regions[from].store, Scope::Everything, store.origin());
-        self.links.insert((from, region), Link { feed: Some((feed, Intake::default())), is_cut: false });
+        self.links.insert((from, region), Link { feed: Some((feed, Intake::of_region(None))), is_cut: false });
         while self.deliver(from, region, 10_000) != Some(Polled::Drained) {}
         self.links.insert((from, region), Link::default());
     }
@@ -203,7 +203,7 @@ impl World {
         let [from, to] = [from, to].map(|region| &self.regions[region].store);
         let (feed, intake) = link.feed.get_or_insert_with(|| {
             let seen: SeenTable = to.seen_table(self.now);
-            (Feed::resume(from, Scope::Region(from.origin().region()), to.origin(), seen), Intake::default())
+            (Feed::resume(from, Scope::Region(from.origin().region()), to.origin(), seen), Intake::of_region(None))
         });
         feed.queue_orphans(from);
         let sender_seen = from.seen_minima(self.now);

@@ -387,6 +387,8 @@ impl Split {
                 | FeedItem::Fill { slot, .. }
                 | FeedItem::Bid { slot, .. }
                 | FeedItem::SlotBegin { slot, .. }
+                | FeedItem::SlotSeen { slot, .. }
+                | FeedItem::SlotForgotten { slot, .. }
                 | FeedItem::SlotEnd { slot, .. } => {
                     if let Some(place) = self.arranged.index_of(*slot) {
                         self.branches[place].push(&item);

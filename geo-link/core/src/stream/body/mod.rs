@@ -9,19 +9,20 @@
 //! kinds   = per item, one byte: its kind (low seven bits), and whether its origin is new (high bit)
 //! origins = per new origin, two bytes, little-endian
 //! times   = per stamp, the difference from the previous stamp (zigzag varint, modulo 2^64)
-//! slots   = per slot number, two bytes, little-endian: one number for the begin or end of a slot, two for a flush
-//! seens   = per end of a slot: count, then each origin and its time (zigzag difference from the previous time);
+//! slots   = per slot number, two bytes, little-endian: one number for an item about a slot, two for a flush
+//! seens   = per end of a slot, and what a sender has seen or forgotten there: count,
+//!           then each origin and its time (zigzag difference from the previous time);
 //!           per claim: origin, epoch, count (varints), then the first and last slot of each run;
 //!           per part: the origin of its life, and how far the life's time lies below the part's (varint);
 //!           per fill: which optional fields it has (one byte), then its terms; per checksum of prefixes: a varint;
-//!           per flush of one database: its number (varint)
+//!           per flush of one database: its number (varint); after what was forgotten: the time of withheld keys (varint)
 //! expiries= per value or part that expires, the difference from the previous expiry in ms (zigzag varint)
 //! lengths = per record or part, the length of the key; per value, also that of the value (varint)
 //! keys, values = the bytes
 //! ```
 //!
 //! A fill uses the columns of a value, a bid those of a tombstone. Parts, fills, bids and checksums of prefixes are
-//! items of version 4 of the protocol; flushes of one database are items of version 5. A feed creates none that its peer does not know.
+//! items of version 4 of the protocol; flushes of one database, and what a sender has seen or forgotten, are items of version 5. A feed creates none that its peer does not know.
 //!
 //! A record's slot is not sent: it is computed from the key, so no sender can put a key into the wrong slot.
 //!
@@ -106,12 +107,14 @@ mod kind {
     pub(super) const BID: u8 = 14;
     pub(super) const PREFIXES: u8 = 15;
     pub(super) const FLUSH_DATABASE: u8 = 16;
-    pub(super) const LAST: u8 = FLUSH_DATABASE;
+    pub(super) const SEEN: u8 = 17;
+    pub(super) const FORGOTTEN: u8 = 18;
+    pub(super) const LAST: u8 = FORGOTTEN;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 
     pub(super) const fn has_stamp(kind: u8) -> bool {
-        !matches!(kind, BEGIN | BEGIN_WHOLE | END | SPEAKS | PREFIXES)
+        !matches!(kind, BEGIN | BEGIN_WHOLE | END | SPEAKS | PREFIXES | SEEN | FORGOTTEN)
     }
 }
 

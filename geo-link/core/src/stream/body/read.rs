@@ -7,7 +7,7 @@ use integer_encoding::VarInt;
 use node_core::{
     database::Database,
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State, Terms},
 };
 
 use super::{BodyError, COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
@@ -57,10 +57,13 @@ impl Layout {
             let stamp = if kind::has_stamp(kind) { Some(reader.take_stamp(*byte)?) } else { None };
             stamp.iter().for_each(|stamp| range.add(stamp.time));
             match (kind, stamp) {
-                (kind::END | kind::END_WHOLE, _) => {
+                (kind::END | kind::END_WHOLE | kind::SEEN | kind::FORGOTTEN, _) => {
                     let seen = reader.take_seen()?;
                     seen.iter().for_each(|(_, time)| range.add(time));
                     sent_base(seen.base()).map(Time::from_ntp64).into_iter().for_each(|base| range.add(base));
+                    if kind == kind::FORGOTTEN {
+                        take_number("seens", &mut reader.columns.seens)?;
+                    }
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
                 (kind::FILL, _) => drop(reader.take_terms()?),
@@ -127,6 +130,12 @@ impl<'a> Items<'a> {
             kind @ (kind::END | kind::END_WHOLE) => {
                 let floor = if kind == kind::END_WHOLE { Some(self.take_stamp(byte)?) } else { None };
                 Ok(FeedItem::SlotEnd { slot: self.take_slot()?, floor, seen: self.take_seen()? })
+            }
+            kind::SEEN => Ok(FeedItem::SlotSeen { slot: self.take_slot()?, seen: self.take_seen()? }),
+            kind::FORGOTTEN => {
+                let (slot, latest) = (self.take_slot()?, self.take_seen()?);
+                let withheld = Time::from_ntp64(take_number("seens", &mut self.columns.seens)?);
+                Ok(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, withheld } })
             }
             kind::SPEAKS => self.take_claim(),
             kind::FILL => self.take_fill(byte),

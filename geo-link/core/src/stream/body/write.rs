@@ -78,6 +78,17 @@ impl BodyWriter {
                 self.kinds.push(if *whole { kind::BEGIN_WHOLE } else { kind::BEGIN });
                 self.put_slot(*slot);
             }
+            FeedItem::SlotSeen { slot, seen } => {
+                self.kinds.push(kind::SEEN);
+                self.put_slot(*slot);
+                self.put_seen(seen);
+            }
+            FeedItem::SlotForgotten { slot, forgotten } => {
+                self.kinds.push(kind::FORGOTTEN);
+                self.put_slot(*slot);
+                self.put_seen(&forgotten.latest);
+                put_varint(&mut self.seens, forgotten.withheld.ntp64());
+            }
             FeedItem::SlotEnd { slot, floor, seen } => {
                 match floor {
                     Some(floor) => self.put_stamped(kind::END_WHOLE, *floor),

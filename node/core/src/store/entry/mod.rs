@@ -150,6 +150,11 @@ impl<'a> Entry<'a> {
         })
     }
 
+    /// Returns when the reader of a fill missed, or else when the fill was stored.
+    pub(super) fn missed(self) -> Time {
+        self.terms().map_or(self.stamp().time, |terms| terms.missed)
+    }
+
     /// Returns whether the entry is a fill for a row that does not exist. Commands of Redis do not see it.
     pub(super) fn is_negative(self) -> bool {
         self.terms().is_some_and(|terms| terms.is_negative)

@@ -5,10 +5,10 @@
 
 use clock::Stamp;
 
-use super::{FeedItem, context::Context};
+use super::{FeedItem, Scope, Vocabulary, context::Context};
 use crate::{
     slot::Slot,
-    store::{Address, Kind, Reach, Record, State, Stripe, entry::Entry, walk::News},
+    store::{Address, Kind, Reach, Record, Seen, State, Stripe, entry::Entry, walk::News},
 };
 
 impl Context<'_> {
@@ -27,11 +27,9 @@ impl Context<'_> {
             && let rule = stripe.prefixes.rule(entry.key())
             && !rule.shares_values_with(region)
         {
-            // Behind the frontier no region has an older value that would have to end.
-            let is_idle = entry.kind() == Kind::Value && entry.stamp().time <= stripe.settings.frontier();
             let state = if entry.kind() == Kind::Tombstone { State::Tombstone } else { State::Evicted };
             let record = Record { key: entry.key(), stamp: entry.stamp(), state };
-            let is_sent = has_life && !is_idle && rule.reach != Reach::Nothing;
+            let is_sent = has_life && rule.reach != Reach::Nothing;
             let mut bytes = if is_sent { emit(&FeedItem::Record { slot, record }) } else { 0 };
             if let Some(part) = entry.part().filter(|_| news.part && self.takes_parts() && rule.shares_parts()) {
                 bytes += emit(&FeedItem::Part { slot, part });
@@ -63,12 +61,15 @@ impl Context<'_> {
         stripe: &Stripe,
         slot: Slot,
         entry: Entry<'_>,
-        is_wanted: impl Fn(Stamp) -> bool,
+        whole: bool,
+        since: &Seen,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
+        let is_wanted = |stamp| stripe.is_wanted(stamp, whole, since);
         let mut emit_record = |entry: Entry<'_>| {
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));
-            self.emit_record(stripe, slot, entry, News { life: is_wanted(entry.stamp()), part }, emit)
+            let life = is_wanted(entry.stamp()) && !self.is_idle(stripe, entry, since);
+            self.emit_record(stripe, slot, entry, News { life, part }, emit)
         };
         if !entry.is_fill() {
             return emit_record(entry);
@@ -80,6 +81,32 @@ impl Context<'_> {
         let record = stripe.find(stripe.address(slot, entry.key()), entry.key());
         let bytes = record.map_or(0, |record| emit_record(Entry::at(&stripe.heap, record)));
         bytes + emit(&FeedItem::Fill { slot, fill: entry.plain(&mut Vec::new()).fill() })
+    }
+
+    /// Returns whether a value may not reach the consumer, and has no older value to end there: the consumer has seen
+    /// it, or has started empty since every region has.
+    fn is_idle(&self, stripe: &Stripe, entry: Entry<'_>, since: &Seen) -> bool {
+        let Stamp { time, origin } = entry.stamp();
+        let is_withheld = |region| !stripe.prefixes.rule(entry.key()).shares_values_with(region);
+        time <= stripe.settings.frontier()
+            && entry.kind() == Kind::Value
+            && self.other_region().is_some_and(is_withheld)
+            && (time <= since.at(origin) || since.at(origin) <= self.matrix.birth(origin))
+    }
+
+    /// Emits what this node has seen of a slot, so that the consumer can accept the next records under its floor.
+    pub(super) fn emit_seen(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        // A copy of this node accepts them in any case.
+        let is_copy = self.scope == Scope::Everything && self.other_region().is_none();
+        if self.vocabulary < Vocabulary::All || is_copy {
+            return 0;
+        }
+        emit(&FeedItem::SlotSeen { slot, seen: stripe.seen_in_full(slot, self.matrix) })
     }
 
     /// Emits the fill or the bid that an item of the log names. Returns `None` if the fill was dropped before it was

@@ -60,6 +60,7 @@ use self::{
 };
 use super::{
     Store,
+    doubt::Forgotten,
     fills::Fill,
     flush::Flush,
     record::{Part, Record},
@@ -122,6 +123,20 @@ pub enum FeedItem<'a> {
         /// Whether the whole slot will be sent.
         whole: bool,
     },
+    /// What the sender has seen of a slot. The records of the slot that follow are current as of that.
+    SlotSeen {
+        /// The slot.
+        slot: Slot,
+        /// What the sender has seen.
+        seen: Seen,
+    },
+    /// What the sender has forgotten in a slot that it sends whole. The end of the scan follows.
+    SlotForgotten {
+        /// The slot.
+        slot: Slot,
+        /// Upper bounds of the forgotten records.
+        forgotten: Forgotten,
+    },
     /// A scan of a slot is complete.
     SlotEnd {
         /// The slot.
@@ -169,6 +184,8 @@ impl FeedItem<'_> {
             | Self::Fill { slot, .. }
             | Self::Bid { slot, .. }
             | Self::SlotBegin { slot, .. }
+            | Self::SlotSeen { slot, .. }
+            | Self::SlotForgotten { slot, .. }
             | Self::SlotEnd { slot, .. } => Some(*slot),
             Self::Flush { .. } | Self::Prefixes { .. } | Self::Speaks { .. } | Self::Watermark { .. } => None,
         }

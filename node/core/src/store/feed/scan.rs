@@ -10,7 +10,7 @@
 //! When the scan of a slot begins, the feed notes what this node has `seen` there. When the scan is complete, the
 //! consumer has seen that too, and is told so ([`FeedItem::SlotEnd`]). If the consumer's least `seen` lies under the
 //! slot's floor, a record that it may still hold was forgotten here. Then it gets the slot *whole*, with the floor, and
-//! drops everything under that floor that was not sent. If the floor rises past the consumer during a scan that is not
+//! drops what is in doubt and was not sent (`whole`). If the floor rises past the consumer during a scan that is not
 //! whole, the scan begins again as a whole one.
 //!
 //! If this node received a slot whole itself, and dropped something of it, it also sends the slot whole, whatever its
@@ -25,9 +25,9 @@
 
 use std::collections::BTreeSet;
 
-use clock::{Origin, Time};
+use clock::{Origin, Stamp, Time};
 
-use super::{FeedItem, context::Context, lane::Lane};
+use super::{FeedItem, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
@@ -96,6 +96,9 @@ impl Lane {
         let Scan { slot, whole, seen: claimed, .. } = scan;
         self.reset.remove(&slot);
         seen.join(slot, &claimed);
+        if whole && context.vocabulary == Vocabulary::All && stripe.floor(slot) > Stamp::ZERO {
+            emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
+        }
         emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
         Some(looks)
     }
@@ -156,15 +159,22 @@ impl Scan {
     }
 
     /// Does what fits into one hold of the lock. Returns whether all records are sent.
-    fn step(
+    fn step<E: FnMut(&FeedItem<'_>) -> usize>(
         &mut self,
         stripe: &Stripe,
         context: &Context<'_>,
         looks: &mut usize,
-        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+        emit: &mut E,
     ) -> bool {
         let (slot, whole, since) = (self.slot, self.whole, &self.since);
         let is_wanted = |stamp| stripe.is_wanted(stamp, whole, since);
+        let mut has_vouched = false;
+        let mut send = |entry: Entry<'_>, emit: &mut E| {
+            let is_first =
+                (is_wanted(entry.stamp()) || is_wanted(entry.newest())) && !std::mem::replace(&mut has_vouched, true);
+            let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
+            bytes + context.emit_scanned(stripe, slot, entry, whole, since, emit)
+        };
         let bytes_max = match &mut self.stage {
             Stage::Surveying(survey) => {
                 let stopped = stripe.scan_slot(slot, self.position, usize::MAX, |entry| {
@@ -184,7 +194,7 @@ impl Scan {
                     emit(&FeedItem::SlotBegin { slot, whole });
                     for entry in survey.keys.iter().flat_map(|at| stripe.entries_at(*at)) {
                         *looks += 1;
-                        context.emit_scanned(stripe, slot, entry, is_wanted, emit);
+                        send(entry, emit);
                     }
                 }
                 return stopped.is_none();
@@ -197,7 +207,7 @@ impl Scan {
         };
         let stopped = stripe.scan_slot(slot, self.position, bytes_max, |entry| {
             *looks += 1;
-            context.emit_scanned(stripe, slot, entry, is_wanted, emit)
+            send(entry, emit)
         });
         (self.stage, self.position) = (Stage::Sending, stopped.unwrap_or_default());
         stopped.is_none()

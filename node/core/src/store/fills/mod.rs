@@ -88,12 +88,15 @@ impl Stripe {
         if !prefixes.spare_the_same(&self.prefixes) {
             self.reset_eviction();
         }
+        if prefixes.checksum != self.prefixes.checksum {
+            self.tables.iter_mut().for_each(|table| table.withheld_floor = table.floor.time);
+        }
         self.prefixes = prefixes;
     }
 
-    /// Returns the time up to which stamps can be forgotten at no cost.
-    pub(super) fn forgettable(&self) -> Time {
-        self.settings.frontier().min(self.fills.holds_over.unwrap_or(Time::MAX))
+    /// Returns whether a stamp of a slot can be forgotten at no cost.
+    pub(super) fn is_forgettable(&self, slot: Slot, time: Time) -> bool {
+        self.fills.holds_over.is_none_or(|over| time <= over) && self.is_behind_frontier(slot, time)
     }
 
     /// Returns the fill of a key, unless it has expired.
@@ -180,8 +183,7 @@ impl Stripe {
         };
         self.drop_flushed(at);
         let missed = if self.settings.is_sabotaged(Sabotage::ShipAsOfArrival) { now } else { terms.missed };
-        let filled = self.held_fill(at, fill.key).map(|handle| Entry::at(&self.heap, handle));
-        let filled = filled.map(|held| held.terms().map_or(held.stamp().time, |terms| terms.missed));
+        let filled = self.held_fill(at, fill.key).map(|handle| Entry::at(&self.heap, handle).missed());
         let is_latest = missed > self.last_write(at, fill.key) && filled.is_none_or(|filled| missed > filled);
         let expiry = earlier(fill.expiry, self.hold(at, fill.key, missed));
         let has_expired = expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
@@ -275,7 +277,7 @@ impl Stripe {
         self.census.fills > 0 && self.drop_where(slot, |entry| entry.is_fill())
     }
 
-    /// Drops all fills of a slot that arrives whole, here and on the nodes that copy this one.
+    /// Drops all fills of a slot that arrives whole from the node that this one copies, here and on the nodes that copy this one.
     pub(super) fn reset_fills(&mut self, slot: Slot) {
         if self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clock::{Origin, Stamp, Time};
 use node_core::{
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State},
 };
 
 /// A [`FeedItem`] that owns its bytes.
@@ -18,6 +18,8 @@ pub(crate) enum Parcel {
     Prefixes { checksum: u64 },
     Flush { slots: SlotRange, flush: Flush },
     SlotBegin { slot: Slot, whole: bool },
+    SlotSeen { slot: Slot, seen: Seen },
+    SlotForgotten { slot: Slot, forgotten: Forgotten },
     SlotEnd { slot: Slot, floor: Option<Stamp>, seen: Seen },
     Speaks { origin: Origin, epoch: u64, slots: Arc<SlotSet> },
     Watermark { origin: Origin, time: Time },
@@ -58,6 +60,10 @@ impl Parcel {
             FeedItem::Prefixes { checksum } => Self::Prefixes { checksum: *checksum },
             FeedItem::Flush { slots, flush } => Self::Flush { slots: slots.clone(), flush: *flush },
             FeedItem::SlotBegin { slot, whole } => Self::SlotBegin { slot: *slot, whole: *whole },
+            FeedItem::SlotSeen { slot, seen } => Self::SlotSeen { slot: *slot, seen: seen.clone() },
+            FeedItem::SlotForgotten { slot, forgotten } => {
+                Self::SlotForgotten { slot: *slot, forgotten: forgotten.clone() }
+            }
             FeedItem::SlotEnd { slot, floor, seen } => Self::SlotEnd { slot: *slot, floor: *floor, seen: seen.clone() },
             FeedItem::Speaks { origin, epoch, slots } => {
                 Self::Speaks { origin: *origin, epoch: *epoch, slots: slots.clone() }
@@ -85,6 +91,10 @@ impl Parcel {
             Self::Prefixes { checksum } => FeedItem::Prefixes { checksum: *checksum },
             Self::Flush { slots, flush } => FeedItem::Flush { slots: slots.clone(), flush: *flush },
             Self::SlotBegin { slot, whole } => FeedItem::SlotBegin { slot: *slot, whole: *whole },
+            Self::SlotSeen { slot, seen } => FeedItem::SlotSeen { slot: *slot, seen: seen.clone() },
+            Self::SlotForgotten { slot, forgotten } => {
+                FeedItem::SlotForgotten { slot: *slot, forgotten: forgotten.clone() }
+            }
             Self::SlotEnd { slot, floor, seen } => FeedItem::SlotEnd { slot: *slot, floor: *floor, seen: seen.clone() },
             Self::Speaks { origin, epoch, slots } => {
                 FeedItem::Speaks { origin: *origin, epoch: *epoch, slots: slots.clone() }
@@ -100,7 +110,7 @@ impl Parcel {
                 20 + key.len() + value.len()
             }
             Self::Record { key, .. } | Self::Part { key, .. } | Self::Bid { key, .. } => 20 + key.len(),
-            Self::Flush { .. } | Self::Prefixes { .. } => 14,
+            Self::Flush { .. } | Self::Prefixes { .. } | Self::SlotSeen { .. } | Self::SlotForgotten { .. } => 14,
             Self::SlotBegin { .. } | Self::SlotEnd { .. } | Self::Speaks { .. } | Self::Watermark { .. } => 1,
         }
     }

@@ -92,7 +92,7 @@ impl World {
             from,
             self.now(source),
             &self.regions[&id].store,
-            &mut Intake::default(),
+            &mut Intake::of_region(None),
             self.now(id),
             usize::MAX,
         );

@@ -123,7 +123,8 @@ impl World {
         let (from, to) = (&self.regions[&source].store, &self.regions[&id].store);
         let (scope, seen) = (Scope::Region(region(source)), to.seen_table(self.now(id)));
         let mut feed = Feed::clone_rest(from, scope, to.origin(), seen);
-        let heard = drain(&mut feed, from, self.now(source), to, &mut Intake::default(), self.now(id), parcels_max);
+        let heard =
+            drain(&mut feed, from, self.now(source), to, &mut Intake::of_region(None), self.now(id), parcels_max);
         heard.into_iter().for_each(|(key, stamp)| self.knows(id, key, stamp));
     }
 

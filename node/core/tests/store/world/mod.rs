@@ -31,7 +31,7 @@ use std::{
 
 use clock::{Now, Offset, Origin, Stamp, Time};
 use node_core::store::{
-    Claim, EvictionPolicy, Expiry, Feed, Forgetting, Intake, Sabotage, Seen, Store, StoreOptions, Stripe,
+    Claim, EvictionPolicy, Expiry, Feed, Forgetting, Forgotten, Intake, Sabotage, Seen, Store, StoreOptions, Stripe,
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -146,12 +146,17 @@ struct Copy {
     intake: Intake,
 }
 
-#[derive(Default)]
 struct Link {
     up: bool,
     feed: Option<Feed>,
     queue: VecDeque<Sent>,
     intake: Intake,
+}
+
+impl Default for Link {
+    fn default() -> Self {
+        Self { up: false, feed: None, queue: VecDeque::new(), intake: Intake::of_region(None) }
+    }
 }
 
 enum Sent {
@@ -174,6 +179,9 @@ impl Parcel {
             Self::SlotEnd { floor, seen, .. } => {
                 let seen = seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO);
                 floor.map_or(seen, |floor| floor.time.max(seen))
+            }
+            Self::SlotSeen { seen, .. } | Self::SlotForgotten { forgotten: Forgotten { latest: seen, .. }, .. } => {
+                seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO)
             }
             Self::Watermark { time, .. } => *time,
             Self::Fill { rest, .. } => rest.stamp.time,

@@ -1,0 +1,156 @@
+//! A slot that arrives whole: what the receiver drops because the source did not send it.
+//!
+//! A source that has forgotten a delete cannot send it. It sends all its keys and its floor instead, and the receiver
+//! drops the older values that are missing among them.
+//!
+//! A replica, or the new owner of a slot, becomes a copy of the source in this way. Any other receiver has values of
+//! its own that the source has evicted, or was never allowed to have. So it drops only what is in [doubt](super::doubt),
+//! and nothing at all if it has seen everything that the source has forgotten. Keys whose values do not reach all
+//! regions are in doubt only if the source has forgotten such a key. Keys that never leave their region are not.
+
+use std::collections::HashSet;
+
+use clock::{Stamp, Time};
+
+use super::{
+    Forgotten, Matrix, Part, Reach, Seen, Stripe, entry::Entry, heap::Handle, intake::Source, log::Item,
+    settings::Sabotage, stripe::Address,
+};
+use crate::slot::Slot;
+
+/// The keys that a source has sent.
+pub(super) type Kept = HashSet<Box<[u8]>>;
+
+/// What has arrived of a slot that is sent whole.
+#[derive(Debug, Default)]
+pub(super) struct Whole {
+    pub(super) kept: Kept,
+    /// `None` if the source is too old to say.
+    pub(super) forgotten: Option<Forgotten>,
+}
+
+/// The end of a slot that was sent whole.
+#[derive(Clone, Copy)]
+pub(super) struct WholeEnd<'a> {
+    pub(super) source: Source,
+    /// Whether the source has the same rules for key prefixes as this node.
+    pub(super) rules_agree: bool,
+    pub(super) floor: Stamp,
+    /// What the source has seen of the slot.
+    pub(super) seen: &'a Seen,
+}
+
+/// The times up to which entries are in doubt; zero where none is.
+#[derive(Clone, Copy)]
+struct Doubts {
+    /// Records of keys whose values reach all regions.
+    records: Time,
+    /// Fills of those keys.
+    fills: Time,
+    /// Records and fills of keys whose values reach some regions, or none.
+    withheld: Time,
+    /// Whether keys that never leave their region count like the first kind.
+    has_local: bool,
+}
+
+impl Stripe {
+    /// Drops what the source of a whole slot has forgotten, as far as this node may lack it.
+    pub(super) fn finish_whole(&mut self, slot: Slot, whole: Whole, end: WholeEnd<'_>, matrix: &Matrix) {
+        let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
+        let mut forgotten = whole.forgotten.unwrap_or_else(|| self.guess_forgotten(floor, seen));
+        forgotten.withheld = if end.rules_agree { forgotten.withheld.min(floor.time) } else { floor.time };
+        let has = self.seen_in_full(slot, matrix);
+        let doubts = if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
+            Doubts { records: floor.time, fills: floor.time, withheld: floor.time, has_local: true }
+        } else {
+            let (doubt, withheld) = (forgotten.doubt(&has), forgotten.doubt_of_withheld(&has));
+            let records = if is_told { doubt } else { floor.time };
+            Doubts { records, fills: doubt, withheld, has_local: source == Source::Replica }
+        };
+        let mut has_changed = self.drop_unsent(slot, &whole.kept, doubts, end);
+        if source == Source::Original {
+            if self.fills.are_used() {
+                self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
+            }
+        } else if doubts.fills > Time::ZERO {
+            has_changed |= self.drop_doubtful_fills(slot, doubts);
+        }
+        if doubts.records > Time::ZERO {
+            self.inherit(slot, &forgotten);
+            if floor > self.floor(slot) {
+                has_changed = true;
+                self.raise_floor(slot, floor);
+                let table = self.table_mut(slot);
+                table.newest = table.newest.max(floor.time);
+                // The source may have forgotten records before all regions had seen them.
+                table.has_early_drops = true;
+            }
+        }
+        if has_changed {
+            // A consumer that follows this node in everything must drop those records as well.
+            self.append(Item::reset(slot, floor));
+        }
+    }
+
+    /// Returns what a source that does not say so may have forgotten: all that it has seen, up to its floor.
+    fn guess_forgotten(&self, floor: Stamp, seen: &Seen) -> Forgotten {
+        let times = seen.iter().chain([(self.rest(), seen.base()), (floor.origin, floor.time)]);
+        let times = times.map(|(origin, time)| (origin, time.min(floor.time))).filter(|(_, time)| *time > Time::ZERO);
+        Forgotten { latest: times.collect(), withheld: floor.time }
+    }
+
+    /// Returns the time up to which an entry is in doubt.
+    fn doubt_of(&self, entry: Entry<'_>, doubts: Doubts) -> Time {
+        match self.prefixes.rule(entry.key()) {
+            rule if rule.is_withheld() => doubts.withheld,
+            rule if rule.reach == Reach::Nothing && !doubts.has_local => Time::ZERO,
+            _ if entry.is_fill() => doubts.fills,
+            _ => doubts.records,
+        }
+    }
+
+    /// Drops the records in doubt that the source did not send. If such a life has a part later than the source's
+    /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
+    /// were any.
+    fn drop_unsent(&mut self, slot: Slot, kept: &Kept, doubts: Doubts, end: WholeEnd<'_>) -> bool {
+        let is_gone = |entry: Entry<'_>| {
+            entry.stamp() <= end.floor
+                && entry.stamp().time <= self.doubt_of(entry, doubts)
+                && !(entry.is_partial() || entry.is_fill() || kept.contains(entry.key()))
+        };
+        let gone = self.handles_where(slot, is_gone);
+        for handle in &gone {
+            let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
+            let Some(part) = entry.part().filter(|part| part.stamp > end.floor) else {
+                self.remove(slot, hash, *handle);
+                continue;
+            };
+            let key = part.key.to_vec();
+            let part = Part { key: &key, ..part };
+            if self.keep_part(Address { slot, hash }, Some(*handle), &part).is_err() {
+                self.forget(slot, *handle);
+            }
+        }
+        !gone.is_empty()
+    }
+
+    /// Voids the tokens of a slot, and drops the fills whose readers may have missed before the hold of a forgotten
+    /// delete was over. Returns whether there were any.
+    fn drop_doubtful_fills(&mut self, slot: Slot, doubts: Doubts) -> bool {
+        if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
+            return false;
+        }
+        self.fills.tokens.void_slot(slot);
+        let gone = self.handles_where(slot, |entry| {
+            let (doubt, hold) = (self.doubt_of(entry, doubts), self.prefixes.rule(entry.key()).hold);
+            entry.is_fill() && doubt > Time::ZERO && entry.missed() <= doubt.after(hold)
+        });
+        gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
+        !gone.is_empty()
+    }
+
+    /// Returns the entries of a slot that meet a condition.
+    pub(super) fn handles_where(&self, slot: Slot, condition: impl Fn(Entry<'_>) -> bool) -> Vec<Handle> {
+        self.table(slot).handles().filter(|handle| condition(Entry::at(&self.heap, *handle))).collect()
+    }
+}
