@@ -21,6 +21,10 @@ pub const PARTS_SINCE: u16 = 4;
 /// for values.
 pub const DATABASES_SINCE: u16 = 5;
 
+/// The longest request for values, in bytes: above what a node asks for at a time. Longer ones end the connection. A
+/// receiver also drops requests while this many bytes wait to be sent; the node asks again.
+pub const LACK_FRAME_BYTES_MAX: usize = 256 * 1024;
+
 /// The first version whose bodies may be compressed with a dictionary.
 pub const DICTIONARY_SINCE: u16 = 4;
 

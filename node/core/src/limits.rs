@@ -72,6 +72,25 @@ pub const RUN_KEYS_MAX: usize = 16 * 1_024;
 /// Log items that a tail searches for the rest of a run, at about a nanosecond each. Policy: the slot is scanned.
 pub const LOOK_AHEAD_MAX: u64 = 64 * 1_024;
 
+/// Memory for the keys whose values a node lacks and asks other regions for: some 400,000 keys. A feed keeps as many
+/// bytes of keys that it was asked for. Policy: a further key is asked for when its expiry changes again.
+pub const LACK_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Longest key that is asked for, in bytes. Policy: a longer one stays a miss until it is written again.
+pub const LACK_KEY_BYTES_MAX: usize = 32 * 1024;
+
+/// How often a key is asked for. Policy: it is asked for again when its expiry changes again.
+pub const LACK_ATTEMPTS_MAX: u8 = 16;
+
+/// How long the answer may take before a key is asked for again.
+pub const LACK_RETRY: Duration = Duration::from_secs(2);
+
+/// Bytes of keys that one link asks for at a time, once in each heartbeat.
+pub const LACK_BYTES_PER_POLL: usize = 128 * 1024;
+
+/// Keys that one link examines for that: about a millisecond.
+pub const LACK_VISITS_PER_POLL: usize = 4 * 1_024;
+
 /// Log items and slot entries that a feed visits in one poll, including those of no use to its consumer (after a cut,
 /// most have already arrived by another way). Each lock acquisition counts as one more. Then the polling task yields to
 /// others.

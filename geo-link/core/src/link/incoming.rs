@@ -14,13 +14,13 @@ use std::{sync::Arc, time::Duration};
 use clock::Now;
 use node_core::{
     slot::SlotSet,
-    store::{Claim, FeedItem, HeapFull, Intake, Matrix, OutcomeCounts, Store},
+    store::{Asker, Claim, FeedItem, HeapFull, Intake, Matrix, OutcomeCounts, Store},
 };
 use serde::Serialize;
 
 use crate::{
     link::{LinkId, Links, Wish, check_own, entitlement::of_known_regions},
-    stream::{Applied, Malformed, Receiver, ReceiverEvent},
+    stream::{Applied, Lack, Malformed, Receiver, ReceiverEvent},
 };
 
 /// The receiving end of a stream; see the module documentation.
@@ -31,6 +31,7 @@ pub struct Incoming {
     /// The slots that this node owned when it welcomed the sender; `None` means all.
     owned: Option<Arc<SlotSet>>,
     intake: Intake,
+    asker: Asker,
     /// The outcomes that [`take_tally`](Self::take_tally) has returned since the last welcome.
     counted: OutcomeCounts,
     /// The admitted stream.
@@ -247,8 +248,8 @@ impl Incoming {
         }
     }
 
-    /// At each heartbeat, tells the sender what was seen here and which regions are not heard, and records when the
-    /// sender was last heard.
+    /// At each heartbeat, tells the sender what was seen here, which regions are not heard and which values are
+    /// lacking, and records when the sender was last heard.
     pub fn tell_row<E>(&mut self, receiver: &mut Receiver, store: &Store, links: &mut Links<E>, now: Now) {
         let Some(id) = self.id().filter(|_| self.rowed.is_none_or(|at| now.monotonic >= at + links.heartbeat())) else {
             return;
@@ -257,6 +258,10 @@ impl Incoming {
         receiver.set_row(links.row(store, now));
         links.hear(id.region(), receiver.heard(now));
         receiver.set_deaf(links.deaf(now));
+        if let Some(slots) = store.matrix().spoken_for(id.origin).filter(|_| receiver.takes_lacks()) {
+            let is_about = |slot| slots.contains(slot) && self.owned.as_ref().is_none_or(|owned| owned.contains(slot));
+            receiver.ask_for(&Lack(self.asker.poll(store, id.region(), is_about, now.wall)));
+        }
     }
 
     /// Returns when a waiting sender may be told what is wanted of it if nothing happens before, in monotonic time.

@@ -79,7 +79,7 @@ pub trait Source {
     /// Creates the feed that sends `consumer` what it wants.
     fn begin_feed(&mut self, want: Want, consumer: Origin) -> Option<Feed>;
 
-    /// Handles an event, except [`SenderEvent::Wanted`] and [`SenderEvent::Ended`].
+    /// Handles an event, except [`SenderEvent::Wanted`], [`SenderEvent::Lacks`] and [`SenderEvent::Ended`].
     fn handle_event(&mut self, event: SenderEvent, sender: &mut Sender);
 
     /// Handles what was acknowledged, before the next batch is filled.
@@ -162,6 +162,12 @@ impl SendingEnd {
                 SenderEvent::Wanted(want) => {
                     self.feed = sender.peer().and_then(|consumer| source.begin_feed(want, consumer));
                     inbox.allow(source.frame_bytes_max());
+                }
+                SenderEvent::Lacks(lack) => {
+                    if let Some(feed) = &mut self.feed {
+                        feed.send_again(lack.0);
+                        sender.handle_news(now);
+                    }
                 }
                 SenderEvent::Ended(end) => return Err(end),
                 event => source.handle_event(event, sender),

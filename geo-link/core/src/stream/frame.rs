@@ -118,14 +118,26 @@ pub enum FrameKind {
     Ask = 7,
     /// Sender: checksums of the data that it holds.
     Audit = 8,
+    /// Receiver: keys whose values it lacks.
+    Lack = 9,
 }
 
 impl FrameKind {
     fn read(byte: u8) -> Result<Self, Malformed> {
-        [Self::Hello, Self::Welcome, Self::Refuse, Self::Batch, Self::Ack, Self::Bye, Self::Ask, Self::Audit]
-            .into_iter()
-            .find(|kind| *kind as u8 == byte)
-            .ok_or(Malformed::Kind(byte))
+        [
+            Self::Hello,
+            Self::Welcome,
+            Self::Refuse,
+            Self::Batch,
+            Self::Ack,
+            Self::Bye,
+            Self::Ask,
+            Self::Audit,
+            Self::Lack,
+        ]
+        .into_iter()
+        .find(|kind| *kind as u8 == byte)
+        .ok_or(Malformed::Kind(byte))
     }
 }
 

@@ -1,7 +1,7 @@
 //! A stream: one connection that carries the items of a feed from one store to another.
 //!
 //! The state machines [`Sender`] and [`Receiver`] exchange messages (`frame`) that carry records (`batch`, `body`),
-//! `seen` (`row`) and `checksums`; `schedule` decides when a sender sends, and `pace` limits how fast. `ends` drives
+//! `seen` (`row`), `checksums` and requests (`lack`); `schedule` decides when a sender sends, and `pace` limits how fast. `ends` drives
 //! them: it decides in which order an end takes in frames, handles events, moves records and answers.
 
 mod batch;
@@ -10,6 +10,7 @@ mod checksums;
 mod codec;
 mod ends;
 mod frame;
+mod lack;
 mod pace;
 mod receiver;
 mod row;
@@ -21,5 +22,6 @@ pub use body::{BodyError, BodyWriter, Items, Layout, TimeRange};
 pub use checksums::Audit;
 pub use ends::{Next, ReceivingEnd, SendingEnd, Sink, Source, StreamEnd};
 pub use frame::{Ack, Echo, FrameKind, Hello, Inbox, Malformed, Refusal, Want, Welcome, put_bye};
+pub use lack::Lack;
 pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions};
 pub use sender::{Phase, Sender, SenderEvent, SenderOptions};

@@ -32,11 +32,12 @@ use node_core::{
 
 use crate::{
     limits::{
-        FRAME_BYTES_MAX, GREETING_TIMEOUT, HOLD_NOTICE, HOLD_QUIET, HOLD_RECHECK, KEEPALIVE, UNANSWERED_BYTES_MAX,
+        DATABASES_SINCE, FRAME_BYTES_MAX, GREETING_TIMEOUT, HOLD_NOTICE, HOLD_QUIET, HOLD_RECHECK, KEEPALIVE,
+        LACK_FRAME_BYTES_MAX, UNANSWERED_BYTES_MAX,
     },
     stream::{
-        Ack, Audit, Batch, Echo, FrameKind, Hello, Malformed, Refusal, StreamEnd, Unpacker, Want, Welcome, put_bye,
-        row::reads_base,
+        Ack, Audit, Batch, Echo, FrameKind, Hello, Lack, Malformed, Refusal, StreamEnd, Unpacker, Want, Welcome,
+        put_bye, row::reads_base,
     },
 };
 
@@ -315,6 +316,18 @@ impl Receiver {
     /// Sets the row that the next answer carries: what this region has seen in all its slots.
     pub fn set_row(&mut self, row: Seen) {
         self.row = Some(row);
+    }
+
+    /// Returns whether the sender can be asked for values at this moment.
+    pub fn takes_lacks(&self) -> bool {
+        self.is_streaming() && self.version() >= Some(DATABASES_SINCE) && self.greetings.len() < LACK_FRAME_BYTES_MAX
+    }
+
+    /// Asks the sender for values, if it [can be asked](Self::takes_lacks).
+    pub fn ask_for(&mut self, lack: &Lack) {
+        if self.takes_lacks() {
+            lack.put(&mut self.greetings);
+        }
     }
 
     /// Checks an item before it is applied.

@@ -51,8 +51,8 @@ use crate::{
         ORPHANS_INTERVAL, PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
     },
     stream::{
-        Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Malformed, Packed, Packer, Refusal, StreamEnd, TimeRange,
-        Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base, schedule::Schedule,
+        Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Lack, Malformed, Packed, Packer, Refusal, StreamEnd,
+        TimeRange, Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base, schedule::Schedule,
     },
 };
 
@@ -155,6 +155,8 @@ pub enum SenderEvent {
     /// The peer has started (`true`) or stopped (`false`) holding batches of this sender, whose clock is ahead of the
     /// peer's.
     Held(bool),
+    /// The peer asks for the values of these keys. The shell passes them to the feed.
+    Lacks(Lack),
     /// The peer refuses the link. If another origin has superseded this one, the process must continue in a later
     /// incarnation.
     Refused(Refusal),
@@ -496,6 +498,7 @@ impl Sender {
                 self.handle_welcome(now, Welcome::read(payload)?);
             }
             FrameKind::Ack if self.is_up() => self.handle_ack(now, Ack::read(payload)?)?,
+            FrameKind::Lack if self.is_up() => self.events.push_back(SenderEvent::Lacks(Lack::read(payload)?)),
             FrameKind::Refuse => {
                 let refusal = Refusal::read(payload)?;
                 match refusal {

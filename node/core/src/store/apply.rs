@@ -73,9 +73,13 @@ impl Stripe {
         self.disturb_fill(at, record.key, record.stamp, outcome);
         match outcome {
             Outcome::Applied => {
+                let is_regained = !self.is_news(at.slot, record.stamp) || self.lacks.contains(at.slot, record.key);
                 self.install(at, found, record, now)?;
                 if let State::Value { bytes, .. } = record.state {
                     self.compress_written(at, record.key, bytes);
+                    if is_regained {
+                        self.note_regained(at, now);
+                    }
                 }
             }
             Outcome::Refused => {
@@ -96,13 +100,16 @@ impl Stripe {
     ///
     /// # Errors
     /// [`HeapFull`]; nothing changed.
-    pub fn apply_part(&mut self, at: Address, part: &Part<'_>) -> Result<Outcome, HeapFull> {
+    pub fn apply_part(&mut self, at: Address, part: &Part<'_>, now: Time) -> Result<Outcome, HeapFull> {
         if self.has_flushed(at.slot, part.key, part.life) {
             self.disturb_fill(at, part.key, part.stamp, Outcome::Refused);
             return Ok(Outcome::Refused);
         }
         self.drop_flushed(at);
-        let found = self.find(at, part.key);
+        let mut found = self.find(at, part.key);
+        if let Some(handle) = found {
+            found = Some(self.adopt_name(at, handle, part, now)?);
+        }
         let held = found.map(|handle| Entry::at(&self.heap, handle).life());
         let merged = merge_part(held, self.table(at.slot).floor, part.life, part.stamp);
         let joins = matches!(merged, PartOutcome::Joins | PartOutcome::Waits);
@@ -188,6 +195,7 @@ impl Stripe {
     pub fn clear_slot(&mut self, slot: Slot) {
         self.remove_all(slot);
         self.clear_flushes(slot);
+        self.clear_lacks(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
         table.withheld_floor = Time::ZERO;

@@ -28,8 +28,8 @@ use crate::slot::Slot;
 /// The longest time for which an expired value is kept in case that another region has extended it: many times the
 /// delay between two regions, and short compared with a cut.
 ///
-/// Policy: after that the value is dropped, and is a miss here until it is written again.
-const LATE_EXTENSION_MAX: Duration = Duration::from_secs(10);
+/// Policy: after that the value is dropped. If an extension arrives later, the value is [sent again](super::lacks).
+pub(super) const LATE_EXTENSION_MAX: Duration = Duration::from_secs(10);
 
 /// The result of a sweep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,14 +7,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use clock::{Now, Origin, Stamp};
+use clock::{Now, Origin, Stamp, Time};
 use smallvec::SmallVec;
 
 use super::{
     Store,
     feed::FeedItem,
     heap::HeapFull,
-    record::{Outcome, Record},
+    record::{Outcome, Part, Record},
     restamp::Restamping,
     seen::Seen,
     settings::Sabotage,
@@ -58,6 +58,8 @@ pub struct Intake {
     source_seen: Option<(Slot, Seen)>,
     /// The slots that are accepted; `None` means all.
     slots: Option<SlotSet>,
+    /// The stamp of the last record, until another item of a key arrives.
+    last_life: Option<Stamp>,
     /// For each origin, the slots that statements about it concern; all, if the source named none.
     covers: BTreeMap<Origin, Arc<SlotSet>>,
     /// The last watermark, unless its slots have changed since. A busy source repeats it.
@@ -230,18 +232,27 @@ impl Intake {
                 self.note_kept(slot, record.key);
                 let at = stripe.address(slot, record.key);
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
-                match if is_foreign { stripe.prefixes.rule(record.key).narrow(record, own) } else { Some(record) } {
+                let outcome = match if is_foreign {
+                    stripe.prefixes.rule(record.key).narrow(record, own)
+                } else {
+                    Some(record)
+                } {
                     Some(record) if has_room => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
                     Some(record) => stripe.apply_without_value(at, &record, sender_seen, now.wall, is_vouched)?,
                     None => Outcome::Refused,
+                };
+                if outcome != Outcome::Refused && !stripe.lacks.is_empty() {
+                    stripe.note_answer(slot, &record);
                 }
+                self.last_life = Some(record.stamp);
+                outcome
             }
             FeedItem::Part { part, .. } if is_foreign && !stripe.prefixes.rule(part.key).shares_parts() => {
                 Outcome::Refused
             }
             FeedItem::Part { slot, part } => {
                 self.note_kept(slot, part.key);
-                stripe.apply_part(stripe.address(slot, part.key), &part)?
+                self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
             }
             FeedItem::Fill { slot, fill } if !is_foreign => {
                 return stripe.copy_fill(stripe.address(slot, fill.key), &fill, has_room, now.wall);
@@ -255,6 +266,27 @@ impl Intake {
         Ok(())
     }
 
+    /// Applies a part, and notes its key if the value is missing.
+    fn take_part(
+        &mut self,
+        stripe: &mut Stripe,
+        at: Address,
+        part: &Part<'_>,
+        now: Time,
+        has_room: bool,
+    ) -> Result<Outcome, HeapFull> {
+        let holds_life = self.last_life.take() == Some(part.life);
+        let holder = self.source_seen.as_ref().filter(|(slot, _)| holds_life && *slot == at.slot);
+        let outcome = match stripe.apply_part(at, part, now)? {
+            Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
+            outcome => outcome,
+        };
+        if has_room && (outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp)) {
+            stripe.note_lack(at, part, now);
+        }
+        Ok(outcome)
+    }
+
     /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
     fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
         if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
@@ -263,8 +295,9 @@ impl Intake {
         // A copy holds what its original holds.
         self.source == Source::Original
             || self.source_seen.as_ref().is_some_and(|(of, seen)| {
-                // A value that was seen here before was evicted, or has expired.
-                let is_wanted = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                // Any other value was evicted here, and would only take the place of another.
+                let is_wanted = is_news || stripe.lacks.contains(slot, record.key);
                 *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
             })
     }

@@ -19,7 +19,8 @@ use crate::slot::{SLOTS, Slot};
 
 /// A change: the key with this hash in this slot was given this stamp.
 ///
-/// An item has 16 bytes. Two bits above the slot number say what has changed.
+/// An item has 16 bytes. Two bits above the slot number say what has changed. A flush is told from a reset by its
+/// hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Item {
     time: Time,
@@ -37,6 +38,8 @@ pub(super) enum Subject {
     Fill(Address),
     /// Slots of the stripe were flushed. The item only wakes the readers: the slots keep the stamps of their flushes.
     Flush,
+    /// The keys at this address have a value again that had been dropped here. The item has a stamp of its own.
+    Regained(Address),
     /// This slot was received whole: its floor is the item's stamp, and everything at or under it that was not sent was
     /// dropped.
     Reset(Slot),
@@ -46,7 +49,7 @@ impl Subject {
     /// Returns the address of the key whose record or fill has changed.
     pub(super) const fn address(self) -> Option<Address> {
         match self {
-            Self::Key(at) | Self::Fill(at) => Some(at),
+            Self::Key(at) | Self::Fill(at) | Self::Regained(at) => Some(at),
             Self::Flush | Self::Reset(_) => None,
         }
     }
@@ -54,10 +57,10 @@ impl Subject {
 
 /// The values of the two bits above the slot number.
 const KEY: u16 = 0;
-const FLUSH: u16 = 1 << 14;
+const REGAINED: u16 = 1 << 14;
 const RESET: u16 = 2 << 14;
 const FILL: u16 = 3 << 14;
-const SLOT_MASK: u16 = FLUSH - 1;
+const SLOT_MASK: u16 = REGAINED - 1;
 const _: () = assert!(SLOT_MASK == SLOTS - 1);
 const _: () = assert!(size_of::<Item>() == 16);
 
@@ -71,7 +74,11 @@ impl Item {
     }
 
     pub(super) const fn flush(stamp: Stamp) -> Self {
-        Self { time: stamp.time, origin: stamp.origin, slot: FLUSH, hash: KeyHash::MAX }
+        Self { time: stamp.time, origin: stamp.origin, slot: RESET, hash: KeyHash::MAX }
+    }
+
+    pub(super) const fn regained(Address { slot, hash }: Address, stamp: Stamp) -> Self {
+        Self { time: stamp.time, origin: stamp.origin, slot: slot.number() | REGAINED, hash }
     }
 
     pub(super) const fn reset(slot: Slot, floor: Stamp) -> Self {
@@ -84,7 +91,7 @@ impl Item {
 
     /// Returns the slot of the item; `None` for a flush.
     pub(super) fn slot(&self) -> Option<Slot> {
-        if self.slot == FLUSH && self.hash == KeyHash::MAX { None } else { Slot::new(self.slot & SLOT_MASK) }
+        if self.slot == RESET && self.hash == KeyHash::MAX { None } else { Slot::new(self.slot & SLOT_MASK) }
     }
 
     /// Returns the address of the key that has changed, if the item is about a key.
@@ -96,6 +103,7 @@ impl Item {
         let Some(slot) = self.slot() else { return Subject::Flush };
         match self.slot & !SLOT_MASK {
             KEY => Subject::Key(Address { slot, hash: self.hash }),
+            REGAINED => Subject::Regained(Address { slot, hash: self.hash }),
             RESET => Subject::Reset(slot),
             _ => Subject::Fill(Address { slot, hash: self.hash }),
         }

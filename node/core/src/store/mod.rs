@@ -34,6 +34,7 @@ mod frontier;
 mod graveyard;
 mod heap;
 mod intake;
+mod lacks;
 mod lines;
 mod lives;
 mod log;
@@ -83,6 +84,7 @@ pub use self::{
     frontier::{Claim, Matrix},
     heap::HeapFull,
     intake::{Changes, Intake, OutcomeCounts},
+    lacks::Asker,
     lives::Forgetting,
     log::LogPosition,
     prefixes::{Prefixes, Reach, Rule},

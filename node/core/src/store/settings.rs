@@ -131,6 +131,8 @@ pub struct Settings {
     pub(super) tombstone_bytes: AtomicUsize,
     /// How many slots may hold values that a flush has ended.
     pub(super) sweeping: AtomicUsize,
+    /// How many keys are noted whose values this node lacks.
+    pub(super) lacking: AtomicUsize,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
     /// The other regions, with one bit for each id.
@@ -166,6 +168,7 @@ impl Default for Settings {
             used_bytes: AtomicUsize::new(0),
             tombstone_bytes: AtomicUsize::new(0),
             sweeping: AtomicUsize::new(0),
+            lacking: AtomicUsize::new(0),
             keeps_expired: AtomicBool::new(false),
             peers: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),

@@ -46,6 +46,11 @@ pub(super) struct News {
     pub(super) part: bool,
 }
 
+impl News {
+    /// The life and its part.
+    pub(super) const ALL: Self = Self { life: true, part: true };
+}
+
 impl Stripe {
     /// Visits the entries of a slot from `from` on. Stops after a bounded number of entries, or when `visit` has taken
     /// `bytes_max`. Returns where to continue, or `None` when the slot is done.

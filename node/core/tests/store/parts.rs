@@ -185,7 +185,7 @@ fn apply(store: &Store, news: News) {
         }
         News::Part(life, stamp) => {
             let part = Part { key: KEY, life, stamp, change: Change::Expiry(ends(stamp)) };
-            store.lock(0).apply_part(at, &part).unwrap();
+            store.lock(0).apply_part(at, &part, START.wall).unwrap();
         }
     }
 }

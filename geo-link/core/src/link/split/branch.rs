@@ -17,7 +17,7 @@ use node_core::{
 use super::Owner;
 use crate::{
     limits::WATERMARKS_INTERVAL,
-    stream::{Audit, FrameKind, Malformed, Phase, Refusal, Sender, SenderEvent, SenderOptions, StreamEnd, Want},
+    stream::{Audit, FrameKind, Lack, Malformed, Phase, Refusal, Sender, SenderEvent, SenderOptions, StreamEnd, Want},
 };
 
 /// Identifies a branch among all that a stream ever had.
@@ -223,8 +223,9 @@ impl Branch {
         self.sender.handle_frame(now, kind, payload)
     }
 
-    /// Does the work that is due after frames have arrived or time has passed.
-    pub(super) fn work(&mut self, now: Now) -> Result<(), BranchEnd> {
+    /// Does the work that is due after frames have arrived or time has passed. `ask_for` passes the owner's requests
+    /// for values on to the sender.
+    pub(super) fn work(&mut self, now: Now, mut ask_for: impl FnMut(&Lack)) -> Result<(), BranchEnd> {
         if !self.is_connected {
             return Ok(());
         }
@@ -237,6 +238,7 @@ impl Branch {
                     (self.is_in, self.has_items) = (false, false);
                     self.parts.clear();
                 }
+                SenderEvent::Lacks(lack) => ask_for(&lack),
                 SenderEvent::Ended(end) => return Err(end.into()),
                 // The owners receive rows on their own streams and check there which origin speaks for which slots.
                 SenderEvent::Greeted { .. }

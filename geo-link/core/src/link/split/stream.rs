@@ -206,7 +206,8 @@ impl Split {
     /// [`BranchEnd`]; the shell closes that connection and calls [`handle_branch_lost`](Self::handle_branch_lost). If
     /// the error contains a refusal [for the sender](BranchEnd::for_sender), the stream ends with that refusal.
     pub fn work_branch(&mut self, now: Now, id: BranchId) -> Result<(), BranchEnd> {
-        self.find(id).map_or(Ok(()), |branch| branch.work(now))
+        let branch = self.branches.iter_mut().find(|branch| branch.id() == id);
+        branch.map_or(Ok(()), |branch| branch.work(now, |lack| self.receiver.ask_for(lack)))
     }
 
     /// Admits the sender with this greeting, and creates the branches to `owners`.

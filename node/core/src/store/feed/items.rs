@@ -3,12 +3,14 @@
 //! Every record, part and fill that leaves a node passes through here, in scans and tails, for clones and relays. So
 //! this is the one place where a sender applies the [`Reach`] of a key.
 
-use clock::Stamp;
+use std::time::Duration;
+
+use clock::{Stamp, Time};
 
 use super::{FeedItem, Scope, Vocabulary, context::Context};
 use crate::{
     slot::Slot,
-    store::{Address, Kind, Reach, Record, Seen, State, Stripe, entry::Entry, walk::News},
+    store::{Address, Kind, Reach, Record, Seen, State, Stripe, entry::Entry, expire::LATE_EXTENSION_MAX, walk::News},
 };
 
 impl Context<'_> {
@@ -69,7 +71,9 @@ impl Context<'_> {
         let mut emit_record = |entry: Entry<'_>| {
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));
             let life = is_wanted(entry.stamp()) && !self.is_idle(stripe, entry, since);
-            self.emit_record(stripe, slot, entry, News { life, part }, emit)
+            let bytes = self.emit_record(stripe, slot, entry, News { life, part }, emit);
+            let seen = since.at(entry.newest().origin);
+            bytes + if part && !life { self.emit_if_expired(stripe, slot, entry, seen, emit) } else { 0 }
         };
         if !entry.is_fill() {
             return emit_record(entry);
@@ -92,6 +96,29 @@ impl Context<'_> {
             && entry.kind() == Kind::Value
             && self.other_region().is_some_and(is_withheld)
             && (time <= since.at(origin) || since.at(origin) <= self.matrix.birth(origin))
+    }
+
+    /// Emits the value of a part that was just sent, if it has probably expired at the consumer, who has `seen` the
+    /// origin of the part up to this time. That saves the consumer from asking for it.
+    pub(super) fn emit_if_expired(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        entry: Entry<'_>,
+        seen: Time,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let (now, changed) = (self.now.wall, entry.newest().time);
+        let Some(overdue) = now.since(seen).checked_sub(LATE_EXTENSION_MAX) else { return 0 };
+        // A sliding expiry was as far ahead when the consumer last heard of it. A replica cannot ask.
+        let ttl =
+            entry.expiry().map(|expiry| Duration::from_millis(expiry.unix_ms().saturating_sub(changed.unix_ms())));
+        let may_have_expired = self.scope == Scope::Everything || ttl.is_none_or(|ttl| ttl <= 2 * overdue);
+        let is_of_use = self.vocabulary == Vocabulary::All && entry.is_readable(now.unix_ms()) && seen > Time::ZERO;
+        if !(may_have_expired && is_of_use) {
+            return 0;
+        }
+        self.emit_seen(stripe, slot, emit) + self.emit_record(stripe, slot, entry, News::ALL, emit)
     }
 
     /// Emits what this node has seen of a slot, so that the consumer can accept the next records under its floor.

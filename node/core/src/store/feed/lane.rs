@@ -7,7 +7,7 @@ use std::{
 
 use clock::{Origin, Stamp, Time};
 
-use super::{FeedItem, context::Context, scan::Scan};
+use super::{FeedItem, answers::Asked, context::Context, scan::Scan};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{Seen, SeenTable, Stripe, log::LogPosition},
@@ -30,6 +30,7 @@ pub(super) struct Lane {
     /// Slots whose next completed scan is whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
+    pub(super) asked: Asked,
     /// Everything that this stripe has stamped up to here was sent.
     pub(super) watermark: Option<Stamp>,
     /// What this stripe has seen of others in the covered slots, and the version of `seen` that this was computed from.
@@ -37,7 +38,7 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    pub(super) const fn new(position: LogPosition) -> Self {
+    pub(super) fn new(position: LogPosition) -> Self {
         Self {
             slots: None,
             position,
@@ -47,6 +48,7 @@ impl Lane {
             queued: SlotSet::new(),
             reset: BTreeSet::new(),
             scan: None,
+            asked: Asked::default(),
             watermark: None,
             minima: (u64::MAX, Seen::new()),
         }
@@ -70,6 +72,11 @@ impl Lane {
 
     /// Returns whether the stripe has nothing left to send.
     pub(super) fn is_drained(&self, stripe: &Stripe) -> bool {
+        self.has_sent_all(stripe) && self.asked.is_empty()
+    }
+
+    /// Returns whether the consumer has everything of the stripe, except what it has asked for.
+    pub(super) fn has_sent_all(&self, stripe: &Stripe) -> bool {
         self.position >= stripe.log.end()
             && self.scan.is_none()
             && self.waiting.is_empty()

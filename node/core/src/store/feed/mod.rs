@@ -32,12 +32,14 @@
 //! lane       keeps the place in one stripe, and the slots that wait for a scan
 //! tail       sends what the log names, in runs that end in a state that the slot had
 //! scan       sends what the consumer lacks of one slot
+//! answers    sends values that the consumer has asked for
 //! context    decides what the consumer is sent
 //! items      turns entries into items, as far as their reach allows
 //! watermarks says how far everything was sent, and for which slots
 //! backlog    says what is left to send
 //! ```
 
+mod answers;
 mod backlog;
 mod context;
 mod items;
@@ -603,7 +605,7 @@ impl Feed {
                 lane.tell_flushes(stripe, &context, &self.seen, &mut emit);
                 let read = lane.tail(stripe, &context, &self.seen, &mut emit);
                 let scanned = lane.scan(stripe, &context, &mut self.seen, &mut emit);
-                looks += 1 + read + scanned.unwrap_or(0);
+                looks += 1 + read + scanned.unwrap_or(0) + lane.answer(stripe, &context, &mut emit);
                 self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
             }
             idle = if lane.is_drained(stripe) { idle + 1 } else { 0 };

@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 use clock::Stamp;
 
-use super::{FeedItem, context::Context, lane::Lane};
+use super::{FeedItem, Scope, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX},
     slot::Slot,
@@ -192,7 +192,11 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                     let sent = context.emit_filled(stripe, at, item.stamp(), &mut self.emit);
                     self.bytes += sent.ok_or(NeedsScan)?;
                 }
-                Subject::Flush | Subject::Reset(_) => {}
+                Subject::Regained(at) if context.scope == Scope::Everything => {
+                    let records = stripe.entries_at(at).filter(|entry| !entry.is_fill());
+                    records.for_each(|entry| self.send_entry(slot, entry, News::ALL));
+                }
+                Subject::Regained(_) | Subject::Flush | Subject::Reset(_) => {}
             }
         }
         Ok(end)
@@ -201,6 +205,10 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     #[inline]
     fn send_entry(&mut self, slot: Slot, entry: Entry<'_>, news: News) {
         self.bytes += self.context.emit_record(self.stripe, slot, entry, news, &mut self.emit);
+        if !news.life {
+            let seen = self.seen.at(slot, entry.newest().origin);
+            self.bytes += self.context.emit_if_expired(self.stripe, slot, entry, seen, &mut self.emit);
+        }
     }
 }
 

@@ -1,0 +1,247 @@
+//! Values that a node lacks, and gets again from other regions.
+//!
+//! A new expiry travels without its value. A region may have dropped that value meanwhile: it was evicted, or it expired
+//! during a cut while another region kept extending it. The region then notes the key, and asks for it over its links:
+//! first the region that has changed the expiry, then the others. The answer is the record and its part, after what the
+//! sender has seen of the slot. So it is accepted under the floor, unless it is in [doubt](super::doubt).
+//!
+//! Replicas note keys as well, and ask for them if they are promoted. Until then they get what their primary regains.
+//!
+//! # Lives under two names
+//! A peer of protocol 3 gets a new expiry as a whole value with the stamp of that expiry, and takes that stamp for the
+//! life. After an upgrade, later expiries name an earlier life than the one it holds. It looks the same if the key was
+//! set anew at the same time. The two cases differ in what the sender had seen: a node that knows the later stamp and
+//! still holds the earlier life shows that the stamp began none.
+
+use std::{collections::BTreeMap, ops::Bound, sync::atomic::Ordering::Relaxed, time::Duration};
+
+use clock::{Incarnation, RegionId, Stamp, Time};
+
+use super::{
+    Change, HeapFull, Kind, Part, Record, Seen, State, Store, Stripe,
+    entry::{End, Entry},
+    heap::Handle,
+    log::Item,
+    stripe::Address,
+};
+use crate::{
+    limits::{
+        LACK_ATTEMPTS_MAX, LACK_BYTES_MAX, LACK_BYTES_PER_POLL, LACK_KEY_BYTES_MAX, LACK_RETRY, LACK_VISITS_PER_POLL,
+    },
+    slot::{SLOTS, Slot},
+};
+
+/// How long the regions that were not asked for a key yet have it to themselves.
+const PRECEDENCE: Duration = Duration::from_secs(1);
+
+/// A key as it is stored, in the order of slots.
+type Key = (Slot, Box<[u8]>);
+
+/// The keys whose values a stripe lacks.
+#[derive(Debug, Default)]
+pub(super) struct Lacks {
+    keys: BTreeMap<Key, Lack>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Lack {
+    /// The life that is wanted.
+    life: Stamp,
+    /// The stamp of the part that has named it.
+    part: Stamp,
+    /// The regions that have precedence at the next attempt, with one bit for each id.
+    preferred: u64,
+    attempts: u8,
+    /// When the next attempt may be made.
+    due: Time,
+}
+
+impl Lacks {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    pub(super) fn contains(&self, slot: Slot, key: &[u8]) -> bool {
+        !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
+    }
+
+    const fn bytes_of(key: &[u8]) -> usize {
+        key.len() + 2 * size_of::<(Key, Lack)>()
+    }
+}
+
+impl Lack {
+    /// Makes an attempt, if it is the turn of this region.
+    fn ask(&mut self, region: RegionId, now: Time) -> bool {
+        let bit = 1 << region.number();
+        if now < if self.preferred & bit == 0 { self.due.after(PRECEDENCE) } else { self.due } {
+            return false;
+        }
+        let is_new_round = self.attempts == 0 || self.preferred & bit == 0;
+        self.preferred = if is_new_round { !bit } else { self.preferred & !bit };
+        (self.attempts, self.due) = (self.attempts + 1, now.after(LACK_RETRY));
+        true
+    }
+}
+
+/// The place of one link among the keys that a node lacks.
+#[derive(Debug, Default)]
+pub struct Asker {
+    last: Option<Key>,
+}
+
+impl Asker {
+    /// Returns the next keys to ask of a node in `region`, among the slots that it `has`.
+    pub fn poll(&mut self, store: &Store, region: RegionId, has: impl Fn(Slot) -> bool, now: Time) -> Vec<Box<[u8]>> {
+        let (mut asked, mut bytes, mut visits) = (Vec::new(), 0, 0);
+        if store.settings.lacking.load(Relaxed) == 0 {
+            return asked;
+        }
+        for index in self.last.as_ref().map_or(0, |(slot, _)| store.stripe_of(*slot))..store.stripes() {
+            let mut stripe = store.lock(index);
+            while let Some(key) = stripe.next_lack(self.last.as_ref()) {
+                if visits >= LACK_VISITS_PER_POLL || bytes >= LACK_BYTES_PER_POLL {
+                    return asked;
+                }
+                visits += 1;
+                if has(key.0) && stripe.ask(&key, region, now) {
+                    bytes += key.1.len();
+                    asked.push(key.1.clone());
+                }
+                self.last = Some(key);
+            }
+        }
+        self.last = None;
+        asked
+    }
+}
+
+impl Stripe {
+    /// Notes the key of a part that has arrived, if its value is wanted here and missing.
+    pub(super) fn note_lack(&mut self, at: Address, part: &Part<'_>, now: Time) {
+        let Change::Expiry(expiry) = part.change;
+        let has_expired = expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        let held = self.find(at, part.key).map(|handle| Entry::at(&self.heap, handle));
+        // A life under another name has to learn even of an expiry that has passed.
+        let is_due = held.is_some_and(|held| held.stamp() > part.life) || !has_expired;
+        let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.hlc.origin().region());
+        if !(is_due && is_lacking(held, part.life, part.stamp) && is_wanted()) {
+            return;
+        }
+        let bytes_max = LACK_BYTES_MAX / (usize::from(SLOTS) / self.slots.count());
+        let fits = part.key.len() <= LACK_KEY_BYTES_MAX && self.lacks.bytes < bytes_max;
+        if !fits || self.has_flushed(at.slot, part.key, part.life) {
+            return;
+        }
+        let preferred = 1 << part.stamp.origin.region().number();
+        let lack = Lack { life: part.life, part: part.stamp, preferred, attempts: 0, due: now };
+        let known = self.lacks.keys.entry((at.slot, part.key.into())).or_insert_with(|| {
+            self.lacks.bytes += Lacks::bytes_of(part.key);
+            self.settings.lacking.fetch_add(1, Relaxed);
+            lack
+        });
+        (known.life, known.part) = (known.life, known.part).max((part.life, part.stamp));
+    }
+
+    /// Stops asking for the key of a record that has arrived, if it is the wanted life or a later one.
+    pub(super) fn note_answer(&mut self, slot: Slot, record: &Record<'_>) {
+        let lack = self.lacks.keys.get(&(slot, record.key.into()));
+        if record.state != State::Evicted && lack.is_some_and(|lack| lack.life <= record.stamp) {
+            self.end_lack(slot, record.key);
+        }
+    }
+
+    fn end_lack(&mut self, slot: Slot, key: &[u8]) {
+        if self.lacks.keys.remove(&(slot, key.into())).is_some() {
+            self.lacks.bytes -= Lacks::bytes_of(key);
+            self.settings.lacking.fetch_sub(1, Relaxed);
+        }
+    }
+
+    /// Stops asking for the keys of a slot.
+    pub(super) fn clear_lacks(&mut self, slot: Slot) {
+        let of_slot = self.lacks.keys.range((slot, Box::default())..).take_while(|((of, _), _)| *of == slot);
+        let keys: Vec<_> = of_slot.map(|((_, key), _)| key.clone()).collect();
+        keys.iter().for_each(|key| self.end_lack(slot, key));
+    }
+
+    fn next_lack(&self, after: Option<&Key>) -> Option<Key> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.lacks.keys.range((start, Bound::Unbounded)).next().map(|(key, _)| key.clone())
+    }
+
+    /// Returns whether to ask a region for a key. Gives up a key that is no longer lacking, or was asked often enough.
+    fn ask(&mut self, key @ (slot, name): &Key, region: RegionId, now: Time) -> bool {
+        let Some(&Lack { life, part, attempts, due, .. }) = self.lacks.keys.get(key) else { return false };
+        if now < due {
+            return false;
+        }
+        let held = self.find(self.address(*slot, name), name).map(|handle| Entry::at(&self.heap, handle));
+        if attempts >= LACK_ATTEMPTS_MAX || !is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
+            self.end_lack(*slot, name);
+            return false;
+        }
+        self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, now))
+    }
+
+    /// Passes a value on to the nodes that copy this one, although they count it as seen.
+    pub(super) fn note_regained(&mut self, at: Address, now: Time) {
+        if self.hlc.origin().incarnation() != Incarnation::UNBORN {
+            let stamp = self.hlc.issue(now, Time::ZERO);
+            self.log_change(at.slot, Item::regained(at, stamp));
+            // A replica that misses the item gets the slot whole.
+            self.note_fills_dropped(at.slot, stamp.time);
+        }
+    }
+
+    /// Gives a value the name that a part has for its life, if that is the stamp of its expiry. Returns the entry.
+    pub(super) fn adopt_name(
+        &mut self,
+        at: Address,
+        handle: Handle,
+        part: &Part<'_>,
+        now: Time,
+    ) -> Result<Handle, HeapFull> {
+        let held = Entry::at(&self.heap, handle);
+        if held.kind() != Kind::Value || held.end().is_none_or(|end| end.stamp != part.life) {
+            return Ok(handle);
+        }
+        let (bytes, expiry) = (&held.plain(&mut self.unpacked).value().to_vec(), held.expiry());
+        let record = Record { key: part.key, stamp: part.life, state: State::Value { bytes, expiry } };
+        self.install_anew(at, Some(handle), &record, now)?;
+        self.compress_written(at, part.key, bytes);
+        Ok(self.find(at, part.key).expect("the value was just installed"))
+    }
+
+    /// Applies a part to a life that is held under a later name, if it is certain that it is the same life. `holder` is
+    /// what a node that holds the part's life has seen. Returns whether the part was applied.
+    pub(super) fn join_renamed(
+        &mut self,
+        at: Address,
+        part: &Part<'_>,
+        holder: Option<&Seen>,
+    ) -> Result<bool, HeapFull> {
+        let Some(handle) = self.find(at, part.key) else { return Ok(false) };
+        let held = Entry::at(&self.heap, handle);
+        let name = held.stamp();
+        let was_seen = name.origin == part.stamp.origin || holder.is_some_and(|seen| name.time <= seen.at(name.origin));
+        if !(was_seen && may_be_renamed(held, part.life, part.stamp)) {
+            return Ok(false);
+        }
+        let Change::Expiry(expiry) = part.change;
+        self.replace_fill(at, part.key);
+        self.set_end(at, handle, End { expiry, stamp: part.stamp }).map(|()| true)
+    }
+}
+
+/// Returns whether a node that holds this of a key has a use for the life that a part names.
+fn is_lacking(held: Option<Entry<'_>>, life: Stamp, part: Stamp) -> bool {
+    held.is_none_or(|held| held.kind() == Kind::Evicted && held.stamp() == life || may_be_renamed(held, life, part))
+}
+
+/// Returns whether an entry may be the life that a part names, under the stamp of an earlier part.
+fn may_be_renamed(held: Entry<'_>, life: Stamp, part: Stamp) -> bool {
+    held.kind() != Kind::Tombstone && !held.is_partial() && life < held.stamp() && held.newest() < part
+}
