@@ -7,6 +7,7 @@ mod fills;
 mod forgetting;
 mod laws;
 mod lives;
+mod losses;
 mod news;
 mod parts;
 mod support;
