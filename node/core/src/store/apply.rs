@@ -46,12 +46,12 @@ impl Stripe {
         now: Time,
         is_vouched: impl FnOnce(&Self) -> bool,
     ) -> Result<Outcome, HeapFull> {
-        if self.has_flushed(at.slot, record.key, record.stamp) {
-            self.disturb_fill(at, record.key, record.stamp, Outcome::Refused);
-            return Ok(Outcome::Refused);
-        }
         self.drop_flushed(at);
         let found = self.find(at, record.key);
+        if self.has_flushed(at.slot, record.key, record.stamp) {
+            self.disturb_fill(at, record.key, record.stamp, Outcome::Refused);
+            return Ok(if found.is_some() { Outcome::Stale } else { Outcome::Refused });
+        }
         let held = found.map(|handle| Entry::at(&self.heap, handle).version());
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);
         let floor = if sabotaged { Stamp::ZERO } else { self.table(at.slot).floor };

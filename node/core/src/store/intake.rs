@@ -251,7 +251,6 @@ impl Intake {
                 Outcome::Refused
             }
             FeedItem::Part { slot, part } => {
-                self.note_kept(slot, part.key);
                 self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
             }
             FeedItem::Fill { slot, fill } if !is_foreign => {

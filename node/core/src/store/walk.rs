@@ -37,6 +37,13 @@ impl ScanPosition {
     }
 }
 
+/// How much of a slot is visited during one hold of the lock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stretch {
+    pub(super) entries: usize,
+    pub(super) bytes: usize,
+}
+
 /// The parts of an entry that are news to a consumer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct News {
@@ -52,18 +59,18 @@ impl News {
 }
 
 impl Stripe {
-    /// Visits the entries of a slot from `from` on. Stops after a bounded number of entries, or when `visit` has taken
-    /// `bytes_max`. Returns where to continue, or `None` when the slot is done.
+    /// Visits a stretch of a slot's entries from `from` on. `visit` returns the bytes that it took. Returns where to
+    /// continue, or `None` when the slot is done.
     pub(super) fn scan_slot(
         &self,
         slot: Slot,
         from: ScanPosition,
-        bytes_max: usize,
+        most: Stretch,
         mut visit: impl FnMut(Entry<'_>) -> usize,
     ) -> Option<ScanPosition> {
         let (table, mut from) = (self.table(slot), from.0);
         let (mut visits, mut bytes) = (0, 0);
-        let has_room = |visits, bytes| visits < SCAN_ENTRIES_PER_HOLD && bytes < bytes_max;
+        let has_room = |visits, bytes| visits < most.entries && bytes < most.bytes;
         while has_room(visits, bytes) {
             // Each entry is a cache miss, so several are loaded at once.
             let mut loaded = visits;

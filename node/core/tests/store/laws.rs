@@ -333,13 +333,13 @@ impl Consumer {
     }
 }
 
-/// The slot has more keys than a scan visits under one hold of the lock. Between any two steps of the scan there are
+/// The slot has more keys than one run may have. Between any two steps of the scan there are
 /// writes and deletes, and the table grows.
 #[test]
 fn slot_larger_than_one_hold_is_scanned_while_it_changes() {
     let key = |number: usize| format!("{{x}}{number}").into_bytes();
     let mut subject = Subject::new(1, 64);
-    let count = SCAN_ENTRIES_PER_HOLD * 16;
+    let count = RUN_KEYS_MAX + SCAN_ENTRIES_PER_HOLD;
     for number in 0..count {
         write(&subject.store, &key(number), b"before", None, subject.now);
     }

@@ -31,8 +31,18 @@ use super::{FeedItem, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
-    store::{Address, Seen, SeenTable, Stripe, entry::Entry, log::LogPosition, settings::Sabotage, walk::ScanPosition},
+    store::{
+        Address, Seen, SeenTable, Stripe,
+        entry::Entry,
+        log::LogPosition,
+        settings::Sabotage,
+        walk::{ScanPosition, Stretch},
+    },
 };
+
+/// What one hold sends of a slot that fits into a run, and of one that does not. One more entry finds the end.
+const RUN: Stretch = Stretch { entries: RUN_KEYS_MAX + 1, bytes: RUN_BYTES_MAX };
+const PIECE: Stretch = Stretch { entries: SCAN_ENTRIES_PER_HOLD, bytes: FEED_BYTES_PER_HOLD };
 
 /// A scan of one slot in progress.
 #[derive(Debug)]
@@ -53,8 +63,8 @@ pub(super) struct Scan {
 enum Stage {
     /// The slot is large, and the scan finds out what it has to send.
     Surveying(Survey),
-    /// Nothing was sent yet.
-    Beginning,
+    /// Nothing was sent yet. The next hold sends as much as a run may have, or else a piece.
+    Beginning { is_run: bool },
     /// A piece was sent.
     Sending,
 }
@@ -135,7 +145,7 @@ impl Scan {
         let counts = |origin: &Origin| context.matrix.speaks(*origin, slot) || is_behind(*origin);
         let low = origins.filter(counts).map(|origin| since.at(origin)).min().unwrap_or(Time::ZERO);
         let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
-            Stage::Beginning
+            Stage::Beginning { is_run: true }
         } else {
             Stage::Surveying(Survey { began: stripe.log.end(), keys: BTreeSet::new(), bytes: 0 })
         };
@@ -175,9 +185,9 @@ impl Scan {
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
             bytes + context.emit_scanned(stripe, slot, entry, whole, since, emit)
         };
-        let bytes_max = match &mut self.stage {
+        let limits = match &mut self.stage {
             Stage::Surveying(survey) => {
-                let stopped = stripe.scan_slot(slot, self.position, usize::MAX, |entry| {
+                let stopped = stripe.scan_slot(slot, self.position, PIECE, |entry| {
                     *looks += 1;
                     survey.note(stripe, slot, entry, is_wanted(entry.stamp()) || is_wanted(entry.newest()));
                     0
@@ -186,8 +196,10 @@ impl Scan {
                 if stopped.is_none() {
                     survey.note_changed(stripe, slot);
                 }
-                if !survey.is_of_use(stripe) {
-                    (self.stage, self.position) = (Stage::Beginning, stripe.scan_start(slot));
+                let is_run = survey.keys.len() <= RUN_KEYS_MAX && survey.bytes <= RUN_BYTES_MAX;
+                // Without the log it is unknown which keys have changed meanwhile.
+                if !is_run || survey.began < stripe.log.start() {
+                    (self.stage, self.position) = (Stage::Beginning { is_run }, stripe.scan_start(slot));
                     return false;
                 }
                 if stopped.is_none() {
@@ -199,13 +211,13 @@ impl Scan {
                 }
                 return stopped.is_none();
             }
-            Stage::Beginning => {
+            Stage::Beginning { is_run } => {
                 emit(&FeedItem::SlotBegin { slot, whole });
-                RUN_BYTES_MAX
+                if *is_run { RUN } else { PIECE }
             }
-            Stage::Sending => FEED_BYTES_PER_HOLD,
+            Stage::Sending => PIECE,
         };
-        let stopped = stripe.scan_slot(slot, self.position, bytes_max, |entry| {
+        let stopped = stripe.scan_slot(slot, self.position, limits, |entry| {
             *looks += 1;
             send(entry, emit)
         });
@@ -219,11 +231,6 @@ impl Survey {
         if is_wanted && self.keys.insert(stripe.address(slot, entry.key())) {
             self.bytes += entry.key().len() + entry.length();
         }
-    }
-
-    /// Returns whether the keys still fit into one run, and the log still tells which ones have changed.
-    fn is_of_use(&self, stripe: &Stripe) -> bool {
-        self.keys.len() <= RUN_KEYS_MAX && self.bytes <= RUN_BYTES_MAX && self.began >= stripe.log.start()
     }
 
     /// Adds the keys that have changed since the survey began.

@@ -15,10 +15,10 @@ use crate::support::{at_ms, write};
 
 const KEYS: [&[u8]; 4] = [b"{t}a", b"{t}b", b"{t}c", b"{t}d"];
 
-type State = [Option<Vec<u8>>; 4];
+type State = [Option<String>; 4];
 
 fn state(store: &Store) -> State {
-    KEYS.map(|key| read(store, key, 0))
+    KEYS.map(|key| read(store, key, 0).map(|value| String::from_utf8(value).unwrap()))
 }
 
 /// Writes or deletes keys in one transaction.
@@ -27,7 +27,7 @@ fn change(store: &Store, keys: &[(&[u8], Option<u64>)], ms: u64) {
     keyspace.hold(keys.iter().map(|(key, _)| *key));
     for (key, value) in keys {
         keyspace.on(key, |stripe, at| match value {
-            Some(value) => _ = stripe.write(at, key, format!("{value:0>300}").as_bytes(), None, now).unwrap(),
+            Some(value) => _ = stripe.write(at, key, value.to_string().as_bytes(), None, now).unwrap(),
             None => _ = stripe.delete(at, key, now).unwrap(),
         });
     }

@@ -64,6 +64,8 @@ fn flush_ends_what_its_region_never_held_and_spares_later_writes_and_other_datab
     let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
     for number in [0, 1] {
         write(&eu, &key(number, "before"), b"v", None, at_ms(1));
+    }
+    for number in [0, 1] {
         write(&eu, &key(number, "after"), b"v", None, at_ms(3));
         fill(&eu, &key(number, "fill"), 4);
     }
