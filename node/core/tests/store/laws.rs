@@ -7,7 +7,7 @@ use std::{
 
 use clock::{Now, Origin, Stamp, Time};
 use node_core::{
-    limits::{FEED_LOOKS_PER_POLL, SCAN_ENTRIES_PER_HOLD},
+    limits::{FEED_LOOKS_PER_POLL, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::{Slot, SlotRange},
     store::{
         Claim, EvictionPolicy, Expiry, Feed, FeedItem, Flush, Intake, Polled, Record, ScanPosition, Scope, Seen,

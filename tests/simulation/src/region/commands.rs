@@ -13,7 +13,7 @@ use node_core::{
     limits::VALUE_BYTES_MAX,
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotSet},
-    store::{Flush, Address, FeedItem},
+    store::{Address, FeedItem, Flush},
 };
 use scenario::{
     history::{Found, Key, Kind, View},
