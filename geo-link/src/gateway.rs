@@ -34,8 +34,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GatewayEvent {
     /// A peer knows a younger life of this region, or another process in the same life: the region's memory of its
-    /// incarnations was lost. The process persists a later incarnation than `by` and exits; after a restart it is a new
-    /// life.
+    /// incarnations was lost. The process continues in a later incarnation than `by`.
     Superseded {
         /// The origin that the peer knows.
         by: Origin,

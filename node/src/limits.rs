@@ -84,6 +84,17 @@ pub const SCRIPT_LONG: Duration = Duration::from_millis(20);
 /// How often a request that waits for such a script looks again.
 pub const SCRIPT_POLL: Duration = Duration::from_millis(10);
 
+/// How long a script that has written waits for the stripe of a key that it did not name. The time for which another
+/// script works there does not count. Policy: the command fails, since two scripts wait for each other.
+pub const SCRIPT_STRIPE_MAX: Duration = Duration::from_secs(5);
+
+/// How long a primary that starts empty waits for the first link before it counts as ready. Policy: it is ready, as a
+/// region that is cut off.
+pub const REFILL_CONTACT_MAX: Duration = Duration::from_secs(3);
+
+/// How long it waits while other regions send its data. Policy: it is ready, and the rest arrives later.
+pub const REFILL_MAX: Duration = Duration::from_secs(600);
+
 /// Messages, other than replies, that wait for one client. Policy: the client is closed.
 pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
 

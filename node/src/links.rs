@@ -9,25 +9,35 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use clock::{Now, Origin, Time};
 use config::{Listen, NodeConfig};
 use geo_link::{
-    Gateway, GatewayEvent, GatewayOptions, Host, LinkOptions, LinksStatus, Peer, Region, Streams, TlsError, TlsMaterial,
+    Gateway, GatewayEvent, GatewayOptions, Host, InState, LinkOptions, LinksStatus, Peer, Region, Streams, TlsError,
+    TlsMaterial,
 };
+use node_core::cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
+use tokio::sync::Notify;
 
-use crate::server::Server;
+use crate::{
+    limits::{REFILL_CONTACT_MAX, REFILL_MAX},
+    server::Server,
+};
 
 /// The links of a node's region, if there are any.
 #[derive(Debug, Default)]
 pub struct Links {
     was_complete: AtomicBool,
     ends: RwLock<Option<Ends>>,
-    superseded: OnceLock<Origin>,
+    refilling: Mutex<Refilling>,
+    rejoin: Mutex<Rejoin>,
+    /// Notified when a peer refuses this node's life.
+    pub refused: Notify,
 }
 
 /// A node's ends of links.
@@ -97,9 +107,9 @@ impl Links {
         is_complete
     }
 
-    /// Returns the last result of [`is_complete`](Self::is_complete), for a caller that holds stripes. It must not wait
-    /// for the links, which may be waiting for a stripe.
-    pub(crate) fn was_complete(&self) -> bool {
+    /// Returns the last result of [`is_complete`](Self::is_complete), for a caller that holds stripes, or must not
+    /// wait for them. The links may be waiting for a stripe.
+    pub fn was_complete(&self) -> bool {
         self.was_complete.load(Relaxed)
     }
 
@@ -113,9 +123,67 @@ impl Links {
         self.with(|region| region.refresh_metrics(now));
     }
 
-    /// Returns the younger life of this region that a peer knows, if there is one. Then this process must stop.
-    pub fn superseded_by(&self) -> Option<Origin> {
-        self.superseded.get().copied()
+    /// Locks what this node knows of peers that refuse its life.
+    pub fn rejoin(&self) -> MutexGuard<'_, Rejoin> {
+        self.rejoin.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Finds out how far other regions have refilled this node. May wait for stripes.
+    pub fn follow_refill(&self, server: &Server, now: Now) {
+        let (is_complete, cluster) = (self.is_complete(), &server.cluster);
+        if self.refilling().is_over() || !server.ready.load(Relaxed) {
+            return;
+        }
+        let traffic = if cluster.is_replica() {
+            cluster.has_copy().then_some(Traffic::Complete)
+        } else {
+            cluster.has_lease(now.monotonic).then(|| if is_complete { Traffic::Complete } else { self.traffic(now) })
+        };
+        let (contact, redial) = (REFILL_CONTACT_MAX, server.config.gateway.reconnect_max);
+        if let Some(traffic) = traffic {
+            self.refilling().handle_traffic(
+                now.monotonic,
+                traffic,
+                RefillingOptions { contact, redial, most: REFILL_MAX },
+            );
+        }
+    }
+
+    fn traffic(&self, now: Now) -> Traffic {
+        let status = self.status(now);
+        if status.r#in.iter().any(|link| link.up && link.state != InState::Held) {
+            Traffic::Receiving
+        } else if status.out.iter().any(|link| link.up) {
+            Traffic::Sending
+        } else {
+            Traffic::Nothing
+        }
+    }
+
+    /// Checks that other regions accept the writes of this primary, and have sent it their data.
+    ///
+    /// # Errors
+    /// The reason why not, for operators.
+    pub(crate) fn readiness(&self, server: &Server, now: Duration) -> Result<(), String> {
+        let (own, has_slots) = (server.store.origin(), server.store.owned().is_none_or(|owned| !owned.is_empty()));
+        if server.cluster.is_replica() || server.regions.all().is_empty() || !has_slots {
+            return Ok(());
+        }
+        let by = self.rejoin().refused_by(now, own.incarnation());
+        if let Some(by) = by.map(|by| Origin::new(own.region(), by)) {
+            return Err(format!(
+                "writes do not leave this region: a peer refuses its life {own}, because it knows {by}; the node \
+                 will continue in a new life"
+            ));
+        }
+        if !self.refilling().is_over() {
+            return Err("this node has started empty, and waits for the data of the other regions".to_owned());
+        }
+        Ok(())
+    }
+
+    fn refilling(&self) -> MutexGuard<'_, Refilling> {
+        self.refilling.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn ends(&self) -> RwLockReadGuard<'_, Option<Ends>> {
@@ -149,20 +217,10 @@ fn heard(server: &Server, event: GatewayEvent) {
         GatewayEvent::Complete => {
             tracing::info!("this region has received all data that the others had when it started")
         }
-        GatewayEvent::Superseded { by } if server.cluster.is_enabled => {
-            // The cluster map decides which node speaks for a slot, and a replaced primary learns that from its own
-            // region. Otherwise the peer remembers an earlier cluster of this region, and the present one continues
-            // with a younger incarnation.
-            let own = server.store.origin();
-            tracing::warn!(%own, %by, "a peer knows a younger primary of these slots");
-            server.cluster.note_superseded(by.incarnation());
-        }
         GatewayEvent::Superseded { by } => {
-            let own = server.store.origin();
-            tracing::error!(%own, %by, "a peer knows a younger life of this region: was its state directory lost? \
-                                        stopping; the next start begins a younger life");
-            let _ = server.links.superseded.set(by);
-            server.stopping.cancel();
+            let (own, now) = (server.store.origin(), server.clock.now().monotonic);
+            server.links.rejoin().handle_refusal(now, own.incarnation(), by.incarnation());
+            server.links.refused.notify_one();
         }
     }
 }

@@ -4,7 +4,7 @@
 //! A script may name its keys or not, as in Redis. So the first run of a script holds all stripes. If it touches only
 //! the keys that it was given, later runs hold only the stripes of these. A script that touches others holds all
 //! stripes for good. If a script does so only after many runs, it begins again with all stripes, unless it has written
-//! already; then it tries to add the missing ones.
+//! already; then it waits for the missing ones.
 //!
 //! # Long runs
 //! A script that runs for long keeps its stripes, and its worker. After [`SCRIPT_LONG`] the other workers know of it:
@@ -169,6 +169,8 @@ pub(crate) struct LongRun {
     pub(crate) stripes: AtomicU64,
     pub(crate) has_written: AtomicBool,
     pub(crate) is_killed: AtomicBool,
+    /// Whether it waits for further stripes.
+    pub(crate) waits: AtomicBool,
 }
 
 /// What a request for a stripe of a long run does.
@@ -211,6 +213,11 @@ impl Scripts {
         let mut long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
         long.retain(|other| !Arc::ptr_eq(other, run));
         self.is_any_long.store(!long.is_empty(), Relaxed);
+    }
+
+    /// Returns whether a long script that waits for nothing holds one of these stripes.
+    pub(crate) fn is_working_in(&self, stripes: u64) -> bool {
+        self.long().iter().any(|run| run.stripes.load(Relaxed) & stripes != 0 && !run.waits.load(Relaxed))
     }
 
     /// Returns what a request for these stripes has to do while a script holds one of them.

@@ -8,13 +8,13 @@
 //! What is written to a stripe while it is held is one change, with one stamp. So a replica or another region receives
 //! what it does to a slot as a whole.
 
-use std::thread;
+mod order;
 
 use clock::{Now, Stamp};
 
 use crate::{
     database::Database,
-    limits::{HOLD_TRIES, PREFETCHED_KEYS, PREFETCHES_PER_HOLD, STRIPES_MAX},
+    limits::{PREFETCHED_KEYS, PREFETCHES_PER_HOLD, STRIPES_MAX},
     slot::Slot,
     store::{Address, Store, Stripe, StripeGuard, prefetch_in},
 };
@@ -156,39 +156,6 @@ impl<'s> Keyspace<'s> {
         self.held.as_ref().is_some_and(|held| held.len() == self.store.stripes())
     }
 
-    /// Locks the stripes that are not held yet, although some are. That is against the order, so the caller must not
-    /// wait: gives up, and returns `false`, if another caller keeps one of them for long.
-    pub fn hold_rest(&mut self) -> bool {
-        let mut held = self.held.take().unwrap_or_default();
-        let missing = (0..self.store.stripes())
-            .filter(|index| held.binary_search_by_key(index, |(held, _)| *held).is_err())
-            .collect::<Vec<_>>();
-        let mut more = Vec::new();
-        for index in missing {
-            let mut tries = 0..HOLD_TRIES;
-            let locked = loop {
-                if let Some(locked) = self.store.try_lock(index) {
-                    break Some(locked);
-                }
-                if tries.next().is_none() {
-                    break None;
-                }
-                thread::yield_now();
-            };
-            let Some(mut locked) = locked else {
-                self.held = Some(held).filter(|held| !held.is_empty());
-                return false;
-            };
-            locked.begin_joint();
-            locked.set_writer(self.client);
-            more.push((index, locked));
-        }
-        held.append(&mut more);
-        held.sort_unstable_by_key(|(index, _)| *index);
-        self.held = Some(held);
-        true
-    }
-
     /// Calls `act` with every stripe, in ascending order. If no stripes are held, each is locked only for its own call.
     pub fn on_every_stripe(&mut self, mut act: impl FnMut(&mut Stripe)) {
         for index in 0..self.store.stripes() {
@@ -207,22 +174,6 @@ impl<'s> Keyspace<'s> {
         let held = self.held.as_deref_mut().unwrap_or_default();
         assert_eq!(held.len(), self.store.stripes(), "a transaction with a flush holds all stripes");
         self.store.flush_held(held.iter_mut().map(|(_, stripe)| &mut **stripe), database, self.now.wall)
-    }
-
-    fn hold_stripes(&mut self, wanted: u64) {
-        let mut left = wanted & u64::MAX >> (STRIPES_MAX - self.store.stripes());
-        let indexes = (0..left.count_ones()).map(|_| {
-            let index = left.trailing_zeros() as usize;
-            left &= left - 1;
-            index
-        });
-        let lock = |index| {
-            let mut stripe = self.store.lock(index);
-            stripe.begin_joint();
-            stripe.set_writer(self.client);
-            (index, stripe)
-        };
-        self.held = Some(indexes.map(lock).collect()).filter(|held: &Vec<_>| !held.is_empty());
     }
 }
 
@@ -332,9 +283,9 @@ mod tests {
         keyspace.hold([&b"a"[..]].into_iter());
         assert!(keyspace.holds(b"a") && !keyspace.holds(b"b") && !keyspace.holds_all());
         let other = store.lock(store.stripe_of(crate::slot::Slot::of(b"b")));
-        assert!(!keyspace.hold_rest() && keyspace.holds(b"a") && !keyspace.holds_all());
+        assert!(!keyspace.hold_more(u64::MAX) && keyspace.holds(b"a") && !keyspace.holds_all());
         drop(other);
-        assert!(keyspace.hold_rest() && keyspace.holds(b"b") && keyspace.holds_all());
+        assert!(keyspace.hold_more(u64::MAX) && keyspace.holds(b"b") && keyspace.holds_all());
     }
 
     #[test]

@@ -45,8 +45,12 @@ pub const DIGEST_BUCKETS_MAX: u16 = 1_024;
 /// listed.
 pub const ROWS_BYTES_PER_CALL: usize = 256 * 1_024;
 
-/// How often a script that needs further stripes tries to lock one of them. Policy: the script fails.
-pub const HOLD_TRIES: usize = 10_000;
+/// How many of the tries to lock a further stripe follow one another without letting other threads run.
+pub const HOLD_SPINS: usize = 64;
+
+/// How often a caller that holds stripes tries to lock another. Policy: a command releases its stripes and begins
+/// again; a script that has written pauses and tries again.
+pub const HOLD_TRIES: usize = 512;
 
 /// Total size of a region's libraries of functions. Policy: another one is refused.
 pub const LIBRARY_BYTES_MAX: usize = 4 << 20;

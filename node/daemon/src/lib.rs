@@ -5,6 +5,7 @@
 //! no record passes through this package, so a release build optimises it less.
 
 mod admin;
+mod aside;
 pub mod authority;
 mod certificates;
 pub mod check;

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_node::limits::{FILES_FOR_NODE, FILES_RESERVED};
-use node_core::cluster::member::limits::{HAND_OVER_MAX, SUCCESSION_MAX};
+use meridian_node::limits::{DRAIN_MAX, FILES_FOR_NODE, FILES_RESERVED};
 
 /// Accepted connections that wait for their worker. At the limit the acceptor waits, and the kernel's queue fills.
 pub(crate) const ACCEPT_QUEUE: usize = 1_024;
@@ -56,12 +55,38 @@ pub(crate) const REPORTS_WAITING: usize = 4_096;
 /// How often a starting process checks whether it is ready, to notify the service manager.
 pub(crate) const SERVICE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a stopping primary may take to hand over. Policy: it stops anyway, and a replica is promoted when the other
-/// nodes notice. This is enough for a hand-over to a connected replica that needs the maximum time for each step.
-pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(3);
+/// How long a stopping primary may take to hand over, most of it while a replica copies its data. Policy: it stops
+/// anyway, and keys that no replica has are lost.
+pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(300);
 
-/// How long a stopping primary waits before it tries to hand over again, if slots are just being moved.
-pub(crate) const LEAVE_PAUSE: Duration = Duration::from_millis(50);
+/// How long it waits for a running script. Policy: it stops without a hand-over.
+pub(crate) const LEAVE_SCRIPT_MAX: Duration = Duration::from_secs(10);
+
+/// How long a replica without a full copy may take to answer it.
+pub(crate) const LEAVE_ASK_MAX: Duration = Duration::from_secs(1);
+
+/// How often in a row no such replica may answer. Policy: the primary does not wait for them.
+pub(crate) const LEAVE_ASKS: usize = 3;
+
+/// How often it tries to hand over to replicas that have a full copy. Policy: it stops, and one of them is promoted
+/// when the other nodes notice.
+pub(crate) const LEAVE_TRIES: usize = 3;
+
+/// How long a node may take to end after that. Policy: the process exits. Scripts that still run keep their stripes
+/// until then, so nothing of them leaves the node.
+pub(crate) const STOP_MAX: Duration = Duration::from_secs(10);
+
+/// Threads that wait for stripes on behalf of the cluster tasks and the admin server. Policy: further work waits.
+pub(crate) const ASIDE_THREADS_MAX: usize = 16;
+
+/// How long a node counts its keys for an introduction. Policy: it gives the last number.
+pub(crate) const CENSUS_MAX: Duration = Duration::from_millis(250);
+
+/// How often a primary that other regions refuse checks whether its next life is due.
+pub(crate) const REJOIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a stopping primary waits before it asks or tries again: longer than the bus rests after a failure.
+pub(crate) const LEAVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// How often that is checked.
 pub(crate) const MARK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -103,11 +128,26 @@ pub(crate) const ATTACH_PATIENCE: Duration = Duration::from_millis(500);
 /// Time without an answer from any node in the cluster map after which a gateway also calls its configured seeds.
 pub(crate) const SEEDS_AFTER: Duration = Duration::from_secs(1);
 
+/// Time for which no node has had the gateway's map, after which the gateway takes an older one.
+pub(crate) const OLDER_MAP_AFTER: Duration = Duration::from_secs(2);
+
 /// How often the certificate files are checked for changes.
 pub(crate) const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(5);
 
 const _: () = assert!((ADMIN_CONNECTIONS_MAX as u64) < FILES_RESERVED && FILES_RESERVED < FILES_FOR_NODE);
 
-const _: () = assert!(2 * HAND_OVER_MAX.as_millis() + SUCCESSION_MAX.as_millis() <= LEAVE_MAX.as_millis());
+const _: () = assert!(DRAIN_MAX.as_millis() + raft::limits::END_MAX.as_millis() < STOP_MAX.as_millis());
 
 const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_core::limits::GATEWAY_SILENCE_MAX.as_millis());
+
+#[cfg(test)]
+mod tests {
+    use super::{LEAVE_MAX, STOP_MAX};
+
+    #[test]
+    fn systemd_waits_for_a_node_that_stops() {
+        let unit = include_str!("../../../config/deploy/package/meridian.service");
+        let seconds = unit.lines().find_map(|line| line.strip_prefix("TimeoutStopSec=")).unwrap();
+        assert!(seconds.parse::<u64>().unwrap() > (LEAVE_MAX + STOP_MAX).as_secs());
+    }
+}

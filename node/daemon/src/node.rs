@@ -1,7 +1,7 @@
 //! A node: how the process is assembled and how it stops.
 //!
 //! # Threads
-//! N workers with the connections of clients, one acceptor, one admin server, one for housekeeping, one gateway with
+//! N workers with the connections of clients, one acceptor, one admin server, two for housekeeping, one gateway with
 //! all links. Each ends when `stopping` is cancelled, and each is joined.
 //!
 //! # Shutdown order
@@ -13,6 +13,8 @@
 //! 4. The workers end, then housekeeping, which persists the mark as long as writes are possible.
 //! 5. The admin server ends last, and responds until then.
 //!
+//! A script that has written is never stopped. If it outlasts `STOP_MAX`, the process exits while it holds its stripes.
+//!
 //! SIGHUP stops nothing: the node reads its configuration again, see `reload`.
 
 use std::{
@@ -23,12 +25,13 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use clock::{Incarnation, Offset, Origin, OsClock, State, Time};
 use config::{Listen, NodeConfig, Report};
 use geo_link::tls::Credentials;
 use meridian_node::{
     cluster::Cluster,
+    limits::FAREWELL,
     links::{self, Links},
     mark::Mark,
     memory,
@@ -50,7 +53,7 @@ use node_core::{
 use tokio::{
     runtime::Builder,
     signal::unix::{Signal, SignalKind, signal},
-    sync::mpsc,
+    sync::{mpsc, oneshot},
     time::{interval, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -60,7 +63,7 @@ use crate::{
     certificates::Certificates,
     cluster::start,
     housekeeping::Housekeeping,
-    limits::{ACCEPT_QUEUE, LEAVE_MAX, SERVICE_CHECK_INTERVAL},
+    limits::{ACCEPT_QUEUE, LEAVE_MAX, SERVICE_CHECK_INTERVAL, STOP_MAX},
     reload::Reloading,
     service::{self, Service},
     state::StateDir,
@@ -73,6 +76,7 @@ pub struct Node {
     acceptor: JoinHandle<()>,
     workers: Vec<JoinHandle<()>>,
     housekeeping: JoinHandle<()>,
+    sweeper: JoinHandle<()>,
     cluster: Option<start::Running>,
     admin: Option<(JoinHandle<()>, CancellationToken)>,
 }
@@ -127,7 +131,7 @@ pub fn run(
         loop {
             tokio::select! {
                 _ = looks.tick(), if !service.is_ready() => {
-                    service.tell(server.readiness(server.clock.now()), !server.cluster.map().is_founded());
+                    service.tell(server.readiness(server.clock.now()), server.cluster.awaits_operator());
                 }
                 _ = reloads.recv() => reloading.reload(load()),
                 () = signals.next() => break,
@@ -143,10 +147,25 @@ pub fn run(
             () = leave(&server) => {}
             () = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
         }
-        node.stop()?;
-        tracing::info!("stopped");
-        Ok(())
+        stop_in_time(node).await
     })
+}
+
+/// Stops a node, unless that takes too long.
+async fn stop_in_time(node: Node) -> anyhow::Result<()> {
+    let patience = if node.server.abandons_scripts.load(Relaxed) { FAREWELL } else { STOP_MAX };
+    let (stopped, has_stopped) = oneshot::channel();
+    let thread = spawn("stop", move || {
+        node.stop();
+        _ = stopped.send(());
+    })?;
+    if timeout(patience, has_stopped).await.is_ok() {
+        join(thread);
+        tracing::info!("stopped");
+    } else {
+        tracing::warn!(after = ?patience, "a script or a thread does not end: the process exits without it");
+    }
+    Ok(())
 }
 
 /// Lets the node hand over before it stops, if that is possible within the time limit.
@@ -227,7 +246,8 @@ impl Node {
         let credentials = meridian_node::credentials::of_node(&server.config)?;
         let certificates =
             certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
-        let housekeeping = Housekeeping::new(server.clone(), dir, certificates);
+        let (housekeeping, sweeper) = Housekeeping::new(server.clone(), dir, certificates);
+        let sweeper = spawn("sweeper", move || sweeper.run())?;
         let housekeeping = spawn("housekeeping", move || housekeeping.run())?;
         server.mark.kept_by(housekeeping.thread().clone());
         let (queues, workers) = start_workers(&server, workers)?;
@@ -253,7 +273,7 @@ impl Node {
             ?addresses,
             "node is up"
         );
-        Ok(Self { server, addresses, acceptor, workers, housekeeping, cluster, admin })
+        Ok(Self { server, addresses, acceptor, workers, housekeeping, sweeper, cluster, admin })
     }
 
     /// Returns the addresses on which the node listens.
@@ -262,14 +282,14 @@ impl Node {
     }
 
     /// Stops the node in the order that the module documentation describes, and waits for the end.
-    ///
-    /// # Errors
-    /// If the node has to stop because a peer has seen a younger life of this region.
-    pub fn stop(self) -> anyhow::Result<()> {
+    pub fn stop(self) {
         self.server.stopping.cancel();
         join(self.acceptor);
-        self.server.links.stop();
         self.server.clients.close_all();
+        // It might start the links again.
+        self.sweeper.thread().unpark();
+        join(self.sweeper);
+        self.server.links.stop();
         self.workers.into_iter().for_each(join);
         if let Some(cluster) = self.cluster {
             cluster.join();
@@ -279,13 +299,6 @@ impl Node {
         if let Some((admin, end)) = self.admin {
             end.cancel();
             join(admin);
-        }
-        match self.server.links.superseded_by() {
-            None => Ok(()),
-            Some(by) => bail!(
-                "a peer knows a younger life of this region, {by}: the state directory was lost or restored, or \
-                 another process runs as this region; restart this node, and it continues as a new life"
-            ),
         }
     }
 }

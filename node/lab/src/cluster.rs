@@ -124,7 +124,9 @@ async fn what_is_missing(node: &NodePlan, role: Option<Role>) -> Option<&'static
     if lacks("CLUSTER INFO", "cluster_state:ok").await {
         return Some("does not serve its slots yet");
     }
-    if role == Some(Role::Replica) && lacks("INFO replication", "master_link_status:up").await {
+    // A node that has just started may have shown an old map.
+    let is_replica = role == Some(Role::Replica) || lacks("INFO replication", "role:master").await;
+    if is_replica && lacks("INFO replication", "master_link_status:up").await {
         return Some("does not follow its primary yet");
     }
     None

@@ -277,6 +277,11 @@ impl ControlPlane {
         self.raft.server_metrics().borrow().membership_config.nodes().next().is_some()
     }
 
+    /// Returns whether this node has ever been in a group. Unlike the map, that is known from the start.
+    pub fn has_log(&self) -> bool {
+        self.promises.last_entry().is_some()
+    }
+
     /// Records the current bus address of a node. After a node has moved, this node may be the only one that knows.
     pub fn hear_of(&self, node: NodeId, bus: String) {
         self.network.addresses.hear(node, bus);

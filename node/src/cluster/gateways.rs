@@ -112,7 +112,7 @@ impl Gateways {
         Self { node, bus, clock, known: Mutex::new(Known::new(node, region)) }
     }
 
-    /// Registers a gateway, and answers with the map if the gateway's map is older.
+    /// Registers a gateway, and answers with the map if the gateway's map is of another epoch.
     pub fn attach(&self, Attach { gateway, epoch }: Attach, map: &ClusterMap) -> Response {
         let (name, leaves) = (gateway.name.clone(), gateway.leaves);
         match self.known().handle_attach(self.now(), gateway) {
@@ -122,8 +122,8 @@ impl Gateways {
                     (true, true) => tracing::info!(gateway = name, "a gateway has left"),
                     (false, _) => {}
                 }
-                let is_newer = map.is_founded() && map.epoch() > epoch;
-                Response::Attached(is_newer.then(|| Box::new(map.clone())))
+                let differs = map.is_founded() && map.epoch() != epoch;
+                Response::Attached(differs.then(|| Box::new(map.clone())))
             }
             Err(refused) => {
                 tracing::debug!(gateway = name, %refused, "a gateway is refused");

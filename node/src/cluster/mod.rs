@@ -26,7 +26,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use bus::{Channel, Version};
-use clock::{Incarnation, RegionId, Time};
+use clock::{RegionId, Time};
 use config::Secret;
 use node_core::{
     cluster::{
@@ -69,8 +69,8 @@ pub struct Cluster {
     /// Offsets of the other nodes' clocks from this node's clock, in seconds.
     clock_offsets: Mutex<Vec<(NodeId, f64)>>,
     observations: observed::Observations,
-    /// The latest life of this region that other regions know and that this cluster may not know.
-    superseded_by: watch::Sender<Option<Incarnation>>,
+    /// Whether this node cannot join a cluster without an operator.
+    awaits_operator: AtomicBool,
     /// The running parts, set once they have started.
     running: OnceLock<Running>,
     /// Numbers of messages sent to and received from other nodes, for CLUSTER INFO.
@@ -131,7 +131,7 @@ impl Cluster {
             outvoted: AtomicBool::new(false),
             clock_offsets: Mutex::default(),
             observations: observed::Observations::default(),
-            superseded_by: watch::Sender::new(None),
+            awaits_operator: AtomicBool::new(false),
             running: OnceLock::new(),
             messages: Default::default(),
             jumped: watch::Sender::new(Duration::ZERO),
@@ -260,7 +260,7 @@ impl Cluster {
             Some(Role::Primary) if !self.has_enough_replicas() => {
                 Err("fewer replicas follow this primary than min_replicas_to_write asks for, so it takes no writes")
             }
-            Some(Role::Replica) if self.lacks_data() => Err("this replica does not have its primary's data yet"),
+            Some(Role::Replica) if !self.has_copy() => Err("this replica does not have its primary's data yet"),
             Some(_) => Ok(()),
         }
     }
@@ -305,8 +305,13 @@ impl Cluster {
     /// Returns whether this node is a replica that is still loading its data.
     #[inline]
     pub(crate) fn lacks_data(&self) -> bool {
-        let lacks = || self.running.get().is_some_and(|running| !running.replication.progress.holds());
-        self.is_replica() && lacks()
+        self.is_replica() && !self.has_copy()
+    }
+
+    /// Returns whether the store has had a full copy of its shard, if this node replicates at all.
+    #[inline]
+    pub(crate) fn has_copy(&self) -> bool {
+        self.running.get().is_none_or(|running| running.replication.progress.holds())
     }
 
     /// Adds to the numbers of messages sent to and received from other nodes.
@@ -326,14 +331,15 @@ impl Cluster {
         self.messages[1].load(Relaxed)
     }
 
-    /// Records a life of this region that another region knows, and that may supersede the current one.
-    pub(crate) fn note_superseded(&self, by: Incarnation) {
-        self.superseded_by.send_replace(Some(by));
+    /// Records that this node cannot join a cluster without an operator.
+    pub fn note_awaits_operator(&self) {
+        self.awaits_operator.store(true, Relaxed);
     }
 
-    /// Subscribes to the lives recorded by `note_superseded`.
-    pub fn watch_superseded(&self) -> watch::Receiver<Option<Incarnation>> {
-        self.superseded_by.subscribe()
+    /// Returns whether this node is in no cluster, and stays so until an operator adds it. A node that has not read its
+    /// map yet may be in one.
+    pub fn awaits_operator(&self) -> bool {
+        self.awaits_operator.load(Relaxed) && self.map().node(self.me).is_none()
     }
 
     /// Records that the system's wall clock jumped ahead.

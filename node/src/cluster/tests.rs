@@ -83,3 +83,20 @@ fn observations_of_a_node_are_kept_while_it_is_in_the_map() {
     assert!(cluster.observed(node(1, 0)).suspected);
     assert!(!cluster.observed(node(5, 0)).suspected);
 }
+
+#[test]
+fn node_that_a_peer_refuses_is_not_ready_until_its_next_life() {
+    let worker = crate::server::testing::lone_worker();
+    let (server, now) = (&worker.server, worker.server.clock.now());
+    server.ready.store(true, std::sync::atomic::Ordering::Relaxed);
+    let other = node_core::cluster::Peer::new("eu-west", clock::RegionId::new(2).unwrap(), Vec::new());
+    server.regions.configure(vec![other]);
+    assert!(server.readiness(now).unwrap_err().contains("waits for the data of the other regions"));
+    server.links.follow_refill(server, now);
+    assert_eq!(server.readiness(now), Ok(()));
+    let own = server.store.origin();
+    server.links.rejoin().handle_refusal(now.monotonic, own.incarnation(), own.incarnation());
+    assert!(server.readiness(now).unwrap_err().starts_with("writes do not leave this region"));
+    server.store.outlive(clock::Origin::new(own.region(), own.incarnation().next()));
+    assert_eq!(server.readiness(now), Ok(()));
+}

@@ -1,6 +1,6 @@
 //! TIME, LOLWUT, SHUTDOWN, DEBUG: commands about the whole server.
 
-use std::{thread, time::Duration};
+use std::{sync::atomic::Ordering::Relaxed, thread, time::Duration};
 
 use node_core::number;
 
@@ -57,7 +57,8 @@ pub(super) fn lolwut(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. Stops the node like a signal. Nothing is ever saved.
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. Stops the node like a signal. Nothing is ever saved. With
+/// an option it does not wait for a long script.
 pub(super) fn shutdown(call: Context<'_, '_, '_>) -> Done {
     let mut aborts = false;
     for word in call.args.from(1).iter() {
@@ -73,7 +74,13 @@ pub(super) fn shutdown(call: Context<'_, '_, '_>) -> Done {
     }
     tracing::info!(client = call.session.client.id, "a client requested a shutdown");
     call.session.closing = true;
-    call.server().ending.cancel();
+    let server = call.server();
+    if call.args.len() > 1 && server.scripts.is_any_long() {
+        let has_written = server.scripts.long().iter().any(|run| run.has_written.load(Relaxed));
+        server.abandons_scripts.store(has_written, Relaxed);
+        server.stopping.cancel();
+    }
+    server.ending.cancel();
     Ok(())
 }
 
@@ -96,7 +103,7 @@ pub(super) fn debug_set_active_expire(call: Context<'_, '_, '_>) -> Done {
         return Err(NO_DEBUG);
     }
     let on = !is(&call.args[2], "0");
-    call.server().parameters.active_expire.store(on, std::sync::atomic::Ordering::Relaxed);
+    call.server().parameters.active_expire.store(on, Relaxed);
     call.reply.ok();
     Ok(())
 }

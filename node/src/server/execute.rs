@@ -36,6 +36,7 @@ use super::{
 };
 use crate::{
     command::{self, Context, Failure, Waiting},
+    limits::SCRIPT_LONG,
     pause::Paused,
     scripts::Obstacle,
     slowlog,
@@ -69,7 +70,7 @@ pub(crate) enum Flow {
     Forward,
 }
 
-/// One turn of a connection. The clocks are read once, at its start.
+/// One turn of a connection. The clocks are read at its start, and after a long call.
 pub(crate) struct Turn<'w> {
     now: Now,
     routed: Routed<'w>,
@@ -204,8 +205,19 @@ impl Worker {
             if failed || nanos >= turn.note_from_nanos {
                 self.note(session, command, args, nanos, failed.then(|| &output[start..]), turn);
             }
+            if nanos >= SCRIPT_LONG.as_nanos() as u64 {
+                self.catch_up(session, turn);
+            }
         }
         Flow::Next
+    }
+
+    /// Reads the clocks again after a long call. Otherwise the rest of a pipeline would set expiries in the past.
+    #[cold]
+    fn catch_up(&self, session: &Session, turn: &mut Turn<'_>) {
+        turn.now = self.server.clock.now();
+        turn.covered = self.server.mark.covers(turn.now.wall);
+        session.client.note_active(turn.now.monotonic);
     }
 
     /// Records a call that was slow, or failed with this reply.
@@ -280,6 +292,7 @@ impl Worker {
             return Admission::No(Failure::text("OOM command not allowed when used memory > 'maxmemory'."));
         }
         if is(Flags::NO_MANDATORY_KEYS) {
+            routed.share_with_scripts(self);
             session.refusal = if routed.is_replica() {
                 Some(Failure::text("READONLY You can't write against a read only replica."))
             } else {

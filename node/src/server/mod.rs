@@ -31,7 +31,10 @@ use std::{
 
 use clock::{Now, OsClock};
 use config::{NodeConfig, Secret};
-use node_core::{store::Store, turns::Turns};
+use node_core::{
+    store::Store,
+    turns::{PendingTurns, Turns},
+};
 use tokio::{
     task::yield_now,
     time::{sleep, timeout},
@@ -120,6 +123,8 @@ pub struct Server {
     pub(crate) has_ring: AtomicBool,
     /// Whether the next round of housekeeping checks the certificates.
     pub renew_certificates: AtomicBool,
+    /// Whether the process ends without waiting for scripts that have written.
+    pub abandons_scripts: AtomicBool,
     /// Cancelled when the node is asked to stop. It hands over to a replica first.
     pub ending: CancellationToken,
     /// Cancelled when the node stops.
@@ -178,6 +183,7 @@ impl Server {
             ready: AtomicBool::new(false),
             has_ring: AtomicBool::new(false),
             renew_certificates: AtomicBool::new(false),
+            abandons_scripts: AtomicBool::new(false),
             ending: CancellationToken::new(),
             stopping: CancellationToken::new(),
             config,
@@ -190,6 +196,11 @@ impl Server {
             regions,
             address,
         }
+    }
+
+    /// Returns the turns that are under way.
+    pub fn pending_turns(&self) -> PendingTurns<'_> {
+        self.turns.passing()
     }
 
     /// Waits until every turn that may still rely on the cluster state from before this call has ended.
@@ -243,7 +254,8 @@ impl Server {
         if let Some(failure) = self.mark.failure().filter(|_| !self.mark.covers(now.wall)) {
             return Err(format!("the state directory cannot be written: {}", failure.reason));
         }
-        self.cluster.readiness(now.monotonic).map_err(str::to_owned)
+        self.cluster.readiness(now.monotonic)?;
+        self.links.readiness(self, now.monotonic)
     }
 }
 

@@ -134,6 +134,14 @@ impl<'w> Routed<'w> {
         self.decide(keys, access).is_ok()
     }
 
+    /// Makes the scripts of this turn use its routing.
+    pub(super) fn share_with_scripts(&self, worker: &Worker) {
+        let mut shared = worker.script_routing.borrow_mut();
+        if !Arc::ptr_eq(&shared, &self.routing) {
+            *shared = Arc::clone(&self.routing);
+        }
+    }
+
     /// Returns the cluster map that the turn uses, or a later one.
     pub(super) fn map(&self) -> Arc<ClusterMap> {
         self.cluster.map()

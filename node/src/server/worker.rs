@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use node_core::{resp::Pipeline, store::Address};
+use node_core::{cluster::Routing, resp::Pipeline, store::Address};
 use tokio::{
     net::TcpStream,
     runtime::{Builder, LocalOptions},
@@ -60,6 +60,8 @@ pub struct Worker {
     pub(super) upstreams: Upstreams,
     /// The interpreter of scripts.
     pub(crate) scripts: RefCell<Runtime>,
+    /// The routing of the latest turn with a script. It holds for the whole script, whatever changes meanwhile.
+    pub(crate) script_routing: RefCell<Arc<Routing>>,
 }
 
 impl Worker {
@@ -77,6 +79,7 @@ impl Worker {
         let ticks = quanta::Clock::new();
         Self {
             stats: server.stats.of_worker(index),
+            script_routing: RefCell::new(Arc::clone(&server.cluster.routing())),
             server,
             index,
             input: RefCell::new(vec![0; READ_BYTES].into()),

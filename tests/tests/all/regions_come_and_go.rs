@@ -6,30 +6,23 @@
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    Lab, Region, delete, entries, note, of_one_node, operate_regions, set, until, until_gone, until_same_entries,
-    verify, with_lab,
+    Lab, Region, delete, entries, note, of_one_node, operate_regions, set, until, until_same_entries, verify, with_lab,
 };
 
 const KEYS: usize = 200;
 
 #[test]
 fn region_of_one_node_is_removed_and_returns_with_a_new_life() {
-    with_lab(&of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab| {
-        leaves_and_returns(lab, |region| {
-            // The node learns that its life has ended, and exits. A process manager would restart it.
-            until_gone(region.pid)?;
-            region.restart()
-        })
-    });
+    with_lab(&of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab| leaves_and_returns(lab));
 }
 
 #[test]
 fn clustered_region_is_removed_and_returns_with_a_new_life_of_each_shard() {
     let regions = ["--regions=us-east,eu-west,ap-south", "--primaries=2", "--replicas=0", "--gateways=1"];
-    with_lab(&regions, |lab| leaves_and_returns(lab, |_| Ok(())));
+    with_lab(&regions, |lab| leaves_and_returns(lab));
 }
 
-fn leaves_and_returns(lab: &mut Lab, renew: impl Fn(&mut Region) -> Result<()>) -> Result<()> {
+fn leaves_and_returns(lab: &Lab) -> Result<()> {
     let name = |word: &str| (0..KEYS).map(|number| format!("{word}-{number}")).collect::<Vec<_>>();
     let (kept, deleted, away, meanwhile) = (name("kept"), name("deleted"), name("away"), name("meanwhile"));
     write(&lab.regions[0], kept.iter().chain(&deleted))?;
@@ -59,7 +52,6 @@ fn leaves_and_returns(lab: &mut Lab, renew: impl Fn(&mut Region) -> Result<()>) 
     }
     let id = lab.regions[2].id.to_string();
     note(&operate_regions(&lab.regions[..2], &["add", "ap-south", "--id", &id, "--yes"])?);
-    renew(&mut lab.regions[2])?;
     let all = [&kept[..], &deleted[..], &away[..], &meanwhile[..]].concat();
     for region in &lab.regions {
         region.nodes.iter().try_for_each(|node| node.until_linked())?;

@@ -70,27 +70,3 @@ fn deleted_key_stays_deleted_if_its_tombstone_was_forgotten_early() {
         us.until_result(&["GET", &keys[0]], &Some("again".to_owned()))
     });
 }
-
-#[test]
-fn region_with_a_lost_disk_exits_once_and_restarts_with_a_new_life() {
-    with_lab(&of_one_node(&["--wan=none"]), |lab| {
-        let keys: Vec<_> = (0..KEYS).map(|index| format!("key:{index}")).collect();
-        set(lab.region("ap-south"), keys.iter().map(|key| (key, "from a former life")))?;
-        lab.until_settled("before")?;
-        lab.regions[2].kill()?;
-        lab.regions[2].forget_state()?;
-        // The region believes that this is its first life, but the others know better. If it continued, they would take
-        // its lost writes for writes that it has seen.
-        lab.regions[2].launch()?;
-        let ended = lab.regions[2].until_ended()?;
-        ensure!(ended.code() == Some(1), "ap-south ended with {ended}");
-        lab.regions[2].restart()?;
-        let ap = lab.region("ap-south");
-        until("ap-south is complete", || Ok(ap.status()?.complete.then_some(())))?;
-        let entries = until_same_entries(&lab.regions, &keys)?;
-        let lost = entries.iter().filter(|entry| entry.value.is_none()).count();
-        ensure!(lost == 0, "{lost} keys of its former life were not refilled");
-        ap.run::<()>(&["SET", &keys[0], "from a new life"])?;
-        lab.region("us-east").until_result(&["GET", &keys[0]], &Some("from a new life".to_owned()))
-    });
-}

@@ -43,7 +43,11 @@ pub(crate) fn announce(
         let youngest = matrix.youngest(region).filter(|youngest| youngest.is_after(origin.incarnation()));
         return Err(Refusal::Superseded(youngest.map_or(origin, |youngest| Origin::new(region, youngest))));
     }
-    if claim.slots.is_empty() || matrix.announce(origin, birth, claim) {
+    // A lone node has no map. If it replaces a cluster, their lives decide.
+    let is_new_and_lone =
+        claim.epoch == 0 && matrix.youngest(region).is_some_and(|last| origin.incarnation().is_after(last));
+    let epoch = if is_new_and_lone { matrix.latest_epoch(region) } else { claim.epoch };
+    if claim.slots.is_empty() || matrix.announce(origin, birth, &Claim { epoch, slots: claim.slots.clone() }) {
         return Ok(());
     }
     let younger = matrix.speakers(region).find(|(_, slots)| claim.slots.iter().any(|slot| slots.contains(slot)));
@@ -167,7 +171,7 @@ mod tests {
     use clock::{Incarnation, Origin, RegionId, Time};
     use node_core::store::{Claim, Matrix};
 
-    use super::{Admission, LinkId, announce};
+    use super::{Admission, LinkId, announce, answered};
     use crate::{
         limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION},
         stream::{Hello, Refusal},
@@ -213,6 +217,18 @@ mod tests {
         let fourth = admission.admit(&mut matrix, peer, &hello(4, 40, 1)).unwrap();
         assert!(is_current(&admission, fourth) && !is_current(&admission, third));
         assert_eq!(admission.admit(&mut matrix, peer, &hello(3, 30, 9)), Err(Refusal::Superseded(origin(2, 4))));
+    }
+
+    #[test]
+    fn lone_node_replaces_a_cluster_in_a_younger_life() {
+        let (region, time) = (origin(2, 0).region(), Time::from_ntp64);
+        let mut matrix = Matrix::new(origin(1, 0), Time::ZERO, [region]);
+        announce(&mut matrix, region, origin(2, 3), time(10), &Claim { epoch: 9, ..Claim::all() }).unwrap();
+        assert_eq!(answered(&mut matrix, region, origin(2, 0), time(20)), Err(Refusal::Superseded(origin(2, 3))));
+        for life in [4, 4, 5] {
+            assert_eq!(answered(&mut matrix, region, origin(2, life), time(20)), Ok(()));
+            assert_eq!(matrix.speakers(region).map(|(origin, _)| origin).collect::<Vec<_>>(), [origin(2, life)]);
+        }
     }
 
     #[test]

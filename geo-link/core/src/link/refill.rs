@@ -68,7 +68,7 @@ impl Wish {
     /// Returns the message for the sender: this wish, with what the store has seen so far.
     pub(crate) fn want(self, store: &Store, now: Now) -> Want {
         match self {
-            Self::Clone => Want::Clone(store.seen_table(now)),
+            Self::Clone => Want::Clone(store.seen_table_of_others(now)),
             Self::Resume => Want::Resume(store.seen_table(now)),
             Self::Later => Want::Later,
         }

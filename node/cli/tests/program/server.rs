@@ -66,7 +66,7 @@ impl Server {
     }
 
     pub(crate) fn stop(mut self) {
-        self.node.take().unwrap().stop().unwrap();
+        self.node.take().unwrap().stop();
     }
 
     /// Requests a path of the admin server. Returns the status code and the body.

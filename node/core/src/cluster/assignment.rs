@@ -79,6 +79,8 @@ pub struct Life {
     pub birth: Time,
     /// Whether the life begins by restamping records with stamps later than its birth.
     pub is_restamped: bool,
+    /// The epoch at which the shard last began a life because other regions refused it.
+    pub outlived: Epoch,
 }
 
 /// Where the clock of a new primary begins.
@@ -105,7 +107,7 @@ impl Assignment {
     pub fn of(map: &ClusterMap, me: NodeId, run: Run, max_drift: Duration) -> Self {
         let Some((id, shard)) = map.shard_of(me) else { return Self::Idle };
         let Some(origin) = map.origin(id) else { return Self::Idle };
-        let life = Life { origin, birth: shard.birth, is_restamped: shard.is_restamped };
+        let life = Life { origin, birth: shard.birth, is_restamped: shard.is_restamped, outlived: shard.outlived };
         let bus = |node: NodeId| map.node(node).map(|node| Arc::from(node.addresses.bus()));
         if shard.primary != me {
             let primary = shard.primary;

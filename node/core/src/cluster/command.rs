@@ -122,7 +122,8 @@ pub enum MapCommand {
     SetRegion(RegionChange),
     /// Gives a shard a younger life than the one that other regions know. That one is not of this cluster: it belongs
     /// to a cluster that was founded earlier under the same region number, or it ended when the region was removed.
-    /// Refused if the shard's life is already younger.
+    /// Refused if the shard's life is already younger. Also raises the [epoch of
+    /// claims](super::ClusterMap::claim_epoch).
     Outlive {
         /// The shard.
         shard: ShardId,
@@ -130,6 +131,9 @@ pub enum MapCommand {
         incarnation: Incarnation,
         /// The life that other regions know.
         last: Incarnation,
+        /// The time of the command. Versions up to 0.2.0 neither write nor read it.
+        #[serde(default)]
+        at: Time,
     },
     /// Gives a shard a younger life that begins by restamping records from the future. Refused while slots of the shard
     /// move.

@@ -87,7 +87,7 @@ pub enum Response {
     Done,
     /// The leader's answer to a report.
     Standing(ReportReply),
-    /// The gateway is attached. Has the map if the gateway's is older.
+    /// The gateway is attached. Has the map if the gateway's is of another epoch.
     Attached(Option<Box<ClusterMap>>),
     /// The result of giving slots.
     Given(OfferReply),

@@ -48,6 +48,9 @@ pub struct ClusterMap {
     /// What the cluster has agreed on about other regions.
     #[serde(default)]
     regions: Regions,
+    /// How far the [epoch of claims](Self::claim_epoch) is ahead of `epoch`.
+    #[serde(default)]
+    claim_lead: u64,
 }
 
 /// A node.
@@ -147,6 +150,9 @@ pub struct Shard {
     /// its replicas drop them.
     #[serde(default)]
     pub is_restamped: bool,
+    /// The epoch at which the shard last began a life because other regions refused it; zero if it never did.
+    #[serde(default)]
+    pub outlived: Epoch,
 }
 
 /// The state of a slot that is moving to another shard.
@@ -177,6 +183,14 @@ impl ClusterMap {
     /// Returns how often the map has changed; zero before the cluster is founded.
     pub const fn epoch(&self) -> Epoch {
         self.epoch
+    }
+
+    /// Returns the epoch with which primaries claim their slots in other regions, where the greatest epoch wins.
+    ///
+    /// A cluster from old or empty disks has an earlier epoch than its peers remember, and they do not say which. So
+    /// [`MapCommand::Outlive`] moves this one ahead by the time, which grows much faster than any map changes.
+    pub const fn claim_epoch(&self) -> Epoch {
+        Epoch(self.epoch.0.saturating_add(self.claim_lead))
     }
 
     /// Returns whether the cluster has been founded.
@@ -305,7 +319,7 @@ impl ClusterMap {
             MapCommand::StopMove { slots } => self.stop_move(slots),
             MapCommand::SetWeight { shard, weight } => self.set_weight(*shard, *weight),
             MapCommand::SetRegion(change) => self.set_region(change),
-            MapCommand::Outlive { shard, incarnation, last } => self.outlive(*shard, *incarnation, *last),
+            MapCommand::Outlive { shard, incarnation, last, at } => self.outlive(*shard, *incarnation, *last, *at),
             MapCommand::Restamp { shard, incarnation, at } => self.restamp(*shard, *incarnation, *at),
         }?;
         self.epoch = self.epoch.next();
@@ -345,7 +359,13 @@ impl ClusterMap {
         Ok(MapEvent::Regions)
     }
 
-    fn outlive(&mut self, id: ShardId, incarnation: Incarnation, last: Incarnation) -> Result<MapEvent, Refused> {
+    fn outlive(
+        &mut self,
+        id: ShardId,
+        incarnation: Incarnation,
+        last: Incarnation,
+        at: Time,
+    ) -> Result<MapEvent, Refused> {
         let is_ours = |(other, shard): (ShardId, &Shard)| other != id && shard.incarnation == last;
         let shard = self.shards.get(&id).ok_or(Refused::UnknownShard(id))?;
         if shard.incarnation != incarnation || incarnation.is_after(last) || self.shards().any(is_ours) {
@@ -356,7 +376,9 @@ impl ClusterMap {
         }
         let incarnation = self.take_incarnation();
         // The primary stays the same, and so does everything that began with its promotion.
-        self.shards.get_mut(&id).ok_or(Refused::UnknownShard(id))?.incarnation = incarnation;
+        let shard = self.shards.get_mut(&id).ok_or(Refused::UnknownShard(id))?;
+        (shard.incarnation, shard.outlived) = (incarnation, self.epoch.next());
+        self.claim_lead = self.claim_lead.max(at.unix_ms().saturating_mul(CLAIM_EPOCHS_PER_MS));
         Ok(MapEvent::Outlived(id))
     }
 
@@ -535,9 +557,9 @@ impl ClusterMap {
         self.new_node(primary, id)?;
         self.next_shard = next_shard;
         let (incarnation, since) = (self.take_incarnation(), self.epoch.next());
-        let (run, has_all) = (primary.run, false);
+        let (run, has_all, outlived) = (primary.run, false, Epoch::default());
         let (primary, birth, is_restamped) = (primary.id, at, false);
-        let shard = Shard { label, primary, run, incarnation, birth, since, has_all, weight, is_restamped };
+        let shard = Shard { label, primary, run, incarnation, birth, since, has_all, weight, is_restamped, outlived };
         self.shards.insert(id, shard);
         Ok(id)
     }
@@ -565,6 +587,9 @@ impl ClusterMap {
         }
     }
 }
+
+/// More changes than a map can have in a millisecond.
+const CLAIM_EPOCHS_PER_MS: u64 = 1_000;
 
 // Otherwise a promotion might find no free incarnation.
 const _: () = assert!(NODES_MAX < Incarnation::COUNT as usize);

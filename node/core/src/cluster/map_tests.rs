@@ -71,7 +71,7 @@ fn prepare(numbers: impl IntoIterator<Item = u16>, since: u64) -> MapCommand {
 
 fn outlive(shard: u16, incarnation: u16, last: u16) -> MapCommand {
     let [incarnation, last] = [incarnation, last].map(Incarnation::new);
-    MapCommand::Outlive { shard: ShardId(shard), incarnation, last }
+    MapCommand::Outlive { shard: ShardId(shard), incarnation, last, at: Time::ZERO }
 }
 
 const fn moved(prepared: Epoch) -> MapCommand {

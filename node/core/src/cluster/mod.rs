@@ -35,7 +35,7 @@
 //!
 //! # Other regions
 //! The cluster also agrees on the set of other regions ([`Regions`]), since gateways and primaries must have the same
-//! one.
+//! one. A region that they refuse, because it has forgotten some of its lives, [rejoins](Rejoin) by itself.
 //!
 //! # Libraries of functions
 //! Every node keeps the [`Libraries`] of the region. They need no leader, since any two sets can be merged.
@@ -68,7 +68,9 @@ mod orders;
 mod owners;
 pub mod placement;
 mod progress;
+mod refilling;
 mod regions;
+mod rejoin;
 mod routing;
 mod tenure;
 mod transfers;
@@ -87,7 +89,9 @@ pub use member::{Member, MemberOptions, NodeState};
 pub use opening::{InboundStream, Opening, Purpose};
 pub use orders::{LinkOrders, Paused};
 pub use progress::Progress;
+pub use refilling::{Refilling, RefillingOptions, Traffic};
 pub use regions::{Peer, RegionChange, RegionRefused, Regions};
+pub use rejoin::Rejoin;
 pub use routing::{Access, CrossSlot, Route, Routing, common_slot};
 pub use tenure::{Holding, Tenure};
 pub use transfers::{Following, MayNotGive, Offer, OfferReply, SlotOverride, Transfers};

@@ -6,9 +6,9 @@
 //! Until a replica has received a full copy, it claims to hold nothing, or only the data that it had as a primary. And
 //! a replica is not fed until it has returned the records that its primary is missing.
 
-use clock::{Incarnation, Now, Origin};
+use clock::{Incarnation, Now, Origin, Time};
 
-use super::Held;
+use super::{Epoch, Held};
 use crate::{slot::SlotSet, store::Store};
 
 /// The progress of a node; see the module documentation.
@@ -16,6 +16,9 @@ use crate::{slot::SlotSet, store::Store};
 pub struct Progress {
     serves: Option<Incarnation>,
     holds: Option<Incarnation>,
+    /// The time up to which the store has all writes of that incarnation.
+    until: Time,
+    outlived: Epoch,
     has_returned: bool,
     is_outdated: bool,
     unsure: SlotSet,
@@ -31,6 +34,11 @@ impl Progress {
     /// copy.
     pub const fn holding(&self) -> Option<Incarnation> {
         self.holds
+    }
+
+    /// Returns how much data the node holds, without a look at the store: a script may hold its stripes for long.
+    pub fn held(&self) -> Option<Held> {
+        self.holds.map(|incarnation| Held { incarnation, until: self.until })
     }
 
     /// Returns whether the primary may feed this node: whether the node has returned the records that its primary is
@@ -57,7 +65,7 @@ impl Progress {
 
     /// Records that the store stamps under this incarnation.
     pub const fn serves(&mut self, incarnation: Incarnation) {
-        (self.serves, self.holds) = (Some(incarnation), Some(incarnation));
+        (self.serves, self.holds, self.until) = (Some(incarnation), Some(incarnation), Time::MAX);
     }
 
     /// Records that a replica begins to follow. Its store stamped as `former` before.
@@ -83,7 +91,22 @@ impl Progress {
     /// Records that a replica has everything that its primary had when it connected.
     pub fn record_full_copy(&mut self, of: Incarnation) {
         self.unsure = SlotSet::new();
+        if self.holds != Some(of) {
+            self.until = Time::ZERO;
+        }
         (self.holds, self.is_outdated) = (Some(of), false);
+    }
+
+    /// Records that a replica has applied a watermark of its primary.
+    pub fn record_watermark(&mut self, of: Incarnation, time: Time) {
+        if self.holds == Some(of) {
+            self.until = self.until.max(time);
+        }
+    }
+
+    /// Records when the shard last began a life because other regions refused it. Returns whether that is news.
+    pub(super) fn record_outlived(&mut self, at: Epoch) -> bool {
+        std::mem::replace(&mut self.outlived, at) != at
     }
 }
 
@@ -102,6 +125,23 @@ mod tests {
 
     const FORMER: Incarnation = Incarnation::new(4);
     const NEXT: Incarnation = Incarnation::new(7);
+
+    #[test]
+    fn replica_holds_what_it_has_acknowledged_and_a_former_primary_everything() {
+        let (first, second, time) = (Incarnation::new(1), Incarnation::new(2), clock::Time::from_ntp64);
+        let held = |progress: &Progress| progress.held().map(|held| (held.incarnation, held.until));
+        let mut progress = Progress::default();
+        progress.record_watermark(first, time(5));
+        assert_eq!(held(&progress), None);
+        progress.serves(first);
+        progress.follows(first);
+        progress.record_watermark(second, time(5));
+        assert_eq!(held(&progress), Some((first, clock::Time::MAX)));
+        progress.record_full_copy(second);
+        progress.record_watermark(second, time(7));
+        progress.record_full_copy(second);
+        assert_eq!(held(&progress), Some((second, time(7))));
+    }
 
     #[test]
     fn replica_holds_nothing_before_its_first_full_copy() {

@@ -295,6 +295,11 @@ impl Matrix {
         speakers.map(|(origin, speaker)| (*origin, &*speaker.slots))
     }
 
+    /// Returns the greatest epoch with which a speaker of a region claims slots.
+    pub fn latest_epoch(&self, region: RegionId) -> u64 {
+        self.regions.get(&region).into_iter().flatten().map(|(_, speaker)| speaker.claim.epoch).max().unwrap_or(0)
+    }
+
     /// Returns the speaker for a slot of a region, if it is known.
     pub fn speaker(&self, region: RegionId, slot: Slot) -> Option<Origin> {
         self.speakers(region).find(|(_, slots)| slots.contains(slot)).map(|(origin, _)| origin)

@@ -23,6 +23,7 @@ mod compress;
 mod conflicts;
 mod cpu;
 mod digest;
+mod disown;
 mod doubt;
 mod entry;
 mod evict;

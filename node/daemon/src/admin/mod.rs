@@ -7,9 +7,9 @@
 //! | `GET /health/ready` | 200 while the process does its work; else 503 |
 //! | `GET /status` | JSON |
 //!
-//! A node is ready while it serves clients, even if the region is still being refilled. It is not ready while something
-//! keeps it from taking writes that it should take: its disk, its clock, or a cluster that it does not belong to or
-//! cannot reach. The response then gives the reason.
+//! A node is ready once it has its data. It is not ready while something keeps it from taking writes that it should
+//! take (its disk, its clock, or a cluster that it does not belong to or cannot reach), or while another region refuses
+//! them. The response then gives the reason. Health never waits for a stripe.
 //!
 //! The admin server starts before everything else and ends last, so that starts and stops can be observed. Nodes and
 //! gateways share it and differ in what they report ([`Subject`]).
@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::listener::AdminListener;
 pub(crate) use self::metrics::install as install_recorder;
+use crate::aside::aside;
 
 /// A process that the admin server reports on.
 pub(crate) trait Subject: Send + Sync + 'static {
@@ -55,7 +56,7 @@ impl Subject for Server {
 
     fn readiness(&self) -> Result<Value, String> {
         Self::readiness(self, self.clock.now())?;
-        Ok(json!({ "ready": true, "complete": self.links.is_complete() }))
+        Ok(json!({ "ready": true, "complete": self.links.was_complete() }))
     }
 
     fn status(&self) -> impl Serialize {
@@ -106,7 +107,7 @@ fn router<S: Subject>(admin: Admin<S>) -> Router {
 }
 
 async fn metrics<S: Subject>(State(admin): State<Admin<S>>) -> impl IntoResponse {
-    let text = metrics::render(&*admin.subject, &admin.recorder);
+    let text = aside(move || metrics::render(&*admin.subject, &admin.recorder)).await;
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
@@ -118,7 +119,7 @@ async fn ready<S: Subject>(State(admin): State<Admin<S>>) -> impl IntoResponse {
 }
 
 async fn status<S: Subject>(State(admin): State<Admin<S>>) -> impl IntoResponse {
-    Json(admin.subject.status()).into_response()
+    aside(move || Json(admin.subject.status()).into_response()).await
 }
 
 async fn unknown() -> impl IntoResponse {

@@ -6,10 +6,15 @@
 //! `hand_over` has the requests that make a replica the primary, `step_aside` decides when to hand over without a
 //! request, `outside` reports for a node that Raft has left, `finding` finds the other nodes after addresses have
 //! changed, `clocks` compares clocks, and `regions` follows changes of other regions.
+//!
+//! Leases, gossip and Raft share the agent's thread, so it never locks a stripe there: such work runs [`aside`].
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -27,7 +32,7 @@ use meridian_node::{
 };
 use metrics::{counter, histogram};
 use node_core::cluster::{
-    Assignment, Founder, MapCommand, Member, NodeId, NodeState, Report, ReportReply, Start,
+    Assignment, Founder, MapCommand, Member, NodeId, NodeState, Offer, OfferReply, Report, ReportReply, Start,
     control::{Introduction, Request, Response},
     member::{Declined, Effect, News, RequestId, Work, WorkId, limits::CHANGE_MAX},
 };
@@ -40,7 +45,10 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{control_loop::Reported, gossip::Suspects};
-use crate::limits::{FIND_INTERVAL, REPORTS_WAITING};
+use crate::{
+    aside::aside,
+    limits::{CENSUS_MAX, FIND_INTERVAL, REPORTS_WAITING},
+};
 
 /// The parts that a node agent uses.
 pub(crate) struct Parts {
@@ -66,6 +74,8 @@ pub(crate) struct NodeAgent {
     answered: Mutex<Option<Duration>>,
     /// The latest lease that this node, as the leader, has granted to each other node.
     pub(super) granted: watch::Sender<BTreeMap<NodeId, Incarnation>>,
+    /// The number of keys when they were last counted.
+    keys: Arc<AtomicU64>,
     /// Triggers a report at once.
     pub(super) hurry: Notify,
     /// Notified when the member has changed, and may have something else to wait for.
@@ -94,6 +104,7 @@ impl NodeAgent {
             requests: Mutex::default(),
             answered: Mutex::new(None),
             granted: watch::Sender::default(),
+            keys: Arc::default(),
             hurry: Notify::new(),
             changed: Notify::new(),
             followed: Notify::new(),
@@ -121,7 +132,7 @@ impl NodeAgent {
                     Ok(()) => {
                         let map = maps.borrow_and_update().clone();
                         self.call(|member, node| member.handle_map(node, map));
-                        self.follow_regions();
+                        self.follow_regions().await;
                         self.followed.notify_waiters();
                         // Clients that wait for replicas may have waited for the map.
                         self.followers().look_again();
@@ -191,7 +202,8 @@ impl NodeAgent {
         match effect {
             Effect::OwnAtMost(slots) => store.narrow_owned(&slots),
             Effect::Own(slots, epoch) => store.set_owned(slots, epoch.0),
-            Effect::StampAbove(slots) => store.stamp_above_slots(&slots),
+            // Done by `take_slots`.
+            Effect::StampAbove(_) => {}
             other => return Some(other),
         }
         None
@@ -388,7 +400,7 @@ impl NodeAgent {
                 done(self.ask(|member, node, request| member.handle_prepared(node, request, at)).await)
             }
             Request::Give(offer) => {
-                let answer = self.member(|member, node| member.handle_offer(node, &offer));
+                let answer = self.take_slots(&offer).await;
                 tracing::debug!(from = %offer.from, prepared = %offer.prepared, ?answer, "slots were offered");
                 Response::Given(answer)
             }
@@ -396,7 +408,7 @@ impl NodeAgent {
                 let received = self.parts.server.clock.now().wall;
                 Response::Time { received, answered: self.parts.server.clock.now().wall }
             }
-            Request::Introduce => Response::Introduction(self.introduce()),
+            Request::Introduce => Response::Introduction(self.introduce().await),
             Request::Map => Response::Map(Box::new(node_core::cluster::ClusterMap::clone(&self.map()))),
             Request::Change(command) => self.change(command).await,
             Request::FailOver { node } => self.fail_over(node).await,
@@ -409,15 +421,27 @@ impl NodeAgent {
         }
     }
 
-    fn introduce(&self) -> Introduction {
+    /// Answers an offer of slots, after the clocks of their stripes have passed all that they hold.
+    async fn take_slots(&self, offer: &Offer) -> OfferReply {
+        let (slots, store) = (self.map().prepared(offer.prepared), self.parts.server.store.clone());
+        // Without a wait, no map can prepare slots before the member answers.
+        if !slots.is_empty() {
+            aside(move || store.stamp_above_slots(&slots)).await;
+        }
+        self.member(|member, node| member.handle_offer(node, offer))
+    }
+
+    async fn introduce(&self) -> Introduction {
         let Parts { server, founder, .. } = &self.parts;
+        let (store, keys) = (server.store.clone(), self.keys.clone());
+        _ = timeout(CENSUS_MAX, aside(move || keys.store(store.census().values as u64, Relaxed))).await;
         let region = &server.config.region;
         Introduction {
             node: founder.clone(),
             region: region.name.to_string(),
             region_id: region.id.number(),
             is_founded: self.map().is_founded(),
-            keys: server.store.census().values as u64,
+            keys: self.keys.load(Relaxed),
             group: self.parts.plane.group(self.is_led(FIND_INTERVAL)),
             gateways: self.parts.gateways.states(),
         }

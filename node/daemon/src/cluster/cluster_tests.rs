@@ -169,7 +169,7 @@ impl Region {
 
     fn stop(&mut self, id: NodeId) {
         let member = self.members.iter_mut().find(|member| member.id == id).unwrap();
-        member.node.take().unwrap().stop().unwrap();
+        member.node.take().unwrap().stop();
     }
 
     fn start(&mut self, id: NodeId) {

@@ -3,20 +3,23 @@
 //! This file proposes the changes that clients of this node request. Every node reads the agreed changes from the map
 //! by which it routes.
 
-use clock::Incarnation;
 use meridian_node::regions::OperatorRequest;
 use node_core::cluster::{MapCommand, RegionChange, member::limits::CHANGE_MAX};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::agent::NodeAgent;
+use crate::{aside::aside, limits::REJOIN_CHECK_INTERVAL};
 
 impl NodeAgent {
     /// Proposes the changes to other regions that clients request, until `shutdown`. Also begins a new life when other
-    /// regions know a later life of this region, from a former cluster.
+    /// regions refuse the present one.
     pub(crate) async fn change_regions(&self, shutdown: &CancellationToken) {
         let Some(mut wishes) = self.parts.server.regions.take_requests() else { return };
-        let mut superseded = self.parts.cluster.watch_superseded();
+        let server = &self.parts.server;
         loop {
+            let is_refused =
+                server.links.rejoin().refused_by(self.now(), server.store.origin().incarnation()).is_some();
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 wish = wishes.recv() => match wish {
@@ -24,13 +27,8 @@ impl NodeAgent {
                     Some(OperatorRequest::Restamp) => self.restamp().await,
                     None => return,
                 },
-                changed = superseded.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    let last = *superseded.borrow_and_update();
-                    self.outlive(last).await;
-                }
+                () = server.links.refused.notified() => self.rejoin().await,
+                () = sleep(REJOIN_CHECK_INTERVAL), if is_refused => self.rejoin().await,
             }
         }
     }
@@ -57,28 +55,22 @@ impl NodeAgent {
         }
     }
 
-    /// Begins a life after `last`, if this node is a primary whose life is not after `last`. The map refuses this if
-    /// `last` is the life of another shard, or if this node is no longer the primary.
-    async fn outlive(&self, last: Option<Incarnation>) {
-        let map = self.map();
-        let (Some(last), Some((shard, known))) = (last, map.shard_of(self.me())) else { return };
-        if known.primary != self.me() || known.incarnation.is_after(last) {
-            return;
-        }
-        let command = MapCommand::Outlive { shard, incarnation: known.incarnation, last };
+    /// Begins a younger life, if that is [due](node_core::cluster::Rejoin).
+    async fn rejoin(&self) {
+        let server = &self.parts.server;
+        let command = server.links.rejoin().poll_command(server.clock.now(), &self.map(), self.me());
+        let Some(command) = command else { return };
         match self.propose_change(&command, CHANGE_MAX).await {
-            Ok(()) => {
-                tracing::warn!(?last, "other regions know a later life of this region: this shard begins a new life")
-            }
-            Err(error) => tracing::debug!(%error, ?last, "this shard does not begin a new life"),
+            Ok(()) => tracing::warn!("other regions know a later life of this region: this shard begins a new life"),
+            Err(error) => tracing::debug!(%error, "this shard does not begin a new life"),
         }
     }
 
     /// Takes the list of other regions from the map.
-    pub(super) fn follow_regions(&self) {
-        let server = &self.parts.server;
+    pub(super) async fn follow_regions(&self) {
+        let server = self.parts.server.clone();
         if let Some(peers) = server.regions.follow(self.map().regions()) {
-            server.set_peers(&peers);
+            aside(move || server.set_peers(&peers)).await;
         }
     }
 }

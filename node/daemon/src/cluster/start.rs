@@ -170,7 +170,7 @@ async fn assemble(
         maps: plane.map(),
         packets: arrived,
     };
-    let newcomer = Newcomer::new(plane.clone(), bus.clone(), founder.clone(), &server.config, dir);
+    let newcomer = Newcomer::new(cluster.clone(), plane.clone(), bus.clone(), founder.clone(), &server.config, dir);
     let controller = Controller::new(controller_options(config));
     let control_loop = ControlLoop {
         controller,

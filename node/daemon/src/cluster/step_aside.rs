@@ -2,7 +2,8 @@
 //!
 //! # Shutdown
 //! Without a hand-over, writes would pause until the other nodes notice that this node is gone. If there is no replica
-//! to hand over to, or no leader to decide on it, the node ends without a hand-over.
+//! to hand over to, or no leader to decide on it, the node ends without a hand-over. But first it waits for a replica
+//! that runs and has no full copy yet, since the keys would be lost otherwise.
 //!
 //! # Disk failure
 //! A node may not issue stamps above the persisted mark of its clock, or it could issue the same stamps again in a
@@ -16,19 +17,25 @@
 //! leads. That is still sooner than being replaced, which takes a new leader as well, and after that the time of a
 //! lease.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::BTreeMap, mem};
 
+use bus::Channel;
 use clock::Incarnation;
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use meridian_node::{limits::MARK_OVERDUE, ticks::ticks};
 use node_core::cluster::{
     NodeId,
+    control::{Request, Response},
     member::{Declined, limits::SUCCESSION_MAX},
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::NodeAgent;
-use crate::limits::{LEAVE_PAUSE, MARK_CHECK_INTERVAL, STEP_ASIDE_PAUSE};
+use crate::limits::{
+    LEAVE_ASK_MAX, LEAVE_ASKS, LEAVE_MAX, LEAVE_PAUSE, LEAVE_SCRIPT_MAX, LEAVE_TRIES, MARK_CHECK_INTERVAL,
+    STEP_ASIDE_PAUSE,
+};
 
 impl NodeAgent {
     /// Hands over when the mark of the clock cannot be persisted, and when this node is shutting down. Runs until
@@ -73,23 +80,63 @@ impl NodeAgent {
         }
     }
 
-    /// Hands over before this node ends, to the first replica that can take over.
+    /// Hands over before this node ends, to the first replica that can take over. The caller limits the time.
     async fn leave(&self) {
-        if self.serving().is_none() || !self.has_leader() {
-            return;
-        }
-        for heir in self.replicas() {
-            let outcome = loop {
-                match self.hand_over(heir).await {
-                    Err(Declined::Busy) => sleep(LEAVE_PAUSE).await,
-                    outcome => break outcome,
-                }
-            };
-            match outcome {
-                Ok(()) => return self.settle_succession(heir).await,
-                Err(error) => tracing::warn!(%error, %heir, "this replica cannot take over before this node ends"),
+        let (mut tries, mut has_told) = (0, false);
+        while self.is_primary() && tries < LEAVE_TRIES {
+            let heirs = self.replicas();
+            if heirs.is_empty() && !self.has_running_replica().await {
+                return;
             }
+            if timeout(LEAVE_SCRIPT_MAX, self.parts.server.until_turns_passed()).await.is_err() {
+                return tracing::warn!("a script does not end: this node stops without handing over");
+            }
+            if heirs.is_empty() && !mem::replace(&mut has_told, true) {
+                tracing::info!(at_most = ?LEAVE_MAX, "waiting until a replica has a full copy");
+            }
+            tries += usize::from(!heirs.is_empty());
+            for heir in heirs {
+                if !self.has_leader() {
+                    return;
+                }
+                match self.hand_over(heir).await {
+                    Ok(()) => return self.settle_succession(heir).await,
+                    Err(error) => tracing::warn!(%error, %heir, "this replica cannot take over before this node ends"),
+                }
+            }
+            sleep(LEAVE_PAUSE).await;
         }
+    }
+
+    /// Returns whether this process is the primary of its shard, by the map.
+    fn is_primary(&self) -> bool {
+        let own = (self.me(), self.parts.founder.run);
+        self.map().shard_of(self.me()).is_some_and(|(_, shard)| (shard.primary, shard.run) == own)
+    }
+
+    /// Returns whether any replica answers. The map does not know that yet of one that has just started or ended.
+    async fn has_running_replica(&self) -> bool {
+        let map = self.map();
+        let Some((shard, _)) = map.shard_of(self.me()) else { return false };
+        let ask = |address: String| async move {
+            self.parts
+                .bus
+                .peer(address)
+                .call::<_, Response>(Channel::Control, &Request::Time, LEAVE_ASK_MAX)
+                .await
+                .is_ok()
+        };
+        let addresses: Vec<String> = map.replicas(shard).map(|(_, node)| node.addresses.bus()).collect();
+        for _ in (0..LEAVE_ASKS).take_while(|_| !addresses.is_empty()) {
+            let mut answers: FuturesUnordered<_> = addresses.clone().into_iter().map(ask).collect();
+            while let Some(has_answered) = answers.next().await {
+                if has_answered {
+                    return true;
+                }
+            }
+            sleep(LEAVE_PAUSE).await;
+        }
+        false
     }
 
     /// Returns whether a leader can decide on a hand-over, as far as this node knows. After its part in the control

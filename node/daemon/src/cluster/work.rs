@@ -11,9 +11,10 @@ use node_core::{
     },
     slot::SlotSet,
 };
-use tokio::{task::yield_now, time::Duration};
+use tokio::time::Duration;
 
 use super::agent::NodeAgent;
+use crate::aside::aside;
 
 impl NodeAgent {
     /// Carries out a piece of work.
@@ -21,7 +22,7 @@ impl NodeAgent {
         match work {
             Work::Quiet => self.parts.server.until_turns_passed().await,
             Work::PassStamps => self.pass_stamps().await,
-            Work::Drop(slots, epoch) => self.drop_slots(&slots, epoch).await,
+            Work::Drop(slots, epoch) => self.drop_slots(slots, epoch).await,
             Work::Call(to, request, patience) => return self.call_node(to, &request, patience).await,
             Work::Propose(command) => {
                 let proposed = self.propose_change(&command, CHANGE_MAX).await;
@@ -36,25 +37,27 @@ impl NodeAgent {
         let start = server.clock.now().wall.after(server.config.clock.max_drift);
         server.mark.covers_or_moves(start);
         server.mark.until_covers(start).await;
-        server.store.stamp_above(start);
+        let store = server.store.clone();
+        aside(move || store.stamp_above(start)).await;
     }
 
-    async fn drop_slots(&self, slots: &SlotSet, epoch: Epoch) {
-        let drops = &self.parts.shared.drops;
+    /// A feed keeps the drops locked while it waits for a stripe, so even those change aside.
+    async fn drop_slots(&self, slots: SlotSet, epoch: Epoch) {
+        let (shared, store) = (self.parts.shared.clone(), self.parts.server.store.clone());
         if slots.is_empty() {
-            return drops.change(|drops| drops.note_carried(epoch));
+            return aside(move || shared.drops.change(|drops| drops.note_carried(epoch))).await;
         }
-        drops.change(Drops::begin);
+        let begun = shared.clone();
+        aside(move || begun.drops.change(Drops::begin)).await;
         self.parts.server.until_turns_passed().await;
-        for slot in slots.iter() {
-            // A slot may hold many keys, and this thread has to renew leases.
-            self.parts.server.store.clear_slots(&[slot].into_iter().collect());
-            yield_now().await;
-        }
-        drops.change(|drops| {
-            drops.note_carried(epoch);
-            drops.end();
-        });
+        aside(move || {
+            store.clear_slots(&slots);
+            shared.drops.change(|drops| {
+                drops.note_carried(epoch);
+                drops.end();
+            });
+        })
+        .await;
     }
 
     async fn call_node(&self, to: NodeId, request: &Request, patience: Duration) -> Outcome {

@@ -3,12 +3,11 @@
 //!
 //! Nodes forget a gateway that is silent for a second. So each node is called independently, and a node that does not
 //! respond delays no other. The addresses of the nodes are in the cluster map, which a node sends to any gateway with
-//! an older one. The gateway also calls the seeds of its configuration until it has a map, and when no node in the map
+//! another one. The gateway also calls the seeds of its configuration until it has a map, and when no node in the map
 //! has responded for [`SEEDS_AFTER`]: all addresses may have changed while it was disconnected.
 //!
-//! One case is deliberately not handled: a region that is created anew under the same addresses. Its map begins at
-//! epoch one again, and a gateway that has seen the former map considers the new one older. Such a gateway has to be
-//! restarted.
+//! A region that starts from old or empty disks has an earlier epoch than before. So the gateway takes an older map
+//! when no node has had its own for [`OLDER_MAP_AFTER`].
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +34,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{ATTACH_INTERVAL, ATTACH_PATIENCE, SEEDS_AFTER};
+use crate::limits::{ATTACH_INTERVAL, ATTACH_PATIENCE, OLDER_MAP_AFTER, SEEDS_AFTER};
 
 /// The task that attaches a gateway to the nodes of its region. See the module documentation.
 pub(super) struct Attaching {
@@ -58,6 +57,8 @@ pub(super) struct Called {
     waits: bool,
     /// When the node last accepted this gateway.
     attached: Option<Instant>,
+    /// When the node last had this gateway's map.
+    agreed: Option<Instant>,
     /// Why the last call failed, if it did.
     pub(super) error: Option<String>,
 }
@@ -166,12 +167,7 @@ impl Attaching {
 
     fn take(&self, address: &Arc<str>, outcome: Result<Response, CallError>) {
         let outcome = match outcome {
-            Ok(Response::Attached(map)) => {
-                if let Some(map) = map {
-                    self.follow(*map);
-                }
-                Ok(())
-            }
+            Ok(Response::Attached(map)) => Ok(map.is_none_or(|map| self.follow(*map))),
             Ok(Response::Failed(reason)) => Err((true, reason)),
             Ok(other) => Err((true, format!("it does not support gateways: {other:?}"))),
             Err(error) => Err((false, error.to_string())),
@@ -181,7 +177,10 @@ impl Attaching {
         let Some(called) = nodes.get_mut(address) else { return };
         called.waits = false;
         match outcome {
-            Ok(()) => {
+            Ok(agrees) => {
+                if agrees {
+                    called.agreed = Some(Instant::now());
+                }
                 if !called.is_attached() {
                     tracing::info!(%address, "attached to a node");
                 }
@@ -197,19 +196,24 @@ impl Attaching {
         }
     }
 
-    /// Stores a received map if it is newer and belongs to this region.
-    fn follow(&self, map: ClusterMap) {
+    /// Stores a received map of this region if it is newer, or if no node has the present one. Returns whether the
+    /// gateway has that map afterwards.
+    fn follow(&self, map: ClusterMap) -> bool {
         if map.region() != Some(self.attachment.region) {
-            return tracing::warn!(region = ?map.region(), "a node has the cluster map of another region");
+            tracing::warn!(region = ?map.region(), "a node has the cluster map of another region");
+            return false;
         }
+        let agrees = |called: &Called| called.agreed.is_some_and(|at| at.elapsed() < OLDER_MAP_AFTER);
+        let (is_confirmed, epoch) = (lock(&self.nodes).values().any(agrees), map.epoch());
         self.maps.send_if_modified(|current| {
-            let is_newer = map.epoch() > current.epoch();
-            if is_newer {
-                tracing::debug!(epoch = %map.epoch(), nodes = map.nodes().len(), "the cluster map has changed");
+            let is_taken = epoch > current.epoch() || epoch < current.epoch() && !is_confirmed;
+            if is_taken {
+                tracing::debug!(%epoch, nodes = map.nodes().len(), "the cluster map has changed");
                 *current = Arc::new(map);
             }
-            is_newer
+            is_taken
         });
+        self.maps.borrow().epoch() == epoch
     }
 }
 

@@ -2,19 +2,35 @@
 //!
 //! Each is on disk before it takes effect: a change to the other regions, and a new life.
 
+use std::sync::Arc;
+
 use clock::{Origin, State, limits::MARK_ABOVE_STAMPS};
-use meridian_node::{links::Links, regions::OperatorRequest};
+use meridian_node::{links::Links, regions::OperatorRequest, server::Server};
 use node_core::{
     cluster::RegionChange,
     limits::RESTAMP_DRIFTS,
     store::{Ahead, Restamping},
 };
+use tokio::sync::mpsc;
 
-use super::Housekeeping;
+use super::disk::Disk;
 use crate::state::StateDirError;
 
-impl Housekeeping {
-    pub(super) fn carry_out_requests(&mut self) {
+/// See the module documentation.
+pub(super) struct Lone {
+    server: Arc<Server>,
+    disk: Option<Arc<Disk>>,
+    requests: Option<mpsc::Receiver<OperatorRequest>>,
+}
+
+impl Lone {
+    pub(super) fn new(server: Arc<Server>, disk: Option<Arc<Disk>>) -> Self {
+        Self { requests: server.regions.take_requests(), server, disk }
+    }
+
+    /// Carries out the requests of operators, and begins a new life if other regions refuse the present one.
+    pub(super) fn decide(&mut self) {
+        self.rejoin();
         while let Some(request) = self.requests.as_mut().and_then(|requests| requests.try_recv().ok()) {
             match request {
                 OperatorRequest::Change(change) => self.change_regions(&change),
@@ -24,14 +40,14 @@ impl Housekeeping {
     }
 
     /// Adds, removes or changes another region, after the change is on disk.
-    fn change_regions(&mut self, change: &RegionChange) {
-        let Some(dir) = &self.dir else { return };
+    fn change_regions(&self, change: &RegionChange) {
+        let Some(disk) = &self.disk else { return };
         let mut next = self.server.regions.changes();
         if let Err(refused) = next.apply(self.server.config.region.id, change) {
             tracing::warn!(%refused, ?change, "the other regions stay as they are");
             return;
         }
-        if let Err(error) = dir.write_regions(&next) {
+        if let Err(error) = disk.lock().dir.write_regions(&next) {
             tracing::error!(%error, ?change, "cannot persist the change to the other regions, so they stay as they \
                                               are");
             return;
@@ -43,7 +59,7 @@ impl Housekeeping {
     }
 
     /// Continues in a younger life, in which records from the future get new stamps.
-    fn restamp(&mut self) {
+    fn restamp(&self) {
         // Stops the links first, so that no records arrive and the new stamps are above all that did.
         self.server.links.stop();
         match self.begin_restamped_life() {
@@ -53,33 +69,49 @@ impl Housekeeping {
             }
             Err(error) => tracing::error!(%error, "cannot persist a new life, so nothing is restamped"),
         }
-        if let Err(error) = Links::start(&self.server) {
-            tracing::error!(error = format!("{error:#}"), "cannot continue without links");
-            self.server.stopping.cancel();
-        }
+        self.start_links();
     }
 
-    fn begin_restamped_life(&mut self) -> Result<Ahead, StateDirError> {
-        let Some(dir) = &mut self.dir else { return Ok(Ahead::default()) };
-        let server = &self.server;
+    fn begin_restamped_life(&self) -> Result<Ahead, StateDirError> {
+        let (server, Some(disk)) = (&self.server, &self.disk) else { return Ok(Ahead::default()) };
         let present = server.clock.now().wall.after(server.config.clock.max_drift.saturating_mul(RESTAMP_DRIFTS));
+        let mut kept = disk.lock();
+        let former = kept.dir.state();
         // New stamps are slightly above that time, and must not be above the mark.
-        let state = State { mark: dir.state().mark.max(present.after(MARK_ABOVE_STAMPS)), ..dir.state().next_life() };
-        dir.write(state)?;
-        self.marks.persisted(state.mark);
-        server.mark.advance(self.marks.mark());
+        let state = State { mark: former.mark.max(present.after(MARK_ABOVE_STAMPS)), ..former.next_life() };
+        kept.write(server, state)?;
+        drop(kept);
         let life = Origin::new(server.config.region.id, state.incarnation);
         let ahead = server.store.restamp(Restamping { life, birth: present }, present);
         server.mark.allow_going_back();
-        self.keep_mark();
+        disk.lock().keep_mark(server);
         Ok(ahead)
     }
 
-    /// Persists a younger life of this region that a peer knows, so that the next start uses an even younger one.
-    pub(super) fn note_superseded(&mut self) {
-        let (Some(by), Some(dir)) = (self.server.links.superseded_by(), &mut self.dir) else { return };
-        if let Err(error) = dir.write(State { incarnation: by.incarnation(), ..dir.state() }) {
-            tracing::error!(%error, "cannot persist the younger life of this region");
+    /// Continues in a younger life, with all data, if that is [due](node_core::cluster::Rejoin).
+    fn rejoin(&self) {
+        let (server, own) = (&self.server, self.server.store.origin());
+        // The links may be refused before the start has stored them.
+        let Some(_) = server.links.streams() else { return };
+        let next = server.links.rejoin().poll_life(server.clock.now().monotonic, own.incarnation());
+        let Some(incarnation) = next else { return };
+        if let Some(mut kept) = self.disk.as_deref().map(Disk::lock) {
+            let state = State { incarnation, ..kept.dir.state() };
+            if let Err(error) = kept.write(server, state) {
+                return tracing::error!(%error, "cannot persist a new life, so other regions still refuse this one");
+            }
+        }
+        let life = Origin::new(own.region(), incarnation);
+        server.links.stop();
+        server.store.outlive(life);
+        tracing::warn!(former = %own, %life, "other regions know a later life of this region: it begins a new life");
+        self.start_links();
+    }
+
+    fn start_links(&self) {
+        if let Err(error) = Links::start(&self.server) {
+            tracing::error!(error = format!("{error:#}"), "cannot continue without links");
+            self.server.stopping.cancel();
         }
     }
 }

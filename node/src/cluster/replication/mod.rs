@@ -94,7 +94,7 @@ impl Shared {
 
     /// Returns how much data this replica holds. The leader uses this to choose a new primary.
     pub fn held(&self) -> Option<Held> {
-        self.progress.holding().map(|incarnation| Held::of(&self.store, incarnation, self.now()))
+        self.progress.lock().held()
     }
 }
 

@@ -31,11 +31,6 @@ impl Progress {
         self.lock().serving()
     }
 
-    /// Returns the incarnation of which the store has everything that it has seen; none before its first full copy.
-    pub(crate) fn holding(&self) -> Option<Incarnation> {
-        self.lock().holding()
-    }
-
     /// Returns whether the store has had a full copy.
     #[inline]
     pub(crate) fn holds(&self) -> bool {

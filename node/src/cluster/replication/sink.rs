@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bus::BusStream;
-use clock::Now;
+use clock::{Now, Origin, Time};
 use geo_link::ends::{self, Disconnect, Listener};
 use geo_link_core::stream::{
     Applied, Authority, BodyError, Hello, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Sink,
@@ -15,7 +15,7 @@ use geo_link_core::stream::{
 };
 use node_core::{
     cluster::{
-        Epoch,
+        Epoch, Purpose,
         feeds::{FullCopy, Inflow, Need},
     },
     store::{Changes, FeedItem},
@@ -36,7 +36,7 @@ pub(super) async fn run(shared: &Shared, stream: BusStream, inflow: Inflow, endi
         max_drift: Duration::from_secs(u64::from(u32::MAX)),
         ..ReceiverOptions::new(origin, shared.store.matrix().birth(origin))
     };
-    let mut feeding = Feeding { shared, inflow };
+    let mut feeding = Feeding { shared, inflow, primary: None };
     let receiver = Receiver::new(options, shared.now());
     ends::receive(&mut feeding, receiver, stream, shared.local(), ending).await;
 }
@@ -44,6 +44,8 @@ pub(super) async fn run(shared: &Shared, stream: BusStream, inflow: Inflow, endi
 struct Feeding<'a> {
     shared: &'a Shared,
     inflow: Inflow,
+    /// The origin of the sender and its latest watermark, if it is the primary of this node.
+    primary: Option<(Origin, Time)>,
 }
 
 impl Listener for Feeding<'_> {
@@ -99,6 +101,11 @@ impl Sink for Feeding<'_> {
         for item in items {
             let item = item.map_err(Malformed::from)?;
             receiver.check(&item)?;
+            if let (FeedItem::Watermark { origin, time }, Some((primary, until))) = (&item, &mut self.primary)
+                && origin == primary
+            {
+                *until = *time;
+            }
             let seen = receiver.sender_seen();
             changes.add(store, item, |change| self.inflow.intake.take_change(store, change, seen, now))?;
         }
@@ -108,6 +115,9 @@ impl Sink for Feeding<'_> {
 
     fn applied(&mut self, applied: Applied) {
         let copy = applied.has_watermark.then(|| self.inflow.handle_watermark(&self.shared.store, self.shared));
+        if let Some((primary, until)) = self.primary.filter(|_| applied.has_watermark) {
+            self.shared.progress.lock().record_watermark(primary.incarnation(), until);
+        }
         let Some(copy) = copy.flatten() else { return };
         if let FullCopy::Restamped(dropped) = copy {
             self.shared.mark.allow_going_back();
@@ -127,6 +137,7 @@ impl Sink for Feeding<'_> {
 
 impl Feeding<'_> {
     fn greeted(&mut self, hello: &Hello, receiver: &mut Receiver, now: Now) {
+        self.primary = (self.inflow.purpose == Purpose::Follow).then_some((hello.origin, Time::ZERO));
         if !self.inflow.handle_greeting(hello.origin, Epoch(hello.claim.epoch)) {
             receiver.refuse(Refusal::Superseded(hello.origin));
         } else if !self.tell_need(receiver, now) {

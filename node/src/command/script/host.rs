@@ -1,16 +1,20 @@
 //! The node as a script sees it: its commands, its log, and the end that others may put to it.
+//!
+//! The node never ends a script that has written. If the lease expires, or the slot is about to move, the script runs
+//! on by the routing of its turn: those changes wait for the turn, and feeds wait for the stripes.
 
 use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
+    thread,
     time::Duration,
 };
 
 use clock::Now;
 use node_core::{
-    cluster::{Access, Role, Route},
+    cluster::{Access, Route},
     command_table::{Command, CommandId, Flags, Rejection, resolve},
     database::Database,
     keyspace::Keyspace,
@@ -22,7 +26,7 @@ use script::{LogLevel, ScriptFlags};
 use super::Given;
 use crate::{
     command::{self, Context, Failure},
-    limits::SCRIPT_LONG,
+    limits::{SCRIPT_LONG, SCRIPT_STRIPE_MAX, TURN_PAUSE},
     scripts::LongRun,
     server::{session::Session, worker::Worker},
     tracking, transaction,
@@ -183,10 +187,13 @@ impl<'h, 's> Host<'h, 's> {
         };
         self.reach(command, args)?;
         if command.is(Flags::WRITE) && !self.has_written {
-            self.has_written = true;
             if let Some(long) = &self.long {
+                if long.is_killed.load(Relaxed) {
+                    return Err(Failure::text("ERR Script killed by user with SCRIPT KILL..."));
+                }
                 long.has_written.store(true, Relaxed);
             }
+            self.has_written = true;
         }
         let (worker, began) = (self.worker, self.worker.ticks.raw());
         if self.session.tracking.is_some() {
@@ -211,14 +218,15 @@ impl<'h, 's> Host<'h, 's> {
     /// Makes sure that the script may touch what a command touches, and that it is held.
     fn reach(&mut self, command: &Command, args: Args<'_>) -> Result<(), Failure> {
         if transaction::may_touch_any_key(command) {
-            return self.stray(|keyspace| keyspace.holds_all());
+            return self.stray(u64::MAX, self.keyspace.holds_all());
         }
         for key in command.keys_of(args) {
             if self.worker.server.cluster.is_enabled {
                 self.check_slot(Slot::of(key), command)?;
             }
-            if self.keyspace.stripes_of([key].into_iter()) & !self.declared != 0 {
-                self.stray(|keyspace| keyspace.holds(key))?;
+            let stripe = self.keyspace.stripes_of([key].into_iter());
+            if stripe & !self.declared != 0 {
+                self.stray(stripe, self.keyspace.holds(key))?;
             }
         }
         Ok(())
@@ -232,7 +240,7 @@ impl<'h, 's> Host<'h, 's> {
         let writes = command.is(Flags::WRITE);
         let access =
             Access { writes, readonly_session: self.session.cluster.readonly, leased: true, ..Access::default() };
-        if self.worker.server.cluster.routing().route(slot, access) != Route::Here {
+        if self.worker.script_routing.borrow().route(slot, access) != Route::Here {
             return Err(NON_LOCAL);
         }
         if self.slot.is_some() && !self.rights.crosses_slots {
@@ -242,12 +250,12 @@ impl<'h, 's> Host<'h, 's> {
         Ok(())
     }
 
-    /// Makes sure that stripes beyond those of the declared keys are held.
-    fn stray(&mut self, is_held: impl Fn(&Keyspace<'_>) -> bool) -> Result<(), Failure> {
+    /// Makes sure that these stripes, which are not those of the declared keys, are held.
+    fn stray(&mut self, stripes: u64, is_held: bool) -> Result<(), Failure> {
         if self.outcome == Outcome::Stayed {
             self.outcome = Outcome::Strayed;
         }
-        if is_held(self.keyspace) {
+        if is_held {
             return Ok(());
         }
         if !self.keyspace.is_holding() {
@@ -255,17 +263,40 @@ impl<'h, 's> Host<'h, 's> {
         } else if self.may_start_over && !self.has_written {
             self.outcome = Outcome::StartOver;
             return Err(KEYS_IN_USE);
-        } else if !self.keyspace.hold_rest() {
+        } else if !self.keyspace.hold_more(stripes) && !self.wait_for(stripes) {
             return Err(KEYS_IN_USE);
         }
         if let Some(long) = &self.long {
-            long.stripes.store(u64::MAX, Relaxed);
+            long.stripes.store(self.keyspace.stripes_held(), Relaxed);
         }
         Ok(())
     }
 
+    /// Waits for stripes that others hold, and locks them. Returns `false` if those seem to wait for this script.
+    #[cold]
+    fn wait_for(&mut self, stripes: u64) -> bool {
+        let (worker, server) = (self.worker, &self.worker.server);
+        let mut since = server.clock.now();
+        let run = self.announce(since, worker.ticks.delta_as_nanos(self.began, worker.ticks.raw())).clone();
+        run.waits.store(true, Relaxed);
+        let is_held = loop {
+            thread::sleep(TURN_PAUSE);
+            if self.keyspace.hold_more(stripes) {
+                break true;
+            }
+            let now = server.clock.now();
+            if server.scripts.is_working_in(stripes) {
+                since = now;
+            } else if now.monotonic >= since.monotonic + SCRIPT_STRIPE_MAX {
+                break false;
+            }
+        };
+        run.waits.store(false, Relaxed);
+        is_held
+    }
+
     /// Announces that the script has been running for long.
-    fn announce(&mut self, now: Now, nanos: u64) -> &LongRun {
+    fn announce(&mut self, now: Now, nanos: u64) -> &Arc<LongRun> {
         let (worker, request) = (self.worker, self.request);
         self.long.get_or_insert_with(|| {
             let is_function = resolve(request).is_ok_and(|c| matches!(c.id, CommandId::Fcall | CommandId::FcallRo));
@@ -276,6 +307,7 @@ impl<'h, 's> Host<'h, 's> {
                 stripes: AtomicU64::new(self.keyspace.stripes_held()),
                 has_written: AtomicBool::new(self.has_written),
                 is_killed: AtomicBool::new(false),
+                waits: AtomicBool::new(false),
             });
             worker.server.scripts.begin_long(run.clone());
             run
@@ -345,10 +377,8 @@ impl script::Host for Host<'_, '_> {
             return false;
         }
         let server = &worker.server;
-        let now = server.clock.now();
-        let is_deposed =
-            server.cluster.routing().role() == Some(Role::Primary) && !server.cluster.has_lease(now.monotonic);
-        is_deposed || server.stopping.is_cancelled() || self.announce(now, nanos).is_killed.load(Relaxed)
+        let is_killed = self.announce(server.clock.now(), nanos).is_killed.load(Relaxed);
+        !self.has_written && (is_killed || server.stopping.is_cancelled())
     }
 
     fn may_call(&mut self, args: Args<'_>) -> Option<bool> {

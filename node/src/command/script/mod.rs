@@ -88,6 +88,10 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
         names.as_args()
     };
     let was_holding = keyspace.is_holding();
+    if program.flags().allow_cross_slot_keys && !was_holding && worker.script_routing.borrow().holds() {
+        // It might meet a slot that is changing hands after it has written.
+        return Err(Failure::Waits);
+    }
     let is_full = if was_holding {
         worker.server.store.is_full()
     } else {

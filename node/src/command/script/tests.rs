@@ -115,13 +115,49 @@ fn endless_script_can_be_killed_and_its_keys_are_busy_until_then() {
     assert!(reply.starts_with('-') && reply.contains("killed by user"), "{reply}");
 }
 
+/// Lua that runs until a client has sent ECHO.
+const UNTIL_ECHO: &str =
+    "repeat for _ = 1, 1e5 do end until string.find(redis.call('INFO', 'commandstats'), 'cmdstat_echo')";
+
 #[test]
-fn script_that_has_written_is_not_killed() {
-    let reply = beside("redis.call('SET', KEYS[1], 1) while redis.call('PING') do end", |client| {
+fn script_that_has_written_runs_to_its_end_whatever_happens() {
+    let rest = "for _ = 1, 1e6 do end return redis.call('INCR', KEYS[1])";
+    let reply = beside(format!("redis.call('SET', KEYS[1], 1) {UNTIL_ECHO} {rest}").leak(), |client| {
         assert!(client.raw("SCRIPT KILL").starts_with("-UNKILLABLE Sorry the script already executed write commands"));
+        client.worker.server.cluster.set_lease(Duration::ZERO);
         client.worker.server.stopping.cancel();
+        client.gives(&[("ECHO x", "$1 x")]);
     });
-    assert!(reply.starts_with('-'), "{reply}");
+    assert_eq!(reply, ":2");
+}
+
+#[test]
+fn script_that_has_written_waits_for_a_key_that_a_waiting_command_has_locked() {
+    let worker = lone_worker();
+    let (server, store) = (&worker.server, &worker.server.store);
+    let key_in = |stripe| {
+        (0..).map(|n| format!("k{n}")).find(|key| store.stripe_of(store.address(key.as_bytes()).slot) == stripe)
+    };
+    let [low, middle, high] = [0, 1, 2].map(|stripe| key_in(stripe).unwrap());
+    let script = "redis.call('INCR', KEYS[1]) for _, key in ipairs(ARGV) do redis.call('INCR', key) end return 1";
+    let mut client = Client::of(&worker);
+    assert_eq!(client.eval(script, &format!("1 {high}")), ":1");
+    let in_use = store.lock(1);
+    thread::scope(|scope| {
+        let keys = format!("1 {high} {middle} {low}");
+        let running = scope.spawn(move || Client::of(&Worker::new(server.clone(), 1)).eval(script, &keys));
+        while !server.scripts.is_any_long() && !running.is_finished() {
+            thread::sleep(Duration::from_millis(1));
+        }
+        // As a command does that began just before the script.
+        let both = [low.as_bytes(), high.as_bytes()];
+        let command = scope
+            .spawn(move || _ = node_core::keyspace::Keyspace::new(store, server.clock.now()).hold(both.into_iter()));
+        drop(in_use);
+        assert_eq!(running.join().unwrap(), ":1");
+        command.join().unwrap();
+    });
+    client.gives(&[(&format!("MGET {low} {middle} {high}"), "*3 $1 1 $1 1 $1 2")]);
 }
 
 #[test]

@@ -75,7 +75,8 @@ impl Region {
             return;
         }
         note!(self, "{index} learns that its life has ended: {last:?}");
-        let command = MapCommand::Outlive { shard, incarnation: known.incarnation, last };
+        let command =
+            MapCommand::Outlive { shard, incarnation: known.incarnation, last, at: process.clock.at(self.now).wall };
         self.after_ms(10, Event::Append(Some(Proposer::Node((index, process.node.run))), command));
     }
 }

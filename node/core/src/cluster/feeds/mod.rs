@@ -129,7 +129,8 @@ impl Life {
     /// Returns the life of a lone node that starts with this state. It is born now, or at the mark of the previous life
     /// if that is in the future: with a wrong birth time, two lives of a region could pass for one.
     pub fn of_lone_node(region: RegionId, state: State, now: Time) -> Self {
-        Self { origin: Origin::new(region, state.incarnation), birth: state.mark.max(now), is_restamped: false }
+        let origin = Origin::new(region, state.incarnation);
+        Self { origin, birth: state.mark.max(now), is_restamped: false, outlived: Epoch::default() }
     }
 
     /// Makes the store stamp in this life, above `start`. Returns what was restamped, if the life begins that way.
@@ -140,6 +141,7 @@ impl Life {
             store.begin_life(self.origin, self.birth, start);
             None
         };
+        self.disown(store, &mut host);
         host.progress().serves(self.origin.incarnation());
         restamped
     }
@@ -149,10 +151,19 @@ impl Life {
         let former = store.origin();
         store.follow(self.origin, self.birth);
         store.settings().set_frontier_limit(Time::MAX);
+        self.disown(store, &mut host);
         let mut progress = host.progress();
         progress.follows(former.incarnation());
         if self.is_restamped {
             progress.follows_restamped(self.origin.incarnation());
+        }
+    }
+
+    /// Makes the store doubt its former lives, if other regions have refused one of them since the last call.
+    fn disown(self, store: &Store, host: &mut impl FeedHost) {
+        let is_news = host.progress().record_outlived(self.outlived);
+        if is_news {
+            store.disown();
         }
     }
 

@@ -25,9 +25,10 @@ pub struct RequestId(pub u64);
 pub enum Effect {
     /// The node owns at most these slots.
     OwnAtMost(SlotSet),
-    /// The node owns exactly these slots, by the map of this epoch.
+    /// The node owns exactly these slots, and claims them with this epoch.
     Own(SlotSet, Epoch),
-    /// New stamps must be above everything that these slots hold or have held.
+    /// New stamps must be above everything that these slots hold or have held. This follows an offer, and concerns
+    /// its slots. A shell that must not wait for stripes here does it just before it passes on the offer.
     StampAbove(SlotSet),
     /// Replication carries out this assignment from here on.
     Assign(Box<Assignment>),
@@ -89,7 +90,7 @@ pub enum Declined {
     #[error("the cluster map was not updated in time")]
     NotAgreed,
     /// Something else must end first.
-    #[error("a hand-over is already in progress, or slots are arriving")]
+    #[error("a hand-over is already in progress, slots are arriving, or a script is running")]
     Busy,
     /// The target has refused the slots.
     #[error("the target has refused the slots")]

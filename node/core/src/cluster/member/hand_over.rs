@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::{
     Declined, Effect, Hold, Member, NodeState, Outcome, RequestId, Work, WorkId,
-    limits::{FOLLOWER_MAX, HAND_OVER_MAX, SUCCESSION_MAX},
+    limits::{FOLLOWER_MAX, HAND_OVER_MAX, QUIET_MAX, SUCCESSION_MAX},
 };
 use crate::{
     cluster::{
@@ -38,8 +38,8 @@ enum Stage {
     Connect { until: Duration },
     /// Slots in transfer are settled within a moment, unless a replica is away.
     Settle { until: Duration },
-    /// Requests that began before the hold end.
-    Quiet(WorkId),
+    /// Requests that began before the hold end, unless one of them is a long script.
+    Quiet { work: WorkId, until: Duration },
     /// The replica receives everything as of a moment.
     CatchUp { of: Duration, until: Duration },
     /// The replica, in this run, makes its clients wait.
@@ -50,16 +50,17 @@ enum Stage {
 
 impl HandOver {
     pub(super) fn awaits(&self, work: WorkId) -> bool {
-        matches!(self.stage, Stage::Quiet(id) | Stage::Tell(id, _) if id == work)
+        matches!(self.stage, Stage::Quiet { work: id, .. } | Stage::Tell(id, _) if id == work)
     }
 
     pub(super) const fn deadline(&self) -> Option<Duration> {
         match self.stage {
             Stage::Connect { until }
             | Stage::Settle { until }
+            | Stage::Quiet { until, .. }
             | Stage::CatchUp { until, .. }
             | Stage::Agree { until, .. } => Some(until),
-            Stage::Quiet(_) | Stage::Tell(..) => None,
+            Stage::Tell(..) => None,
         }
     }
 }
@@ -111,9 +112,9 @@ impl Member {
                     if let Some(hand_over) = &mut self.hand_over {
                         hand_over.hold = Some(hold);
                     }
-                    Ok(Stage::Quiet(self.begin(Work::Quiet)))
+                    Ok(Stage::Quiet { work: self.begin(Work::Quiet), until: now + QUIET_MAX })
                 }
-                Stage::Settle { until } if now >= until => Err(Declined::Busy),
+                Stage::Settle { until } | Stage::Quiet { until, .. } if now >= until => Err(Declined::Busy),
                 Stage::CatchUp { of, .. } if node.replicas.has_all_as_of(to, Epoch::default(), of) => {
                     match self.tenure.successor(&self.map, to, node.serving).map(|heir| heir.run) {
                         Some(run) => {

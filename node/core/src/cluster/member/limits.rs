@@ -9,6 +9,9 @@ pub const CHANGE_MAX: Duration = Duration::from_secs(10);
 /// refuses.
 pub const FOLLOWER_MAX: Duration = Duration::from_secs(1);
 
+/// How long a primary that hands over waits for running requests, while other clients wait. Policy: it stays primary.
+pub(super) const QUIET_MAX: Duration = Duration::from_secs(1);
+
 /// How long a primary that hands over waits for its replica to catch up, while clients wait. Policy: it stays primary.
 pub const HAND_OVER_MAX: Duration = Duration::from_millis(500);
 

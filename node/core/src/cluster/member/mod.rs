@@ -299,7 +299,7 @@ impl Member {
 
     /// Tells the store which slots this node owns.
     fn own(&mut self) {
-        self.effects.push_back(Effect::Own(self.transfers.own(&self.map), self.map.epoch()));
+        self.effects.push_back(Effect::Own(self.transfers.own(&self.map), self.map.claim_epoch()));
     }
 
     fn begin(&mut self, work: Work) -> WorkId {

@@ -6,7 +6,7 @@ use clock::{Incarnation, RegionId, Time};
 
 use super::{
     Declined, Effect, Member, MemberOptions, NodeState, Outcome, RequestId, Work, WorkId,
-    limits::{FOLLOWER_MAX, HAND_OVER_MAX, HOLD_BUDGET, SUCCESSION_MAX},
+    limits::{FOLLOWER_MAX, HAND_OVER_MAX, HOLD_BUDGET, QUIET_MAX, SUCCESSION_MAX},
 };
 use crate::{
     cluster::{
@@ -210,6 +210,16 @@ fn clients_are_not_held_for_a_replica_that_does_not_catch_up() {
     node.call(|member, node| member.handle_outcome(node, quiet, Outcome::Done));
     assert_eq!(node.after(HAND_OVER_MAX), Some(Err(Declined::NotCaughtUp)));
     assert_eq!(node.routes(), Route::Here);
+}
+
+#[test]
+fn clients_are_not_held_for_a_long_script() {
+    let mut node = Node::primary();
+    node.call(|member, node| member.handle_hand_over(node, REQUEST, id(1)));
+    let (quiet, _) = node.work();
+    assert_eq!((node.after(QUIET_MAX), node.routes()), (Some(Err(Declined::Busy)), Route::Here));
+    node.call(|member, node| member.handle_outcome(node, quiet, Outcome::Done));
+    assert!(!node.member.hands_over() && node.effects().is_empty());
 }
 
 fn founder() -> Founder {

@@ -17,6 +17,7 @@ use std::{
 use bus::{Bus, CallError, Channel};
 use clock::{OsClock, RegionId};
 use config::NodeConfig;
+use meridian_node::cluster::Cluster;
 use node_core::cluster::{
     ClusterMap, Founder, Health, Joins, MapCommand, NodeId, Refused,
     control::{Request, Response},
@@ -33,6 +34,7 @@ use crate::state;
 
 /// See the head of this file.
 pub(super) struct Newcomer {
+    cluster: Arc<Cluster>,
     plane: Arc<ControlPlane>,
     bus: Bus,
     founder: Founder,
@@ -66,11 +68,18 @@ enum NotYet {
 }
 
 impl Newcomer {
-    pub(super) fn new(plane: Arc<ControlPlane>, bus: Bus, founder: Founder, config: &NodeConfig, dir: &Path) -> Self {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        plane: Arc<ControlPlane>,
+        bus: Bus,
+        founder: Founder,
+        config: &NodeConfig,
+        dir: &Path,
+    ) -> Self {
         let seeds = config.cluster.seeds.iter().map(ToString::to_string).collect();
         let (region, former) = (config.region.id, state::former_node_ids(dir));
         let own = founder.addresses.bus();
-        Self { plane, bus, founder, own, region, seeds, dir: dir.to_owned(), former }
+        Self { cluster, plane, bus, founder, own, region, seeds, dir: dir.to_owned(), former }
     }
 
     /// Runs until this node is in a cluster, or until `stopping`.
@@ -88,9 +97,14 @@ impl Newcomer {
 
     /// Logs that this node is in no cluster, unless it soon is in one.
     async fn notice(&self) {
+        if !self.plane.has_log() {
+            self.cluster.note_awaits_operator();
+        }
         let mut maps = self.plane.map();
-        let is_alone = timeout(ALONE_AFTER, maps.wait_for(|map| map.is_founded())).await.is_err();
-        if is_alone && !self.plane.is_member() {
+        let is_out = timeout(ALONE_AFTER, maps.wait_for(|map| map.node(self.founder.id).is_some())).await.is_err();
+        let was_removed = || maps.borrow().is_founded() && !self.plane.members().0.contains(&self.founder.id);
+        if is_out && (!self.plane.is_member() || was_removed()) {
+            self.cluster.note_awaits_operator();
             self.tell_alone();
         }
     }
@@ -110,7 +124,11 @@ impl Newcomer {
         );
         let mut told = String::new();
         loop {
-            match self.take_step().await {
+            let step = self.take_step().await;
+            if matches!(step, Err(NotYet::NoSeeds | NotYet::Stranger | NotYet::Unknown)) {
+                self.cluster.note_awaits_operator();
+            }
+            match step {
                 Ok(Step::Last) => break,
                 Ok(Step::More) => continue,
                 Err(reason @ NotYet::Unknown) if told != reason.to_string() => {
