@@ -4,4 +4,7 @@ mod changes;
 mod copies;
 mod expiries;
 mod flushes;
+mod long_scripts;
+mod old_disks;
 mod reach;
+mod readiness;

@@ -1,0 +1,118 @@
+//! A node is ready only with its data, and a primary does not end before a replica has it.
+
+use std::{fs, os::unix::net::UnixDatagram, path::Path};
+
+use anyhow::{Context, Result, ensure};
+use meridian_tests::{DEADLINE, Frozen, Node, Region, of_one_node, set, until, until_gone, with_lab};
+
+const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=1", "--replicas=2"];
+const KEYS: u64 = 50_000;
+
+#[test]
+fn restarted_replica_is_ready_only_with_its_data() {
+    with_lab(CLUSTER, |lab| {
+        let region = &mut lab.regions[0];
+        fill(region)?;
+        region.nodes[2].kill()?;
+        let frozen = [Frozen::freeze(region.nodes[0].pid)?, Frozen::freeze(region.nodes[1].pid)?];
+        let manager = Manager::start(lab.dir.path(), &mut region.nodes[2])?;
+        let said = manager.next()?;
+        ensure!(!said.contains("READY=1"), "a replica that cannot reach its primary says {said:?}");
+        drop(frozen);
+        manager.until_ready(&region.nodes[2], KEYS)
+    });
+}
+
+#[test]
+fn rolling_restart_keeps_all_keys() {
+    with_lab(CLUSTER, |lab| {
+        fill(&lab.regions[0])?;
+        for place in [1, 2, 0] {
+            let node = &mut lab.regions[0].nodes[place];
+            node.terminate()?;
+            Manager::start(lab.dir.path(), node)?.until_ready(node, KEYS)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn rolling_restart_of_single_nodes_keeps_all_keys() {
+    with_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab| {
+        set(&lab.regions[0], (0..KEYS).map(|key| (key.to_string(), "value")))?;
+        for region in lab.regions.iter_mut().rev() {
+            region.terminate()?;
+            Manager::start(lab.dir.path(), region)?.until_ready(region, KEYS)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn primary_that_is_told_to_end_waits_for_a_replica_that_is_copying() {
+    with_lab(CLUSTER, |lab| {
+        let region = &mut lab.regions[0];
+        fill(region)?;
+        region.nodes[1..].iter_mut().try_for_each(Node::kill)?;
+        region.nodes[1].launch()?;
+        until("the replica runs", || Ok(std::net::TcpStream::connect(&region.nodes[1].addr).ok()))?;
+        meridian_tests::terminate(region.pid)?;
+        until_gone(region.pid)?;
+        let keys = region.nodes[1].status()?.keys;
+        ensure!(keys == KEYS, "the primary has ended when its replica had {keys} keys");
+        Ok(())
+    });
+}
+
+#[test]
+fn new_node_counts_as_started_while_it_waits_to_be_added() {
+    with_lab(&["--regions=us-east", "--primaries=1", "--replicas=1"], |lab| {
+        let (mut node, _) = lab.start_new_node(0, "new")?;
+        node.terminate()?;
+        node.forget_state()?;
+        Manager::start(lab.dir.path(), &mut node)?.until_ready(&node, 0)?;
+        // Also if it is restarted before that.
+        node.terminate()?;
+        Manager::start(lab.dir.path(), &mut node)?.until_ready(&node, 0)
+    });
+}
+
+/// Writes all keys, and waits until the replicas have them.
+fn fill(region: &Region) -> Result<()> {
+    set(region, (0..KEYS).map(|key| (key.to_string(), "value")))?;
+    region.run(&["WAIT", &(region.nodes.len() - 1).to_string(), "0"])
+}
+
+/// The socket of a service manager.
+struct Manager(UnixDatagram);
+
+impl Manager {
+    /// Starts a node as systemd does.
+    fn start(dir: &Path, node: &mut Node) -> Result<Self> {
+        let (path, file) = (dir.join("notify"), dir.join(format!("{}.cmd", node.name)));
+        if path.exists() {
+            fs::remove_file(&path)?;
+        }
+        let socket = UnixDatagram::bind(&path)?;
+        socket.set_read_timeout(Some(DEADLINE))?;
+        let command = fs::read_to_string(&file)?;
+        fs::write(&file, format!("env NOTIFY_SOCKET={} {command}", path.display()))?;
+        node.launch()?;
+        fs::write(&file, command)?;
+        Ok(Self(socket))
+    }
+
+    fn next(&self) -> Result<String> {
+        let mut said = [0; 1_024];
+        let length = self.0.recv(&mut said).context("the node sends no notification")?;
+        Ok(String::from_utf8_lossy(&said[..length]).into_owned())
+    }
+
+    /// Waits until the node says that it is ready, and checks that it has this many keys then.
+    fn until_ready(&self, node: &Node, keys: u64) -> Result<()> {
+        while !self.next()?.contains("READY=1") {}
+        let held = node.status()?.keys;
+        ensure!(held == keys, "{} is ready with {held} of {keys} keys", node.name);
+        Ok(())
+    }
+}
