@@ -216,6 +216,12 @@ pub(crate) const STREAMS_IN_MAX: usize = 1_024;
 /// Changes to the other regions that wait to be carried out. Policy: one more is refused.
 pub(crate) const REGION_CHANGES_WAITING: usize = 8;
 
+/// How long after the end of a wait the answer of another primary may arrive. Policy: its slots count as not confirmed.
+pub(crate) const WAIT_OVERRUN_MAX: Duration = Duration::from_secs(1);
+
+/// How often a node that waits for the answer of a primary checks whether that is still the primary.
+pub(crate) const PRIMARY_RECHECK: Duration = Duration::from_millis(100);
+
 /// How often the wait of a client for other regions is checked: a fraction of a heartbeat.
 pub(crate) const REGION_RECHECK: Duration = Duration::from_millis(10);
 

@@ -163,8 +163,12 @@ pub const GOSSIP_REPEATS: u8 = 10;
 /// Gateways that a node keeps track of. More are refused until one is forgotten; a region needs only a few.
 pub const GATEWAYS_MAX: usize = 64;
 
-/// Token pairs that may be joined: one from each primary of a large region. More are refused.
+/// Tokens that may be joined: one from each primary of a large region. More are refused.
 pub const TOKEN_PAIRS_MAX: usize = 1_024;
+
+/// Runs of slots that a token names. Policy: the token of a primary with more stands for all slots, and is reached
+/// later.
+pub const TOKEN_RANGES_MAX: usize = 64;
 
 /// Longest name and longest address of a gateway, in bytes: a host name and a port. Longer ones are refused.
 pub const GATEWAY_TEXT_BYTES_MAX: usize = 272;

@@ -36,7 +36,7 @@ pub(crate) use self::{
     region::stamp,
     script::Runtime,
     subscribe::refusal_to_subscriber,
-    waiting::Waiting,
+    waiting::{Question, Waiting},
     words::utf8,
 };
 use crate::{
@@ -245,6 +245,7 @@ fn execute_here(id: CommandId, call: Context<'_, '_, '_>) -> Done {
         C::RegionWait => region::wait(call),
         C::RegionToken => region::token(call),
         C::RegionAwait => region::await_token(call),
+        C::RegionConfirm => region::confirm(call),
         C::RegionConflicts => region::conflicts(call),
         C::RegionAdd => region::add(call),
         C::RegionRemove => region::remove(call),

@@ -8,23 +8,26 @@
 //! WAIT waits for everything that this node has stamped so far, for any client. That includes the client's own last
 //! write, which is all that Redis promises.
 
-use node_core::cluster::{Follower, NodeId};
+use node_core::{
+    cluster::{Follower, NodeId},
+    command_table::CommandId,
+};
 
-use super::{Context, Done, Failure, waiting};
+use super::{Context, Done, Failure, Question};
 use crate::{cluster::Cluster, memory, server::Server};
 
 /// `WAIT numreplicas timeout`, after the wait is over. In a transaction it does not wait, as in Redis.
 pub(super) fn wait(call: Context<'_, '_, '_>) -> Done {
-    waiting::count_and_timeout(call.args, 1)?;
+    let (question, _) = Question::parse(CommandId::Wait, call.args)?;
     let waiting = call.session.waiting.take();
     if call.server().cluster.is_replica() {
         return Err(Failure::text("ERR WAIT cannot be used with replica instances."));
     }
-    let (server, now) = (call.server(), call.server().clock.now().monotonic);
-    // After the lease has expired, the reply is 0: the new primary may already have been chosen among replicas that did
-    // not have the writes at that time.
-    let is_leased = server.cluster.has_lease(now);
-    call.reply.count(waiting.filter(|_| is_leased).map_or(0, |waiting| waiting.reached(server)));
+    let reached = waiting.map_or(0, |mut waiting| waiting.reached(&call.worker.server));
+    if reached >= question.enough().max(1) {
+        call.session.cluster.awaits_replicas = false;
+    }
+    call.reply.count(reached);
     Ok(())
 }
 

@@ -1,137 +1,206 @@
 //! Commands that wait: WAIT for replicas, REGION WAIT for other regions, REGION AWAIT for the writes of another region.
+//! [`Wait`] decides how far the writes have come; this file sleeps, and asks the owners of slots that have moved.
 //!
 //! WAIT and REGION WAIT wait for everything that this node has stamped so far, for any client. That includes the
 //! client's own last write, which is all that is promised.
 //!
+//! REGION CONFIRM is the form in which one node asks another. It never asks further, and names the slots that its answer
+//! is about.
+//!
 //! WAIT makes the feeds to replicas hurry, and their answers wake the waiting clients. Regions report what they have
 //! seen with heartbeats, so clients that wait for regions check at intervals ([`REGION_RECHECK`]).
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use clock::{Origin, Time};
+use clock::Time;
 use node_core::{
     command_table::{Command, CommandId},
     number,
-    resp::Args,
-    store::{ParseTokenError, Token},
+    resp::{Args, ArgsBuf},
+    slot::SlotSet,
+    store::{ParseTokenError, Reached, Token, Wait},
 };
 use tokio::time::{sleep, timeout};
 
-use super::Failure;
-use crate::{cluster::Shared, limits::REGION_RECHECK, server::Server};
+use super::{Failure, words};
+use crate::{
+    limits::{PRIMARY_RECHECK, REGION_RECHECK},
+    server::{Server, session::Session, worker::Worker},
+};
 
 /// The wait of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting {
-    what: What,
+    question: Question,
+    wait: Wait,
+    /// Whether another node asks, which looks after slots that have moved by itself.
+    is_of_node: bool,
     /// In monotonic time; `None` if the client waits without a limit.
     deadline: Option<Duration>,
 }
 
+/// What a client waits for.
 #[derive(Clone, Debug)]
-enum What {
-    /// Waits until this many replicas have everything that was stamped up to `until`.
-    Replicas { shared: Arc<Shared>, count: usize, until: Time },
-    /// Waits until this many other regions have everything that was stamped up to `until`.
-    Regions { count: usize, origin: Origin, until: Time },
-    /// Waits until this node has everything that the token stands for.
+pub(crate) enum Question {
+    /// This many replicas have the writes.
+    Replicas(usize),
+    /// This many other regions have the writes.
+    Regions(usize),
+    /// Everything that the token stands for is here.
     Token(Token),
 }
 
 impl Waiting {
     /// Returns whether a command may have to wait.
     pub(crate) fn is_for(command: &Command) -> bool {
-        matches!(command.id, CommandId::Wait | CommandId::RegionWait | CommandId::RegionAwait)
+        use CommandId as C;
+        matches!(command.id, C::Wait | C::RegionWait | C::RegionAwait | C::RegionConfirm)
     }
 
     /// Begins the wait of a command at `now`. Returns `None` if there is nothing to wait for or the arguments are
     /// invalid.
-    pub(crate) fn begin(server: &Server, command: &Command, args: Args<'_>, now: Duration) -> Option<Self> {
-        let until = server.store.last_stamp();
-        let (what, timeout) = match command.id {
-            CommandId::Wait => {
+    pub(crate) fn begin(
+        server: &Server,
+        session: &Session,
+        command: &Command,
+        args: Args<'_>,
+        now: Duration,
+    ) -> Option<Self> {
+        let (question, timeout) = Question::parse(command.id, args).ok()?;
+        let wait = match &question {
+            Question::Replicas(count) => {
                 let shared = server.cluster.replication()?;
-                let (count, timeout) = count_and_timeout(args, 1).ok()?;
-                if shared.replicated(until) < count {
+                let mut wait = Wait::for_replicas(&server.store, session.cluster.gives);
+                if wait.here(&server.store, |until| shared.replicated(until)).count() < *count {
                     // `now` may be earlier than this client's last write.
                     shared.followers.want(server.clock.now().monotonic);
                 }
-                (What::Replicas { shared, count, until }, timeout)
+                wait
             }
-            CommandId::RegionWait => {
-                let (count, timeout) = count_and_timeout(args, 2).ok()?;
-                (What::Regions { count, origin: server.store.origin(), until }, timeout)
-            }
-            CommandId::RegionAwait => {
-                let (token, timeout) = token_and_timeout(args).ok()?;
-                (What::Token(token), timeout)
-            }
-            _ => return None,
+            Question::Regions(_) => Wait::for_regions(&server.store),
+            Question::Token(token) => Wait::for_token(&server.store, token.clone()),
         };
-        Some(Self { what, deadline: (!timeout.is_zero()).then(|| now + timeout) })
+        let is_of_node = command.id == CommandId::RegionConfirm;
+        Some(Self { question, wait, is_of_node, deadline: (!timeout.is_zero()).then(|| now + timeout) })
     }
 
     /// Returns whether there is nothing left to wait for at `now`. A node that is no longer primary ends the wait.
-    pub(crate) fn is_over(&self, server: &Server, now: Duration) -> bool {
-        let is_late = self.deadline.is_some_and(|deadline| now >= deadline);
-        let is_enough = match &self.what {
-            What::Replicas { shared, count, .. } => {
-                self.reached(server) >= *count || shared.progress.serving().is_none()
-            }
-            What::Regions { count, origin, .. } => self.reached(server) >= *count || server.store.origin() != *origin,
-            What::Token(_) => self.reached(server) > 0,
+    pub(crate) fn is_over(&mut self, server: &Server, now: Duration) -> bool {
+        let enough = self.question.enough();
+        let is_enough = if self.is_of_node {
+            self.here(server).count() >= enough || self.wait.slots().is_empty() || !is_leased(server)
+        } else {
+            self.reached(server) >= enough && self.wait.answer().is_some()
         };
-        is_late || is_enough
+        is_enough || self.is_deposed(server) || self.deadline.is_some_and(|deadline| now >= deadline)
     }
 
     /// Waits until the result of [`is_over`](Self::is_over) may have changed.
-    pub(crate) async fn until_over(&self, server: &Server, now: Duration) {
-        let What::Replicas { shared, .. } = &self.what else {
-            let left = self.deadline.map_or(REGION_RECHECK, |deadline| deadline.saturating_sub(now));
-            return sleep(left.min(REGION_RECHECK)).await;
-        };
-        let changed = shared.followers.changed();
+    pub(crate) async fn until_over(&mut self, worker: &Worker, now: Duration) {
+        let server = &*worker.server;
+        let left = self.deadline.map(|deadline| deadline.saturating_sub(now));
+        let replicas = server.cluster.replication().filter(|_| matches!(self.question, Question::Replicas(_)));
+        let changed = replicas.as_ref().map(|shared| shared.followers.changed());
         if self.is_over(server, now) {
             return;
         }
-        match self.deadline {
-            Some(deadline) => _ = timeout(deadline.saturating_sub(now), changed).await,
-            None => changed.await,
+        let enough = self.question.enough();
+        // If both answers are enough, they name different regions.
+        let has_to_ask =
+            self.wait.answer().is_none_or(|answer| answer.count() < enough) || self.here(server).count() >= enough;
+        if has_to_ask && !self.is_of_node && !self.wait.elsewhere().is_empty() {
+            let answer = worker.confirm(&self.question, self.wait.elsewhere(), self.deadline).await;
+            self.wait.handle_answer(&server.store, answer);
+            if self.is_over(server, server.clock.now().monotonic) {
+                return;
+            }
+            return sleep(REGION_RECHECK).await;
+        }
+        match (changed, left) {
+            (None, _) => sleep(left.map_or(REGION_RECHECK, |left| left.min(REGION_RECHECK))).await,
+            // A move may end the wait without a word of a replica.
+            (Some(changed), _) => {
+                _ = timeout(left.map_or(PRIMARY_RECHECK, |left| left.min(PRIMARY_RECHECK)), changed).await;
+            }
         }
     }
 
     /// Returns how many replicas or regions have the writes; for a token, 1 if it is reached, else 0.
-    pub(crate) fn reached(&self, server: &Server) -> usize {
-        match &self.what {
-            What::Replicas { shared, until, .. } => shared.replicated(*until),
-            What::Regions { origin, until, .. } => {
-                let owned = server.store.owned();
-                server.store.matrix().regions_past(*origin, *until, owned.as_deref())
-            }
-            What::Token(token) => {
-                usize::from(token.is_reached(server.store.origin(), &server.store.seen_minima(server.clock.now())))
-            }
-        }
+    pub(crate) fn reached(&mut self, server: &Server) -> usize {
+        let reached = self.wait.reached(&server.store, |until| replicated(server, until));
+        // Without a lease, the new primary may already have been chosen among replicas that lack the writes. Other
+        // regions keep what they have.
+        if is_leased(server) || matches!(self.question, Question::Regions(_)) { reached } else { 0 }
+    }
+
+    /// Returns the answer to another node, and the slots that it is about.
+    pub(crate) fn confirmed(mut self, server: &Server) -> (Reached, SlotSet) {
+        let reached = self.here(server);
+        let serves = is_leased(server) && !self.is_deposed(server);
+        (reached, if serves { self.wait.slots().clone() } else { SlotSet::new() })
+    }
+
+    fn here(&mut self, server: &Server) -> Reached {
+        self.wait.here(&server.store, |until| replicated(server, until))
+    }
+
+    fn is_deposed(&self, server: &Server) -> bool {
+        let is_idle = || server.cluster.replication().is_some_and(|shared| shared.progress.serving().is_none());
+        self.wait.is_void(&server.store) || is_idle()
     }
 }
 
-/// Parses the number of replicas or regions and the timeout, which begin at index `at`.
-pub(super) fn count_and_timeout(args: Args<'_>, at: usize) -> Result<(usize, Duration), Failure> {
-    let count = number::parse_i64(&args[at]).ok_or(Failure::NOT_AN_INTEGER)?;
-    // A negative number counts as zero.
-    Ok((usize::try_from(count).unwrap_or(0), timeout_at(args, at + 1)?))
+fn replicated(server: &Server, until: Time) -> usize {
+    server.cluster.replication().map_or(0, |shared| shared.replicated(until))
 }
 
-/// Parses the token and the timeout.
-pub(super) fn token_and_timeout(args: Args<'_>) -> Result<(Token, Duration), Failure> {
-    let token = std::str::from_utf8(&args[2]).map_err(|_| ParseTokenError::Invalid).and_then(str::parse);
-    let token = token.map_err(|error| Failure::from(format!("ERR {error}")))?;
-    Ok((token, timeout_at(args, 3)?))
+fn is_leased(server: &Server) -> bool {
+    !server.cluster.is_enabled || server.cluster.has_lease(server.clock.now().monotonic)
 }
 
-fn timeout_at(args: Args<'_>, at: usize) -> Result<Duration, Failure> {
-    let timeout = number::parse_i64(&args[at]);
-    let timeout = timeout.ok_or(Failure::text("ERR timeout is not an integer or out of range"))?;
-    let timeout = u64::try_from(timeout).map_err(|_| Failure::text("ERR timeout is negative"))?;
-    Ok(Duration::from_millis(timeout))
+impl Question {
+    /// Parses a command that waits. Also returns its timeout, which is zero for none.
+    ///
+    /// # Errors
+    /// If an argument is invalid.
+    pub(crate) fn parse(id: CommandId, args: Args<'_>) -> Result<(Self, Duration), Failure> {
+        let (argument, timeout) = (&args[args.len() - 2], &args[args.len() - 1]);
+        let is = |other, word| id == other || id == CommandId::RegionConfirm && words::is(&args[2], word);
+        // A negative number counts as zero.
+        let count = || number::parse_i64(argument).map(|count| usize::try_from(count).unwrap_or(0));
+        let question = if is(CommandId::Wait, "replicas") {
+            Self::Replicas(count().ok_or(Failure::NOT_AN_INTEGER)?)
+        } else if is(CommandId::RegionWait, "regions") {
+            Self::Regions(count().ok_or(Failure::NOT_AN_INTEGER)?)
+        } else if is(CommandId::RegionAwait, "token") {
+            let token = std::str::from_utf8(argument).map_err(|_| ParseTokenError::Invalid).and_then(str::parse);
+            Self::Token(token.map_err(|error| Failure::from(format!("ERR {error}")))?)
+        } else {
+            return Err(Failure::SYNTAX);
+        };
+        let timeout = number::parse_i64(timeout);
+        let timeout = timeout.ok_or(Failure::text("ERR timeout is not an integer or out of range"))?;
+        let timeout = u64::try_from(timeout).map_err(|_| Failure::text("ERR timeout is negative"))?;
+        Ok((question, Duration::from_millis(timeout)))
+    }
+
+    /// Returns the count that ends the wait.
+    pub(crate) const fn enough(&self) -> usize {
+        match self {
+            Self::Replicas(count) | Self::Regions(count) => *count,
+            Self::Token(_) => 1,
+        }
+    }
+
+    /// Returns the request for another node: REGION CONFIRM, or else the command of clients.
+    pub(crate) fn request(&self, confirms: bool, timeout_ms: u128) -> ArgsBuf {
+        let (what, command, argument) = match self {
+            Self::Replicas(count) => ("REPLICAS", &["WAIT"][..], count.to_string()),
+            Self::Regions(count) => ("REGIONS", &["REGION", "WAIT"][..], count.to_string()),
+            Self::Token(token) => ("TOKEN", &["REGION", "AWAIT"][..], token.to_string()),
+        };
+        let (confirm, timeout) = (["REGION", "CONFIRM", what], timeout_ms.to_string());
+        let command = if confirms { &confirm[..] } else { command };
+        command.iter().copied().chain([&*argument, &*timeout]).collect()
+    }
 }

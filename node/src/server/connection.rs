@@ -187,11 +187,11 @@ impl Connection {
 
     /// Waits until the next request may be executed, or the client is closed.
     async fn wait(&mut self, worker: &Worker) -> Waited {
-        let client = &self.session.client;
+        let client = self.session.client.clone();
         client.set_blocked(true);
         let closing = poll_fn(|_| if client.is_closing() { Poll::Ready(()) } else { Poll::Pending });
         let waited = tokio::select! {
-            () = until_executable(worker, &self.session) => Waited::Enough,
+            () = until_executable(worker, &mut self.session) => Waited::Enough,
             () = closing => Waited::Closing,
         };
         client.set_blocked(false);
@@ -240,12 +240,12 @@ impl Connection {
 }
 
 /// Waits until the reason to delay the next request may have passed.
-async fn until_executable(worker: &Worker, session: &Session) {
+async fn until_executable(worker: &Worker, session: &mut Session) {
     if let Some(sleep) = session.fill_wait.as_ref().and_then(|wait| wait.take_sleep()) {
         return sleep.await;
     }
-    match &session.waiting {
-        Some(waiting) => waiting.until_over(&worker.server, worker.server.clock.now().monotonic).await,
+    match &mut session.waiting {
+        Some(waiting) => waiting.until_over(worker, worker.server.clock.now().monotonic).await,
         None => worker.server.until_writable().await,
     }
 }

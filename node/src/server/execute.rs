@@ -372,9 +372,9 @@ impl Worker {
         // Read again, because the turn may have begun long before the writes that the command waits for.
         let now = self.server.clock.now().monotonic;
         if session.waiting.is_none() {
-            session.waiting = Waiting::begin(&self.server, command, args, now);
+            session.waiting = Waiting::begin(&self.server, session, command, args, now).map(Box::new);
         }
-        session.waiting.as_ref().is_some_and(|waiting| !waiting.is_over(&self.server, now))
+        session.waiting.as_mut().is_some_and(|waiting| !waiting.is_over(&self.server, now))
     }
 
     /// Completes a refused request, whose reply begins at `start`.

@@ -32,6 +32,7 @@ use node_core::{
     keyspace::KnownKey,
     resp::Args,
     slot::{Slot, SlotRange},
+    store::Store,
     turns::InTurn,
 };
 
@@ -41,6 +42,7 @@ use crate::{cluster::Cluster, command::Failure, limits::HOLD_MAX, transaction};
 /// The cluster state that a turn uses. See the module documentation.
 pub(super) struct Routed<'w> {
     cluster: &'w Cluster,
+    store: &'w Arc<Store>,
     routing: Guard<Arc<Routing>>,
     leased: bool,
     /// Whether this is a replica that is still receiving its data.
@@ -68,7 +70,15 @@ impl<'w> Routed<'w> {
         let turn = worker.server.turns.begin(worker.index);
         let routing = cluster.routing();
         let loading = routing.role() == Some(Role::Replica) && cluster.lacks_data();
-        Self { cluster, routing, leased: cluster.has_lease(now), loading, now, _turn: turn }
+        Self {
+            cluster,
+            store: &worker.server.store,
+            routing,
+            leased: cluster.has_lease(now),
+            loading,
+            now,
+            _turn: turn,
+        }
     }
 
     /// Decides whether the cluster allows a command here and now. `writes` tells whether the command, or a command that
@@ -123,6 +133,9 @@ impl<'w> Routed<'w> {
             _ => {
                 // A redirection is correct even without a lease; only a reply to a write is a promise.
                 session.cluster.has_written |= writes;
+                if writes && !session.cluster.awaits_replicas {
+                    (session.cluster.awaits_replicas, session.cluster.gives) = (true, Some(self.store.gives()));
+                }
                 Admission::Yes
             }
         }

@@ -52,6 +52,10 @@ pub(crate) struct ClusterSession {
     pub(crate) held_since: Option<Duration>,
     /// Whether the client has written anything since its last replies were sent.
     pub(crate) has_written: bool,
+    /// Whether the client has written anything that WAIT has not confirmed.
+    pub(crate) awaits_replicas: bool,
+    /// How often the node had given slots away before the first of those writes.
+    pub(crate) gives: Option<u64>,
 }
 
 /// The state of a client's connection.
@@ -77,7 +81,7 @@ pub(crate) struct Session {
     /// The open transaction and the watched keys. Boxed, since few clients have any.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// What a command such as WAIT waits for.
-    pub(crate) waiting: Option<Waiting>,
+    pub(crate) waiting: Option<Box<Waiting>>,
     /// The wait of CACHE GET, from its first try until its reply.
     pub(crate) fill_wait: Option<Box<FillWait>>,
     /// Whether the connection ends after the reply to this command.

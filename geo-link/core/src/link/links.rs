@@ -7,11 +7,15 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
 use clock::{Estimate, Now, Origin, RegionId};
-use node_core::store::{Claim, Seen, Store};
+use node_core::{
+    slot::SlotSet,
+    store::{Claim, Seen, Store},
+};
 
 use crate::{
     link::{
@@ -67,7 +71,7 @@ pub struct Links<E> {
     told_complete: bool,
     wishes_changed: bool,
     /// What was seen in all slots, and until when that is used, in monotonic time.
-    row: Option<(Duration, Seen)>,
+    row: Option<(Duration, Option<Arc<SlotSet>>, Seen)>,
     heartbeat: Duration,
 }
 
@@ -231,13 +235,16 @@ impl<E> Links<E> {
 
     /// Returns what the store has seen in all its slots, computed once between two heartbeats.
     pub fn row(&mut self, store: &Store, now: Now) -> Seen {
-        if let Some((until, row)) = &self.row
+        // A row from before a slot came would be taken for a statement about that slot.
+        let owned = store.owned();
+        if let Some((until, about, row)) = &self.row
             && now.monotonic < *until
+            && *about == owned
         {
             return row.clone();
         }
         let row = store.seen_minima(now);
-        self.row = Some((now.next_tick(self.heartbeat), row.clone()));
+        self.row = Some((now.next_tick(self.heartbeat), owned, row.clone()));
         row
     }
 

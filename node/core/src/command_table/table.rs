@@ -603,6 +603,9 @@ table! {
     RegionAwait "region|await" 4 [NOSCRIPT] [CONNECTION] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "token timeout:integer"
         "Waits until this region has seen all writes that a token from another region covers";
+    RegionConfirm "region|confirm" 5 [NOSCRIPT] [CONNECTION] Region NO_KEYS VARIES
+        "0.3.0" "O(1)" "what=(REPLICAS | REGIONS | TOKEN) argument timeout:integer"
+        "Waits like WAIT, REGION WAIT or REGION AWAIT, but only for the slots of this node, and names these";
     RegionConflicts "region|conflicts" -2 [LOADING STALE] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of entries" "[what=(count:integer | RESET)]"
         "Returns the latest writes that lost against a concurrent write, or deletes that list";

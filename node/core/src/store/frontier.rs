@@ -57,6 +57,8 @@ pub struct Matrix {
     regions: BTreeMap<RegionId, BTreeMap<Origin, Speaker>>,
     /// All known origins and their births.
     births: BTreeMap<Origin, Time>,
+    /// The known origins that have reported while they were silent, and their own watermarks in those reports.
+    idle: BTreeMap<Origin, Time>,
     /// For each region that was ever removed, its last life at that time. No life up to that one speaks again.
     retired: BTreeMap<RegionId, Incarnation>,
     /// The number of changes of the speakers and their slots so far.
@@ -99,6 +101,7 @@ impl Matrix {
             own: own.region(),
             regions,
             births,
+            idle: BTreeMap::new(),
             retired,
             changes: 0,
             forgetting: Forgetting::DEFAULT,
@@ -155,11 +158,14 @@ impl Matrix {
         self.changes += 1;
     }
 
-    /// Replaces the report of what a speaker has seen in all its slots. Reports of silent origins are ignored.
+    /// Replaces the report of what a speaker has seen in all its slots. The report of a silent origin only shows
+    /// that it is alive.
     pub fn report(&mut self, origin: Origin, seen: &Seen) {
         let speaker = self.regions.get_mut(&origin.region()).and_then(|region| region.get_mut(&origin));
         if let Some(speaker) = speaker {
             speaker.seen.clone_from(seen);
+        } else if self.births.contains_key(&origin) {
+            self.idle.insert(origin, seen.at(origin));
         }
     }
 
@@ -242,6 +248,7 @@ impl Matrix {
         let youngest: BTreeSet<Origin> = regions.into_iter().filter_map(youngest).collect();
         let live: BTreeSet<Origin> = self.live_origins().collect();
         self.births.retain(|origin, _| [listed, &youngest, &live].iter().any(|kept| kept.contains(origin)));
+        self.idle.retain(|origin, _| self.births.contains_key(origin));
     }
 
     /// Continues the round after which lives that are over may be forgotten. `seen` is what the node that stamps as
@@ -427,15 +434,20 @@ impl Matrix {
         frontier.unwrap_or(Time::ZERO)
     }
 
-    /// Returns how many other regions are known to have seen `origin` up to `time`, in all of the slots `owned` (`None`
-    /// means all).
-    pub fn regions_past(&self, origin: Origin, time: Time, owned: Option<&SlotSet>) -> usize {
-        let has_seen = |(region, speakers): &(&RegionId, &BTreeMap<Origin, Speaker>)| {
-            **region != self.own
-                && self.is_spoken_for(**region, owned)
-                && speakers.values().all(|speaker| speaker.seen.at(origin) >= time)
-        };
-        self.regions.iter().filter(has_seen).count()
+    /// Returns the other regions, and how far each is known to have seen `origin` in all of `slots`.
+    pub fn seen_abroad(&self, origin: Origin, slots: &SlotSet) -> impl Iterator<Item = (RegionId, Time)> {
+        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
+        others.filter(move |(region, _)| self.is_spoken_for(**region, Some(slots))).map(move |(region, speakers)| {
+            let reports = speakers.values().filter(|speaker| speaker.slots.meets(slots));
+            // A speaker that reports the end of time does not know yet that it shares slots with the origin.
+            let seen = reports.map(|speaker| Some(speaker.seen.at(origin)).filter(|time| *time < Time::MAX));
+            (*region, seen.map(Option::unwrap_or_default).min().unwrap_or(Time::MAX))
+        })
+    }
+
+    /// Returns the latest time at which an origin has reported although it had no slots left; zero if it never has.
+    pub fn idle_until(&self, origin: Origin) -> Time {
+        self.idle.get(&origin).copied().unwrap_or_default()
     }
 
     /// Returns whether the rows of all regions are about all slots, as far as is known.

@@ -39,6 +39,7 @@ mod lacks;
 mod lines;
 mod lives;
 mod log;
+mod moves;
 mod news;
 mod prefetch;
 mod prefixes;
@@ -55,6 +56,7 @@ mod stripe;
 mod table;
 mod token;
 mod values;
+mod wait;
 mod walk;
 mod whole;
 
@@ -101,6 +103,7 @@ pub use self::{
     stripe::{Address, KeyHash, Stripe},
     token::{ParseTokenError, Token},
     values::{Found, Present},
+    wait::{Reached, Wait},
     walk::ScanPosition,
 };
 use crate::{
@@ -149,6 +152,8 @@ pub struct Store {
     owned_changes: AtomicU64,
     /// The value of `owned_changes` when the stripes were last told the owned slots.
     owned_told: AtomicU64,
+    /// What waits have to know of the slots that have left or come.
+    moves: Mutex<moves::Moves>,
     /// The result of the last call of [`Store::covers`].
     covers: Mutex<Arc<Covers>>,
     /// The stripe at which eviction continues.
@@ -222,6 +227,7 @@ impl Store {
             owned: Mutex::default(),
             owned_changes: AtomicU64::new(0),
             owned_told: AtomicU64::new(0),
+            moves: Mutex::default(),
             covers: Mutex::default(),
             evict_hand: AtomicUsize::new(0),
             wake: RwLock::default(),
@@ -345,10 +351,15 @@ impl Store {
     ///
     /// Call it before [`clear_slots`](Self::clear_slots): slots outside the owned set are never reported.
     pub fn set_owned(&self, slots: SlotSet, epoch: u64) {
+        self.note_giving(&slots);
         let mut owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
         owned.epoch = epoch;
         if owned.slots.as_deref() != Some(&slots) {
+            let takes = owned.slots.as_ref().is_some_and(|before| !before.has_all(&slots));
             self.replace_owned(owned, slots);
+            if takes {
+                self.note_taken();
+            }
         }
     }
 
@@ -356,6 +367,7 @@ impl Store {
     /// reaction to that map. Otherwise a flush by a node that still believes it owns a slot would reach other regions,
     /// but not the new owner.
     pub fn narrow_owned(&self, slots: &SlotSet) {
+        self.note_giving(slots);
         let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(before) = owned.slots.as_ref().filter(|owned| !slots.has_all(owned)) else { return };
         let left = before.intersection(slots);

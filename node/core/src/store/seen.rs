@@ -416,7 +416,11 @@ impl SeenTable {
 
     /// Returns how far `origin` is seen in the part of `slots` that is in this table, as runs of slots that have seen
     /// equally much.
-    pub(super) fn runs_in(&self, slots: &SlotRange, origin: Origin) -> impl Iterator<Item = (SlotRange, Time)> {
+    pub(super) fn runs_in(
+        &self,
+        slots: &SlotRange,
+        origin: Origin,
+    ) -> impl Iterator<Item = (SlotRange, Time)> + use<'_> {
         let slots = self.slots.intersection(slots);
         let mut start = slots.as_ref().map_or(0, |slots| self.index(slots.first));
         let end = slots.map_or(0, |slots| self.index(slots.last) + 1);

@@ -11,4 +11,5 @@ mod losses;
 mod news;
 mod parts;
 mod support;
+mod waits;
 mod world;

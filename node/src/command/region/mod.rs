@@ -5,7 +5,8 @@
 //!
 //! In a cluster, each command concerns only the node that is asked, and its slots. WAIT and TOKEN refer to the writes
 //! that this node has stamped, AWAIT to the writes that have arrived here. A client that has written to several nodes
-//! joins their tokens with commas, and waits at each node that it reads from next.
+//! joins their tokens with commas, and waits at each node that it reads from next. About slots that
+//! have moved, the node asks their owners with CONFIRM.
 //!
 //! - ADD and REMOVE change the set of other regions; PAUSE, RESUME and LIMIT control the links with them: see `peers`.
 //! - RESTAMP repairs stamps that lie in the future: see `restamp`.
@@ -23,8 +24,9 @@ mod tests;
 use clock::RegionId;
 use node_core::{
     cluster::{Access, Route},
-    slot::SlotRange,
-    store::Token,
+    command_table::CommandId,
+    slot::{SlotRange, SlotSet},
+    store::Reached,
 };
 
 pub(crate) use self::record::stamp;
@@ -36,7 +38,7 @@ pub(super) use self::{
     rows::rows,
 };
 use super::{
-    Context, Done, Failure, waiting,
+    Context, Done, Failure, Question,
     words::{self, entries_wanted, utf8},
 };
 use crate::status::Status;
@@ -72,18 +74,13 @@ pub(super) fn lag(call: Context<'_, '_, '_>) -> Done {
 /// `REGION WAIT numregions timeout`, after the wait is over. Returns how many other regions have all writes of this
 /// node.
 pub(super) fn wait(call: Context<'_, '_, '_>) -> Done {
-    waiting::count_and_timeout(call.args, 2)?;
-    let waiting = call.session.waiting.take();
-    refuse_replica(&call)?;
-    call.reply.count(waiting.map_or(0, |waiting| waiting.reached(call.worker.server.as_ref())));
-    Ok(())
+    reply_to_wait(call, CommandId::RegionWait)
 }
 
 /// `REGION TOKEN`. Returns a token that stands for all writes of this node.
 pub(super) fn token(call: Context<'_, '_, '_>) -> Done {
     refuse_replica(&call)?;
-    let store = &call.server().store;
-    let token = Token::new(store.origin(), store.last_stamp());
+    let token = call.server().store.token();
     call.reply.text(&token.to_string());
     Ok(())
 }
@@ -91,10 +88,29 @@ pub(super) fn token(call: Context<'_, '_, '_>) -> Done {
 /// `REGION AWAIT token timeout`, after the wait is over. Returns 1 if all writes that the token stands for have arrived
 /// here, as far as they concern slots of this node, else 0.
 pub(super) fn await_token(call: Context<'_, '_, '_>) -> Done {
-    waiting::token_and_timeout(call.args)?;
+    reply_to_wait(call, CommandId::RegionAwait)
+}
+
+fn reply_to_wait(call: Context<'_, '_, '_>, id: CommandId) -> Done {
+    Question::parse(id, call.args)?;
     let waiting = call.session.waiting.take();
     refuse_replica(&call)?;
-    call.reply.count(waiting.map_or(0, |waiting| waiting.reached(call.worker.server.as_ref())));
+    call.reply.count(waiting.map_or(0, |mut waiting| waiting.reached(&call.worker.server)));
+    Ok(())
+}
+
+/// `REGION CONFIRM (REPLICAS | REGIONS | TOKEN) argument timeout`, after the wait is over. Returns integers: the count,
+/// the regions as bits, and the first and the last slot of each run that the answer is about.
+pub(super) fn confirm(call: Context<'_, '_, '_>) -> Done {
+    Question::parse(CommandId::RegionConfirm, call.args)?;
+    let confirmed = call.session.waiting.take().map(|waiting| waiting.confirmed(&call.worker.server));
+    let (reached, slots) = confirmed.unwrap_or((Reached::NONE, SlotSet::new()));
+    call.reply.array(2 + 2 * slots.ranges().len());
+    call.reply.count(reached.count());
+    call.reply.integer(reached.regions.cast_signed());
+    for slot in slots.ranges().iter().flat_map(|run| [run.first, run.last]) {
+        call.reply.integer(slot.number().into());
+    }
     Ok(())
 }
 

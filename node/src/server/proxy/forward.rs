@@ -15,7 +15,7 @@ use std::{
 
 use futures_util::future::join_all;
 use node_core::{
-    cluster::ClusterMap,
+    cluster::{ClusterMap, ShardId},
     resp::{Protocol, Reply, Value},
     slot::Slot,
 };
@@ -54,7 +54,17 @@ impl Worker {
     pub(crate) async fn forward(&self, session: &mut Session, output: &mut Vec<u8>) {
         let Some(proxied) = session.proxied.as_mut() else { return };
         let mut run = proxied.take_run();
+        if let [Request { join, .. }] = &mut run[..]
+            && let Join::Waited(asked) = join
+        {
+            let (count, mut reply) = (self.wait_for(asked, &mut proxied.written).await, Vec::new());
+            Reply::new(&mut reply, session.protocol).count(count);
+            *join = Join::Known(reply);
+        }
         self.carry_out(&mut run, session.protocol).await;
+        if run.iter().flat_map(|request| &request.parts).any(|part| part.writes) {
+            proxied.written.note_done(|| self.server.cluster.map());
+        }
         let is_written = |slot| run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
         for request in &run {
@@ -182,12 +192,7 @@ impl Part {
             Target::Slot(slot) => map.owner(slot),
             Target::Shard(shard) => Some(shard),
         };
-        let primary = shard.and_then(|shard| map.node(map.shard(shard)?.primary));
-        let addresses = &primary.ok_or("CLUSTERDOWN Hash slot not served")?.addresses;
-        if addresses.port == 0 {
-            return Err("CLUSTERDOWN the owner has no plain port through which the proxy could reach it");
-        }
-        Ok(Redirection { to: addresses.redis(), asking: false })
+        Ok(Redirection { to: primary_of(map, shard)?, asking: false })
     }
 
     /// Returns the number of replies to expect, including the one to ASKING.
@@ -252,12 +257,22 @@ impl Part {
     }
 }
 
+/// Returns the address of a shard's primary, or the refusal for a request that cannot be sent there.
+pub(super) fn primary_of(map: &ClusterMap, shard: Option<ShardId>) -> Result<String, &'static str> {
+    let primary = shard.and_then(|shard| map.node(map.shard(shard)?.primary));
+    let addresses = &primary.ok_or("CLUSTERDOWN Hash slot not served")?.addresses;
+    if addresses.port == 0 {
+        return Err("CLUSTERDOWN the owner has no plain port through which the proxy could reach it");
+    }
+    Ok(addresses.redis())
+}
+
 /// Returns whether an error means that the request was not carried out, and might be elsewhere or later.
 fn is_for_elsewhere(error: &[u8]) -> bool {
-    // This is the refusal of a replica. A region that takes no writes uses another text, and its refusal is final.
-    let codes =
-        [&b"MOVED "[..], b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN ", b"READONLY You can't write against"];
-    codes.iter().any(|code| error.starts_with(code))
+    // A region that takes no writes uses another text, and its refusal is final.
+    let of_replica = [&b"READONLY You can't write against"[..], b"ERR ask the primary"];
+    let codes = [&b"MOVED "[..], b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN "];
+    codes.iter().chain(&of_replica).any(|code| error.starts_with(code))
 }
 
 impl Redirection {

@@ -76,7 +76,14 @@ impl Join {
                 (0..arrays[0].len()).for_each(|place| reply.integer(i64::from(is_one(place))));
             }
             Self::Sum => reply.integer(integers(answers)?.iter().sum()),
-            Self::Least => reply.integer(integers(answers)?.into_iter().min().ok_or(Unexpected)?),
+            Self::Waited(_) => return Err(Unexpected),
+            Self::Tokens => {
+                let tokens = answers.iter().map(|answer| match &answer.value {
+                    Value::Bulk(token) => Ok(&token[..]),
+                    _ => Err(Unexpected),
+                });
+                reply.bulk(&tokens.collect::<Result<Vec<_>, _>>()?.join(&b','));
+            }
             Self::Any => {
                 let found: Vec<_> = answers.iter().filter(|answer| answer.value != Value::Null).collect();
                 let chosen = if found.is_empty() { first } else { found[rand::random_range(..found.len())] };

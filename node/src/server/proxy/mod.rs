@@ -27,7 +27,8 @@
 //!
 //! # Appearance of one server
 //! INFO and HELLO describe this port as a standalone server, and CLUSTER is refused. Otherwise clients that support
-//! clusters would look for the other nodes. INFO, CONFIG, CLIENT and REGION refer to this node.
+//! clusters would look for the other nodes. INFO, CONFIG, CLIENT and REGION refer to this node, except for
+//! tokens and [`waits`], which cover all shards.
 //!
 //! # Transactions
 //! EXEC may name keys of several shards. Each shard carries out its commands atomically, one shard after the other; see
@@ -50,18 +51,20 @@ mod forward;
 mod join;
 mod plan;
 mod upstream;
+mod waits;
 
 use node_core::{
     cluster::common_slot,
     command::is_of_whole_keyspace,
     command_table::{Command, CommandId, Flags, Group},
+    database::Database,
     keyspace::Keyspace,
     resp::{Args, Reply},
-    slot::{Slot, SlotSet},
+    slot::Slot,
 };
 
-use self::plan::Request;
 pub(crate) use self::{copies::Copies, upstream::Upstreams};
+use self::{plan::Request, waits::Written};
 use super::{
     execute::Admission,
     routed::Routed,
@@ -79,8 +82,7 @@ use crate::{
 pub(crate) struct Proxied {
     run: Vec<Request>,
     run_bytes: usize,
-    /// The slots that the client has written to. WAIT refers to them.
-    written: SlotSet,
+    written: Written,
 }
 
 /// How a request is handled.
@@ -148,7 +150,12 @@ impl Worker {
             }
             _ if proxied.has_run() => Some(Admission::BehindRun),
             Plan::Forward { .. } => unreachable!("an empty run has room"),
-            Plan::Here => None,
+            Plan::Here => {
+                if writes {
+                    proxied.written.note_done(|| routed.map());
+                }
+                None
+            }
             Plan::Queue if command.is(Flags::NO_MULTI) => {
                 Some(Admission::No(Failure::text("ERR Command not allowed inside a transaction")))
             }
@@ -192,7 +199,7 @@ impl Worker {
             CommandId::Exec => {
                 let (plan, slots) = plan_transaction(session, writes, routed);
                 if let (Some(proxied), true) = (session.proxied.as_mut(), writes) {
-                    proxied.written.extend(slots);
+                    proxied.written.note(slots);
                 }
                 return plan;
             }
@@ -202,11 +209,10 @@ impl Worker {
             CommandId::Get if let Some(reply) = self.answer_hot_key(session, &args[1], routed) => {
                 return Plan::Forward { request: Request::answered(reply), alone: false };
             }
-            CommandId::Wait => {
-                let proxied = session.proxied.as_ref();
-                return Request::wait(args, &routed.map(), proxied.map(|proxied| &proxied.written))
-                    .map_or(Plan::Here, alone);
+            CommandId::Wait | CommandId::RegionWait | CommandId::RegionAwait => {
+                return Request::wait(command, args).map_or(Plan::Here, alone);
             }
+            CommandId::RegionToken => return alone(Request::everywhere(command, args, Database::FIRST, &routed.map())),
             CommandId::Scan => {
                 return Request::scan(args, session.database, &routed.map()).map_or(Plan::Here, alone);
             }
@@ -220,7 +226,7 @@ impl Worker {
         }
         let Some(proxied) = session.proxied.as_mut() else { return Plan::Here };
         if writes {
-            proxied.written.extend(command.keys_of(args).map(Slot::of));
+            proxied.written.note(command.keys_of(args).map(Slot::of));
         }
         let forward = |request: Request| Plan::Forward { alone: request.patience.is_some(), request };
         match common_slot(command.keys_of(args)) {

@@ -16,12 +16,11 @@ use node_core::{
     command::scan::ScanCursor,
     command_table::{Command, CommandId, Flags},
     database::Database,
-    number,
     resp::{Args, ArgsBuf, Protocol, Reply},
-    slot::{Slot, SlotSet},
+    slot::Slot,
 };
 
-use super::{cache::Patience, exec::Queued, upstream::UpstreamReply};
+use super::{cache::Patience, exec::Queued, upstream::UpstreamReply, waits::Asked};
 use crate::{command::Failure, limits::FORWARD_SILENCE_MAX};
 
 /// A request that other nodes answer.
@@ -76,8 +75,10 @@ pub(super) enum Join {
     Same,
     /// The sum of integers.
     Sum,
-    /// The smallest integer.
-    Least,
+    /// There are no parts; the owners of slots are asked until the wait is over.
+    Waited(Box<Asked>),
+    /// The tokens, joined by commas.
+    Tokens,
     /// The arrays, one after the other.
     Concatenate,
     /// Any reply that is not null.
@@ -169,7 +170,7 @@ impl Request {
     pub(super) fn is_alone(&self) -> bool {
         self.is_transaction()
             || self.patience.is_some()
-            || matches!(self.join, Join::Watched(_))
+            || matches!(self.join, Join::Watched(_) | Join::Waited(_))
             || self.parts.iter().any(|part| matches!(part.target, Target::Shard(_)))
     }
 
@@ -242,27 +243,12 @@ impl Request {
             CommandId::Keys => Join::Concatenate,
             CommandId::Randomkey => Join::Any,
             CommandId::Dbsize => Join::Sum,
+            CommandId::RegionToken => Join::Tokens,
             CommandId::ScriptExists => Join::All,
             CommandId::ScriptKill | CommandId::FunctionKill => Join::AnyDone,
             _ => Join::Same,
         };
         Self::new(map.shards().map(part).collect(), join)
-    }
-
-    /// Sends WAIT to all shards that the client has written to, or to all shards if there are none. Returns `None` if
-    /// the command is malformed.
-    pub(super) fn wait(args: Args<'_>, map: &ClusterMap, written: Option<&SlotSet>) -> Option<Self> {
-        let timeout_ms = u64::try_from(number::parse_i64(&args[2])?).ok()?;
-        let silence_max = (timeout_ms > 0).then(|| FORWARD_SILENCE_MAX + Duration::from_millis(timeout_ms));
-        let owners = written.into_iter().flat_map(SlotSet::iter).filter_map(|slot| map.owner(slot));
-        let mut shards: Vec<_> = owners.collect();
-        shards.sort_unstable();
-        shards.dedup();
-        if shards.is_empty() {
-            shards.extend(map.shards().map(|(shard, _)| shard));
-        }
-        let part = |shard| Part { silence_max, ..Part::new(Target::Shard(shard), args, false) };
-        Some(Self::new(shards.into_iter().map(part).collect(), Join::Least))
     }
 
     /// Sends SCAN to the owner of the slot at the cursor. Returns `None` if there is no owner or the command is

@@ -1,8 +1,9 @@
 //! Connections of a worker to other nodes, as their client. They are opened when needed, kept, and used by one run at a
 //! time.
 //!
-//! A run has a connection to itself, so a slow command of one client (a WAIT, a long KEYS) does not delay the replies
-//! to another. [`UPSTREAMS_MAX`] bounds the connections to one node; at the bound a run waits until one is free.
+//! A run has a connection to itself, so a slow command of one client (a long KEYS, a script) does not delay the replies
+//! to another. [`UPSTREAMS_MAX`] bounds the connections to one node; at the bound a run waits until one is free. A
+//! client that waits for replicas or regions does not count: during a cut, a few of them would stop all others.
 //!
 //! The meaning of a broken connection depends on when it broke, which only this file knows: see [`Broken`].
 
@@ -59,6 +60,8 @@ pub(super) struct Batch {
     pub(super) replies: usize,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
+    /// Whether the node waits for replicas or regions before it replies.
+    pub(super) waits: bool,
 }
 
 impl Worker {
@@ -74,8 +77,12 @@ impl Worker {
         answers: &mut Vec<UpstreamReply>,
     ) -> Result<(), Broken> {
         let pool = self.upstreams.pool(address, protocol);
-        let permit = timeout(FORWARD_MAX, pool.permits.acquire()).await;
-        let Ok(Ok(_permit)) = permit else { return Err(Broken::NotSent(io::ErrorKind::TimedOut.into())) };
+        let _permit = if batch.waits {
+            None
+        } else {
+            let permit = timeout(FORWARD_MAX, pool.permits.acquire()).await;
+            Some(permit.map_err(|_| Broken::NotSent(io::ErrorKind::TimedOut.into()))?)
+        };
         let mut upstream = match pool.idle_and_open() {
             Some(upstream) => upstream,
             None => match timeout(DIAL_MAX, self.dial(address, protocol)).await {
@@ -85,7 +92,10 @@ impl Worker {
         };
         let bytes_max = self.server.parameters.output_bytes_max();
         upstream.exchange(batch, bytes_max, answers).await.map_err(Broken::Lost)?;
-        pool.idle.borrow_mut().push(upstream);
+        let mut idle = pool.idle.borrow_mut();
+        if idle.len() < UPSTREAMS_MAX {
+            idle.push(upstream);
+        }
         Ok(())
     }
 

@@ -8,3 +8,4 @@ mod long_scripts;
 mod old_disks;
 mod reach;
 mod readiness;
+mod waits;

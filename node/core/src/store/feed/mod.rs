@@ -298,6 +298,7 @@ impl Feed {
         if consumer.region() != store.origin().region() {
             feed.owned = store.owned();
             feed.slots.clone_from(&feed.owned);
+            feed.owned.iter().for_each(|slots| store.note_fed(consumer.region(), slots));
         }
         for index in 0..store.stripes() {
             let stripe = store.lock(index);
