@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     incoming,
-    limits::INCOMING_MAX,
+    limits::{DIAL_MAX, INCOMING_MAX},
     region::Region,
     tls::{self, Credentials},
     turned_away::RejectedConnections,
@@ -130,7 +130,7 @@ async fn serve(
 ) {
     let greeted = tokio::select! {
         () = shutdown.cancelled() => return,
-        greeted = timeout(door.timeout(), handshake(door, credentials, stream)) => {
+        greeted = timeout(DIAL_MAX, handshake(door, credentials, stream)) => {
             greeted.unwrap_or(Err(Refused::Timeout))
         }
     };

@@ -1,14 +1,19 @@
 //! Connects a gateway to a peer: over TCP and TLS, to any of the peer's gateways. The addresses are tried in
-//! turn, starting with a random one.
+//! turn, starting with a random one. A slow attempt goes on while the next one begins: the peer may be far away, or
+//! that gateway may be down.
 
 use std::{io, sync::Arc};
 
 use rustls::pki_types::InvalidDnsNameError;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
-    limits::DIAL_MAX,
+    limits::{DIAL_MAX, DIAL_STAGGER},
     options::Peer,
     outgoing::Connect,
     region::entropy,
@@ -41,35 +46,51 @@ impl Connect for Dial {
     type Error = DialError;
 
     async fn connect(&self) -> Result<Self::Stream, DialError> {
-        let mut last = DialError::NoAddress;
-        for address in turns(&self.peer.addrs, entropy()) {
-            match dial(&self.peer.name, address, &self.credentials).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => last = error,
-            }
+        dial(&self.peer, &self.credentials, |_, _| {}).await.map(|(stream, _)| stream)
+    }
+}
+
+/// Connects to any gateway of a peer. Returns the connection and its address. Calls `failed` for each address that
+/// cannot be reached.
+pub(crate) async fn dial(
+    peer: &Peer,
+    credentials: &Credentials,
+    mut failed: impl FnMut(&str, &DialError),
+) -> Result<(TlsStream<TcpStream>, String), DialError> {
+    let (mut addresses, mut attempts, mut last) = (turns(&peer.addrs, entropy()), JoinSet::new(), DialError::NoAddress);
+    loop {
+        if let Some(address) = addresses.next() {
+            let (region, address, connector) = (peer.name.clone(), address.to_owned(), credentials.client().into());
+            attempts.spawn(async move { (dial_one(&region, &address, connector).await, address) });
         }
-        Err(last)
+        tokio::select! {
+            ended = attempts.join_next() => match ended {
+                Some(Ok((Ok(stream), address))) => return Ok((stream, address)),
+                Some(Ok((Err(error), address))) => {
+                    failed(&address, &error);
+                    last = error;
+                }
+                Some(Err(panic)) => last = DialError::Connect(io::Error::other(panic)),
+                None => return Err(last),
+            },
+            () = sleep(DIAL_STAGGER) => {}
+        }
     }
 }
 
 /// Connects to one gateway of a region.
-pub(crate) async fn dial(
-    region: &str,
-    address: &str,
-    credentials: &Credentials,
-) -> Result<TlsStream<TcpStream>, DialError> {
+async fn dial_one(region: &str, address: &str, connector: TlsConnector) -> Result<TlsStream<TcpStream>, DialError> {
     let name = tls::server_name(region)?;
     let attempt = async {
         let stream = TcpStream::connect(address).await.map_err(DialError::Connect)?;
         stream.set_nodelay(true).map_err(DialError::Connect)?;
-        let stream = TlsConnector::from(credentials.client()).connect(name, stream).await;
-        stream.map_err(|error| DialError::Broken(error.into()))
+        connector.connect(name, stream).await.map_err(|error| DialError::Broken(error.into()))
     };
     timeout(DIAL_MAX, attempt).await.unwrap_or(Err(DialError::Timeout))
 }
 
 /// Returns each address once, starting with a random one.
-pub(crate) fn turns(addresses: &[String], entropy: u64) -> impl Iterator<Item = &str> {
+fn turns(addresses: &[String], entropy: u64) -> impl Iterator<Item = &str> {
     let first = entropy.checked_rem(addresses.len() as u64).unwrap_or_default() as usize;
     let (before, after) = addresses.split_at(first);
     after.iter().chain(before).map(String::as_str)

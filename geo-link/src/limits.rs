@@ -39,16 +39,29 @@ pub const TUNNELS_MAX: usize = 1_024;
 /// The size of the buffer for one direction of a tunnel, in bytes: two TLS records. When it is full, reading stops.
 pub const TUNNEL_BUFFER_BYTES: usize = 32 * 1024;
 
-/// How long a gateway waits for a connection to one gateway of a peer, including TLS: several round trips around the
-/// earth, and one lost packet. Then it dials the next.
-pub const DIAL_MAX: Duration = Duration::from_secs(3);
+/// The longest delay, each way, at which links connect.
+pub const DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// How long either end waits for a connection between two gateways, including TLS. That takes two round trips; a third
+/// is for a lost packet. Then the attempt fails.
+pub const DIAL_MAX: Duration = DELAY_MAX.saturating_mul(6);
+
+/// How long a gateway waits for one gateway of a peer before it also dials the next: several round trips around the
+/// earth, and one lost packet.
+pub const DIAL_STAGGER: Duration = Duration::from_secs(3);
 
 /// How long a gateway tries to reach any gateway of a peer. Then it tells the primary that none can be reached.
-pub const TUNNEL_REACH_MAX: Duration = Duration::from_secs(8);
+pub const TUNNEL_REACH_MAX: Duration = DIAL_MAX.saturating_add(DIAL_STAGGER.saturating_mul(2));
 
 /// How long a primary waits for a gateway to reach the peer, which is slightly longer than the gateway tries. Then the
 /// primary gives up.
-pub const TUNNEL_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+pub const TUNNEL_REPLY_TIMEOUT: Duration = TUNNEL_REACH_MAX.saturating_add(FAREWELL.saturating_mul(2));
+
+/// How long a stream tries all its ways to a peer, together. Then it pauses and begins again.
+pub const CONNECT_MAX: Duration = TUNNEL_REPLY_TIMEOUT.saturating_mul(2);
+
+// A greeting takes one round trip.
+const _: () = assert!(geo_link_core::limits::GREETING_TIMEOUT.as_millis() > 4 * DELAY_MAX.as_millis());
 
 const _: () = assert!(TUNNEL_REPLY_TIMEOUT.as_millis() > TUNNEL_REACH_MAX.as_millis() + FAREWELL.as_millis());
 

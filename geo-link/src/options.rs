@@ -40,7 +40,7 @@ pub struct LinkOptions {
     pub reconnect_max: Duration,
     /// How far ahead of the clock a stamp may lie before the link holds its batch.
     pub max_drift: Duration,
-    /// How long a peer may be silent before its connection is closed; also the limit for connecting.
+    /// How long a peer may be silent before its connection is closed.
     pub timeout: Duration,
     /// The longest frame that is accepted, in bytes.
     pub frame_bytes_max: usize,

@@ -22,7 +22,7 @@ use tracing::Span;
 
 use crate::{
     ends::{self, Dialler, Disconnect},
-    limits::PUBLISH_INTERVAL,
+    limits::{CONNECT_MAX, PUBLISH_INTERVAL},
     options::Peer,
     peers::{Entry, end_with},
     region::{PeerState, Region},
@@ -133,7 +133,7 @@ impl<C: Connect + Sync> Dialler for Link<'_, C> {
 
     async fn connect(&mut self, sender: &mut Sender) -> Result<C::Stream, Disconnect> {
         self.was_up = false;
-        let stream = match timeout(self.region.options.timeout, self.connector.connect()).await {
+        let stream = match timeout(CONNECT_MAX, self.connector.connect()).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(Disconnect::Dial(error.to_string())),
             Err(_) => return Err(Disconnect::Dial("cannot connect in time".to_owned())),

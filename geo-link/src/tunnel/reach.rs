@@ -17,12 +17,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{TunnelPeerStatus, TunnelRefusal, carry::Carried};
 use crate::{
-    dial::{dial, turns},
+    dial::{DialError, dial},
     limits::{TUNNEL_REACH_MAX, TUNNEL_REASON_CHARS_MAX},
     names,
     options::Peer,
     peers::Entry,
-    region::entropy,
     tls::Credentials,
 };
 
@@ -74,21 +73,14 @@ impl PeerRoute {
         &self,
         credentials: &Credentials,
     ) -> Result<(TlsStream<TcpStream>, String), TunnelRefusal> {
-        let mut last = "the peer has no address".to_owned();
-        let attempts = async {
-            for address in turns(&self.peer.addrs, entropy()) {
-                match dial(&self.peer.name, address, credentials).await {
-                    Ok(stream) => return Some((stream, address.to_owned())),
-                    Err(error) => {
-                        last = format!("{address}: {error}").chars().take(TUNNEL_REASON_CHARS_MAX).collect();
-                        self.failed(&last);
-                    }
-                }
-            }
-            None
-        };
-        let reached = timeout(TUNNEL_REACH_MAX, attempts).await.unwrap_or_default();
-        reached.ok_or(TunnelRefusal::Unreachable(last))
+        let mut last = None;
+        let attempts = dial(&self.peer, credentials, |address, error| {
+            self.failed(
+                last.insert(format!("{address}: {error}").chars().take(TUNNEL_REASON_CHARS_MAX).collect::<String>()),
+            );
+        });
+        let reached = timeout(TUNNEL_REACH_MAX, attempts).await.unwrap_or(Err(DialError::Timeout));
+        reached.map_err(|error| TunnelRefusal::Unreachable(last.unwrap_or_else(|| error.to_string())))
     }
 
     /// Clears the last error once the peer has sent data on a stream; never returns. An established connection is not

@@ -3,6 +3,7 @@
 mod changes;
 mod copies;
 mod expiries;
+mod far_links;
 mod flushes;
 mod long_scripts;
 mod old_disks;
