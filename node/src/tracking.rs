@@ -183,8 +183,13 @@ pub(crate) fn note_reads(
             0 => usize::MAX,
             all => all.div_ceil(server.store.stripes()),
         };
+        let now = keyspace.now().wall;
         for key in command.keys_of(args) {
-            keyspace.on(key, |stripe, at| stripe.note_reader(at.slot, key, session.client.id, keys_max));
+            keyspace.on(key, |stripe, at| {
+                // A value that has ended is dropped first. Otherwise the read would drop it, and use up the note.
+                stripe.probe(at, key, now);
+                stripe.note_reader(at.slot, key, session.client.id, keys_max);
+            });
         }
     }
 }

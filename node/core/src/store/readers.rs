@@ -5,6 +5,9 @@
 //! eviction, or the departure of the slot. So a client is told once for each read. Clients that follow whole prefixes
 //! are not noted here; the listener gets every change of a key with such a prefix.
 //!
+//! A client may ask not to be told of its own changes. Those are its writes alone: an expiry that its command comes
+//! across, or a note that gives way to its read, is the change of no client.
+//!
 //! The change of a key that no client tracks costs one lookup of its hash and one of its first byte.
 
 use std::{
@@ -116,7 +119,7 @@ impl Stripe {
             let after = self.readers.by_key.range((slot, Box::from(key))..).nth(1);
             let victim = after.or_else(|| self.readers.by_key.first_key_value()).map(|(key, _)| key.clone());
             let Some((slot, key)) = victim else { return };
-            self.tell_readers(slot, &key);
+            self.as_no_client(|stripe| stripe.tell_readers(slot, &key));
         }
     }
 
@@ -144,6 +147,13 @@ impl Stripe {
     /// Sets the client whose command holds the stripe.
     #[inline]
     pub(crate) fn set_writer(&mut self, writer: u64) {
+        self.writer = writer;
+    }
+
+    /// Makes a change that is not that of the client whose command holds the stripe.
+    pub(super) fn as_no_client(&mut self, change: impl FnOnce(&mut Self)) {
+        let writer = std::mem::take(&mut self.writer);
+        change(self);
         self.writer = writer;
     }
 

@@ -389,7 +389,7 @@ impl Stripe {
             Some(expiry) => {
                 if self.is_expired_for_good(at.slot, held, expiry, now.unix_ms()) {
                     self.counters.expired += 1;
-                    self.drop_value(at, handle);
+                    self.as_no_client(|stripe| stripe.drop_value(at, handle));
                 }
                 None
             }

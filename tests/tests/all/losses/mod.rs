@@ -9,4 +9,6 @@ mod long_scripts;
 mod old_disks;
 mod reach;
 mod readiness;
+mod tracking;
 mod waits;
+mod wire;
