@@ -216,6 +216,10 @@ pub(crate) const STREAMS_IN_MAX: usize = 1_024;
 /// Changes to the other regions that wait to be carried out. Policy: one more is refused.
 pub(crate) const REGION_CHANGES_WAITING: usize = 8;
 
+/// The greatest COUNT with which the proxy repeats a SCAN to get all keys of a slot. Policy: the cursor stops within a
+/// slot that has more, and the scan may miss keys of that slot if it gets another primary just then.
+pub(crate) const SCAN_COUNT_MAX: usize = 32 * 1024;
+
 /// How long after the end of a wait the answer of another primary may arrive. Policy: its slots count as not confirmed.
 pub(crate) const WAIT_OVERRUN_MAX: Duration = Duration::from_secs(1);
 

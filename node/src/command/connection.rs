@@ -51,14 +51,9 @@ pub(super) fn echo(call: Context<'_, '_, '_>) -> Done {
 /// `SELECT index`
 pub(super) fn select(call: Context<'_, '_, '_>) -> Done {
     let database = parse_database(&call.args[1])?;
-    set_database(call.session, database);
+    call.session.select(database);
     call.reply.ok();
     Ok(())
-}
-
-fn set_database(session: &mut Session, database: Database) {
-    session.database = database;
-    session.client.database.store(database.number() as u8, Relaxed);
 }
 
 /// `QUIT`
@@ -77,7 +72,7 @@ pub(super) fn reset(call: Context<'_, '_, '_>) -> Done {
     session.replies = Replies::On;
     session.cluster.readonly = false;
     session.cluster.asking = false;
-    set_database(session, Database::FIRST);
+    session.select(Database::FIRST);
     session.tracking = None;
     session.client.is_subscribed.store(false, Relaxed);
     call.worker.server.tracking.forget(session.client.id, &call.worker.server.store);

@@ -48,6 +48,9 @@ pub(super) fn info(call: Context<'_, '_, '_>) -> Done {
     let default = words.is_empty() || asked("default");
     let mut counts = Counts::default();
     counts.take(call.keyspace, &call.worker.server);
+    if all || default || asked("keyspace") {
+        counts.owned = call.keyspace.owned_shares();
+    }
     let clustered = call.session.sees(&call.server().cluster);
     let now = call.keyspace.now().monotonic;
     let mut text = Text { server: &call.worker.server, clustered, now, counts, out: String::new() };
@@ -65,6 +68,8 @@ pub(super) fn info(call: Context<'_, '_, '_>) -> Done {
 #[derive(Default)]
 struct Counts {
     census: Census,
+    /// The values of each database in the slots that this node owns.
+    owned: [Share; Database::COUNT],
     counters: Counters,
     usage: Usage,
     /// How many keys clients track, and how many readers these have in all.
@@ -339,7 +344,7 @@ fn cluster(text: &mut Text<'_>) {
 
 fn keyspace(text: &mut Text<'_>) {
     for database in Database::all() {
-        let Share { values, volatile } = text.counts.census.of(database);
+        let Share { values, volatile } = text.counts.owned[database.number()];
         if values > 0 {
             text.put(format_args!("db{}:keys={values},expires={volatile},avg_ttl=0", database.number()));
         }

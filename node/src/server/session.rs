@@ -110,9 +110,15 @@ impl Session {
         }
     }
 
-    /// Returns whether the client is shown a Redis Cluster. Clients of a lone node and of the proxy see one server.
+    /// Returns whether the client is shown a Redis Cluster. Clients of a lone node and of a proxy see one server.
     pub(crate) const fn sees(&self, cluster: &Cluster) -> bool {
-        cluster.is_enabled && self.proxied.is_none()
+        cluster.is_enabled && self.proxied.is_none() && !self.is_node
+    }
+
+    /// Chooses the database of the next commands.
+    pub(crate) fn select(&mut self, database: Database) {
+        self.database = database;
+        self.client.database.store(database.number() as u8, Relaxed);
     }
 
     /// Returns whether the client is a subscriber in RESP2.

@@ -31,8 +31,7 @@ use crate::{
 /// # Errors
 /// None.
 pub fn dbsize(call: &mut Call<'_, '_, '_>) -> Done {
-    let census = census(call.keyspace);
-    call.reply.count(census.of(call.database).values);
+    call.reply.count(call.keyspace.owned_shares()[call.database.number()].values);
     Ok(())
 }
 
@@ -45,7 +44,8 @@ pub fn dbsize(call: &mut Call<'_, '_, '_>) -> Done {
 /// None.
 pub fn randomkey(call: &mut Call<'_, '_, '_>) -> Done {
     let (now, mut values) = (call.keyspace.now().wall, Vec::with_capacity(call.keyspace.store().stripes()));
-    let database = call.database;
+    let (database, owned) = (call.database, call.keyspace.store().owned());
+    let is_owned = |key: &[u8]| owned.as_ref().is_none_or(|owned| owned.contains(crate::slot::Slot::of(key)));
     call.keyspace.on_every_stripe(|stripe| values.push(stripe.census().of(database).values as u64));
     let total = values.iter().sum::<u64>().max(1);
     // The part of the random number that did not choose the stripe chooses the key in the stripe.
@@ -58,7 +58,7 @@ pub fn randomkey(call: &mut Call<'_, '_, '_>) -> Done {
     let drawn = drawn.unwrap_or(0);
     for index in (drawn..values.len()).chain(0..drawn).filter(|index| values[*index] > 0) {
         let replied = call.keyspace.on_stripe(index, |stripe| {
-            let key = stripe.random_key(random, now, |key| database.name_of(key).is_some());
+            let key = stripe.random_key(random, now, |key| database.name_of(key).is_some() && is_owned(key));
             key.map(|key| call.reply.bulk(Database::split(key).1)).is_some()
         });
         if replied {

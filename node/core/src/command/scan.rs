@@ -18,6 +18,8 @@
 //!
 //! KEYS holds the lock for one slot at a time. It never lists a key twice, and it is not a snapshot of all slots.
 //!
+//! Both list only the slots that the node owns, not those that it is receiving or has given away.
+//!
 //! If a pattern contains a hash tag before its first wildcard, as in `{user:7}:*`, it can match only keys of one slot,
 //! and only that slot is searched. Valkey does so since version 8.
 
@@ -29,7 +31,7 @@ use crate::{
     glob::{self, Case},
     limits::{SCAN_ENTRIES_PER_HOLD, SCAN_ENTRIES_PER_KEY},
     resp::{Args, Reply},
-    slot::{Slot, SlotRange},
+    slot::{Slot, SlotRange, SlotSet},
     store::{ScanPosition, Stripe},
 };
 
@@ -44,7 +46,7 @@ pub fn scan(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now, database) = (call.args, call.keyspace.now().wall, call.database);
     let cursor = ScanCursor::parse(&args[1])?;
     let options = Options::parse(args.from(2))?;
-    let slots = options.pattern.slots();
+    let (slots, owned) = (options.pattern.slots(), call.keyspace.store().owned());
     let mut next = cursor.and_then(|cursor| cursor.within(&slots)).filter(|_| options.wants_strings);
     let mut left = Budget { keys: options.count, entries: options.count.saturating_mul(SCAN_ENTRIES_PER_KEY) };
     // The reply has the next cursor before the keys, but the cursor is known only after them.
@@ -55,7 +57,7 @@ pub fn scan(call: &mut Call<'_, '_, '_>) -> Done {
     {
         let stripe = call.keyspace.store().stripe_of(from.slot);
         next = call.keyspace.on_stripe(stripe, |stripe| {
-            scan_stripe(stripe, from, &slots, now, (database, &mut left), |key| {
+            scan_stripe(stripe, from, (&slots, owned.as_deref()), now, (database, &mut left), |key| {
                 if options.pattern.matches(key) {
                     list.bulk(key);
                     count += 1;
@@ -76,9 +78,9 @@ pub fn scan(call: &mut Call<'_, '_, '_>) -> Done {
 /// None.
 pub fn keys(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now) = (call.args, call.keyspace.now().wall);
-    let pattern = Pattern(&args[1]);
+    let (pattern, owned) = (Pattern(&args[1]), call.keyspace.store().owned());
     let (list, mut count) = (call.reply.begin_array(), 0);
-    for slot in pattern.slots().iter() {
+    for slot in pattern.slots().iter().filter(|slot| owned.as_ref().is_none_or(|owned| owned.contains(*slot))) {
         let stripe = call.keyspace.store().stripe_of(slot);
         call.keyspace.on_stripe(stripe, |stripe| {
             let (start, mut no_bound) = (ScanPosition::default(), usize::MAX);
@@ -100,7 +102,7 @@ pub fn keys(call: &mut Call<'_, '_, '_>) -> Done {
 fn scan_stripe(
     stripe: &Stripe,
     mut from: ScanCursor,
-    slots: &SlotRange,
+    (slots, owned): (&SlotRange, Option<&SlotSet>),
     now: Time,
     (database, left): (Database, &mut Budget),
     mut visit: impl FnMut(&[u8]),
@@ -108,13 +110,15 @@ fn scan_stripe(
     let granted = left.entries.min(SCAN_ENTRIES_PER_HOLD);
     let mut hold = granted;
     let next = loop {
-        let stopped = stripe.scan_keys(from.slot, from.position, now, &mut hold, |key| {
+        let look = |key: &[u8]| {
             if let Some(name) = database.name_of(key) {
                 visit(name);
                 left.keys -= 1;
             }
             left.keys > 0
-        });
+        };
+        let is_owned = owned.is_none_or(|owned| owned.contains(from.slot));
+        let stopped = if is_owned { stripe.scan_keys(from.slot, from.position, now, &mut hold, look) } else { None };
         if let Some(position) = stopped {
             break Some(ScanCursor { position, ..from });
         }

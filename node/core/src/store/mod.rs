@@ -41,6 +41,7 @@ mod lives;
 mod log;
 mod moves;
 mod news;
+mod owned_keys;
 mod prefetch;
 mod prefixes;
 mod progress;

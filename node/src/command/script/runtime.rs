@@ -57,7 +57,7 @@ impl Program {
 
 impl Runtime {
     /// Returns the script with this text, which compiles.
-    pub(super) fn with_text(&mut self, scripts: &Scripts, text: &[u8]) -> Result<Arc<Known>, ScriptError> {
+    pub(crate) fn with_text(&mut self, scripts: &Scripts, text: &[u8]) -> Result<Arc<Known>, ScriptError> {
         self.follow(scripts);
         if let Some(known) = self.by_text.get(text) {
             return Ok(known.clone());
@@ -68,7 +68,7 @@ impl Runtime {
     }
 
     /// Returns the script with this digest, if the node knows it.
-    pub(super) fn with_digest(&mut self, scripts: &Scripts, text: &[u8]) -> Option<Arc<Known>> {
+    pub(crate) fn with_digest(&mut self, scripts: &Scripts, text: &[u8]) -> Option<Arc<Known>> {
         self.follow(scripts);
         if let Some(known) = self.by_digest.get(text) {
             return Some(known.clone());

@@ -38,7 +38,9 @@ impl Request {
             _ => (vec![(Slot::of(&args[2]), args.iter().collect())], Join::One),
         };
         // Each of these commands may be repeated after a broken connection: a token works once.
-        let parts = commands.iter().map(|(slot, words)| Part::new(Target::Slot(*slot), words.as_args(), false));
+        let parts = commands
+            .iter()
+            .map(|(slot, words)| Part { fills: !reads, ..Part::new(Target::Slot(*slot), words.as_args(), false) });
         let request = Self::new(parts.collect(), join);
         let commands = commands.into_iter().map(|(_, words)| words);
         let patience =

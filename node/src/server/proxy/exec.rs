@@ -5,13 +5,16 @@
 //! not sent. The client gets one reply, in which each command has its own place; a command that was not carried out has
 //! the refusal there.
 //!
+//! A command without keys, such as PING or SELECT, goes with the command before it.
+//!
 //! A node takes a transaction on keys of several slots only from a proxy. If some of the slots have moved in the
 //! meantime, the part was not carried out. Then it is divided by slot, and each of the pieces finds its own way.
 
 use clock::Stamp;
 use node_core::{
     cluster::{ClusterMap, ShardId, common_slot},
-    command_table::Command,
+    command_table::{Command, CommandId},
+    database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotRange},
 };
@@ -30,31 +33,42 @@ pub(super) struct Queued {
     place: usize,
     /// The number of the piece.
     piece: usize,
-    /// The encoded request.
+    /// The encoded request, and those that choose its database.
     bytes: Vec<u8>,
+    /// The number of their replies, and of those after the one that counts.
+    replies: (usize, usize),
 }
 
 impl Request {
-    /// Creates the request for a transaction of these commands, which all have keys.
+    /// Creates the request for a transaction of these commands, each with the database that it has to run in. At least
+    /// one has keys.
     ///
     /// # Errors
     /// If the keys of a command lie in several slots and it cannot be divided.
     pub(super) fn transaction<'a>(
-        queued: impl Iterator<Item = (&'static Command, Args<'a>)>,
+        queued: impl Iterator<Item = (&'static Command, Args<'a>, Database)> + Clone,
         watched: impl Iterator<Item = (&'a [u8], Option<Stamp>)> + Clone,
         writes: bool,
         map: &ClusterMap,
     ) -> Result<Self, Failure> {
         let (mut by_shard, mut joins) = (Vec::<(Option<ShardId>, Vec<Queued>)>::new(), Vec::new());
-        for (place, (command, args)) in queued.enumerate() {
+        let first = queued.clone().find_map(|(command, args, _)| command.keys_of(args).next());
+        let mut last = first.map_or(SlotRange::ALL.first, Slot::of);
+        for (place, (command, args, database)) in queued.enumerate() {
             let whole = match common_slot(command.keys_of(args)) {
-                Ok(Some(slot)) => Self::on_slot(slot, args, writes),
-                Ok(None) => unreachable!("each command has keys"),
+                Ok(slot) => Self::on_slot(slot.unwrap_or(last), args, writes),
                 Err(error) => Self::split(command, args)?.ok_or_else(|| Failure::from(error.to_string()))?,
             };
             for (piece, part) in whole.parts.into_iter().enumerate() {
                 let Target::Slot(slot) = part.target else { unreachable!("a command on keys goes to their slots") };
-                let (command, shard) = (Queued { slot, place, piece, bytes: part.bytes }, map.owner(slot));
+                let part = if command.id == CommandId::Select {
+                    part.followed(&["SELECT", "0"])
+                } else {
+                    part.within(database)
+                };
+                let command = Queued { slot, place, piece, replies: (part.replies, part.trailing), bytes: part.bytes };
+                let shard = map.owner(slot);
+                last = slot;
                 match by_shard.iter_mut().find(|(other, _)| *other == shard) {
                     Some((_, commands)) => commands.push(command),
                     None => by_shard.push((shard, vec![command])),
@@ -73,7 +87,8 @@ impl Request {
         if let [part] = &mut parts[..] {
             part.watch(watched);
         }
-        let is_simple = parts.iter().all(|part| !part.has_several_slots()) && parts.len() == 1;
+        let is_plain = |part: &Part| part.queued.iter().all(|command| command.replies.0 == 1);
+        let is_simple = matches!(&parts[..], [part] if !part.has_several_slots() && is_plain(part));
         Ok(Self::new(parts, if is_simple { Join::One } else { Join::Transaction(joins) }))
     }
 
@@ -146,7 +161,7 @@ fn part(commands: Vec<Queued>, writes: bool) -> Part {
         part.bytes.extend_from_slice(&command.bytes);
     }
     encode(word("EXEC").as_args(), &mut part.bytes);
-    part.replies = commands.len() + 2;
+    part.replies = commands.iter().map(|command| command.replies.0).sum::<usize>() + 2;
     part.queued = commands;
     part
 }
@@ -168,10 +183,9 @@ pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protoco
             let reply = if is_error {
                 answer.clone()
             } else {
-                let element = Decoder::default().decode(rest).ok()?;
-                let bytes = rest[..element.consumed].to_vec();
-                rest = &rest[element.consumed..];
-                UpstreamReply { bytes, value: element.value? }
+                let (replies, trailing) = command.replies;
+                let own = (0..replies).map(|_| next_element(&mut rest)).collect::<Option<Vec<_>>>()?;
+                own.into_iter().nth_back(trailing)?
             };
             pieces.push((command.place, command.piece, reply));
         }
@@ -188,6 +202,12 @@ pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protoco
     Some(())
 }
 
+/// Removes the first element from the bytes of an array, and returns it.
+fn next_element(rest: &mut &[u8]) -> Option<UpstreamReply> {
+    let element = Decoder::default().decode(rest).ok()?;
+    Some(UpstreamReply { bytes: rest.split_off(..element.consumed)?.to_vec(), value: element.value? })
+}
+
 /// Returns the bytes of an array without its header.
 fn elements(answer: &UpstreamReply) -> Option<&[u8]> {
     let header = answer.bytes.iter().position(|byte| *byte == b'\n')?;
@@ -199,6 +219,7 @@ mod tests {
     use node_core::{
         cluster::ClusterMap,
         command_table::resolve,
+        database::Database,
         resp::{ArgsBuf, Protocol, Value, value::Decoder},
     };
 
@@ -208,13 +229,13 @@ mod tests {
     /// Returns the request for a transaction of these commands, whose keys all belong to one shard.
     fn transaction(lines: &[&str]) -> Request {
         let queued: Vec<ArgsBuf> = lines.iter().map(|line| line.split(' ').collect()).collect();
-        let queued = queued.iter().map(|args| (resolve(args.as_args()).unwrap(), args.as_args()));
+        let queued = queued.iter().map(|args| (resolve(args.as_args()).unwrap(), args.as_args(), Database::FIRST));
         Request::transaction(queued, [].into_iter(), true, &ClusterMap::new()).unwrap()
     }
 
     fn transaction_of(line: &str) -> Result<Request, crate::command::Failure> {
         let args: ArgsBuf = line.split(' ').collect();
-        let queued = [(resolve(args.as_args()).unwrap(), args.as_args())];
+        let queued = [(resolve(args.as_args()).unwrap(), args.as_args(), Database::FIRST)];
         Request::transaction(queued.into_iter(), [].into_iter(), true, &ClusterMap::new())
     }
 

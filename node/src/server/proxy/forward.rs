@@ -54,26 +54,39 @@ impl Worker {
     pub(crate) async fn forward(&self, session: &mut Session, output: &mut Vec<u8>) {
         let Some(proxied) = session.proxied.as_mut() else { return };
         let mut run = proxied.take_run();
-        if let [Request { join, .. }] = &mut run[..]
-            && let Join::Waited(asked) = join
-        {
-            let (count, mut reply) = (self.wait_for(asked, &mut proxied.written).await, Vec::new());
-            Reply::new(&mut reply, session.protocol).count(count);
-            *join = Join::Known(reply);
+        let mut has_written = false;
+        if let [Request { join, .. }] = &mut run[..] {
+            let mut reply = Vec::new();
+            match join {
+                Join::Waited(asked) => {
+                    let count = self.wait_for(asked, &mut proxied.written).await;
+                    Reply::new(&mut reply, session.protocol).count(count);
+                }
+                Join::Surveyed(survey) => {
+                    reply = self.survey(survey, session.protocol).await;
+                    has_written = survey.writes();
+                }
+                _ => {}
+            }
+            if !reply.is_empty() {
+                *join = Join::Known(reply);
+            }
         }
         self.carry_out(&mut run, session.protocol).await;
-        if run.iter().flat_map(|request| &request.parts).any(|part| part.writes) {
+        if has_written || run.iter().flat_map(|request| &request.parts).any(|part| part.writes) {
             proxied.written.note_done(|| self.server.cluster.map());
         }
-        let is_written = |slot| run.iter().any(|request| request.may_write(slot));
+        let is_written = |slot| has_written || run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
         for request in &run {
             request.watch_keys(session);
+            request.select_database(session);
             request.reply(output, session.protocol);
         }
     }
 
-    async fn carry_out(&self, run: &mut [Request], protocol: Protocol) {
+    /// Sends the parts of a run until each has its answer.
+    pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol) {
         let cluster = &self.server.cluster;
         let waits = run.iter().flat_map(|request| &request.patience).map(|patience| patience.until);
         let deadline = waits.fold(Instant::now(), Instant::max) + FORWARD_MAX;
@@ -154,6 +167,14 @@ impl Request {
         }
     }
 
+    /// Changes the client's database, if a transaction with SELECT has run.
+    fn select_database(&self, session: &mut Session) {
+        let has_run = |part: &Part| matches!(part.answer, Some(UpstreamReply { value: Value::Array(_), .. }));
+        if let Some(database) = self.selects.filter(|_| self.parts.iter().any(has_run)) {
+            session.select(database);
+        }
+    }
+
     /// Returns the parts to send next: those without an answer, or the first of them in a transaction.
     fn due_parts(&mut self) -> impl Iterator<Item = &mut Part> {
         let most = if self.is_transaction() { 1 } else { usize::MAX };
@@ -201,11 +222,13 @@ impl Part {
     }
 
     fn add_to(&self, batch: &mut Batch, asking: bool) {
+        let (before, command) = self.bytes.split_at(self.asking_at);
+        batch.bytes.extend_from_slice(before);
         if asking {
             batch.bytes.extend_from_slice(b"*1\r\n$6\r\nASKING\r\n");
         }
         let is_first = batch.replies == 0;
-        batch.bytes.extend_from_slice(&self.bytes);
+        batch.bytes.extend_from_slice(command);
         batch.replies += self.replies + usize::from(asking);
         batch.silence_max = if is_first { self.silence_max } else { batch.silence_max.max(self.silence_max) };
     }
@@ -213,7 +236,7 @@ impl Part {
     /// Processes the answers to this part.
     fn settle(
         &mut self,
-        answers: Vec<UpstreamReply>,
+        mut answers: Vec<UpstreamReply>,
         address: &str,
         broken: Option<&Broken>,
         redirections: &Redirections,
@@ -239,7 +262,10 @@ impl Part {
             _ => None,
         });
         match refused {
-            None => self.answer = answers.into_iter().rev().nth(self.trailing),
+            None => {
+                self.answer = Some(answers.remove(answers.len() - 1 - self.trailing));
+                self.around = answers;
+            }
             Some(why) => {
                 if let (Target::Slot(slot), Some(redirection)) = (self.target, Redirection::parse(&why)) {
                     next.insert(slot, redirection);

@@ -3,11 +3,7 @@
 //! The replies come from nodes of the same cluster. Still, a reply of an unexpected type causes an error for the
 //! client, never a panic.
 
-use node_core::{
-    command::scan::ScanCursor,
-    resp::{Protocol, Reply, Value},
-    slot::Slot,
-};
+use node_core::resp::{Protocol, Reply, Value};
 
 use super::{
     exec,
@@ -15,7 +11,7 @@ use super::{
     upstream::UpstreamReply,
 };
 
-const UNEXPECTED: &str = "ERR another node sent an unexpected type of reply";
+pub(super) const UNEXPECTED: &str = "ERR another node sent an unexpected type of reply";
 
 /// The reply of a node has a type that does not fit the command.
 #[derive(Debug)]
@@ -69,29 +65,23 @@ impl Join {
             Self::One | Self::Same | Self::AnyDone | Self::Transaction(_) => reply.raw(&first.bytes),
             Self::Watched(_) => reply.ok(),
             Self::Known(known) => reply.raw(known),
-            Self::All => {
+            Self::All(known) => {
                 let arrays = answers.iter().map(|answer| elements(&answer.value)).collect::<Result<Vec<_>, _>>()?;
-                let is_one = |place| arrays.iter().all(|array| array.get(place) == Some(&Value::Integer(1)));
+                let is_one = |place| {
+                    known.get(place) == Some(&true)
+                        || arrays.iter().all(|array| array.get(place) == Some(&Value::Integer(1)))
+                };
                 reply.array(arrays[0].len());
                 (0..arrays[0].len()).for_each(|place| reply.integer(i64::from(is_one(place))));
             }
             Self::Sum => reply.integer(integers(answers)?.iter().sum()),
-            Self::Waited(_) => return Err(Unexpected),
+            Self::Waited(_) | Self::Surveyed(_) => return Err(Unexpected),
             Self::Tokens => {
                 let tokens = answers.iter().map(|answer| match &answer.value {
                     Value::Bulk(token) => Ok(&token[..]),
                     _ => Err(Unexpected),
                 });
                 reply.bulk(&tokens.collect::<Result<Vec<_>, _>>()?.join(&b','));
-            }
-            Self::Any => {
-                let found: Vec<_> = answers.iter().filter(|answer| answer.value != Value::Null).collect();
-                let chosen = if found.is_empty() { first } else { found[rand::random_range(..found.len())] };
-                reply.raw(&chosen.bytes);
-            }
-            Self::Concatenate => {
-                let arrays = answers.iter().map(|answer| elements(&answer.value)).collect::<Result<Vec<_>, _>>()?;
-                bulks(arrays.into_iter().flatten(), &mut reply)?;
             }
             Self::Places(places) => {
                 let mut placed = Vec::new();
@@ -101,29 +91,12 @@ impl Join {
                 placed.sort_unstable_by_key(|(place, _)| **place);
                 bulks(placed.into_iter().map(|(_, value)| value), &mut reply)?;
             }
-            Self::Page(until) => page(&first.value, *until, &mut reply)?,
         }
         Ok(())
     }
 }
 
-/// Writes the page that one node has scanned, without the keys from slot `until` on.
-fn page(value: &Value, until: Option<Slot>, reply: &mut Reply<'_>) -> Result<(), Unexpected> {
-    let [Value::Bulk(cursor), keys] = elements(value)? else { return Err(Unexpected) };
-    let is_before = |slot: Slot| until.is_none_or(|until| slot < until);
-    let next = ScanCursor::parse(cursor).ok().flatten().ok_or(Unexpected)?;
-    let has_more = cursor != b"0" && is_before(next.slot());
-    reply.array(2);
-    match until {
-        Some(until) if !has_more => reply.bulk(ScanCursor::start_of(until).to_number().to_string().as_bytes()),
-        _ if has_more => reply.bulk(cursor),
-        _ => reply.bulk(b"0"),
-    }
-    let is_shown = |key: &&Value| matches!(key, Value::Bulk(key) if is_before(Slot::of(key)));
-    bulks(elements(keys)?.iter().filter(is_shown), reply)
-}
-
-fn elements(value: &Value) -> Result<&[Value], Unexpected> {
+pub(super) fn elements(value: &Value) -> Result<&[Value], Unexpected> {
     if let Value::Array(elements) = value { Ok(elements) } else { Err(Unexpected) }
 }
 
@@ -134,7 +107,7 @@ fn integers(answers: &[&UpstreamReply]) -> Result<Vec<i64>, Unexpected> {
 }
 
 /// Writes an array of bulk strings, nulls, integers and such arrays.
-fn bulks<'v>(values: impl Iterator<Item = &'v Value>, reply: &mut Reply<'_>) -> Result<(), Unexpected> {
+pub(super) fn bulks<'v>(values: impl Iterator<Item = &'v Value>, reply: &mut Reply<'_>) -> Result<(), Unexpected> {
     let (array, mut count) = (reply.begin_array(), 0);
     for value in values {
         match value {

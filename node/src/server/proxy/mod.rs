@@ -30,6 +30,9 @@
 //! clusters would look for the other nodes. INFO, CONFIG, CLIENT and REGION refer to this node, except for
 //! tokens and [`waits`], which cover all shards.
 //!
+//! # Commands on all keys
+//! They cover each slot once, even while slots move; see [`survey`].
+//!
 //! # Transactions
 //! EXEC may name keys of several shards. Each shard carries out its commands atomically, one shard after the other; see
 //! [`exec`].
@@ -50,6 +53,8 @@ mod exec;
 mod forward;
 mod join;
 mod plan;
+mod scripts;
+mod survey;
 mod upstream;
 mod waits;
 
@@ -59,12 +64,15 @@ use node_core::{
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
     keyspace::Keyspace,
-    resp::{Args, Reply},
-    slot::Slot,
+    resp::{Args, ArgsBuf, Reply},
+    slot::{Slot, SlotRange},
 };
 
 pub(crate) use self::{copies::Copies, upstream::Upstreams};
-use self::{plan::Request, waits::Written};
+use self::{
+    plan::{Join, Part, Request, Target},
+    waits::Written,
+};
 use super::{
     execute::Admission,
     routed::Routed,
@@ -197,7 +205,7 @@ impl Worker {
         let alone = |request| Plan::Forward { request, alone: true };
         match command.id {
             CommandId::Exec => {
-                let (plan, slots) = plan_transaction(session, writes, routed);
+                let (plan, slots) = self.plan_transaction(session, writes, routed);
                 if let (Some(proxied), true) = (session.proxied.as_mut(), writes) {
                     proxied.written.note(slots);
                 }
@@ -212,27 +220,48 @@ impl Worker {
             CommandId::Wait | CommandId::RegionWait | CommandId::RegionAwait => {
                 return Request::wait(command, args).map_or(Plan::Here, alone);
             }
-            CommandId::RegionToken => return alone(Request::everywhere(command, args, Database::FIRST, &routed.map())),
-            CommandId::Scan => {
-                return Request::scan(args, session.database, &routed.map()).map_or(Plan::Here, alone);
-            }
+            CommandId::RegionToken => return alone(Request::everywhere(command, args, Join::Tokens, &routed.map())),
             CommandId::ScriptExists | CommandId::ScriptFlush | CommandId::ScriptKill | CommandId::ScriptLoad => {
-                return alone(Request::everywhere(command, args, session.database, &routed.map()));
+                let join = self.manage_scripts(command, args, routed.is_replica());
+                return alone(Request::everywhere(command, args, join, &routed.map()));
             }
-            id if is_of_whole_keyspace(id) => {
-                return alone(Request::everywhere(command, args, session.database, &routed.map()));
+            // A function would reach the others by itself, but perhaps after the next FCALL.
+            CommandId::FunctionDelete
+            | CommandId::FunctionFlush
+            | CommandId::FunctionLoad
+            | CommandId::FunctionRestore => {
+                return alone(Request::everywhere(command, args, Join::Same, &routed.map()));
+            }
+            CommandId::FunctionKill => return alone(Request::everywhere(command, args, Join::AnyDone, &routed.map())),
+            CommandId::FunctionDump | CommandId::FunctionList if routed.is_replica() => {
+                return alone(Request::on_slot(SlotRange::ALL.first, args, false));
+            }
+            CommandId::Swapdb => return Plan::Here,
+            CommandId::Info if args.len() != 2 || !args[1].eq_ignore_ascii_case(b"keyspace") => return Plan::Here,
+            id if id == CommandId::Info || is_of_whole_keyspace(id) => {
+                return alone(Request::survey(command, args, session.database));
             }
             _ => {}
         }
+        let database = session.database;
         let Some(proxied) = session.proxied.as_mut() else { return Plan::Here };
         if writes {
             proxied.written.note(command.keys_of(args).map(Slot::of));
         }
         let forward = |request: Request| Plan::Forward { alone: request.patience.is_some(), request };
+        let script = |slot| {
+            let args = self.script_request(command, args, database);
+            forward(Request::new(
+                vec![Part::new(Target::Slot(slot), args.as_args(), writes).within(database)],
+                Join::One,
+            ))
+        };
         match common_slot(command.keys_of(args)) {
+            Ok(None) if is_script(command) && routed.is_replica() => script(SlotRange::ALL.first),
             Ok(None) => Plan::Here,
             Ok(Some(_)) if !proxied.has_run() && routed.serves(command.keys_of(args), writes) => Plan::Here,
             _ if command.group == Group::Cache => Request::of_cache(command, args).map_or_else(Plan::No, forward),
+            Ok(Some(slot)) if is_script(command) => script(slot),
             Ok(Some(slot)) => forward(Request::on_slot(slot, args, writes)),
             Err(_) => match Request::split(command, args) {
                 Ok(Some(request)) => forward(request),
@@ -241,43 +270,74 @@ impl Worker {
             },
         }
     }
-}
 
-/// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys. Also returns the slots of
-/// the keys.
-fn plan_transaction(session: &Session, writes: bool, routed: &Routed<'_>) -> (Plan, Vec<Slot>) {
-    if !transaction::can_execute(session) {
-        return (Plan::Here, Vec::new());
-    }
-    let queued = transaction::queued(session);
-    let no = |failure| (Plan::No(failure), Vec::new());
-    if queued.clone().any(|(command, _)| is_of_whole_keyspace(command.id)) {
-        return no(Failure::text(OF_ALL_NODES));
-    }
-    let slots = || queued.clone().flat_map(|(command, args)| command.keys_of(args)).map(Slot::of).collect::<Vec<_>>();
-    if slots().is_empty() {
-        return (Plan::Here, Vec::new());
-    }
-    let watches = transaction::watched(session).next().is_some();
-    let request = queued.clone().all(|(command, args)| command.keys_of(args).next().is_some()).then(|| {
+    /// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys. Also returns the slots
+    /// of the keys.
+    fn plan_transaction(&self, session: &Session, writes: bool, routed: &Routed<'_>) -> (Plan, Vec<Slot>) {
+        if !transaction::can_execute(session) {
+            return (Plan::Here, Vec::new());
+        }
+        let queued = transaction::queued(session);
+        let no = |failure| (Plan::No(failure), Vec::new());
+        if queued.clone().any(|(command, _)| is_of_whole_keyspace(command.id)) {
+            return no(Failure::text(OF_ALL_NODES));
+        }
+        let slots: Vec<_> = queued.clone().flat_map(|(command, args)| command.keys_of(args)).map(Slot::of).collect();
+        if slots.is_empty() {
+            return (Plan::Here, slots);
+        }
         // Also tells whether a command has keys of several slots that must lie in one.
-        Request::transaction(queued.clone(), transaction::watched(session), writes, &routed.map())
-    });
-    let request = match request.transpose() {
-        Ok(request) => request,
-        Err(failure) => return no(failure),
-    };
-    let serves = |(command, args): (&Command, Args<'_>)| command.keys_of(args).all(|key| routed.serves([key], writes));
-    let watches_here = transaction::watched(session).all(|(key, _)| routed.serves([key], false));
-    if !session.has_run() && watches_here && queued.clone().all(serves) {
-        return (Plan::Here, slots());
-    }
-    match request {
-        Some(request) if watches && request.parts.len() > 1 => no(Failure::text(WATCHES_SEVERAL)),
-        None => no(Failure::text(NOT_ON_KEYS)),
-        Some(request) => {
-            let alone = request.is_transaction();
-            (Plan::Forward { request, alone }, slots())
+        let request = match self.transaction_request(session, writes, routed) {
+            Ok(request) => request,
+            Err(failure) => return no(failure),
+        };
+        let serves =
+            |(command, args): (&Command, Args<'_>)| command.keys_of(args).all(|key| routed.serves([key], writes));
+        let watches = transaction::watched(session).next().is_some();
+        let watches_here = transaction::watched(session).all(|(key, _)| routed.serves([key], false));
+        if !session.has_run() && watches_here && queued.clone().all(serves) {
+            return (Plan::Here, slots);
+        }
+        match request {
+            Some(request) if watches && request.parts.len() > 1 => no(Failure::text(WATCHES_SEVERAL)),
+            None => no(Failure::text(NOT_ON_KEYS)),
+            Some(request) => {
+                let alone = request.is_transaction();
+                (Plan::Forward { request, alone }, slots)
+            }
         }
     }
+
+    /// Returns the request for EXEC; `None` if a command concerns this node or this connection.
+    fn transaction_request(
+        &self,
+        session: &Session,
+        writes: bool,
+        routed: &Routed<'_>,
+    ) -> Result<Option<Request>, Failure> {
+        use CommandId as C;
+        let (mut selects, mut scripts) = (None, Vec::<Option<(ArgsBuf, Database)>>::new());
+        for (command, args) in transaction::queued(session) {
+            let runs_anywhere = matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch);
+            if !runs_anywhere && !is_script(command) && command.keys_of(args).next().is_none() {
+                return Ok(None);
+            }
+            if command.id == C::Select {
+                selects = Database::parse(&args[1]).or(selects);
+            }
+            let database = selects.unwrap_or(session.database);
+            scripts.push(is_script(command).then(|| (self.script_request(command, args, database), database)));
+        }
+        let queued = transaction::queued(session).zip(&scripts).map(|((command, args), script)| match script {
+            Some((args, database)) => (command, args.as_args(), *database),
+            None => (command, args, Database::FIRST),
+        });
+        let request = Request::transaction(queued, transaction::watched(session), writes, &routed.map())?;
+        Ok(Some(Request { selects, ..request }))
+    }
+}
+
+/// Returns whether a command runs a script or a function, which may touch keys that the request does not name.
+fn is_script(command: &Command) -> bool {
+    command.is(Flags::NO_MANDATORY_KEYS)
 }

@@ -3,24 +3,22 @@
 //! A node only accepts commands whose keys lie in one slot. So a command on several slots is split by slot, and the
 //! parts for one node are sent together. Each part of an MSET succeeds or fails independently.
 //!
-//! # SCAN
-//! A cursor contains a slot ([`ScanCursor`]), and the slot has an owner, which is all that the proxy needs. It asks the
-//! owner, keeps only the keys before the next slot that another shard owns, and continues there. So the cursor stays
-//! within 53 bits, and no node stores the state of a scan. If the slot at the cursor changes its owner before the next
-//! call, keys of that slot may be missing, as with any client that scans a cluster node by node.
+//! # Databases
+//! Connections to other nodes are in database 0, and a request names its keys as they are stored. That is all that most
+//! commands need. Those that find keys by themselves, such as scripts and KEYS, are sent [`within`](Part::within) the
+//! client's database.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use node_core::{
     cluster::{ClusterMap, ShardId},
-    command::scan::ScanCursor,
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply},
     slot::Slot,
 };
 
-use super::{cache::Patience, exec::Queued, upstream::UpstreamReply, waits::Asked};
+use super::{cache::Patience, exec::Queued, survey::Survey, upstream::UpstreamReply, waits::Asked};
 use crate::{command::Failure, limits::FORWARD_SILENCE_MAX};
 
 /// A request that other nodes answer.
@@ -31,6 +29,8 @@ pub(super) struct Request {
     pub(super) answers: bool,
     /// How long the client waits for the fills of others.
     pub(super) patience: Option<Patience>,
+    /// The client's database after a transaction with SELECT has run.
+    pub(super) selects: Option<Database>,
 }
 
 /// The part of a request for one node.
@@ -38,6 +38,8 @@ pub(super) struct Part {
     pub(super) target: Target,
     /// The encoded commands.
     pub(super) bytes: Vec<u8>,
+    /// Where in `bytes` ASKING belongs: it applies only to the next command.
+    pub(super) asking_at: usize,
     /// The number of replies.
     pub(super) replies: usize,
     /// The number of replies after the one that counts.
@@ -47,9 +49,13 @@ pub(super) struct Part {
     /// Whether the transaction depends on watched keys.
     pub(super) watches: bool,
     pub(super) writes: bool,
+    /// Whether it may store a fill. Unlike a write, that may be repeated.
+    pub(super) fills: bool,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
     pub(super) answer: Option<UpstreamReply>,
+    /// The other replies, in their order.
+    pub(super) around: Vec<UpstreamReply>,
     /// Why the part was not carried out so far: an error without its leading `-`.
     pub(super) refusal: String,
 }
@@ -79,20 +85,16 @@ pub(super) enum Join {
     Waited(Box<Asked>),
     /// The tokens, joined by commas.
     Tokens,
-    /// The arrays, one after the other.
-    Concatenate,
-    /// Any reply that is not null.
-    Any,
+    /// There are no parts; the owners of slots are asked until all slots are covered.
+    Surveyed(Box<Survey>),
     /// The replies of a transaction, each at the place of its command. Has how the replies to each command are joined.
     Transaction(Vec<Join>),
-    /// For each element of an array whether it is 1 everywhere.
-    All,
+    /// For each element of an array whether it is 1 everywhere, or known to be.
+    All(Vec<bool>),
     /// The first reply that is not an error, or an error.
     AnyDone,
     /// The versions of these keys, which are watched from then on.
     Watched(Vec<Vec<u8>>),
-    /// A page of a scan, cut off at this slot; `None` if no other shard owns a later slot.
-    Page(Option<Slot>),
 }
 
 impl Part {
@@ -102,13 +104,16 @@ impl Part {
         Self {
             target,
             bytes,
+            asking_at: 0,
             replies: 1,
             trailing: 0,
             queued: Vec::new(),
             watches: false,
             writes,
+            fills: false,
             silence_max: Some(FORWARD_SILENCE_MAX),
             answer: None,
+            around: Vec::new(),
             refusal: String::new(),
         }
     }
@@ -121,30 +126,34 @@ impl Part {
         }
     }
 
-    /// Creates the part for a command that refers to a database without naming keys. Connections to other nodes are in
-    /// database 0 otherwise.
-    fn within(database: Database, target: Target, args: Args<'_>, writes: bool) -> Self {
-        let mut part = Self::new(target, args, writes);
-        if !database.is_first() {
-            let select = |number: usize, bytes: &mut Vec<u8>| {
-                encode(
-                    [&b"SELECT"[..], number.to_string().as_bytes()].into_iter().collect::<ArgsBuf>().as_args(),
-                    bytes,
-                );
-            };
-            let mut bytes = Vec::new();
-            select(database.number(), &mut bytes);
-            bytes.append(&mut part.bytes);
-            select(0, &mut bytes);
-            (part.bytes, part.replies, part.trailing) = (bytes, 3, 1);
+    /// Makes the command run in a database. It has to name its keys as the client does.
+    pub(super) fn within(self, database: Database) -> Self {
+        if database.is_first() {
+            return self;
         }
-        part
+        self.preceded(&["SELECT", &database.number().to_string()]).followed(&["SELECT", "0"])
+    }
+
+    /// Sends another command first.
+    pub(super) fn preceded(mut self, words: &[&str]) -> Self {
+        let mut bytes = Vec::new();
+        encode(words.iter().collect::<ArgsBuf>().as_args(), &mut bytes);
+        (self.asking_at, self.replies) = (self.asking_at + bytes.len(), self.replies + 1);
+        self.bytes.splice(..0, bytes);
+        self
+    }
+
+    /// Sends another command afterwards.
+    pub(super) fn followed(mut self, words: &[&str]) -> Self {
+        encode(words.iter().collect::<ArgsBuf>().as_args(), &mut self.bytes);
+        (self.replies, self.trailing) = (self.replies + 1, self.trailing + 1);
+        self
     }
 }
 
 impl Request {
     pub(super) fn new(parts: Vec<Part>, join: Join) -> Self {
-        Self { parts, join, answers: true, patience: None }
+        Self { parts, join, answers: true, patience: None, selects: None }
     }
 
     pub(super) fn answering(self, answers: bool) -> Self {
@@ -170,7 +179,7 @@ impl Request {
     pub(super) fn is_alone(&self) -> bool {
         self.is_transaction()
             || self.patience.is_some()
-            || matches!(self.join, Join::Watched(_) | Join::Waited(_))
+            || matches!(self.join, Join::Watched(_) | Join::Waited(_) | Join::Surveyed(_))
             || self.parts.iter().any(|part| matches!(part.target, Target::Shard(_)))
     }
 
@@ -186,7 +195,7 @@ impl Request {
 
     /// Returns whether the request may change keys of a slot.
     pub(super) fn may_write(&self, slot: Slot) -> bool {
-        self.parts.iter().any(|part| part.writes && part.may_concern(slot))
+        self.parts.iter().any(|part| (part.writes || part.fills) && part.may_concern(slot))
     }
 
     /// Splits a command on keys of several slots. Returns `None` if it cannot be split.
@@ -236,28 +245,10 @@ impl Request {
         Self::new(keys.clone().map(part).collect(), Join::Watched(keys.map(<[u8]>::to_vec).collect()))
     }
 
-    /// Sends a command on all keys, other than SCAN, or one that manages scripts, to all primaries.
-    pub(super) fn everywhere(command: &Command, args: Args<'_>, database: Database, map: &ClusterMap) -> Self {
-        let part = |(shard, _)| Part::within(database, Target::Shard(shard), args, command.is(Flags::WRITE));
-        let join = match command.id {
-            CommandId::Keys => Join::Concatenate,
-            CommandId::Randomkey => Join::Any,
-            CommandId::Dbsize => Join::Sum,
-            CommandId::RegionToken => Join::Tokens,
-            CommandId::ScriptExists => Join::All,
-            CommandId::ScriptKill | CommandId::FunctionKill => Join::AnyDone,
-            _ => Join::Same,
-        };
+    /// Sends a command to all primaries.
+    pub(super) fn everywhere(command: &Command, args: Args<'_>, join: Join, map: &ClusterMap) -> Self {
+        let part = |(shard, _)| Part::new(Target::Shard(shard), args, command.is(Flags::WRITE));
         Self::new(map.shards().map(part).collect(), join)
-    }
-
-    /// Sends SCAN to the owner of the slot at the cursor. Returns `None` if there is no owner or the command is
-    /// malformed.
-    pub(super) fn scan(args: Args<'_>, database: Database, map: &ClusterMap) -> Option<Self> {
-        let from = ScanCursor::parse(&args[1]).ok()??.slot();
-        let owner = map.owner(from)?;
-        let until = Slot::all().skip(usize::from(from.number())).find(|slot| map.owner(*slot) != Some(owner));
-        Some(Self::new(vec![Part::within(database, Target::Shard(owner), args, false)], Join::Page(until)))
     }
 }
 

@@ -7,6 +7,7 @@ mod far_links;
 mod flushes;
 mod long_scripts;
 mod old_disks;
+mod proxy;
 mod reach;
 mod readiness;
 mod tracking;

@@ -1,0 +1,237 @@
+//! The proxy port answers as one server does: in every database, in both protocols, and while slots move.
+
+use std::{collections::BTreeSet, fs, net::TcpListener, thread};
+
+use anyhow::{Context, Result, ensure};
+use meridian_tests::{Lab, LoneNode, fail_over, operate, until_follows, with_lab, with_released_lab};
+use node_core::resp::Value;
+use redis::{Connection, cmd};
+
+use super::wire::Wire;
+
+const LAB: [&str; 3] = ["--regions=us-east", "--primaries=2", "--node-set=cluster.proxy=127.0.0.1:0"];
+
+const LIBRARY: &str = "FUNCTION LOAD REPLACE #!lua~name=l\nredis.register_function('f',function(keys,args)~\
+                       redis.call('SET',args[1],keys[1])~return~{keys[1],redis.call('GET',keys[1])}~end)";
+
+/// Requests on the keys of one slot, for which `%` stands. The slot of `{b}` is in one shard, that of `{a}` in the other.
+const ON_ONE_SLOT: &[&str] = &[
+    "SET %k 1",
+    "GET %k",
+    "GET %none",
+    "APPEND %k 0",
+    "INCRBYFLOAT %k 0.5",
+    "INCR %k",
+    "RENAME %none %k",
+    "OBJECT ENCODING %k",
+    "COPY %k %copy",
+    "COPY %k %copy DB 0",
+    "COPY %k %copy DB 7 REPLACE",
+    "COPY %k %k",
+    "MOVE %copy 3",
+    "MOVE %copy 0",
+    "EVAL return~{KEYS[1],ARGV[1]} 1 %k %other",
+    "EVAL redis.call('SET',ARGV[1],KEYS[1])~return~redis.call('GET',ARGV[1]) 1 %k %other",
+    "GET %other",
+    "EVAL_RO return~redis.call('MGET',KEYS[1],KEYS[1]..'x',ARGV[1]) 1 %k %other",
+    "EVAL return~redis.error_reply('NO~'..KEYS[1]) 1 %k",
+    "EVAL redis.call('SELECT',9)~return~redis.call('INCR',KEYS[1]) 1 %n",
+    "EVAL redis.setresp(3)~return~{{double=1.5},true,{map={a=KEYS[1]}},redis.call('GET',KEYS[1])} 1 %none",
+    "EVAL #!lua~flags=no-cluster\nreturn~KEYS[1] 1 %k",
+    "EVALSHA 4a2267357833227dd98abdedb8cf24b15a986445 1 %k",
+    "EVAL return~KEYS[1] 1 %k",
+    "EVALSHA_RO 4a2267357833227dd98abdedb8cf24b15a986445 1 %k",
+    "SCRIPT EXISTS 4a2267357833227dd98abdedb8cf24b15a986445 0000000000000000000000000000000000000000",
+    "FCALL f 1 %k %called",
+    "GET %called",
+    "CACHE GET %k",
+    "WATCH %k",
+    "MULTI",
+    "EVAL return~redis.call('APPEND',ARGV[1],KEYS[1]) 1 %k %other",
+    "PING",
+    "GET %none",
+    "EXEC",
+    "WATCH %k",
+    "SET %k 2 EX 1000",
+    "MULTI",
+    "FCALL f 1 %k %never",
+    "EXEC",
+];
+
+const ON_ALL_SLOTS: &[&str] = &[
+    "MSET a 1 b 2 c 3 d 4",
+    "MGET a none b {a}k",
+    "CACHE MGET 2 a b",
+    "EXISTS a b none",
+    "DEL c none d",
+    "EVAL return~redis.call('ECHO',ARGV[1]) 0 hello",
+    "MULTI",
+    "INCR a",
+    "EVAL return~{KEYS[1],redis.call('INCR',ARGV[1])} 1 b b",
+    "SELECT 5",
+    "SELECT 99",
+    "INCR a",
+    "FCALL f 1 a {a}five",
+    "MGET b a",
+    "EXEC",
+    "GET {a}five",
+    "DBSIZE",
+    "KEYS *",
+    "KEYS {a}*",
+    "SCAN 0 COUNT 0",
+    "SCAN x",
+    "INFO keyspace",
+    "FLUSHDB",
+    "RANDOMKEY",
+    "SET b 1",
+    "RANDOMKEY",
+    "FUNCTION LIST",
+    "FUNCTION DELETE l",
+    "FCALL f 1 a a",
+    "FCALL f 1 b b",
+    "FUNCTION DELETE none",
+];
+
+#[test]
+fn proxy_replies_as_a_lone_node_does_in_every_database_and_protocol() {
+    with_lab(&LAB, |lab| {
+        let region = lab.region("us-east");
+        let mut entries = region.nodes_of_role("primary").chain(region.nodes_of_role("replica").take(1));
+        entries.try_for_each(|entry| compare(&lab.proxy_of(entry)?, &requests()))
+    });
+}
+
+#[test]
+fn proxy_works_with_nodes_and_regions_of_the_released_version() {
+    let proxy = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).unwrap().to_string();
+    with_released_lab(&["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
+        let entry = &mut lab.regions[0].nodes[3];
+        let file = lab.dir.path().join(format!("{}.toml", entry.name));
+        let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
+        config["cluster"].as_table_mut().context("no cluster")?.insert("proxy".to_owned(), proxy.as_str().into());
+        fs::write(&file, toml::to_string(&config)?)?;
+        builds.new.replace(entry)?;
+        let (us, eu) = (lab.region("us-east"), lab.region("eu-west"));
+        until_follows(&us.nodes[3])?;
+        fail_over(lab, us, &us.nodes[3])?;
+        // A released node takes the proxy for a client of the cluster.
+        compare(&proxy, &requests().into_iter().filter(|line| !line.contains("no-cluster")).collect::<Vec<_>>())?;
+        let mut wire = Wire::connect(&proxy)?;
+        ensure!(wire.ask("MSET a 7 b 7")? == "+OK" && wire.ask("WAIT 1 25000")? == ":1");
+        let token = wire.ask("REGION TOKEN")?;
+        let token = token.rsplit(' ').next().unwrap_or_default();
+        for primary in eu.nodes_of_role("primary") {
+            ensure!(primary.run::<u64>(&["REGION", "AWAIT", token, "25000"])? == 1, "{token}");
+        }
+        ensure!(eu.client().number("a")? == 7 && eu.client().number("b")? == 7);
+        ensure!(wire.ask("REGION WAIT 1 25000")? == ":1");
+        let token: String = eu.run(&["REGION", "TOKEN"])?;
+        ensure!(wire.ask(&format!("REGION AWAIT {token} 25000"))? == ":1");
+        Ok(())
+    });
+}
+
+#[test]
+fn each_key_is_counted_and_listed_once_while_slots_move() {
+    const KEYS: usize = 20_000;
+    with_lab(&[&LAB[..], &["--replicas=0"]].concat(), |lab| {
+        let mut proxy = lab.connect_to_proxy(lab.region("us-east"))?;
+        cmd("SELECT").arg(2).exec(&mut proxy)?;
+        // Slots with more keys than one page of a scan.
+        let keys: BTreeSet<_> = (0..KEYS).map(|number| format!("{{{}}}{number}", number % 200)).collect();
+        cmd("MSET").arg(keys.iter().map(|key| (key, 1)).collect::<Vec<_>>()).exec(&mut proxy)?;
+        let mut cursor = (0, Vec::new());
+        while_slots_move(lab, || {
+            let count: usize = cmd("DBSIZE").query(&mut proxy)?;
+            ensure!(count == KEYS, "DBSIZE is {count}");
+            let info: String = cmd("INFO").arg("keyspace").query(&mut proxy)?;
+            ensure!(info.contains(&format!("db2:keys={KEYS},")), "{info}");
+            let listed: Vec<String> = cmd("KEYS").arg("*}7*").query(&mut proxy)?;
+            ensure!(listed.len() == 1_111, "KEYS lists {}", listed.len());
+            for _ in 0..20 {
+                if let Some(scanned) = scan_on(&mut proxy, &mut cursor)? {
+                    ensure!(scanned.len() == KEYS && BTreeSet::from_iter(scanned) == keys, "SCAN differs");
+                }
+            }
+            Ok(())
+        })
+    });
+}
+
+#[test]
+fn flush_misses_no_slot_that_moves() {
+    with_lab(&[&LAB[..], &["--replicas=0"]].concat(), |lab| {
+        let mut proxy = lab.connect_to_proxy(lab.region("us-east"))?;
+        let keys: Vec<_> = (0..500).map(|number| format!("key:{number}")).collect();
+        while_slots_move(lab, || {
+            cmd("MSET").arg(keys.iter().map(|key| (key, 1)).collect::<Vec<_>>()).exec(&mut proxy)?;
+            cmd("FLUSHALL").exec(&mut proxy)?;
+            let left: usize = cmd("EXISTS").arg(&keys).query(&mut proxy)?;
+            ensure!(left == 0, "{left} keys are left");
+            Ok(())
+        })
+    });
+}
+
+fn requests() -> Vec<String> {
+    let on_slot = |tag| ON_ONE_SLOT.iter().map(move |line| line.replace('%', tag));
+    on_slot("{a}").chain(on_slot("{b}")).chain(ON_ALL_SLOTS.iter().map(|&line| line.to_owned())).collect()
+}
+
+/// Checks that a proxy and a lone node give the same replies.
+fn compare(proxy: &str, lines: &[String]) -> Result<()> {
+    let node = LoneNode::start(&[], "")?;
+    node.connect()?;
+    let addresses = [proxy, &format!("127.0.0.1:{}", node.port)];
+    for (protocol, database, batch) in [(2, 1, 1), (3, 15, 1), (3, 0, 1), (2, 0, 1_000), (3, 3, 1_000)] {
+        let [proxied, direct] = addresses.map(|address| replies(address, protocol, database, lines, batch));
+        for ((line, proxied), direct) in lines.iter().zip(proxied?).zip(direct?) {
+            let place = format!("RESP{protocol}, database {database}, {batch} at a time");
+            ensure!(proxied == direct, "{place}: {line} gives {proxied:?} instead of {direct:?}");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the replies of an empty server to these requests, of which `batch` are sent at a time.
+fn replies(address: &str, protocol: u8, database: u8, lines: &[String], batch: usize) -> Result<Vec<String>> {
+    let (mut wire, mut replies) = (Wire::connect(address)?, Vec::new());
+    for line in [&format!("HELLO {protocol}"), "FLUSHALL", "SCRIPT FLUSH", LIBRARY, &format!("SELECT {database}")] {
+        let reply = wire.ask(line)?;
+        ensure!(!reply.starts_with('-'), "{line}: {reply}");
+    }
+    for lines in lines.chunks(batch) {
+        wire.send(&lines.iter().map(String::as_str).collect::<Vec<_>>())?;
+        for line in lines {
+            replies.push(match wire.receive()? {
+                // The order of keys is not defined.
+                (Value::Array(keys), _) if line.starts_with("KEYS") => {
+                    format!("{:?}", keys.iter().map(|key| format!("{key:?}")).collect::<BTreeSet<_>>())
+                }
+                (_, text) => text,
+            });
+        }
+    }
+    Ok(replies)
+}
+
+/// Gets the next page of a scan. Returns all keys if it was the last one.
+fn scan_on(proxy: &mut Connection, (cursor, keys): &mut (u64, Vec<String>)) -> Result<Option<Vec<String>>> {
+    let (next, page): (u64, Vec<String>) = cmd("SCAN").arg(*cursor).query(proxy)?;
+    *cursor = next;
+    keys.extend(page);
+    Ok((next == 0).then(|| std::mem::take(keys)))
+}
+
+/// Repeats a check while a third of the slots move from one shard to the other, and once more after that.
+fn while_slots_move(lab: &Lab, mut check: impl FnMut() -> Result<()>) -> Result<()> {
+    thread::scope(|scope| {
+        let name = &lab.regions[0].nodes[0].name;
+        let moves = scope.spawn(|| operate(lab, name, &["rebalance", "--weight", "0=20", "--yes"]));
+        while !moves.is_finished() {
+            check()?;
+        }
+        moves.join().ok().context("the operator has panicked")??;
+        check()
+    })
+}
