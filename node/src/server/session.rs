@@ -110,9 +110,9 @@ impl Session {
         }
     }
 
-    /// Returns whether the client is shown a Redis Cluster. Clients of a lone node and of a proxy see one server.
+    /// Returns whether the client is shown a Redis Cluster. Clients of a lone node and of the proxy see one server.
     pub(crate) const fn sees(&self, cluster: &Cluster) -> bool {
-        cluster.is_enabled && self.proxied.is_none() && !self.is_node
+        cluster.is_enabled && self.proxied.is_none()
     }
 
     /// Chooses the database of the next commands.

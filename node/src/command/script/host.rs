@@ -66,7 +66,7 @@ impl Rights {
         // A transaction may run several scripts.
         let refusal = session.refusal.clone();
         if flags.has_header {
-            if flags.no_cluster && session.sees(&worker.server.cluster) {
+            if flags.no_cluster && session.sees(&worker.server.cluster) && !session.is_node {
                 return Err(Failure::text("ERR Can not run script on cluster, 'no-cluster' flag is set."));
             }
             if !flags.no_writes {

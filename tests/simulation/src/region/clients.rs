@@ -73,7 +73,7 @@ pub(crate) struct Request {
     /// When the request was first held, in local time of the node.
     pub(crate) held_since: Option<Duration>,
     /// Its wait for other regions, once that has begun.
-    pub(crate) waiting: Option<Waiting>,
+    pub(crate) waiting: Option<Box<Waiting>>,
 }
 
 /// The result of a request at a node.
@@ -82,7 +82,7 @@ pub(crate) enum Outcome {
     /// The request waits since this local time.
     Held(Duration),
     /// It waits for other regions.
-    NotYet(Waiting),
+    NotYet(Box<Waiting>),
     /// Another node owns the slot.
     Elsewhere(usize),
     /// The node cannot serve this now.
@@ -248,7 +248,8 @@ impl Region {
                 request.held_since.get_or_insert(since);
                 self.after(Duration::from_millis(3), Event::For(index, run, What::Request(request)));
             }
-            Outcome::NotYet(waiting) => {
+            Outcome::NotYet(mut waiting) => {
+                self.ask_owners(index, &mut waiting);
                 request.waiting = Some(waiting);
                 self.after_ms(AWAIT_EVERY_MS, Event::For(index, run, What::Request(request)));
             }

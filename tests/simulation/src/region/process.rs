@@ -257,7 +257,7 @@ impl Process {
         let access = Access { writes, readonly_session, leased: *leased, waited, ..Access::default() };
         let parsed = if let Command::Load(parsed) = &request.command { Some(&**parsed) } else { None };
         if let Some((command, args)) = parsed.map(|parsed| &parsed.commands[0])
-            && let Some(outcome) = self.wait_for_regions((command.id, args.as_args()), request.waiting, *now)
+            && let Some(outcome) = self.wait_for_regions((command.id, args.as_args()), request.waiting.clone(), *now)
         {
             return outcome;
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, net::TcpListener, thread};
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, LoneNode, fail_over, operate, until_follows, with_lab, with_released_lab};
+use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until_follows, with_lab, with_released_lab};
 use node_core::resp::Value;
 use redis::{Connection, cmd};
 
@@ -104,7 +104,7 @@ fn proxy_replies_as_a_lone_node_does_in_every_database_and_protocol() {
 #[test]
 fn proxy_works_with_nodes_and_regions_of_the_released_version() {
     let proxy = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).unwrap().to_string();
-    with_released_lab(&["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
+    with_released_lab(Release::Previous, &["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
         let entry = &mut lab.regions[0].nodes[3];
         let file = lab.dir.path().join(format!("{}.toml", entry.name));
         let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
