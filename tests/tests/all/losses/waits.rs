@@ -5,6 +5,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{Frozen, Lab, Node, Region, fail_over, key_of, members, operate, until, until_follows, with_lab};
 use node_core::slot::Slot;
 use redis::{Connection, cmd};
+use serde_json::json;
 
 const LAB: [&str; 3] = ["--regions=us-east,eu-west", "--primaries=2", "--node-set=cluster.proxy=127.0.0.1:0"];
 const KEYS: usize = 300;
@@ -18,7 +19,7 @@ fn waits_say_no_until_the_new_owner_has_sent_the_moved_slots() {
         let (us, eu) = (lab.region("us-east"), lab.region("eu-west"));
         let (giver, taker) = (primary_of_first_slot(us, true)?, primary_of_first_slot(us, false)?);
         let mut at_proxy = lab.connect_to_proxy(giver)?;
-        lab.wan.partition(&["eu-west"])?;
+        cut(lab)?;
         write(&mut at_proxy, "1")?;
         let before: String = giver.run(&["REGION", "TOKEN"])?;
         let of_earlier_version = before.split(',').next().context("no token")?.to_owned();
@@ -51,7 +52,7 @@ fn waits_finish_with_the_writes_after_moves_in_both_regions_and_failovers() {
     with_lab(&LAB, |lab| {
         let (us, eu) = (lab.region("us-east"), lab.region("eu-west"));
         let mut at_proxy = lab.connect_to_proxy(&us.nodes[3])?;
-        lab.wan.partition(&["eu-west"])?;
+        cut(lab)?;
         write(&mut at_proxy, "1")?;
         let token: String = cmd("REGION").arg("TOKEN").query(&mut at_proxy)?;
         rebalance(lab, us, "0=80")?;
@@ -107,6 +108,11 @@ fn wait_counts_the_replicas_of_the_shard_that_has_the_write() {
 fn primary_of_first_slot(region: &Region, owns: bool) -> Result<&Node> {
     let member = members(region)?.into_iter().find(|member| member.is_primary && member.owns(0) == owns);
     Ok(&region.nodes[region.place(&member.context("no such primary")?.addr)])
+}
+
+/// Breaks the links, so that no write waits in a connection for the end of the cut.
+fn cut(lab: &Lab) -> Result<()> {
+    lab.pairs().try_for_each(|(from, to)| lab.wan.change(&from.name, &to.name, &json!({"state": "reset"})))
 }
 
 fn rebalance(lab: &Lab, region: &Region, weight: &str) -> Result<()> {
