@@ -4,8 +4,8 @@
 //! WAIT and REGION WAIT wait for everything that this node has stamped so far, for any client. That includes the
 //! client's own last write, which is all that is promised.
 //!
-//! REGION CONFIRM is the form in which one node asks another. It never asks further, and names the slots that its answer
-//! is about.
+//! REGION CONFIRM is the form in which one node asks another. It never asks further, and names the slots that its
+//! answer is about.
 //!
 //! WAIT makes the feeds to replicas hurry, and their answers wake the waiting clients. Regions report what they have
 //! seen with heartbeats, so clients that wait for regions check at intervals ([`REGION_RECHECK`]).

@@ -9,10 +9,11 @@
 //! ```
 //!
 //! A flush has one stamp. It takes effect on every write under that stamp, including writes that are still in transit
-//! from other regions, and leaves no tombstones. ASYNC and SYNC are accepted and have the same effect: the keys are gone
-//! at once, and their memory is released in the background.
+//! from other regions, and leaves no tombstones. ASYNC and SYNC are accepted and have the same effect: the keys are
+//! gone at once, and their memory is released in the background.
 //!
-//! DBSIZE and RANDOMKEY lock one stripe after the other. Writes in between may be counted or not.
+//! DBSIZE and RANDOMKEY cover the slots that the node owns. They lock one stripe after the other. Writes in between
+//! may be counted or not.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,8 @@ use crate::{
     keyspace::Keyspace,
     limits::LARGEST_KEYS_MAX,
     resp::Reply,
-    slot::SlotRange,
-    store::{Census, Expiry},
+    slot::{Slot, SlotRange},
+    store::Expiry,
 };
 
 /// `DBSIZE`
@@ -45,7 +46,7 @@ pub fn dbsize(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn randomkey(call: &mut Call<'_, '_, '_>) -> Done {
     let (now, mut values) = (call.keyspace.now().wall, Vec::with_capacity(call.keyspace.store().stripes()));
     let (database, owned) = (call.database, call.keyspace.store().owned());
-    let is_owned = |key: &[u8]| owned.as_ref().is_none_or(|owned| owned.contains(crate::slot::Slot::of(key)));
+    let is_owned = |key: &[u8]| owned.as_ref().is_none_or(|owned| owned.contains(Slot::of(key)));
     call.keyspace.on_every_stripe(|stripe| values.push(stripe.census().of(database).values as u64));
     let total = values.iter().sum::<u64>().max(1);
     // The part of the random number that did not choose the stripe chooses the key in the stripe.
@@ -180,12 +181,6 @@ fn names_in(keyspace: &mut Keyspace<'_>, databases: &[Database]) -> Vec<Vec<u8>>
         });
     }
     names
-}
-
-fn census(keyspace: &mut Keyspace<'_>) -> Census {
-    let mut census = Census::default();
-    keyspace.on_every_stripe(|stripe| census.add(&stripe.census()));
-    census
 }
 
 /// Checks the only option of a flush.

@@ -32,7 +32,7 @@ impl Keyspace<'_> {
 impl Stripe {
     fn leave_out(&self, slot: Slot, shares: &mut Shares) {
         let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
-        for entry in entries.filter(|entry| entry.kind() == Kind::Value) {
+        for entry in entries.filter(|entry| entry.kind() == Kind::Value && !self.is_flushed(slot, *entry)) {
             let share = &mut shares[Database::split(entry.key()).0.number()];
             share.values = share.values.saturating_sub(1);
             share.volatile = share.volatile.saturating_sub(entry.expiry().is_some().into());

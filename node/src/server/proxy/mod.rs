@@ -271,8 +271,8 @@ impl Worker {
         }
     }
 
-    /// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys. Also returns the slots
-    /// of the keys.
+    /// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys. Also returns the
+    /// slots of the keys.
     fn plan_transaction(&self, session: &Session, writes: bool, routed: &Routed<'_>) -> (Plan, Vec<Slot>) {
         if !transaction::can_execute(session) {
             return (Plan::Here, Vec::new());

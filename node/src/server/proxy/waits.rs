@@ -3,8 +3,8 @@
 //! Each owner names the slots that its answer is about. Slots that no answer has covered stay open, and are asked about
 //! again by a later map. So no slot is missed because it moves while the owners are asked.
 //!
-//! A node of an earlier version names no slots. It gets the command of clients, and its answer counts for the slots that
-//! the map gives it.
+//! A node of an earlier version names no slots. It gets the command of clients, and its answer counts for the slots
+//! that the map gives it.
 
 use std::{sync::Arc, time::Duration};
 

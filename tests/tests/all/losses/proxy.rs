@@ -14,7 +14,8 @@ const LAB: [&str; 3] = ["--regions=us-east", "--primaries=2", "--node-set=cluste
 const LIBRARY: &str = "FUNCTION LOAD REPLACE #!lua~name=l\nredis.register_function('f',function(keys,args)~\
                        redis.call('SET',args[1],keys[1])~return~{keys[1],redis.call('GET',keys[1])}~end)";
 
-/// Requests on the keys of one slot, for which `%` stands. The slot of `{b}` is in one shard, that of `{a}` in the other.
+/// Requests on the keys of one slot, for which `%` stands. The slot of `{b}` is in one shard, that of `{a}` in the
+/// other.
 const ON_ONE_SLOT: &[&str] = &[
     "SET %k 1",
     "GET %k",
