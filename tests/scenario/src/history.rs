@@ -15,7 +15,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    str::FromStr,
     time::Duration,
 };
 
@@ -408,8 +407,9 @@ impl History {
 impl ValueId {
     /// Returns the text of this value, padded to this length if it is shorter.
     pub fn text(self, len: usize) -> String {
-        let name = format!("{self}.");
-        format!("{name:.<len$}")
+        let name = self.to_string();
+        let padding = ".".repeat(len.saturating_sub(name.len()).max(1));
+        name + &padding
     }
 }
 
@@ -432,10 +432,10 @@ impl Found {
             return Self::Number(number);
         }
         let value = || {
-            let mut words = text.strip_prefix('c')?.split('.');
-            let client = ClientId(u16::from_str(words.next()?).ok()?);
-            let value = ValueId { client, number: words.next()?.parse().ok()? };
-            (value.text(text.len()) == text).then_some(Self::Value(value))
+            let (client, rest) = text.strip_prefix('c')?.split_once('.')?;
+            let (number, padding) = rest.split_once('.')?;
+            let value = ValueId { client: ClientId(client.parse().ok()?), number: number.parse().ok()? };
+            padding.bytes().all(|byte| byte == b'.').then_some(Self::Value(value))
         };
         value().unwrap_or_else(|| Self::Unexpected(text.chars().take(STRANGE_SHOWN).collect()))
     }

@@ -18,6 +18,8 @@ use crate::{
 
 /// How long regions may take until they hold the same data, once they are ready.
 const SETTLE: Duration = Duration::from_secs(8);
+/// The same in a world that evicts or forgets early.
+const SETTLE_WITH_MISSES: Duration = Duration::from_secs(2);
 /// How many violations are reported.
 const TOLD: usize = 3;
 
@@ -102,8 +104,12 @@ impl World {
             return Err(format!("clients: some have no answer after {SETTLE:?}{open}"));
         }
         let keys: Box<Keys> = self.journal.history.borrow().keys().into_iter().map(|key| (key, stored(key))).collect();
+        // Where keys may be missing, regions need not ever be equal.
+        let enough = if self.regions.iter().any(Region::may_miss) { self.now + SETTLE_WITH_MISSES } else { until };
         let is_settled = |world: &Self| {
-            world.check_frontier().is_ok() && world.are_equal(&keys) && world.check_replicas(&keys).is_ok()
+            world.check_frontier().is_ok()
+                && (world.now > enough || world.are_equal(&keys))
+                && world.check_replicas(&keys).is_ok()
         };
         while self.now < until && !is_settled(self) {
             self.pass(Duration::from_millis(50))?;
