@@ -1,8 +1,8 @@
 //! Runs many worlds, and lists those that fail instead of stopping at the first.
 //!
 //! ```text
-//! sweep FIRST COUNT calm|stormy [ORACLE]   one line for each world that fails, and a summary
-//! sweep SEED 0 calm|stormy [ORACLE]        the trace of one world, and its verdict
+//! sweep FIRST COUNT calm|stormy [ORACLE]     one line for each world that fails, and a summary
+//! sweep SEED 0 calm|stormy [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
 //! With the name of an oracle or invariant, only that one judges.
 
@@ -16,13 +16,13 @@ fn main() -> ExitCode {
     let (Some(first), Some(count), Some(weather @ ("calm" | "stormy"))) =
         (number(0), number(1), words.get(2).map(String::as_str))
     else {
-        eprintln!("usage: sweep FIRST COUNT calm|stormy [ORACLE]");
+        eprintln!("usage: sweep FIRST COUNT calm|stormy [ORACLE [KEY]]");
         return ExitCode::from(2);
     };
-    let only = words.get(3).map(|name| &*name.clone().leak());
+    let [only, watched] = [3, 4].map(|index| words.get(index).map(|word| &*word.clone().leak()));
     let options = |seed| WorldOptions { only, ..WorldOptions::new(seed, weather == "stormy") };
     if count == 0 {
-        let mut world = World::new(WorldOptions { is_traced: true, ..options(first) });
+        let mut world = World::new(WorldOptions { is_traced: true, watched, ..options(first) });
         let verdict = world.run().map_or_else(|wrong| wrong, |verdict| format!("{verdict:?}"));
         println!("{}\n{verdict}", world.trace().join("\n"));
         return ExitCode::SUCCESS;

@@ -11,7 +11,7 @@ use scenario::{
     load::Load,
 };
 
-use crate::names::stored;
+use crate::{names::stored, watch::Watch};
 
 /// The shared state of a world's load.
 #[derive(Debug)]
@@ -22,13 +22,14 @@ pub(crate) struct Journal {
     pub(crate) history: RefCell<History>,
     /// The first key of each set of accounts or pieces, and the stored names of the whole set.
     pub(crate) sets: Vec<(Key, Vec<Vec<u8>>)>,
+    pub(crate) watch: Option<Watch>,
 }
 
 impl Journal {
     /// Creates the journal of a load in this many regions.
-    pub(crate) fn new(load: Load, regions: u8) -> Self {
+    pub(crate) fn new(load: Load, regions: u8, watch: Option<Watch>) -> Self {
         let firsts = (0..regions).map(|home| load.accounts(RegionIndex(home))).chain(load.pieces());
         let sets = firsts.map(|first| (first, first.set().into_iter().map(stored).collect())).collect();
-        Self { load, now: Cell::default(), is_over: Cell::new(false), history: RefCell::default(), sets }
+        Self { load, now: Cell::default(), is_over: Cell::new(false), history: RefCell::default(), sets, watch }
     }
 }

@@ -7,6 +7,7 @@ mod names;
 #[path = "../../../node/core/tests/store/support/parcel.rs"]
 mod parcel;
 mod region;
+mod watch;
 mod world;
 
 pub use broken::Broken;

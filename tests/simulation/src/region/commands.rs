@@ -174,6 +174,7 @@ impl Process {
     /// few of these moments.
     pub(crate) fn view_after(&self, change: &[FeedItem<'_>], now: Now) {
         let Load::Mixed { place: region, journal } = &self.load else { return };
+        journal.watch.iter().for_each(|watch| watch.note_arrived(&self.label(), change));
         for (key, names) in &journal.sets {
             let own = names::slot(key.number);
             let concerns = |item: &FeedItem<'_>| match item {
@@ -187,6 +188,11 @@ impl Process {
                 journal.history.borrow_mut().views.push(view);
             }
         }
+    }
+
+    /// Returns the ids of the region and of the node, for the trace.
+    pub(crate) fn label(&self) -> String {
+        format!("{}/{}", self.store.origin().region(), self.node.addresses.port - 1)
     }
 
     /// Returns whether the process would answer a client that accepts replicas.

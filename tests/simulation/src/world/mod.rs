@@ -71,6 +71,7 @@ use crate::{
     journal::Journal,
     names::REGIONS_MAX,
     region::{Load, Make, Region},
+    watch::Watch,
 };
 
 /// The names of the regions.
@@ -124,6 +125,8 @@ pub struct WorldOptions {
     pub shape: Option<(u8, u16, u16)>,
     /// Whether all events are recorded.
     pub is_traced: bool,
+    /// A key whose changes on all nodes are recorded too, as a violation names it.
+    pub watched: Option<&'static str>,
     /// The only oracle or invariant that is checked; `None` for all.
     pub only: Option<&'static str>,
 }
@@ -132,7 +135,17 @@ impl WorldOptions {
     /// Returns the options of a short world with this seed.
     pub const fn new(seed: u64, is_stormy: bool) -> Self {
         let time = Duration::from_secs(3);
-        Self { seed, is_stormy, time, pace: None, broken: None, shape: None, is_traced: false, only: None }
+        Self {
+            seed,
+            is_stormy,
+            time,
+            pace: None,
+            broken: None,
+            shape: None,
+            is_traced: false,
+            watched: None,
+            only: None,
+        }
     }
 
     fn pace(&self) -> u32 {
@@ -261,7 +274,8 @@ impl World {
         let pressed = (random.random_range(0..12_usize), random.random_range(0..2));
         let has_jumps = options.is_stormy && random.random_ratio(1, JUMPS);
         let do_nodes_fail = options.is_stormy && !random.random_ratio(1, ONLY_LINKS);
-        let journal = Rc::new(Journal::new(draw_load(&mut random, options.pace()), count));
+        let journal =
+            Rc::new(Journal::new(draw_load(&mut random, options.pace()), count, options.watched.and_then(Watch::new)));
         let plan = if options.shape.is_some() { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
@@ -436,7 +450,16 @@ impl World {
             self.regions[index].step();
             self.follow_region(index);
         }
+        self.watch();
         true
+    }
+
+    /// Adds to the trace what has happened to the watched key, if there is one.
+    fn watch(&mut self) {
+        let Some(watch) = &self.journal.watch else { return };
+        let processes = self.regions.iter().flat_map(|region| &region.processes);
+        processes.for_each(|process| watch.look(process.label(), &process.store));
+        watch.lines.take().into_iter().for_each(|line| self.note(|| line));
     }
 
     /// Applies the effects of a region's event on the rest of the world.

@@ -115,7 +115,9 @@ impl World {
         }
         let (now, count) = (process.clock.at(self.now), heard.parcels.len());
         let (mut intake, mut changes) = (Intake::of_region(Some(heard.about.clone())), Changes::default());
-        let mut take = |change: &[FeedItem<'_>]| intake.take_change(&process.store, change, &heard.saw, now);
+        let mut take = |change: &[FeedItem<'_>]| {
+            intake.take_change(&process.store, change, &heard.saw, now).map(|()| process.view_after(change, now))
+        };
         for parcel in &heard.parcels {
             let item = match parcel.item() {
                 FeedItem::Watermark { origin, .. } if self.options.broken == Some(Broken::ReplaysClaimMore) => {

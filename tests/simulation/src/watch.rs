@@ -1,0 +1,59 @@
+//! Follows one key through a world, to explain a violation: what arrives in its slot, and what each node holds.
+
+use std::{cell::RefCell, collections::BTreeMap};
+
+use clock::Time;
+use node_core::{
+    database::Database,
+    slot::Slot,
+    store::{FeedItem, State, Store},
+};
+
+use crate::names::tag;
+
+/// The watch over one key.
+#[derive(Debug)]
+pub(crate) struct Watch {
+    name: Vec<u8>,
+    /// What each node held at the last look.
+    held: RefCell<BTreeMap<String, String>>,
+    /// Lines for the trace.
+    pub(crate) lines: RefCell<Vec<String>>,
+}
+
+impl Watch {
+    /// Watches a key as a violation names it, such as `shared{3} in database 1`.
+    pub(crate) fn new(shown: &str) -> Option<Self> {
+        let (name, rest) = shown.split_once('{')?;
+        let (number, rest) = rest.split_once('}')?;
+        let database = Database::parse(rest.strip_prefix(" in database ").unwrap_or("0").as_bytes())?;
+        let name = database.stored(format!("{name}{{{}}}", tag(number.parse().ok()?)).as_bytes());
+        Some(Self { name, held: RefCell::default(), lines: RefCell::default() })
+    }
+
+    /// Notes the items that concern the key or its whole slot.
+    pub(crate) fn note_arrived(&self, node: &str, change: &[FeedItem<'_>]) {
+        let concerns = |item: &&FeedItem<'_>| match item {
+            FeedItem::Record { record, .. } => record.key == self.name,
+            FeedItem::Part { part, .. } => part.key == self.name,
+            FeedItem::Fill { fill, .. } => fill.key == self.name,
+            FeedItem::Flush { .. } => true,
+            other => other.slot() == Some(Slot::of(&self.name)),
+        };
+        self.lines
+            .borrow_mut()
+            .extend(change.iter().filter(concerns).map(|item| format!("watch: {node} gets {item:?}")));
+    }
+
+    /// Notes what a node holds of the key, if that has changed.
+    pub(crate) fn look(&self, node: String, store: &Store) {
+        let at = store.address(&self.name);
+        let mut stripe = store.lock(store.stripe_of(at.slot));
+        let value = stripe.probe(at, &self.name, Time::ZERO).map(|value| (value.stamp, value.expiry));
+        let record = stripe.record(at, &self.name).filter(|record| !matches!(record.state, State::Value { .. }));
+        let held = format!("{value:?} {:?}", record.map(|record| (record.state, record.stamp)));
+        if self.held.borrow_mut().insert(node.clone(), held.clone()).is_some_and(|former| former != held) {
+            self.lines.borrow_mut().push(format!("watch: {node} holds {held}, floor {:?}", stripe.floor(at.slot)));
+        }
+    }
+}
