@@ -54,7 +54,7 @@ impl Stripe {
         }
         let held = found.map(|handle| Entry::at(&self.heap, handle).version());
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);
-        let floor = if sabotaged { Stamp::ZERO } else { self.table(at.slot).floor };
+        let floor = if sabotaged { Stamp::ZERO } else { self.floor_for(at.slot, record.stamp) };
         let outcome = match found.map(|handle| Entry::at(&self.heap, handle)) {
             Some(entry) if entry.is_partial() => merge_where_partial(entry.stamp(), floor, record.version()),
             // A peer that does not support parts sends the whole life with the stamp of the latest change, which is
@@ -111,7 +111,7 @@ impl Stripe {
             found = Some(self.adopt_name(at, handle, part, now)?);
         }
         let held = found.map(|handle| Entry::at(&self.heap, handle).life());
-        let merged = merge_part(held, self.table(at.slot).floor, part.life, part.stamp);
+        let merged = merge_part(held, self.floor_for(at.slot, part.stamp), part.life, part.stamp);
         let joins = matches!(merged, PartOutcome::Joins | PartOutcome::Waits);
         self.disturb_fill(at, part.key, part.stamp, if joins { Outcome::Applied } else { Outcome::Stale });
         match (merged, found) {
@@ -161,9 +161,8 @@ impl Stripe {
     /// before all regions had seen what was forgotten. So the consumer gets the slot whole, and drops that older
     /// version. If nothing was forgotten early, no consumer can hold one, and nothing is logged.
     fn note_refused(&mut self, slot: Slot, key: &[u8], stamp: Stamp) {
-        self.note_heard(slot, stamp);
-        if self.prefixes.rule(key).is_withheld() {
-            self.raise_withheld_floor(slot, stamp.time);
+        if self.is_news(slot, stamp) && stamp.origin != self.hlc.origin() {
+            self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
         }
         let table = self.table_mut(slot);
         if mem::take(&mut table.has_early_drops) {
@@ -198,7 +197,8 @@ impl Stripe {
         self.clear_lacks(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
-        table.withheld_floor = Time::ZERO;
+        (table.withheld_floor, table.floor_regions) = (Time::ZERO, 0);
+        self.graveyard.forgotten.clear(slot);
         self.fills.tokens.void_slot(slot);
         self.seen.clear(slot);
         self.heard.clear(slot);
@@ -211,16 +211,13 @@ impl Stripe {
     /// again if the slot comes back.
     pub(super) fn begin_life(&mut self, origin: Origin, start: Time) {
         let former = self.hlc.origin();
-        let (reached, issued) = (self.hlc.last(), self.hlc.issued());
+        let reached = self.hlc.last();
         self.hlc.set_origin(origin);
         self.hlc.observe(start);
         if former != origin && former.incarnation() != Incarnation::UNBORN {
             let mut kept: SlotSet = [self.slots.clone()].into_iter().collect();
             kept.subtract(&self.dropped);
             self.seen.advance_all(kept.ranges(), former, reached);
-            for slot in kept.iter() {
-                self.note_heard(slot, Stamp { time: issued.min(self.table(slot).latest()), origin: former });
-            }
         }
         self.dropped = SlotSet::new();
         // Another node may have served these keys in the meantime.

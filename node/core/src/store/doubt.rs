@@ -8,24 +8,52 @@
 //! - A slot arrives whole. The receiver drops the values in doubt that the source did not send (`whole`).
 //! - A value arrives that lies under the floor. The receiver accepts it if it is not in doubt (`intake`).
 //!
-//! Forgetting at the frontier causes no doubt, since every region has seen what is forgotten. So in a healthy
-//! deployment neither a floor nor a whole slot costs a key.
+//! # Early, and behind the frontier
+//! A record that is forgotten early is noted under its origin, and causes doubt at each node that has not seen that
+//! origin so far. A record behind the frontier had reached every region. It is noted under its region, and causes doubt
+//! only at a node that has fallen behind that region as a whole: one that was promoted with less data, or was removed
+//! for a while. So in a healthy deployment neither a floor nor a whole slot costs a key.
+//!
+//! # Strangers
+//! Two regions may have data before they are linked for the first time. What one has forgotten until then says nothing
+//! about the writes of the other, which it could not have had. So a slot notes the regions that it knew of when it
+//! forgot something, and its floor counts only for their records.
 
-use clock::{Incarnation, Stamp, Time};
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
 use super::{Matrix, Seen, Stripe};
 use crate::slot::Slot;
 
-/// Upper bounds of what a node has forgotten in a slot.
+/// What a node has forgotten in a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forgotten {
-    /// For each origin, a time at or after its latest forgotten record.
+    /// The time of the latest forgotten record of each origin, or of each region: an origin without a life stands for
+    /// its region.
     pub latest: Seen,
     /// The latest forgotten record of a key whose values do not reach all regions.
     pub withheld: Time,
+    /// The regions whose records may have been replaced by forgotten ones, with one bit for each id.
+    pub regions: u64,
+}
+
+/// Returns the origin that stands for all origins of a region.
+const fn all_of(region: RegionId) -> Origin {
+    Origin::new(region, Incarnation::UNBORN)
+}
+
+/// Returns the bit of a region in a set of regions.
+pub(super) const fn bit(region: RegionId) -> u64 {
+    1 << region.number()
 }
 
 impl Forgotten {
+    /// Returns what a node that does not say so may have forgotten: all that it has `seen`, up to its floor.
+    pub(super) fn guess(floor: Stamp, seen: &Seen) -> Self {
+        let times = seen.iter().chain([(floor.origin, floor.time)]).filter(|(_, time)| *time > Time::ZERO);
+        let latest = times.map(|(origin, time)| (all_of(origin.region()), time.min(floor.time))).collect();
+        Self { latest, withheld: floor.time, regions: u64::MAX }
+    }
+
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
     pub(super) fn doubt(&self, seen: &Seen) -> Time {
         self.doubt_under(Time::MAX, seen)
@@ -43,48 +71,90 @@ impl Forgotten {
 }
 
 impl Stripe {
-    /// Returns upper bounds of what a slot has forgotten.
+    /// Returns what a slot has forgotten.
     pub(super) fn forgotten(&self, slot: Slot) -> Forgotten {
-        let (table, own) = (self.table(slot), self.hlc.origin());
-        let mut heard = self.heard.of(slot);
-        if own.incarnation() != Incarnation::UNBORN {
-            heard.advance(own, self.hlc.issued());
-        }
-        let latest = heard.with(|_, time| Some(time.min(table.floor.time)).filter(|time| *time > Time::ZERO));
-        Forgotten { latest, withheld: table.withheld_floor }
+        let table = self.table(slot);
+        let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
+        Forgotten { latest, withheld: table.withheld_floor, regions: table.floor_regions }
     }
 
-    /// Returns all that a slot is known to have seen: `seen`, and what goes without saying.
+    /// Returns the floor that counts for a record with this stamp.
+    #[inline]
+    pub(super) fn floor_for(&self, slot: Slot, stamp: Stamp) -> Stamp {
+        let table = self.table(slot);
+        if table.floor_regions & bit(stamp.origin.region()) == 0 { Stamp::ZERO } else { table.floor }
+    }
+
+    /// Returns all that a slot is known to have seen, of each origin and of each region.
     pub(super) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
-        let (mut seen, own) = (matrix.with_births(&self.seen.of(slot)), self.hlc.origin());
+        let (listed, own) = (self.seen.of(slot), self.hlc.origin());
+        let mut seen = matrix.with_births(&listed);
         // This covers the last records of lives that were cut short, for which no watermark ever comes.
         seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
+        // An origin sends the records of its predecessors before its own watermark.
+        listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
         if own.incarnation() != Incarnation::UNBORN {
             seen.advance(own, self.hlc.last());
+            // Another region has sent what it has of this region's earlier lives.
+            if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
+                seen.advance(all_of(own.region()), self.hlc.last());
+            }
         }
         seen
     }
 
-    /// Notes that a slot has forgotten a record of a key whose values do not reach all regions.
-    pub(super) fn raise_withheld_floor(&mut self, slot: Slot, time: Time) {
+    /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
+    pub(super) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
+        let (own, region) = (self.hlc.origin().region(), stamp.origin.region());
+        let members = self.settings.peers() | bit(own);
+        let (origin, regions) = if is_early {
+            (stamp.origin, u64::MAX)
+        } else {
+            // This node has passed on the records of a region that is no member.
+            (all_of(if members & bit(region) == 0 { own } else { region }), members | self.acquaintances(slot, members))
+        };
+        self.graveyard.forgotten.advance_slot(slot, origin, stamp.time);
         let table = self.table_mut(slot);
-        table.withheld_floor = table.withheld_floor.max(time);
+        table.floor_regions |= regions;
+        if is_withheld {
+            table.withheld_floor = table.withheld_floor.max(stamp.time);
+        }
+    }
+
+    /// Returns the regions other than `members` of which a slot has had anything.
+    fn acquaintances(&self, slot: Slot, members: u64) -> u64 {
+        let mut regions = 0;
+        for table in [&self.seen, &self.heard] {
+            let others = table.origins().filter(|origin| members & bit(origin.region()) == 0);
+            others
+                .filter(|origin| table.at(slot, *origin) > Time::ZERO)
+                .for_each(|origin| regions |= bit(origin.region()));
+        }
+        // It is unknown to which regions the lives belonged that are no longer listed.
+        if self.heard.at(slot, self.rest()).max(self.seen.at(slot, self.rest())) > Time::ZERO {
+            u64::MAX
+        } else {
+            regions
+        }
     }
 
     /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
     pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten) {
-        for (origin, time) in forgotten.latest.iter() {
-            let origin = if origin.incarnation() == Incarnation::UNBORN { self.rest() } else { origin };
-            self.note_heard(slot, Stamp { time, origin });
-        }
-        self.raise_withheld_floor(slot, forgotten.withheld);
+        forgotten.latest.iter().for_each(|(origin, time)| self.graveyard.forgotten.advance_slot(slot, origin, time));
+        let table = self.table_mut(slot);
+        table.withheld_floor = table.withheld_floor.max(forgotten.withheld);
+        table.floor_regions |= forgotten.regions;
     }
 
-    /// Notes that a slot has had a record with this stamp.
-    pub(super) fn note_heard(&mut self, slot: Slot, stamp: Stamp) {
-        let is_own = stamp.origin == self.hlc.origin() && stamp.origin != self.rest();
-        if !is_own && stamp.time > Time::ZERO {
-            self.heard.advance_slot(slot, stamp.origin, stamp.time);
+    /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it. So the list
+    /// of origins stays short.
+    pub(super) fn fold_forgotten(&mut self) {
+        let (forgotten, exchanged) = (&mut self.graveyard.forgotten, self.settings.exchanged());
+        let is_over = |origin: &Origin| *origin != all_of(origin.region()) && forgotten.maximum(*origin) <= exchanged;
+        for origin in forgotten.origins().filter(is_over).collect::<Vec<_>>() {
+            if let Some(times) = forgotten.unlist(origin) {
+                forgotten.join_column(all_of(origin.region()), &times);
+            }
         }
     }
 }

@@ -31,7 +31,7 @@ use std::{
 
 use clock::{Incarnation, Origin, RegionId, Time};
 
-use super::{Forgetting, Seen};
+use super::{Forgetting, Seen, doubt::bit};
 use crate::slot::{SLOTS, Slot, SlotSet};
 
 /// The slots that an origin claims to speak for.
@@ -369,7 +369,7 @@ impl Matrix {
 
     /// Returns the other regions, with one bit for each id.
     pub(super) fn peers(&self) -> u64 {
-        self.regions.keys().filter(|region| **region != self.own).fold(0, |bits, region| bits | 1 << region.number())
+        self.regions.keys().filter(|region| **region != self.own).fold(0, |bits, region| bits | bit(*region))
     }
 
     /// Returns whether a region is a member, or was one of which a life is known.

@@ -10,6 +10,10 @@
 //! So a slot also waits until it has seen every region itself. Otherwise its floor would rise above records that are
 //! yet to arrive.
 //!
+//! The frontier does not cover the last records of a life that was cut short either, which only this node may have. So
+//! when a life ends, or a record arrives behind the frontier, forgetting waits until all regions have heard this node
+//! again.
+//!
 //! Where there are fills, a tombstone also stays until its hold is over: see `fills`.
 //!
 //! The graveyard is a queue in the order of arrival, with 8 bytes per item. Items name keys by hash, as in the log.
@@ -24,10 +28,11 @@ use super::{
     entry::Entry,
     heap::Handle,
     record::{Kind, Record, State},
+    seen::SeenTable,
     settings::Sabotage,
     stripe::{Address, KeyHash, Stripe},
 };
-use crate::slot::Slot;
+use crate::slot::{Slot, SlotRange};
 
 /// What an entry takes of its slot's table on average, in bytes.
 const BUCKET_BYTES: usize = 8;
@@ -57,14 +62,31 @@ pub(super) struct Graveyard {
     queue: VecDeque<Item>,
     /// Bytes in the blocks of tombstones and markers.
     pub(super) entry_bytes: usize,
-    /// When a record last arrived that the frontier had passed already. Other regions may lack it until the frontier
-    /// has passed this time as well.
-    pub(super) late: Time,
+    /// Per slot, the latest forgotten stamps: see [`doubt`](super::doubt).
+    pub(super) forgotten: SeenTable,
+    /// Other regions may lack records above the first time, until the frontier has passed the second.
+    unsent: (Time, Time),
 }
 
 impl Graveyard {
-    pub(super) const fn new() -> Self {
-        Self { queue: VecDeque::new(), entry_bytes: 0, late: Time::ZERO }
+    pub(super) fn new(slots: SlotRange) -> Self {
+        Self {
+            queue: VecDeque::new(),
+            entry_bytes: 0,
+            forgotten: SeenTable::new(slots),
+            unsent: (Time::MAX, Time::ZERO),
+        }
+    }
+
+    /// Drops all items, after their entries were removed.
+    pub(super) fn empty(&mut self) {
+        (self.queue, self.entry_bytes) = (VecDeque::new(), 0);
+    }
+
+    /// Lowers all times to `limit` at most.
+    pub(super) fn lower(&mut self, limit: Time) {
+        self.forgotten.lower(limit);
+        self.unsent.1 = self.unsent.1.min(limit);
     }
 
     /// Returns the bytes that count against the budget.
@@ -161,16 +183,23 @@ impl Stripe {
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.raise_floor(slot, stamp);
         }
-        if is_withheld {
-            self.raise_withheld_floor(slot, stamp.time);
-        }
+        self.note_forgotten(slot, stamp, is_withheld, early);
     }
 
     /// Returns whether every region, and this slot itself, has seen everything up to `time`.
     pub(super) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
         let frontier = self.settings.frontier();
-        let has_arrived = || frontier > self.graveyard.late && time <= self.arrived(slot);
+        let (above, until) = self.graveyard.unsent;
+        let has_arrived = || (time <= above || frontier > until) && time <= self.arrived(slot);
         time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
+    }
+
+    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before their
+    /// next watermark.
+    pub(super) fn note_unsent(&mut self, above: Time) {
+        let (before, until) = self.graveyard.unsent;
+        let is_over = self.settings.frontier() > until;
+        self.graveyard.unsent = (if is_over { above } else { above.min(before) }, self.hlc.last());
     }
 
     /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.

@@ -151,10 +151,10 @@ pub struct Store {
     /// How often the owned slots have changed. It rises before their data is dropped, so it can be read under the lock
     /// of a stripe alone.
     owned_changes: AtomicU64,
-    /// The value of `owned_changes` when the stripes were last told the owned slots.
-    owned_told: AtomicU64,
     /// What waits have to know of the slots that have left or come.
     moves: Mutex<moves::Moves>,
+    /// How often the owned slots and the speakers had changed when the stripes last learned of that.
+    stripes_told: AtomicU64,
     /// The result of the last call of [`Store::covers`].
     covers: Mutex<Arc<Covers>>,
     /// The stripe at which eviction continues.
@@ -227,8 +227,8 @@ impl Store {
             origin: AtomicU16::new(options.origin.bits()),
             owned: Mutex::default(),
             owned_changes: AtomicU64::new(0),
-            owned_told: AtomicU64::new(0),
             moves: Mutex::default(),
+            stripes_told: AtomicU64::new(0),
             covers: Mutex::default(),
             evict_hand: AtomicUsize::new(0),
             wake: RwLock::default(),
@@ -467,10 +467,15 @@ impl Store {
     /// Recomputes the frontier, which never goes back.
     pub fn advance_frontier(&self, now: Now) -> Time {
         let (changes, seen) = (self.owned_changes.load(Relaxed), self.seen_minima(now));
-        let owned = self.owned();
-        let frontier = self.matrix().frontier(&seen, owned.as_deref());
-        if self.owned_told.swap(changes, Relaxed) != changes {
-            (0..self.stripes()).for_each(|index| self.lock(index).owned.clone_from(&owned));
+        let (owned, matrix) = (self.owned(), self.matrix());
+        let frontier = matrix.frontier(&seen, owned.as_deref());
+        if self.stripes_told.swap(changes + matrix.changes(), Relaxed) != changes + matrix.changes() {
+            for index in 0..self.stripes() {
+                let mut stripe = self.lock(index);
+                stripe.owned.clone_from(&owned);
+                stripe.note_unsent(self.settings.frontier());
+                stripe.fold_forgotten();
+            }
         }
         self.settings.advance_frontier(frontier);
         self.forget_lives(&seen, frontier);

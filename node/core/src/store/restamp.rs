@@ -192,12 +192,6 @@ impl Stripe {
             // Everything that the former origin stamped was stamped here.
             let slots = self.slots.clone();
             self.seen.advance(&slots, former, reached.min(limit));
-            for slot in slots.iter() {
-                self.note_heard(
-                    slot,
-                    Stamp { time: limit.min(reached).min(self.table(slot).latest()), origin: former },
-                );
-            }
         }
         let slots = self.slots_ahead(horizon);
         self.lower_floors(&slots, limit, horizon);
@@ -225,7 +219,9 @@ impl Stripe {
         let ahead: Vec<_> = slots.iter().copied().filter(|slot| self.floor(*slot).time > horizon).collect();
         for slot in ahead {
             let table = self.table_mut(slot);
+            let is_withheld = table.withheld_floor > horizon;
             (table.floor, table.withheld_floor) = (floor, table.withheld_floor.min(floor.time));
+            self.note_forgotten(slot, floor, is_withheld, true);
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
             let item = Item::key(slot, KeyHash::ZERO, floor);
@@ -326,7 +322,7 @@ impl Stripe {
         self.seen.lower(limit);
         self.heard.lower(limit);
         self.log.forget(limit, gone);
-        self.graveyard.late = self.graveyard.late.min(limit);
+        self.graveyard.lower(limit);
     }
 
     /// Returns the latest time under the horizon that was stamped here or heard of.

@@ -111,7 +111,7 @@ pub struct Stripe {
     pub(super) tables: Box<[SlotTable]>,
     pub(super) heap: Heap,
     pub(super) seen: SeenTable,
-    /// Per slot and origin, the latest stamp that was installed or forgotten here. Records beyond `seen` arrived ahead of the
+    /// Per slot and origin, the latest stamp that was installed here. Records beyond `seen` arrived ahead of the
     /// watermark that would have covered them. That watermark never comes if the origin has fallen silent.
     pub(super) heard: SeenTable,
     /// The slots that were dropped since the current origin began to stamp here.
@@ -157,7 +157,7 @@ impl Stripe {
             heard: SeenTable::new(slots.clone()),
             dropped: SlotSet::new(),
             owned: None,
-            graveyard: Graveyard::new(),
+            graveyard: Graveyard::new(slots.clone()),
             pool: Pool::new(u64::from(slots.first.number()) + 1),
             queues: Queues::default(),
             unpacked: Vec::new(),
@@ -439,7 +439,7 @@ impl Stripe {
         if stamp.origin != self.hlc.origin() {
             self.heard.advance_slot(slot, stamp.origin, stamp.time);
             if stamp.time <= self.settings.frontier() {
-                self.graveyard.late = self.hlc.last();
+                self.note_unsent(Time::from_ntp64(stamp.time.ntp64().saturating_sub(1)));
             }
         }
         if self.joint == Joint::Off || self.log.last() != Some(item) {
@@ -511,7 +511,7 @@ impl Stripe {
         }
         self.table_bytes = 0;
         self.heap = Heap::new();
-        self.graveyard = Graveyard::new();
+        self.graveyard.empty();
         self.census = Census::default();
         self.reset_eviction();
     }

@@ -64,6 +64,8 @@ pub(super) struct SlotTable {
     pub(super) flushed: Time,
     /// The part of the floor that is due to keys whose values do not reach all regions.
     pub(super) withheld_floor: Time,
+    /// The regions for whose records the floor counts, with one bit for each id.
+    pub(super) floor_regions: u64,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(super) fills_dropped: Time,
     /// No entry expires before this, in milliseconds since the Unix epoch.
@@ -86,6 +88,7 @@ impl SlotTable {
             newest: Time::ZERO,
             flushed: Time::ZERO,
             withheld_floor: Time::ZERO,
+            floor_regions: 0,
             fills_dropped: Time::ZERO,
             due_ms: NEVER,
             has_early_drops: false,

@@ -13,7 +13,7 @@ use std::collections::HashSet;
 use clock::{Stamp, Time};
 
 use super::{
-    Forgotten, Matrix, Part, Reach, Seen, Stripe, entry::Entry, heap::Handle, intake::Source, log::Item,
+    Forgotten, Matrix, Part, Reach, Seen, Stripe, doubt::bit, entry::Entry, heap::Handle, intake::Source, log::Item,
     settings::Sabotage, stripe::Address,
 };
 use crate::slot::Slot;
@@ -49,6 +49,8 @@ struct Doubts {
     fills: Time,
     /// Records and fills of keys whose values reach some regions, or none.
     withheld: Time,
+    /// The regions whose entries can be in doubt, with one bit for each id.
+    regions: u64,
     /// Whether keys that never leave their region count like the first kind.
     has_local: bool,
 }
@@ -57,15 +59,15 @@ impl Stripe {
     /// Drops what the source of a whole slot has forgotten, as far as this node may lack it.
     pub(super) fn finish_whole(&mut self, slot: Slot, whole: Whole, end: WholeEnd<'_>, matrix: &Matrix) {
         let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
-        let mut forgotten = whole.forgotten.unwrap_or_else(|| self.guess_forgotten(floor, seen));
+        let mut forgotten = whole.forgotten.unwrap_or_else(|| Forgotten::guess(floor, seen));
         forgotten.withheld = if end.rules_agree { forgotten.withheld.min(floor.time) } else { floor.time };
         let has = self.seen_in_full(slot, matrix);
         let doubts = if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
-            Doubts { records: floor.time, fills: floor.time, withheld: floor.time, has_local: true }
+            Doubts { records: floor.time, fills: floor.time, withheld: floor.time, regions: u64::MAX, has_local: true }
         } else {
             let (doubt, withheld) = (forgotten.doubt(&has), forgotten.doubt_of_withheld(&has));
             let records = if is_told { doubt } else { floor.time };
-            Doubts { records, fills: doubt, withheld, has_local: source == Source::Replica }
+            Doubts { records, fills: doubt, withheld, regions: forgotten.regions, has_local: source == Source::Replica }
         };
         let mut has_changed = self.drop_unsent(slot, &whole.kept, doubts, end);
         if source == Source::Original {
@@ -92,16 +94,10 @@ impl Stripe {
         }
     }
 
-    /// Returns what a source that does not say so may have forgotten: all that it has seen, up to its floor.
-    fn guess_forgotten(&self, floor: Stamp, seen: &Seen) -> Forgotten {
-        let times = seen.iter().chain([(self.rest(), seen.base()), (floor.origin, floor.time)]);
-        let times = times.map(|(origin, time)| (origin, time.min(floor.time))).filter(|(_, time)| *time > Time::ZERO);
-        Forgotten { latest: times.collect(), withheld: floor.time }
-    }
-
     /// Returns the time up to which an entry is in doubt.
     fn doubt_of(&self, entry: Entry<'_>, doubts: Doubts) -> Time {
         match self.prefixes.rule(entry.key()) {
+            _ if doubts.regions & bit(entry.stamp().origin.region()) == 0 => Time::ZERO,
             rule if rule.is_withheld() => doubts.withheld,
             rule if rule.reach == Reach::Nothing && !doubts.has_local => Time::ZERO,
             _ if entry.is_fill() => doubts.fills,

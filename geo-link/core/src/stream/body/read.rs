@@ -62,7 +62,7 @@ impl Layout {
                     seen.iter().for_each(|(_, time)| range.add(time));
                     sent_base(seen.base()).map(Time::from_ntp64).into_iter().for_each(|base| range.add(base));
                     if kind == kind::FORGOTTEN {
-                        take_number("seens", &mut reader.columns.seens)?;
+                        (0..2).try_for_each(|_| take_number("seens", &mut reader.columns.seens).map(drop))?;
                     }
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
@@ -135,7 +135,8 @@ impl<'a> Items<'a> {
             kind::FORGOTTEN => {
                 let (slot, latest) = (self.take_slot()?, self.take_seen()?);
                 let withheld = Time::from_ntp64(take_number("seens", &mut self.columns.seens)?);
-                Ok(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, withheld } })
+                let regions = take_number("seens", &mut self.columns.seens)?;
+                Ok(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, withheld, regions } })
             }
             kind::SPEAKS => self.take_claim(),
             kind::FILL => self.take_fill(byte),
