@@ -5,7 +5,8 @@
 //! - If the records of a change are still as it left them, the run is that change.
 //! - If one was overwritten since, its state is gone. The run then takes all items of the slot up to the end of the
 //!   log, and ends in the present state.
-//! - If one was forgotten, or the end of the log is too far, the slot is scanned instead.
+//! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record of
+//!   an origin that has ended: it may have arrived in one run with records that the tail does not carry.
 //!
 //! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
 
@@ -123,6 +124,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
     #[inline]
     fn send_run(&mut self, slot: Slot, first: Item, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
+        if !self.context.is_in_scope(first.stamp().origin) {
+            return Err(NeedsScan);
+        }
         if change.end == change.start.next() && self.send_if_current(first) {
             return Ok(change.end);
         }
