@@ -227,7 +227,7 @@ impl Link<'_> {
             _ if receiver.is_held() => InState::Held,
             Wish::Later => InState::Waiting,
             Wish::Clone if is_cloning() => InState::Cloning,
-            Wish::Clone | Wish::Resume => InState::Streaming,
+            Wish::Clone | Wish::Again | Wish::Resume => InState::Streaming,
         };
         let (clone, differ) = (
             (state == InState::Cloning).then_some(self.stream.scanned()),

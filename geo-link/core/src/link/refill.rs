@@ -17,6 +17,10 @@
 //! and the next peer sends only the rest. The same happens if the link is held because its region's clock is ahead,
 //! since its records might not be applied for an hour. A held peer is cloned only if there is no other.
 //!
+//! # Values that the cloned region may not have
+//! A rule for a key prefix may list this region and leave the cloned one out. The clone then lacks those values,
+//! although `seen` covers them. In that case the other peers send everything as well, once.
+//!
 //! # Completeness
 //! A region is *complete* when the clone is finished and every connected link has delivered a watermark since. It then
 //! has all data that existed anywhere when it started, except data of regions that cannot be reached or are held. It
@@ -36,7 +40,10 @@ use std::{
 };
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{slot::SlotSet, store::Store};
+use node_core::{
+    slot::{SlotRange, SlotSet},
+    store::{SeenTable, Store},
+};
 
 use crate::{link::LinkId, stream::Want};
 
@@ -58,6 +65,8 @@ impl Default for RefillOptions {
 pub enum Wish {
     /// Everything, except what an interrupted clone has brought already.
     Clone,
+    /// Everything, even what was seen: the cloned region was not allowed to have all values.
+    Again,
     /// Everything that was not seen yet.
     Resume,
     /// Nothing yet.
@@ -69,6 +78,7 @@ impl Wish {
     pub(crate) fn want(self, store: &Store, now: Now) -> Want {
         match self {
             Self::Clone => Want::Clone(store.seen_table_of_others(now)),
+            Self::Again => Want::Clone(SeenTable::new(SlotRange::ALL)),
             Self::Resume => Want::Resume(store.seen_table(now)),
             Self::Later => Want::Later,
         }
@@ -90,6 +100,12 @@ pub(crate) struct Refill {
     first_greeting: Option<Duration>,
     /// When a region was last chosen, in monotonic time.
     chosen: Duration,
+    /// The regions that may not have all values that this one may, with one bit for each id.
+    unlisted: u64,
+    /// Those of them that were chosen.
+    cloned_unlisted: BTreeSet<RegionId>,
+    /// The slots that each region has sent [again](Wish::Again).
+    sent_again: BTreeMap<RegionId, SlotSet>,
     is_complete: bool,
 }
 
@@ -146,7 +162,7 @@ impl Refill {
         match store.owned() {
             Some(owned) if owned.is_empty() => Self::of_nothing(peers, options),
             _ if has_something => Self::go_on(peers, options),
-            _ => Self::new(peers, options),
+            _ => Self { unlisted: store.unlisted_regions(), ..Self::new(peers, options) },
         }
     }
 
@@ -161,6 +177,9 @@ impl Refill {
             options,
             first_greeting: None,
             chosen: Duration::ZERO,
+            unlisted: 0,
+            cloned_unlisted: BTreeSet::new(),
+            sent_again: BTreeMap::new(),
             is_complete: peers == 0,
         }
     }
@@ -249,6 +268,9 @@ impl Refill {
     pub(crate) fn watermark(&mut self, id: LinkId, wanted: Option<&SlotSet>) {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
         stream.is_settled = true;
+        if stream.wish == Wish::Again {
+            self.sent_again.entry(id.region()).or_default().add(&stream.slots);
+        }
         if self.stage == Stage::Cloning(id.region())
             && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0
         {
@@ -295,6 +317,7 @@ impl Refill {
         }
         let chosen = self.best(&candidates, now);
         (self.stage, self.chosen) = (chosen.map_or(Stage::Empty, Stage::Cloning), now);
+        self.cloned_unlisted.extend(chosen.filter(|region| self.unlisted >> region.number() & 1 == 1));
     }
 
     /// Returns the regions that have greeted.
@@ -346,10 +369,19 @@ impl Refill {
 
     fn wish_now(&self, id: LinkId) -> Wish {
         match self.stage {
+            Stage::Through if self.may_have_more(id) => Wish::Again,
             Stage::Through => Wish::Resume,
             Stage::Cloning(chosen) if chosen == id.region() => Wish::Clone,
             Stage::Cloning(_) | Stage::Empty => Wish::Later,
         }
+    }
+
+    /// Returns whether a stream may have values that a clone has left out.
+    fn may_have_more(&self, id: LinkId) -> bool {
+        let was_sent =
+            |stream: &Stream| self.sent_again.get(&id.region()).is_some_and(|sent| sent.has_all(&stream.slots));
+        self.cloned_unlisted.iter().any(|cloned| *cloned != id.region())
+            && !self.streams.get(&id.origin).is_some_and(was_sent)
     }
 
     fn check_complete(&mut self) {
@@ -392,6 +424,20 @@ mod tests {
 
     fn refill(peers: usize) -> Refill {
         Refill::new(peers, RefillOptions::default())
+    }
+
+    #[test]
+    fn other_peers_send_everything_once_if_the_cloned_region_may_not_have_all_values() {
+        for (unlisted, expected) in [(1 << 2, Wish::Again), (1 << 3, Wish::Resume)] {
+            let mut refill = Refill { unlisted, ..refill(2) };
+            assert_eq!(refill.greeted(link(2, 1), true, &all(), None, NOW), Wish::Clone);
+            assert_eq!(refill.greeted(link(3, 1), true, &all(), None, NOW), Wish::Later);
+            refill.watermark(link(2, 1), None);
+            assert_eq!(refill.poll_wish(link(3, 1), None, NOW), Some(expected));
+            assert_eq!(refill.greeted(link(3, 2), true, &all(), None, NOW), expected, "it was interrupted");
+            refill.watermark(link(3, 2), None);
+            assert_eq!([link(2, 1), link(3, 2)].map(|id| refill.wish(id)), [Wish::Resume; 2]);
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::{
     Store,
     feed::FeedItem,
     heap::HeapFull,
-    record::{Outcome, Part, Record},
+    record::{Outcome, Part, Record, State},
     restamp::Restamping,
     seen::Seen,
     settings::Sabotage,
@@ -244,6 +244,9 @@ impl Intake {
                 if outcome != Outcome::Refused && !stripe.lacks.is_empty() {
                     stripe.note_answer(slot, &record);
                 }
+                if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
+                    stripe.note_withheld(slot, &record, now.wall);
+                }
                 self.last_life = Some(record.stamp);
                 outcome
             }
@@ -296,7 +299,8 @@ impl Intake {
             || self.source_seen.as_ref().is_some_and(|(of, seen)| {
                 let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
                 // Any other value was evicted here, and would only take the place of another.
-                let is_wanted = is_news || stripe.lacks.contains(slot, record.key);
+                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
+                let is_wanted = is_news || is_listed || stripe.lacks.contains(slot, record.key);
                 *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
             })
     }

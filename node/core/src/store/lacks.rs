@@ -5,6 +5,9 @@
 //! first the region that has changed the expiry, then the others. The answer is the record and its part, after what the
 //! sender has seen of the slot. So it is accepted under the floor, unless it is in [doubt](super::doubt).
 //!
+//! A region also asks for a value that a rule lists it for, if it has heard of the write through a region that the rule
+//! leaves out.
+//!
 //! Replicas note keys as well, and ask for them if they are promoted. Until then they get what their primary regains.
 //!
 //! # Lives under two names
@@ -19,6 +22,7 @@ use clock::{Incarnation, RegionId, Stamp, Time};
 
 use super::{
     Change, HeapFull, Kind, Part, Record, Seen, State, Store, Stripe,
+    doubt::bit,
     entry::{End, Entry},
     heap::Handle,
     log::Item,
@@ -48,7 +52,7 @@ pub(super) struct Lacks {
 struct Lack {
     /// The life that is wanted.
     life: Stamp,
-    /// The stamp of the part that has named it.
+    /// The stamp of the part or marker that has named it.
     part: Stamp,
     /// The regions that have precedence at the next attempt, with one bit for each id.
     preferred: u64,
@@ -75,7 +79,7 @@ impl Lacks {
 impl Lack {
     /// Makes an attempt, if it is the turn of this region.
     fn ask(&mut self, region: RegionId, now: Time) -> bool {
-        let bit = 1 << region.number();
+        let bit = bit(region);
         if now < if self.preferred & bit == 0 { self.due.after(PRECEDENCE) } else { self.due } {
             return false;
         }
@@ -127,22 +131,29 @@ impl Stripe {
         // A life under another name has to learn even of an expiry that has passed.
         let is_due = held.is_some_and(|held| held.stamp() > part.life) || !has_expired;
         let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.hlc.origin().region());
-        if !(is_due && is_lacking(held, part.life, part.stamp) && is_wanted()) {
-            return;
+        if is_due && is_lacking(held, part.life, part.stamp) && is_wanted() {
+            self.add_lack(at.slot, part.key, part.life, part.stamp, now);
         }
+    }
+
+    /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have.
+    pub(super) fn note_withheld(&mut self, slot: Slot, marker: &Record<'_>, now: Time) {
+        if self.prefixes.rule(marker.key).lists(self.hlc.origin().region()) {
+            self.add_lack(slot, marker.key, marker.stamp, marker.stamp, now);
+        }
+    }
+
+    fn add_lack(&mut self, slot: Slot, key: &[u8], life: Stamp, part: Stamp, now: Time) {
         let bytes_max = LACK_BYTES_MAX / (usize::from(SLOTS) / self.slots.count());
-        let fits = part.key.len() <= LACK_KEY_BYTES_MAX && self.lacks.bytes < bytes_max;
-        if !fits || self.has_flushed(at.slot, part.key, part.life) {
+        if key.len() > LACK_KEY_BYTES_MAX || self.lacks.bytes >= bytes_max || self.has_flushed(slot, key, life) {
             return;
         }
-        let preferred = 1 << part.stamp.origin.region().number();
-        let lack = Lack { life: part.life, part: part.stamp, preferred, attempts: 0, due: now };
-        let known = self.lacks.keys.entry((at.slot, part.key.into())).or_insert_with(|| {
-            self.lacks.bytes += Lacks::bytes_of(part.key);
+        let known = self.lacks.keys.entry((slot, key.into())).or_insert_with(|| {
+            self.lacks.bytes += Lacks::bytes_of(key);
             self.settings.lacking.fetch_add(1, Relaxed);
-            lack
+            Lack { life, part, preferred: bit(part.origin.region()), attempts: 0, due: now }
         });
-        (known.life, known.part) = (known.life, known.part).max((part.life, part.stamp));
+        (known.life, known.part) = (known.life, known.part).max((life, part));
     }
 
     /// Stops asking for the key of a record that has arrived, if it is the wanted life or a later one.

@@ -306,6 +306,11 @@ impl Store {
         self.settings.prefixes_checksum.store(prefixes.checksum, Relaxed);
     }
 
+    /// Returns the regions that may not have all values that this one may have, with one bit for each id.
+    pub fn unlisted_regions(&self) -> u64 {
+        self.lock(0).prefixes.unlisted_beside(self.origin().region())
+    }
+
     /// Returns the ledger of the latest conflicts.
     pub fn ledger(&self) -> &Ledger {
         &self.ledger

@@ -4,7 +4,8 @@
 //! A value that may not reach a region travels there as an *invalidation*: the marker of an evicted value, with the
 //! value's stamp. It ends every older value, and loses to the value itself. So the region knows of the write as well as
 //! one that has evicted it, and `seen`, relays and clones stay true without knowing about reach. If such a region
-//! passes the write on, the result is a miss, never an older value.
+//! passes the write on, the result is a miss, never an older value. A region that the rule lists then
+//! [asks](super::lacks) for the value.
 //!
 //! Both ends of a link apply their own rule, so the narrower one counts while they disagree.
 
@@ -12,7 +13,10 @@ use std::time::Duration;
 
 use clock::RegionId;
 
-use super::record::{Record, State};
+use super::{
+    doubt::bit,
+    record::{Record, State},
+};
 use crate::{database::Database, prefix_map::PrefixMap};
 
 /// What of a key leaves its region.
@@ -80,6 +84,11 @@ impl Rule {
         self.ships_fills && self.reach != Reach::Nothing && self.admits(region)
     }
 
+    /// Returns whether values reach `region`, but not all regions.
+    pub(super) fn lists(&self, region: RegionId) -> bool {
+        self.regions.is_some() && self.shares_values_with(region)
+    }
+
     /// Returns whether all regions hold the same values, so that they can be compared.
     pub(super) fn is_everywhere(&self) -> bool {
         self.reach == Reach::Values && self.regions.is_none()
@@ -127,6 +136,12 @@ impl Prefixes {
     pub(super) fn spare_the_same(&self, other: &Self) -> bool {
         let mut prefixes = self.rules.iter().chain(other.rules.iter());
         prefixes.all(|(prefix, _)| self.rule(prefix).is_evictable == other.rule(prefix).is_evictable)
+    }
+
+    /// Returns the regions that a rule leaves out which lists `region`, with one bit for each id.
+    pub(super) fn unlisted_beside(&self, region: RegionId) -> u64 {
+        let lists = self.rules.iter().filter(|(_, rule)| rule.lists(region)).flat_map(|(_, rule)| &rule.regions);
+        lists.fold(0, |unlisted, listed| unlisted | !listed.iter().fold(0, |bits, region| bits | bit(*region)))
     }
 
     /// Returns whether there can be fills without a client that asks for a token.

@@ -65,8 +65,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         if self.may_be_dropped(region, Duration::MAX) {
             return None;
         }
-        // A listed region has a miss if it hears of a write through a third region that is not listed.
-        let is_listed = key.prefix == Prefix::Listed && region == LISTED && history.regions.len() == 2;
+        let is_listed = key.prefix == Prefix::Listed && region == LISTED;
         let is_sent = (key.is_everywhere() || is_listed) && history.evicted.is_empty();
         let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
         [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))
