@@ -51,6 +51,8 @@ pub const MISSES_TOTAL: &str = "meridian_misses_total";
 pub const PANICS_TOTAL: &str = "meridian_panics_total";
 pub const PROTOCOL_ERRORS_TOTAL: &str = "meridian_protocol_errors_total";
 pub const REFUSED_NEWS_TOTAL: &str = "meridian_refused_news_total";
+/// Values and fills that were dropped because another node may have forgotten their delete.
+pub const DROPPED_IN_DOUBT_TOTAL: &str = "meridian_dropped_in_doubt_total";
 /// By `replica`.
 pub const REPLICA_LAG_SECONDS: &str = "meridian_replica_lag_seconds";
 /// By `replica`.

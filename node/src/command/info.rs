@@ -375,6 +375,7 @@ fn meridian(text: &mut Text<'_>) {
         ("meridian_frontier_age_seconds", &format_args!("{:.3}", frontier_age.as_secs_f64())),
         ("meridian_forgotten_early", &counts.1.forgotten_early),
         ("meridian_refused_news", &counts.1.refused_news),
+        ("meridian_dropped_in_doubt", &counts.1.dropped_in_doubt),
         ("meridian_conflicts", &counts.1.conflicts),
         ("meridian_clock_offset_seconds", &format_args!("{:.6}", server.clock.offset().seconds())),
         ("meridian_panics", &server.stats.panics()),

@@ -29,6 +29,8 @@ pub struct Status {
     forgotten_early: u64,
     /// Values that were new here and were refused at a floor, since the start.
     refused_news: u64,
+    /// Values and fills dropped because a peer may have forgotten their delete, since the start.
+    dropped_in_doubt: u64,
     /// The age of the frontier.
     frontier_age_seconds: f64,
     pub(crate) links: LinksStatus,
@@ -80,6 +82,7 @@ impl Status {
             tombstone_budget_bytes: store.settings().tombstone_budget(),
             forgotten_early: counters.forgotten_early,
             refused_news: counters.refused_news,
+            dropped_in_doubt: counters.dropped_in_doubt,
             frontier_age_seconds: now.wall.since(store.settings().frontier()).as_secs_f64(),
             links: server.links.status(now),
             cluster: ClusterStatus::of(server, now),

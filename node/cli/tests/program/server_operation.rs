@@ -166,6 +166,7 @@ fn health_status_and_metrics_are_served() {
         "meridian_tombstones",
         "meridian_forgotten_early_total",
         "meridian_refused_news_total",
+        "meridian_dropped_in_doubt_total",
         "meridian_conflicts_total",
     ] {
         assert!(metrics.lines().any(|line| line.starts_with(name)), "{name} in {metrics}");

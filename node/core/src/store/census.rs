@@ -21,6 +21,8 @@ pub struct Counters {
     pub forgotten_early: u64,
     /// Values that were news here and were refused at a floor.
     pub refused_news: u64,
+    /// Values and fills that were dropped because another node may have forgotten their delete.
+    pub dropped_in_doubt: u64,
     /// Records that were concurrent with the record held of their key.
     pub conflicts: u64,
 
@@ -41,6 +43,7 @@ impl Counters {
         self.evicted += other.evicted;
         self.forgotten_early += other.forgotten_early;
         self.refused_news += other.refused_news;
+        self.dropped_in_doubt += other.dropped_in_doubt;
         self.conflicts += other.conflicts;
         self.writes += other.writes;
         self.fill_tokens += other.fill_tokens;
@@ -58,6 +61,7 @@ impl Counters {
             evicted: self.evicted.saturating_sub(base.evicted),
             forgotten_early: self.forgotten_early.saturating_sub(base.forgotten_early),
             refused_news: self.refused_news.saturating_sub(base.refused_news),
+            dropped_in_doubt: self.dropped_in_doubt.saturating_sub(base.dropped_in_doubt),
             conflicts: self.conflicts.saturating_sub(base.conflicts),
             writes: self.writes.saturating_sub(base.writes),
             fill_tokens: self.fill_tokens.saturating_sub(base.fill_tokens),

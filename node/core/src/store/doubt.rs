@@ -103,6 +103,26 @@ impl Stripe {
         seen
     }
 
+    /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
+    /// concerned, and as far as those of this region are.
+    pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, matrix: &Matrix) -> [Seen; 2] {
+        let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
+        let own_region = all_of(own.region());
+        if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
+            // That node has records of this life, so it has sent what it had of earlier ones.
+            seen.advance(own_region, Time::MAX);
+        }
+        let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
+        let mut for_own = seen.clone();
+        for (origin, _) in forgotten.latest.iter() {
+            // A region of which nothing was ever seen has forgotten without waiting for this one: it is a stranger.
+            if is_other_region(origin) && seen.at(origin) == Time::ZERO {
+                for_own.advance(origin, Time::MAX);
+            }
+        }
+        [seen, for_own]
+    }
+
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
     pub(super) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
         let (own, region) = (self.hlc.origin().region(), stamp.origin.region());

@@ -13,8 +13,8 @@ use std::collections::HashSet;
 use clock::{Stamp, Time};
 
 use super::{
-    Forgotten, Matrix, Part, Reach, Seen, Stripe, doubt::bit, entry::Entry, heap::Handle, intake::Source, log::Item,
-    settings::Sabotage, stripe::Address,
+    Forgotten, Kind, Matrix, Part, Reach, Seen, Stripe, doubt::bit, entry::Entry, heap::Handle, intake::Source,
+    log::Item, settings::Sabotage, stripe::Address,
 };
 use crate::slot::Slot;
 
@@ -49,9 +49,16 @@ struct Doubts {
     fills: Time,
     /// Records and fills of keys whose values reach some regions, or none.
     withheld: Time,
+}
+
+/// Decides which entries of a slot are in doubt.
+struct Judge {
+    /// For the entries that this region has stamped.
+    own: Doubts,
+    others: Doubts,
     /// The regions whose entries can be in doubt, with one bit for each id.
     regions: u64,
-    /// Whether keys that never leave their region count like the first kind.
+    /// Whether keys that never leave their region can be in doubt.
     has_local: bool,
 }
 
@@ -61,21 +68,28 @@ impl Stripe {
         let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
         let mut forgotten = whole.forgotten.unwrap_or_else(|| Forgotten::guess(floor, seen));
         forgotten.withheld = if end.rules_agree { forgotten.withheld.min(floor.time) } else { floor.time };
-        let has = self.seen_in_full(slot, matrix);
-        let doubts = if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
-            Doubts { records: floor.time, fills: floor.time, withheld: floor.time, regions: u64::MAX, has_local: true }
-        } else {
-            let (doubt, withheld) = (forgotten.doubt(&has), forgotten.doubt_of_withheld(&has));
-            let records = if is_told { doubt } else { floor.time };
-            Doubts { records, fills: doubt, withheld, regions: forgotten.regions, has_local: source == Source::Replica }
+        let doubts_at = |has: &Seen| {
+            if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
+                return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
+            }
+            let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
+            Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
-        let mut has_changed = self.drop_unsent(slot, &whole.kept, doubts, end);
+        let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
+        let judge = Judge {
+            others: doubts_at(&has),
+            own: doubts_at(&has_for_own),
+            regions: if source == Source::Original { u64::MAX } else { forgotten.regions },
+            has_local: source != Source::Region,
+        };
+        let doubts = judge.others;
+        let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
         if source == Source::Original {
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
             }
         } else if doubts.fills > Time::ZERO {
-            has_changed |= self.drop_doubtful_fills(slot, doubts);
+            has_changed |= self.drop_doubtful_fills(slot, &judge);
         }
         if doubts.records > Time::ZERO {
             self.inherit(slot, &forgotten);
@@ -95,11 +109,13 @@ impl Stripe {
     }
 
     /// Returns the time up to which an entry is in doubt.
-    fn doubt_of(&self, entry: Entry<'_>, doubts: Doubts) -> Time {
+    fn doubt_of(&self, entry: Entry<'_>, judge: &Judge) -> Time {
+        let region = entry.stamp().origin.region();
+        let doubts = if region == self.hlc.origin().region() { judge.own } else { judge.others };
         match self.prefixes.rule(entry.key()) {
-            _ if doubts.regions & bit(entry.stamp().origin.region()) == 0 => Time::ZERO,
+            _ if judge.regions & bit(region) == 0 => Time::ZERO,
             rule if rule.is_withheld() => doubts.withheld,
-            rule if rule.reach == Reach::Nothing && !doubts.has_local => Time::ZERO,
+            rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
             _ if entry.is_fill() => doubts.fills,
             _ => doubts.records,
         }
@@ -108,15 +124,17 @@ impl Stripe {
     /// Drops the records in doubt that the source did not send. If such a life has a part later than the source's
     /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
     /// were any.
-    fn drop_unsent(&mut self, slot: Slot, kept: &Kept, doubts: Doubts, end: WholeEnd<'_>) -> bool {
+    fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge, end: WholeEnd<'_>) -> bool {
         let is_gone = |entry: Entry<'_>| {
             entry.stamp() <= end.floor
-                && entry.stamp().time <= self.doubt_of(entry, doubts)
+                && entry.stamp().time <= self.doubt_of(entry, judge)
                 && !(entry.is_partial() || entry.is_fill() || kept.contains(entry.key()))
         };
         let gone = self.handles_where(slot, is_gone);
         for handle in &gone {
             let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
+            let is_lost = entry.kind() == Kind::Value && !self.is_flushed(slot, entry);
+            self.counters.dropped_in_doubt += u64::from(is_lost && end.source != Source::Original);
             let Some(part) = entry.part().filter(|part| part.stamp > end.floor) else {
                 self.remove(slot, hash, *handle);
                 continue;
@@ -132,15 +150,16 @@ impl Stripe {
 
     /// Voids the tokens of a slot, and drops the fills whose readers may have missed before the hold of a forgotten
     /// delete was over. Returns whether there were any.
-    fn drop_doubtful_fills(&mut self, slot: Slot, doubts: Doubts) -> bool {
+    fn drop_doubtful_fills(&mut self, slot: Slot, judge: &Judge) -> bool {
         if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return false;
         }
         self.fills.tokens.void_slot(slot);
         let gone = self.handles_where(slot, |entry| {
-            let (doubt, hold) = (self.doubt_of(entry, doubts), self.prefixes.rule(entry.key()).hold);
+            let (doubt, hold) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).hold);
             entry.is_fill() && doubt > Time::ZERO && entry.missed() <= doubt.after(hold)
         });
+        self.counters.dropped_in_doubt += gone.len() as u64;
         gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
         !gone.is_empty()
     }

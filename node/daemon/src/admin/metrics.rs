@@ -109,6 +109,7 @@ fn publish_own(server: &Server, now: Now) {
     counter!(names::EXPIRED_TOTAL).absolute(counters.expired);
     counter!(names::FORGOTTEN_EARLY_TOTAL).absolute(counters.forgotten_early);
     counter!(names::REFUSED_NEWS_TOTAL).absolute(counters.refused_news);
+    counter!(names::DROPPED_IN_DOUBT_TOTAL).absolute(counters.dropped_in_doubt);
     counter!(names::CONFLICTS_TOTAL).absolute(counters.conflicts);
 }
 
@@ -197,5 +198,6 @@ fn describe() {
     describe_counter!(names::EXPIRED_TOTAL, "values that expired");
     describe_counter!(names::FORGOTTEN_EARLY_TOTAL, "tombstones and markers dropped before every region had seen them");
     describe_counter!(names::REFUSED_NEWS_TOTAL, "values that were new here and were refused as perhaps deleted");
+    describe_counter!(names::DROPPED_IN_DOUBT_TOTAL, "values dropped because a peer may have forgotten their delete");
     describe_counter!(names::CONFLICTS_TOTAL, "records that conflicted with a concurrent write of the same key");
 }
