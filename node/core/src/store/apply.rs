@@ -220,6 +220,8 @@ impl Stripe {
             self.seen.advance_all(kept.ranges(), former, reached);
         }
         self.dropped = SlotSet::new();
+        // The frontier of a predecessor whose clock was ahead lies above the first stamps of this life.
+        self.note_unsent(self.hlc.last());
         // Another node may have served these keys in the meantime.
         self.fills.tokens = Default::default();
     }

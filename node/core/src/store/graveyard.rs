@@ -198,8 +198,9 @@ impl Stripe {
     /// next watermark.
     pub(super) fn note_unsent(&mut self, above: Time) {
         let (before, until) = self.graveyard.unsent;
-        let is_over = self.settings.frontier() > until;
-        self.graveyard.unsent = (if is_over { above } else { above.min(before) }, self.hlc.last());
+        let frontier = self.settings.frontier();
+        self.graveyard.unsent =
+            (if frontier > until { above } else { above.min(before) }, self.hlc.last().max(frontier));
     }
 
     /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.

@@ -70,7 +70,7 @@ impl Context<'_> {
         let is_wanted = |stamp| stripe.is_wanted(stamp, whole, since);
         let mut emit_record = |entry: Entry<'_>| {
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));
-            let life = is_wanted(entry.stamp()) && !self.is_idle(stripe, entry, since);
+            let life = is_wanted(entry.stamp()) && !self.is_idle(stripe, slot, entry, since);
             let bytes = self.emit_record(stripe, slot, entry, News { life, part }, emit);
             let seen = since.at(entry.newest().origin);
             bytes + if part && !life { self.emit_if_expired(stripe, slot, entry, seen, emit) } else { 0 }
@@ -89,12 +89,12 @@ impl Context<'_> {
 
     /// Returns whether a value may not reach the consumer, and has no older value to end there: the consumer has seen
     /// it, or has started empty since every region has.
-    fn is_idle(&self, stripe: &Stripe, entry: Entry<'_>, since: &Seen) -> bool {
+    fn is_idle(&self, stripe: &Stripe, slot: Slot, entry: Entry<'_>, since: &Seen) -> bool {
         let Stamp { time, origin } = entry.stamp();
         let is_withheld = |region| !stripe.prefixes.rule(entry.key()).shares_values_with(region);
-        time <= stripe.settings.frontier()
-            && entry.kind() == Kind::Value
+        entry.kind() == Kind::Value
             && self.other_region().is_some_and(is_withheld)
+            && stripe.is_behind_frontier(slot, time)
             && (time <= since.at(origin) || since.at(origin) <= self.matrix.birth(origin))
     }
 
