@@ -82,7 +82,12 @@ fn items() -> impl Strategy<Value = Owned> {
         (slots(), seens()).prop_map(|(slot, seen)| FeedItem::SlotSeen { slot, seen }),
         (slots(), seens(), stamps()).prop_map(|(slot, latest, stamp)| FeedItem::SlotForgotten {
             slot,
-            forgotten: Forgotten { latest, withheld: stamp.time, regions: !stamp.time.ntp64() }
+            forgotten: Forgotten {
+                latest,
+                withheld: stamp.time,
+                withheld_early: stamp.time.next(),
+                regions: !stamp.time.ntp64()
+            }
         }),
         (slots(), any::<bool>()).prop_map(|(slot, whole)| FeedItem::SlotBegin { slot, whole }),
         (slots(), proptest::option::of(stamps()), seens()).prop_map(|(slot, floor, seen)| FeedItem::SlotEnd {

@@ -197,7 +197,7 @@ impl Stripe {
         self.clear_lacks(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
-        (table.withheld_floor, table.floor_regions) = (Time::ZERO, 0);
+        (table.withheld_floors, table.floor_regions) = ([Time::ZERO; 2], 0);
         self.graveyard.forgotten.clear(slot);
         self.fills.tokens.void_slot(slot);
         self.seen.clear(slot);

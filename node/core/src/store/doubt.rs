@@ -32,6 +32,8 @@ pub struct Forgotten {
     pub latest: Seen,
     /// The latest forgotten record of a key whose values do not reach all regions.
     pub withheld: Time,
+    /// The latest of those that was forgotten early.
+    pub withheld_early: Time,
     /// The regions whose records may have been replaced by forgotten ones, with one bit for each id.
     pub regions: u64,
 }
@@ -51,22 +53,22 @@ impl Forgotten {
     pub(super) fn guess(floor: Stamp, seen: &Seen) -> Self {
         let times = seen.iter().chain([(floor.origin, floor.time)]).filter(|(_, time)| *time > Time::ZERO);
         let latest = times.map(|(origin, time)| (all_of(origin.region()), time.min(floor.time))).collect();
-        Self { latest, withheld: floor.time, regions: u64::MAX }
+        Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX }
     }
 
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
     pub(super) fn doubt(&self, seen: &Seen) -> Time {
-        self.doubt_under(Time::MAX, seen)
+        self.doubt_under(|_| Time::MAX, seen)
     }
 
     /// As [`doubt`](Self::doubt), for keys whose values do not reach all regions.
     pub(super) fn doubt_of_withheld(&self, seen: &Seen) -> Time {
-        self.doubt_under(self.withheld, seen)
+        self.doubt_under(|of| if of == all_of(of.region()) { self.withheld } else { self.withheld_early }, seen)
     }
 
-    fn doubt_under(&self, limit: Time, seen: &Seen) -> Time {
-        let unseen = self.latest.iter().filter(|(origin, time)| limit.min(*time) > seen.at(*origin));
-        unseen.map(|(_, time)| limit.min(time)).max().unwrap_or(Time::ZERO)
+    fn doubt_under(&self, limit: impl Fn(Origin) -> Time, seen: &Seen) -> Time {
+        let latest = self.latest.iter().map(|(origin, time)| (origin, time.min(limit(origin))));
+        latest.filter(|(origin, time)| *time > seen.at(*origin)).map(|(_, time)| time).max().unwrap_or(Time::ZERO)
     }
 }
 
@@ -75,7 +77,8 @@ impl Stripe {
     pub(super) fn forgotten(&self, slot: Slot) -> Forgotten {
         let table = self.table(slot);
         let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
-        Forgotten { latest, withheld: table.withheld_floor, regions: table.floor_regions }
+        let [withheld, withheld_early] = table.withheld_floors;
+        Forgotten { latest, withheld, withheld_early, regions: table.floor_regions }
     }
 
     /// Returns the floor that counts for a record with this stamp.
@@ -137,7 +140,7 @@ impl Stripe {
         let table = self.table_mut(slot);
         table.floor_regions |= regions;
         if is_withheld {
-            table.withheld_floor = table.withheld_floor.max(stamp.time);
+            table.raise_withheld_floors([stamp.time, if is_early { stamp.time } else { Time::ZERO }]);
         }
     }
 
@@ -159,10 +162,10 @@ impl Stripe {
     }
 
     /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
-    pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten) {
+    pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
         forgotten.latest.iter().for_each(|(origin, time)| self.graveyard.forgotten.advance_slot(slot, origin, time));
         let table = self.table_mut(slot);
-        table.withheld_floor = table.withheld_floor.max(forgotten.withheld);
+        table.raise_withheld_floors([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
         table.floor_regions |= forgotten.regions;
     }
 

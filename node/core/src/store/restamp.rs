@@ -219,8 +219,8 @@ impl Stripe {
         let ahead: Vec<_> = slots.iter().copied().filter(|slot| self.floor(*slot).time > horizon).collect();
         for slot in ahead {
             let table = self.table_mut(slot);
-            let is_withheld = table.withheld_floor > horizon;
-            (table.floor, table.withheld_floor) = (floor, table.withheld_floor.min(floor.time));
+            let is_withheld = table.withheld_floors[0] > horizon;
+            (table.floor, table.withheld_floors) = (floor, table.withheld_floors.map(|time| time.min(floor.time)));
             self.note_forgotten(slot, floor, is_withheld, true);
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
@@ -275,7 +275,7 @@ impl Stripe {
             let table = self.table_mut(slot);
             // The primary's floor is above everything that this slot has refused, and is sent with the slot.
             table.floor.time = if table.floor.time > horizon { birth } else { table.floor.time };
-            table.withheld_floor = table.withheld_floor.min(table.floor.time);
+            table.withheld_floors = table.withheld_floors.map(|time| time.min(table.floor.time));
         }
         self.lower_flushes(horizon, |stamp| Stamp { time: birth, ..stamp });
         self.publish();

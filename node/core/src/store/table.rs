@@ -62,8 +62,8 @@ pub(super) struct SlotTable {
     pub(super) newest: Time,
     /// No write may be stamped at or before this time, since a flush would end it.
     pub(super) flushed: Time,
-    /// The part of the floor that is due to keys whose values do not reach all regions.
-    pub(super) withheld_floor: Time,
+    /// The part of the floor that is due to keys whose values do not reach all regions, and what of that was early.
+    pub(super) withheld_floors: [Time; 2],
     /// The regions for whose records the floor counts, with one bit for each id.
     pub(super) floor_regions: u64,
     /// The time of the latest fill that is gone here without a record in its place.
@@ -87,7 +87,7 @@ impl SlotTable {
             floor: Stamp::ZERO,
             newest: Time::ZERO,
             flushed: Time::ZERO,
-            withheld_floor: Time::ZERO,
+            withheld_floors: [Time::ZERO; 2],
             floor_regions: 0,
             fills_dropped: Time::ZERO,
             due_ms: NEVER,
@@ -105,6 +105,10 @@ impl SlotTable {
     /// Returns the latest time of anything that the slot holds, has forgotten or has flushed.
     pub(super) fn latest(&self) -> Time {
         self.newest.max(self.bound())
+    }
+
+    pub(super) fn raise_withheld_floors(&mut self, times: [Time; 2]) {
+        self.withheld_floors.iter_mut().zip(times).for_each(|(floor, time)| *floor = time.max(*floor));
     }
 
     /// Returns the entry with the record of `key`.

@@ -67,7 +67,9 @@ impl Stripe {
     pub(super) fn finish_whole(&mut self, slot: Slot, whole: Whole, end: WholeEnd<'_>, matrix: &Matrix) {
         let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
         let mut forgotten = whole.forgotten.unwrap_or_else(|| Forgotten::guess(floor, seen));
-        forgotten.withheld = if end.rules_agree { forgotten.withheld.min(floor.time) } else { floor.time };
+        if !end.rules_agree {
+            (forgotten.withheld, forgotten.withheld_early) = (floor.time, floor.time);
+        }
         let doubts_at = |has: &Seen| {
             if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
                 return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
@@ -92,7 +94,7 @@ impl Stripe {
             has_changed |= self.drop_doubtful_fills(slot, &judge);
         }
         if doubts.records > Time::ZERO {
-            self.inherit(slot, &forgotten);
+            self.inherit(slot, &forgotten, floor.time);
             if floor > self.floor(slot) {
                 has_changed = true;
                 self.raise_floor(slot, floor);

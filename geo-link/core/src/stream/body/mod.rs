@@ -15,7 +15,7 @@
 //!           per claim: origin, epoch, count (varints), then the first and last slot of each run;
 //!           per part: the origin of its life, and how far the life's time lies below the part's (varint);
 //!           per fill: which optional fields it has (one byte), then its terms; per checksum of prefixes: a varint;
-//!           per flush of one database: its number (varint); after what was forgotten: the time of withheld keys and the regions (varints)
+//!           per flush of one database: its number (varint); after what was forgotten: two times of withheld keys and the regions (varints)
 //! expiries= per value or part that expires, the difference from the previous expiry in ms (zigzag varint)
 //! lengths = per record or part, the length of the key; per value, also that of the value (varint)
 //! keys, values = the bytes

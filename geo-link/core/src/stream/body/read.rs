@@ -62,7 +62,7 @@ impl Layout {
                     seen.iter().for_each(|(_, time)| range.add(time));
                     sent_base(seen.base()).map(Time::from_ntp64).into_iter().for_each(|base| range.add(base));
                     if kind == kind::FORGOTTEN {
-                        (0..2).try_for_each(|_| take_number("seens", &mut reader.columns.seens).map(drop))?;
+                        (0..3).try_for_each(|_| take_number("seens", &mut reader.columns.seens).map(drop))?;
                     }
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
@@ -132,12 +132,7 @@ impl<'a> Items<'a> {
                 Ok(FeedItem::SlotEnd { slot: self.take_slot()?, floor, seen: self.take_seen()? })
             }
             kind::SEEN => Ok(FeedItem::SlotSeen { slot: self.take_slot()?, seen: self.take_seen()? }),
-            kind::FORGOTTEN => {
-                let (slot, latest) = (self.take_slot()?, self.take_seen()?);
-                let withheld = Time::from_ntp64(take_number("seens", &mut self.columns.seens)?);
-                let regions = take_number("seens", &mut self.columns.seens)?;
-                Ok(FeedItem::SlotForgotten { slot, forgotten: Forgotten { latest, withheld, regions } })
-            }
+            kind::FORGOTTEN => self.take_forgotten(),
             kind::SPEAKS => self.take_claim(),
             kind::FILL => self.take_fill(byte),
             kind::BID => {
@@ -215,6 +210,14 @@ impl<'a> Items<'a> {
         let origin = Origin::from_bits(self.last.origin).map_err(|_| BodyError::Origin)?;
         let time = take_difference("times", &mut self.columns.times, &mut self.last.time)?;
         Ok(Stamp { time: Time::from_ntp64(time), origin })
+    }
+
+    fn take_forgotten(&mut self) -> Result<FeedItem<'a>, BodyError> {
+        let (slot, latest) = (self.take_slot()?, self.take_seen()?);
+        let mut number = || take_number("seens", &mut self.columns.seens);
+        let (withheld, withheld_early) = (Time::from_ntp64(number()?), Time::from_ntp64(number()?));
+        let forgotten = Forgotten { latest, withheld, withheld_early, regions: number()? };
+        Ok(FeedItem::SlotForgotten { slot, forgotten })
     }
 
     fn take_database(&mut self) -> Result<Database, BodyError> {

@@ -88,6 +88,7 @@ impl BodyWriter {
                 self.put_slot(*slot);
                 self.put_seen(&forgotten.latest);
                 put_varint(&mut self.seens, forgotten.withheld.ntp64());
+                put_varint(&mut self.seens, forgotten.withheld_early.ntp64());
                 put_varint(&mut self.seens, forgotten.regions);
             }
             FeedItem::SlotEnd { slot, floor, seen } => {

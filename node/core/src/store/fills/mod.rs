@@ -89,7 +89,7 @@ impl Stripe {
             self.reset_eviction();
         }
         if prefixes.checksum != self.prefixes.checksum {
-            self.tables.iter_mut().for_each(|table| table.withheld_floor = table.floor.time);
+            self.tables.iter_mut().for_each(|table| table.withheld_floors = [table.floor.time; 2]);
         }
         self.prefixes = prefixes;
     }
