@@ -226,7 +226,7 @@ impl Link<'_> {
         let state = match wish {
             _ if receiver.is_held() => InState::Held,
             Wish::Later => InState::Waiting,
-            Wish::Clone if is_cloning() => InState::Cloning,
+            Wish::Clone | Wish::Again if is_cloning() => InState::Cloning,
             Wish::Clone | Wish::Again | Wish::Resume => InState::Streaming,
         };
         let (clone, differ) = (

@@ -369,10 +369,11 @@ impl Refill {
 
     fn wish_now(&self, id: LinkId) -> Wish {
         match self.stage {
-            Stage::Through if self.may_have_more(id) => Wish::Again,
+            Stage::Empty => Wish::Later,
+            Stage::Cloning(chosen) if chosen != id.region() => Wish::Later,
+            _ if self.may_have_more(id) => Wish::Again,
+            Stage::Cloning(_) => Wish::Clone,
             Stage::Through => Wish::Resume,
-            Stage::Cloning(chosen) if chosen == id.region() => Wish::Clone,
-            Stage::Cloning(_) | Stage::Empty => Wish::Later,
         }
     }
 

@@ -8,7 +8,7 @@
 //! A region also asks for a value that a rule lists it for, if it has heard of the write through a region that the rule
 //! leaves out.
 //!
-//! Replicas note keys as well, and ask for them if they are promoted. Until then they get what their primary regains.
+//! Replicas and the targets of slot moves note keys as well, and ask for them when they own the slot. Until then they get what their primary regains.
 //!
 //! # Lives under two names
 //! A peer of protocol 3 gets a new expiry as a whole value with the stamp of that expiry, and takes that stamp for the
@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::atomic::Ordering::Relaxed, ti
 use clock::{Incarnation, RegionId, Stamp, Time};
 
 use super::{
-    Change, HeapFull, Kind, Part, Record, Seen, State, Store, Stripe,
+    Change, Expiry, FeedItem, HeapFull, Kind, Part, Record, Seen, State, Store, Stripe,
     doubt::bit,
     entry::{End, Entry},
     heap::Handle,
@@ -54,6 +54,8 @@ struct Lack {
     life: Stamp,
     /// The stamp of the part or marker that has named it.
     part: Stamp,
+    /// The expiry that the part has set.
+    expiry: Option<Expiry>,
     /// The regions that have precedence at the next attempt, with one bit for each id.
     preferred: u64,
     attempts: u8,
@@ -69,6 +71,11 @@ impl Lacks {
 
     pub(super) fn contains(&self, slot: Slot, key: &[u8]) -> bool {
         !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
+    }
+
+    fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&[u8], &Lack)> {
+        let of_slot = self.keys.range((slot, Box::default())..).take_while(move |((of, _), _)| *of == slot);
+        of_slot.map(|((_, key), lack)| (&**key, lack))
     }
 
     const fn bytes_of(key: &[u8]) -> usize {
@@ -132,18 +139,20 @@ impl Stripe {
         let is_due = held.is_some_and(|held| held.stamp() > part.life) || !has_expired;
         let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.hlc.origin().region());
         if is_due && is_lacking(held, part.life, part.stamp) && is_wanted() {
-            self.add_lack(at.slot, part.key, part.life, part.stamp, now);
+            self.add_lack(at.slot, part, now);
         }
     }
 
     /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have.
     pub(super) fn note_withheld(&mut self, slot: Slot, marker: &Record<'_>, now: Time) {
         if self.prefixes.rule(marker.key).lists(self.hlc.origin().region()) {
-            self.add_lack(slot, marker.key, marker.stamp, marker.stamp, now);
+            let (life, change) = (marker.stamp, Change::Expiry(None));
+            self.add_lack(slot, &Part { key: marker.key, life, stamp: life, change }, now);
         }
     }
 
-    fn add_lack(&mut self, slot: Slot, key: &[u8], life: Stamp, part: Stamp, now: Time) {
+    fn add_lack(&mut self, slot: Slot, part: &Part<'_>, now: Time) {
+        let Part { key, life, stamp: part, change: Change::Expiry(expiry) } = *part;
         let bytes_max = LACK_BYTES_MAX / (usize::from(SLOTS) / self.slots.count());
         if key.len() > LACK_KEY_BYTES_MAX || self.lacks.bytes >= bytes_max || self.has_flushed(slot, key, life) {
             return;
@@ -151,9 +160,11 @@ impl Stripe {
         let known = self.lacks.keys.entry((slot, key.into())).or_insert_with(|| {
             self.lacks.bytes += Lacks::bytes_of(key);
             self.settings.lacking.fetch_add(1, Relaxed);
-            Lack { life, part, preferred: bit(part.origin.region()), attempts: 0, due: now }
+            Lack { life, part, expiry, preferred: bit(part.origin.region()), attempts: 0, due: now }
         });
-        (known.life, known.part) = (known.life, known.part).max((life, part));
+        if (life, part) > (known.life, known.part) {
+            (known.life, known.part, known.expiry) = (life, part, expiry);
+        }
     }
 
     /// Stops asking for the key of a record that has arrived, if it is the wanted life or a later one.
@@ -173,9 +184,21 @@ impl Stripe {
 
     /// Stops asking for the keys of a slot.
     pub(super) fn clear_lacks(&mut self, slot: Slot) {
-        let of_slot = self.lacks.keys.range((slot, Box::default())..).take_while(|((of, _), _)| *of == slot);
-        let keys: Vec<_> = of_slot.map(|((_, key), _)| key.clone()).collect();
+        let keys: Vec<Box<[u8]>> = self.lacks.of_slot(slot).map(|(key, _)| key.into()).collect();
         keys.iter().for_each(|key| self.end_lack(slot, key));
+    }
+
+    /// Returns the items that have made this node ask for the keys of a slot, for a node that may take it over. A scan
+    /// sends the same of the keys that still have a marker.
+    pub(super) fn lack_items(&self, slot: Slot) -> impl Iterator<Item = FeedItem<'_>> {
+        let is_absent = move |(key, _): &(&[u8], &Lack)| self.find(self.address(slot, key), key).is_none();
+        self.lacks.of_slot(slot).filter(is_absent).map(move |(key, &Lack { life, part: stamp, expiry, .. })| {
+            if life == stamp {
+                FeedItem::Record { slot, record: Record { key, stamp, state: State::Evicted } }
+            } else {
+                FeedItem::Part { slot, part: Part { key, life, stamp, change: Change::Expiry(expiry) } }
+            }
+        })
     }
 
     fn next_lack(&self, after: Option<&Key>) -> Option<Key> {

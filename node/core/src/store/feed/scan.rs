@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 
 use clock::{Origin, Stamp, Time};
 
-use super::{FeedItem, Vocabulary, context::Context, lane::Lane};
+use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
@@ -106,6 +106,9 @@ impl Lane {
         let Scan { slot, whole, seen: claimed, .. } = scan;
         self.reset.remove(&slot);
         seen.join(slot, &claimed);
+        if context.vocabulary == Vocabulary::All && context.scope == Scope::Everything {
+            stripe.lack_items(slot).for_each(|item| _ = emit(&item));
+        }
         if whole && context.vocabulary == Vocabulary::All && stripe.floor(slot) > Stamp::ZERO {
             emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
         }
