@@ -31,7 +31,9 @@ pub struct Incoming {
     /// The slots that this node owned when it welcomed the sender; `None` means all.
     owned: Option<Arc<SlotSet>>,
     intake: Intake,
-    asker: Asker,
+    /// Asks for lacking values, once the sender has sent everything else since the last welcome.
+    asker: Option<Asker>,
+    has_caught_up: bool,
     /// The outcomes that [`take_tally`](Self::take_tally) has returned since the last welcome.
     counted: OutcomeCounts,
     /// The admitted stream.
@@ -163,7 +165,7 @@ impl Incoming {
     /// Welcomes the sender, for the slots that this node owns at this moment.
     fn welcome(&mut self, receiver: &mut Receiver, store: &Store, now: Now) {
         let Some(admitted) = &self.admitted else { return };
-        self.owned = store.owned();
+        (self.owned, self.asker, self.has_caught_up) = (store.owned(), None, false);
         let about = self.about();
         let speaks = &admitted.slots;
         let of = about.as_ref().map_or(speaks.len(), |about| about.intersection(speaks).len());
@@ -242,8 +244,9 @@ impl Incoming {
     }
 
     /// Notes that all items of a batch were applied.
-    pub fn applied<E>(&self, applied: Applied, store: &Store, links: &mut Links<E>) {
+    pub fn applied<E>(&mut self, applied: Applied, store: &Store, links: &mut Links<E>) {
         if let Some(id) = self.id().filter(|_| applied.has_watermark) {
+            self.has_caught_up = true;
             links.watermark(store, id);
         }
     }
@@ -258,9 +261,12 @@ impl Incoming {
         receiver.set_row(links.row(store, now));
         links.hear(id.region(), receiver.heard(now));
         receiver.set_deaf(links.deaf(now));
-        if let Some(slots) = store.matrix().spoken_for(id.origin).filter(|_| receiver.takes_lacks()) {
+        if let Some(slots) =
+            store.matrix().spoken_for(id.origin).filter(|_| self.has_caught_up && receiver.takes_lacks())
+        {
             let is_about = |slot| slots.contains(slot) && self.owned.as_ref().is_none_or(|owned| owned.contains(slot));
-            receiver.ask_for(&Lack(self.asker.poll(store, id.region(), is_about, now.wall)));
+            let asker = self.asker.get_or_insert(Asker::new(now.wall));
+            receiver.ask_for(&Lack(asker.poll(store, id.region(), is_about, now.wall)));
         }
     }
 

@@ -59,8 +59,8 @@ struct Lack {
     /// The regions that have precedence at the next attempt, with one bit for each id.
     preferred: u64,
     attempts: u8,
-    /// When the next attempt may be made.
-    due: Time,
+    /// When the last attempt was made, or else the key was noted.
+    since: Time,
 }
 
 impl Lacks {
@@ -84,26 +84,40 @@ impl Lacks {
 }
 
 impl Lack {
+    /// Returns whether an attempt has to be answered or given up before a link that `began` at this time makes another.
+    /// One that was made before may have been lost with its connection.
+    fn is_pending(&self, began: Time, now: Time) -> bool {
+        self.attempts > 0 && began <= self.since && now < self.since.after(LACK_RETRY)
+    }
+
     /// Makes an attempt, if it is the turn of this region.
-    fn ask(&mut self, region: RegionId, now: Time) -> bool {
-        let bit = bit(region);
-        if now < if self.preferred & bit == 0 { self.due.after(PRECEDENCE) } else { self.due } {
+    fn ask(&mut self, region: RegionId, began: Time, now: Time) -> bool {
+        let (bit, was_lost) = (bit(region), self.attempts > 0 && self.since < began);
+        let due = if self.attempts == 0 { self.since } else { self.since.after(LACK_RETRY) };
+        if self.preferred & bit == 0 && !was_lost && now < due.after(PRECEDENCE) {
             return false;
         }
         let is_new_round = self.attempts == 0 || self.preferred & bit == 0;
         self.preferred = if is_new_round { !bit } else { self.preferred & !bit };
-        (self.attempts, self.due) = (self.attempts + 1, now.after(LACK_RETRY));
+        (self.attempts, self.since) = (self.attempts + 1, now);
         true
     }
 }
 
 /// The place of one link among the keys that a node lacks.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Asker {
+    /// Since when the link can be asked.
+    began: Time,
     last: Option<Key>,
 }
 
 impl Asker {
+    /// Creates the place of a link that can be asked from this time on.
+    pub const fn new(now: Time) -> Self {
+        Self { began: now, last: None }
+    }
+
     /// Returns the next keys to ask of a node in `region`, among the slots that it `has`.
     pub fn poll(&mut self, store: &Store, region: RegionId, has: impl Fn(Slot) -> bool, now: Time) -> Vec<Box<[u8]>> {
         let (mut asked, mut bytes, mut visits) = (Vec::new(), 0, 0);
@@ -117,7 +131,7 @@ impl Asker {
                     return asked;
                 }
                 visits += 1;
-                if has(key.0) && stripe.ask(&key, region, now) {
+                if has(key.0) && stripe.ask(&key, region, self.began, now) {
                     bytes += key.1.len();
                     asked.push(key.1.clone());
                 }
@@ -160,7 +174,7 @@ impl Stripe {
         let known = self.lacks.keys.entry((slot, key.into())).or_insert_with(|| {
             self.lacks.bytes += Lacks::bytes_of(key);
             self.settings.lacking.fetch_add(1, Relaxed);
-            Lack { life, part, expiry, preferred: bit(part.origin.region()), attempts: 0, due: now }
+            Lack { life, part, expiry, preferred: bit(part.origin.region()), attempts: 0, since: now }
         });
         if (life, part) > (known.life, known.part) {
             (known.life, known.part, known.expiry) = (life, part, expiry);
@@ -207,17 +221,15 @@ impl Stripe {
     }
 
     /// Returns whether to ask a region for a key. Gives up a key that is no longer lacking, or was asked often enough.
-    fn ask(&mut self, key @ (slot, name): &Key, region: RegionId, now: Time) -> bool {
-        let Some(&Lack { life, part, attempts, due, .. }) = self.lacks.keys.get(key) else { return false };
-        if now < due {
-            return false;
-        }
+    fn ask(&mut self, key @ (slot, name): &Key, region: RegionId, began: Time, now: Time) -> bool {
+        let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
+        let Some(&Lack { life, part, attempts, .. }) = lack else { return false };
         let held = self.find(self.address(*slot, name), name).map(|handle| Entry::at(&self.heap, handle));
         if attempts >= LACK_ATTEMPTS_MAX || !is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
             self.end_lack(*slot, name);
             return false;
         }
-        self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, now))
+        self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, began, now))
     }
 
     /// Passes a value on to the nodes that copy this one, although they count it as seen.

@@ -18,7 +18,7 @@ fn expire(store: &Store, expiry: Option<Expiry>, ms: u64) {
 
 /// Lets the receiver of a link ask for what it lacks. Returns the number of keys.
 fn ask(link: &mut Link<'_>, ms: u64) -> usize {
-    let keys = Asker::default().poll(link.to, link.from.origin().region(), |_| true, at_ms(ms).wall);
+    let keys = Asker::new(at_ms(0).wall).poll(link.to, link.from.origin().region(), |_| true, at_ms(ms).wall);
     let count = keys.len();
     link.feed.send_again(keys);
     link.flow(ms);
