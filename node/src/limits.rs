@@ -185,6 +185,9 @@ pub const FORWARD_MAX: Duration = Duration::from_secs(10);
 /// How long a node may be silent while the proxy waits for its reply. Policy: the connection counts as broken.
 pub const FORWARD_SILENCE_MAX: Duration = Duration::from_secs(5);
 
+/// The same for a script or a transaction, as long as the cluster finds that the node runs.
+pub const FORWARD_SCRIPT_MAX: Duration = Duration::from_secs(3_600);
+
 /// How long the proxy pauses before it sends a refused request again.
 pub const FORWARD_PAUSE: Duration = Duration::from_millis(20);
 

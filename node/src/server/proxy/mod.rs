@@ -52,6 +52,7 @@ mod copies;
 mod exec;
 mod forward;
 mod join;
+mod patience;
 mod plan;
 mod scripts;
 mod survey;

@@ -18,8 +18,10 @@ use node_core::{
     slot::Slot,
 };
 
-use super::{cache::Patience, exec::Queued, survey::Survey, upstream::UpstreamReply, waits::Asked};
-use crate::{command::Failure, limits::FORWARD_SILENCE_MAX};
+use super::{
+    cache::Patience, exec::Queued, patience::silence_max, survey::Survey, upstream::UpstreamReply, waits::Asked,
+};
+use crate::command::Failure;
 
 /// A request that other nodes answer.
 pub(super) struct Request {
@@ -111,7 +113,7 @@ impl Part {
             watches: false,
             writes,
             fills: false,
-            silence_max: Some(FORWARD_SILENCE_MAX),
+            silence_max: Some(silence_max(args)),
             answer: None,
             around: Vec::new(),
             refusal: String::new(),

@@ -91,7 +91,7 @@ impl Worker {
             },
         };
         let bytes_max = self.server.parameters.output_bytes_max();
-        upstream.exchange(batch, bytes_max, answers).await.map_err(Broken::Lost)?;
+        self.while_running(address, batch, upstream.exchange(batch, bytes_max, answers)).await.map_err(Broken::Lost)?;
         let mut idle = pool.idle.borrow_mut();
         if idle.len() < UPSTREAMS_MAX {
             idle.push(upstream);

@@ -7,7 +7,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
-    Frozen, Node, Region, key_of, members, operate, read_json, terminate, until, until_feeds, until_gone, with_lab,
+    DEADLINE, Frozen, Node, Region, key_of, members, operate, read_json, terminate, until, until_feeds, until_gone,
+    with_lab,
 };
 use redis::{Connection, RedisResult};
 use serde_json::Value;
@@ -104,6 +105,27 @@ fn slot_moves_with_all_of_a_script_that_ran_meanwhile() {
     });
 }
 
+#[test]
+fn proxy_waits_for_a_long_script_unless_its_node_fails() {
+    with_lab(&[CLUSTER, &["--node-set=cluster.proxy=127.0.0.1:0"]].concat(), |lab| {
+        let region = &lab.regions[0];
+        let through_proxy = || {
+            let connection = lab.connect_to_proxy(&region.nodes[1])?;
+            connection.set_read_timeout(Some(DEADLINE))?;
+            Script::begin_on(connection, region, 1, "t")
+        };
+        let mut script = through_proxy()?;
+        script.until_busy_after("6000")?;
+        ensure!(script.end()?? == "done");
+        region.run::<()>(&["CONFIG", "RESETSTAT"])?;
+        let script = through_proxy()?;
+        let _frozen = Frozen::freeze(region.pid)?;
+        let reply = script.reply.join().expect("a client does not panic");
+        ensure!(reply.as_ref().is_err_and(|error| error.code() == Some("UNCERTAIN")), "the reply is {reply:?}");
+        Ok(())
+    });
+}
+
 /// A running script that has written its first key.
 struct Script {
     reply: JoinHandle<RedisResult<String>>,
@@ -119,8 +141,14 @@ impl Script {
         let (keys, mut connection) = (keys(tag), primary.connect()?);
         redis::cmd("MSET").arg(&[&keys[0], "old", &keys[1], "old"]).exec(&mut connection)?;
         redis::cmd("WAIT").arg(replicas.len()).arg(0).exec(&mut connection)?;
-        let key = keys[0].clone();
-        let reply = thread::spawn(move || redis::cmd("EVAL").arg(SCRIPT).arg(0).arg(&keys).query(&mut connection));
+        Self::begin_on(connection, primary, 0, tag)
+    }
+
+    /// Sends the script on a connection, and names this many of its keys.
+    fn begin_on(mut connection: Connection, primary: &Node, named: usize, tag: &str) -> Result<Self> {
+        let (keys, mut eval) = (keys(tag), redis::cmd("EVAL"));
+        eval.arg(SCRIPT).arg(named).arg(&keys[..named]).arg(&keys);
+        let (key, reply) = (keys[0].clone(), thread::spawn(move || eval.query(&mut connection)));
         let client = redis::Client::open(format!("redis://{}", primary.addr))?;
         let beside = until("the script has written", || {
             // The worker of the script does not answer.
@@ -135,7 +163,11 @@ impl Script {
 
     /// Waits until the script has run for longer than a lease, the clock's mark and the patience of a replica last.
     fn outlast_leases(&mut self) -> Result<()> {
-        redis::cmd("CONFIG").arg(&["SET", "busy-reply-threshold", "4000"]).exec(&mut self.beside)?;
+        self.until_busy_after("4000")
+    }
+
+    fn until_busy_after(&mut self, milliseconds: &str) -> Result<()> {
+        redis::cmd("CONFIG").arg(&["SET", "busy-reply-threshold", milliseconds]).exec(&mut self.beside)?;
         let read = redis::cmd("GET").arg(&self.key).query::<String>(&mut self.beside);
         ensure!(read.as_ref().is_err_and(|error| error.code() == Some("BUSY")), "a read gives {read:?}");
         Ok(())
