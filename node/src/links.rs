@@ -139,14 +139,14 @@ impl Links {
         } else {
             cluster.has_lease(now.monotonic).then(|| if is_complete { Traffic::Complete } else { self.traffic(now) })
         };
-        let (contact, redial) = (REFILL_CONTACT_MAX, server.config.gateway.reconnect_max);
         if let Some(traffic) = traffic {
-            self.refilling().handle_traffic(
-                now.monotonic,
-                traffic,
-                RefillingOptions { contact, redial, most: REFILL_MAX },
-            );
+            self.note_traffic(server, now, traffic);
         }
+    }
+
+    fn note_traffic(&self, server: &Server, now: Now, traffic: Traffic) {
+        let (contact, redial) = (REFILL_CONTACT_MAX, server.config.gateway.reconnect_max);
+        self.refilling().handle_traffic(now.monotonic, traffic, RefillingOptions { contact, redial, most: REFILL_MAX });
     }
 
     fn traffic(&self, now: Now) -> Traffic {
@@ -215,6 +215,8 @@ impl Host for Process {
 fn heard(server: &Server, event: GatewayEvent) {
     match event {
         GatewayEvent::Complete => {
+            // At once: a script may delay the next look.
+            server.links.note_traffic(server, server.clock.now(), Traffic::Complete);
             tracing::info!("this region has received all data that the others had when it started")
         }
         GatewayEvent::Superseded { by } => {

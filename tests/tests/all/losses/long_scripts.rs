@@ -24,10 +24,12 @@ const SCRIPT: &str = "redis.call('SET', ARGV[1], 'new') \
 fn long_script_costs_no_lease_and_reaches_replicas_and_regions_whole() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", "--primaries=1", "--replicas=2"], |lab| {
         let region = &lab.regions[0];
+        let ready = format!("http://{}/health/ready", region.admin);
+        until("the primary is ready", || read_json::<Value>(&ready).map(Some))?;
         let (before, origin, mut other) = (members(region)?, region.status()?.region.origin, region.connect()?);
         let mut script = Script::begin(region, region, "t")?;
         script.outlast_leases()?;
-        read_json::<Value>(&format!("http://{}/health/ready", region.admin))?;
+        read_json::<Value>(&ready)?;
         ensure!(operate(lab, &region.nodes[1].name, &["status"]).is_ok(), "the cluster does not answer");
         ensure!(script.end()?? == "done");
         redis::cmd("SET").arg("after").arg(1).exec(&mut other)?;
