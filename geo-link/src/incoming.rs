@@ -127,7 +127,7 @@ impl Sink for Link<'_> {
     }
 
     fn may_apply(&mut self, until: Time) -> bool {
-        self.region.host.covers(until)
+        self.region.host.covers(until) && !self.region.store.settings().is_leaving()
     }
 
     fn apply<'i>(

@@ -133,6 +133,8 @@ pub struct Settings {
     pub(super) sweeping: AtomicUsize,
     /// How many keys are noted whose values this node lacks.
     pub(super) lacking: AtomicUsize,
+    /// Whether another node is about to take slots over.
+    is_leaving: AtomicBool,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
     /// The other regions, with one bit for each id.
@@ -169,6 +171,7 @@ impl Default for Settings {
             tombstone_bytes: AtomicUsize::new(0),
             sweeping: AtomicUsize::new(0),
             lacking: AtomicUsize::new(0),
+            is_leaving: AtomicBool::new(false),
             keeps_expired: AtomicBool::new(false),
             peers: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
@@ -374,6 +377,16 @@ impl Settings {
     /// Lowers that time to `limit` at most.
     pub(super) fn lower_exchanged(&self, limit: Time) {
         self.exchanged.fetch_min(limit.ntp64(), Relaxed);
+    }
+
+    /// Returns whether another node is about to take slots over, so that batches of other regions have to wait.
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving.load(Relaxed)
+    }
+
+    /// Sets whether another node is about to take slots over.
+    pub fn set_leaving(&self, is_leaving: bool) {
+        self.is_leaving.store(is_leaving, Relaxed);
     }
 
     /// Sets whether expired values stay: while clients are paused, nothing changes.

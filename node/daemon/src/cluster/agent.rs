@@ -204,6 +204,7 @@ impl NodeAgent {
             Effect::Own(slots, epoch) => store.set_owned(slots, epoch.0),
             // Done by `take_slots`.
             Effect::StampAbove(_) => {}
+            Effect::Leave(is_leaving) => store.settings().set_leaving(is_leaving),
             other => return Some(other),
         }
         None
@@ -211,7 +212,7 @@ impl NodeAgent {
 
     fn carry_out(&self, effect: Effect) {
         match effect {
-            Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) => {}
+            Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) | Effect::Leave(_) => {}
             Effect::Assign(next) => {
                 _ = self.parts.replication.assignments.send_if_modified(|current| {
                     let is_news = *current != *next;

@@ -69,6 +69,7 @@ impl Process {
             Effect::OwnAtMost(slots) => self.store.narrow_owned(&slots),
             Effect::Own(slots, epoch) => self.store.set_owned(slots, epoch.0),
             Effect::StampAbove(slots) => self.store.stamp_above_slots(&slots),
+            Effect::Leave(is_leaving) => self.store.settings().set_leaving(is_leaving),
             other => return Some(other),
         }
         None
@@ -136,7 +137,7 @@ impl Region {
             }
             Effect::Tell(news) => note!(self, "{index}: {news:?}"),
             // Feeds are polled often enough here.
-            Effect::Hurry(_) | Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) => {}
+            Effect::Hurry(_) | Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) | Effect::Leave(_) => {}
         }
     }
 

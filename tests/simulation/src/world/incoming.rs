@@ -295,6 +295,10 @@ struct Owner<'a> {
 }
 
 impl Sink for Owner<'_> {
+    fn may_apply(&mut self, _: clock::Time) -> bool {
+        !self.process.store.settings().is_leaving()
+    }
+
     fn handle_event(&mut self, event: ReceiverEvent, receiver: &mut Receiver, now: Now) {
         let (round, store, links) = (receiver.round(), &self.process.store, &mut self.inbound.links);
         self.part.stream.handle_event(&event, receiver, store, links, now);

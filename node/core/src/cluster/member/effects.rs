@@ -20,7 +20,7 @@ pub struct RequestId(pub u64);
 
 /// Something that the shell does for a member.
 ///
-/// The first three concern the store, and take effect before any client is routed in the new way.
+/// The first four concern the store, and take effect before any client is routed in the new way.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// The node owns at most these slots.
@@ -30,6 +30,9 @@ pub enum Effect {
     /// New stamps must be above everything that these slots hold or have held. This follows an offer, and concerns
     /// its slots. A shell that must not wait for stripes here does it just before it passes on the offer.
     StampAbove(SlotSet),
+    /// Whether another node is about to take slots over. Batches of other regions wait meanwhile: that node would lack
+    /// them, although this one had reported them as seen.
+    Leave(bool),
     /// Replication carries out this assignment from here on.
     Assign(Box<Assignment>),
     /// Feeds hurry until they have sent what the log contained at this moment of monotonic time.

@@ -244,7 +244,7 @@ impl Member {
             Stage::Rehearse { of, .. } if has_all(*of) => match current.prepared {
                 None => Next::Go(self.ask_target(current.target, self.map.epoch())),
                 Some(_) => {
-                    current.hold = Some((self.holds.begin(current.moving.slots.clone()), now));
+                    current.hold = Some((self.holds.begin_leaving(current.moving.slots.clone()), now));
                     self.is_rerouted = true;
                     Next::Go(Stage::Quiet(self.begin(Work::Quiet)))
                 }

@@ -107,7 +107,7 @@ impl Member {
                 }
                 Stage::Connect { until } if now >= until => Err(Declined::NotConnected),
                 Stage::Settle { .. } if self.transfers.resigns() => {
-                    let hold = self.holds.begin(SlotSet::all());
+                    let hold = self.holds.begin_leaving(SlotSet::all());
                     self.is_rerouted = true;
                     if let Some(hand_over) = &mut self.hand_over {
                         hand_over.hold = Some(hold);

@@ -1,6 +1,6 @@
 //! The holds on slots. A move and a hand-over may hold the same slots, and ending one hold does not end the other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::slot::SlotSet;
 
@@ -9,6 +9,8 @@ use crate::slot::SlotSet;
 pub(super) struct Holds {
     begun: u64,
     held: BTreeMap<u64, SlotSet>,
+    /// The holds during which another node catches up, to take the slots over.
+    leaving: BTreeSet<u64>,
 }
 
 /// One hold. It lasts until it is released.
@@ -23,7 +25,20 @@ impl Holds {
         Hold(self.begun)
     }
 
+    /// Begins the hold of slots that another node is about to take over.
+    pub(super) fn begin_leaving(&mut self, slots: SlotSet) -> Hold {
+        let hold = self.begin(slots);
+        self.leaving.insert(hold.0);
+        hold
+    }
+
+    /// Returns whether slots are held that another node is about to take over.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.leaving.iter().any(|number| self.held.get(number).is_some_and(|slots| !slots.is_empty()))
+    }
+
     pub(super) fn end(&mut self, Hold(number): Hold) {
+        self.leaving.remove(&number);
         self.held.remove(&number);
     }
 

@@ -91,6 +91,8 @@ pub struct Member {
     routing: Arc<Routing>,
     /// Whether `routing` is older than what it is made of.
     is_rerouted: bool,
+    /// What the last [`Effect::Leave`] has said.
+    is_leaving: bool,
     holds: Holds,
     transfers: Transfers,
     tenure: Tenure,
@@ -119,6 +121,7 @@ impl Member {
             options,
             routing: Arc::new(Routing::new(&map, me)),
             is_rerouted: false,
+            is_leaving: false,
             map,
             holds: Holds::default(),
             transfers: Transfers::new(me, run),
@@ -294,6 +297,9 @@ impl Member {
         if std::mem::take(&mut self.is_rerouted) {
             let routing = Routing::holding(&self.map, self.me, &self.holds.all(), Some(&self.transfers));
             self.routing = Arc::new(routing);
+            if std::mem::replace(&mut self.is_leaving, self.holds.is_leaving()) != self.is_leaving {
+                self.effects.push_back(Effect::Leave(self.is_leaving));
+            }
         }
     }
 
