@@ -32,6 +32,9 @@ pub struct Verified {
 pub struct Differing {
     /// Its slot.
     pub slot: u16,
+    /// Its database.
+    #[serde(default)]
+    pub db: u8,
     /// The key.
     pub key: String,
     /// `missing`, `older` or `conflict`.
@@ -65,6 +68,12 @@ pub struct Said {
 }
 
 impl Said {
+    /// Returns how many keys a repair says that it has mended, and how many it has left.
+    pub fn mended(&self) -> Option<(u64, u64)> {
+        let mended = self.lines.iter().find_map(|line| line.get("mended"))?;
+        mended["keys"].as_u64().zip(mended["left"].as_u64())
+    }
+
     /// Returns the result of the last comparison.
     ///
     /// # Errors

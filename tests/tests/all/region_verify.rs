@@ -5,9 +5,10 @@
 //! origin is another running region, and its stamp is one that all other regions have already passed for that origin.
 //! This is the state after a record was lost on its way without being noticed: no link sends it again.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use meridian_tests::{
-    Lab, Load, Promise, Region, delete, of_one_node, operate, set, until, until_same_entries, verify, with_lab,
+    KEY, Keys, Lab, Load, Promise, Region, delete, of_one_node, operate, set, until, until_same_entries, verify,
+    with_lab,
 };
 
 const KEYS: usize = 3_000;
@@ -148,6 +149,83 @@ fn repair_does_not_restore_a_key_whose_delete_was_forgotten() {
         let answer: String = b.run(&["REGION", "MERGE", "key", &first, "VALUE", "deleted"])?;
         ensure!(answer == "REFUSED", "{answer}");
         b.until_result(&["EXISTS", "key"], &0)
+    });
+}
+
+#[test]
+fn repair_restores_values_that_a_region_has_lost_under_its_floor_to_its_replica_too() {
+    let small = ["--node-set=b:memory.maxmemory=4mb", "--node-set=b:memory.maxmemory_policy=allkeys-lru"];
+    with_lab(&[&["--regions=a,b", "--primaries=1", "--wan=none"], &small[..]].concat(), |lab| {
+        let [a, b] = &lab.regions[..] else { panic!("two regions") };
+        let all = [0, 1].map(|database| Keys::new("key", 500).in_database(database));
+        for keys in &all {
+            keys.write(a)?;
+            keys.run::<()>(a, &["SETRANGE", KEY, "8000", "the end"])?;
+        }
+        all[1].run::<()>(a, &["EXPIRE", KEY, "3600"])?;
+        Keys::new("deleted", 500).delete(a)?;
+        lab.until_caught_up()?;
+        for node in &b.nodes {
+            node.run::<()>(&["CONFIG", "SET", "maxmemory", "0"])?;
+        }
+        for node in a.nodes.iter().chain(&b.nodes) {
+            until("all markers are forgotten", || Ok((node.status()?.tombstones == 0).then_some(())))?;
+        }
+        let found = verify(&lab.regions, &["--limit=1000"])?.verified()?;
+        let is_lost = |db| found.differences.iter().any(|found| found.db == db && found.note.contains("not deleted"));
+        ensure!(is_lost(0) && found.differences.iter().all(|found| found.key.starts_with("key:")), "{found:?}");
+        let lacking = |node| all.iter().map(|keys| Ok(500 - keys.held_by(node)?)).sum::<Result<usize>>();
+        // The replica evicts by itself, and may lack other keys.
+        let of_replica = lacking(&b.nodes[1])?;
+
+        let said = verify(&lab.regions, &["--repair", "--yes"])?;
+        ensure!(said.code == Some(0) && said.mended().is_some_and(|(keys, left)| keys > 0 && left == 0), "{said:?}");
+        all.iter().try_for_each(|keys| keys.check_held(b))?;
+        until("the replica has regained values", || Ok((lacking(&b.nodes[1])? < of_replica).then_some(())))
+    });
+}
+
+#[test]
+fn repair_mends_expiries_of_a_value_under_two_stamps_and_never_undoes_a_later_write() {
+    with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
+        let [a, b, c] = &lab.regions[..] else { panic!("three regions") };
+        let (first, second, third) = (passed(lab, c)?, passed(lab, c)?, passed(lab, c)?);
+        let (sooner, later) = ("4102444800000", "4102444900000");
+        for key in ["expiry", "renamed", "replaced"] {
+            merge(a, key, &third, &["VALUE", "value", "PXAT", later, "LIFE", &first])?;
+        }
+        merge(b, "expiry", &first, &["VALUE", "value", "PXAT", sooner])?;
+        // So a region of 0.1.0 holds a value after a change of its expiry.
+        merge(b, "renamed", &second, &["VALUE", "value", "PXAT", sooner])?;
+        merge(b, "replaced", &second, &["VALUE", "another"])?;
+        let said = verify([a, b], &["--repair", "--yes"])?;
+        ensure!(said.code == Some(0) && said.mended() == Some((3, 0)), "{said:?}");
+        for region in [a, b] {
+            for (key, value, expiry) in
+                [("expiry", "value", later), ("renamed", "value", later), ("replaced", "another", "-1")]
+            {
+                let held: (String, String) = (region.run(&["GET", key])?, region.run(&["PEXPIRETIME", key])?);
+                ensure!(held == (value.to_owned(), expiry.to_owned()), "{key} is {held:?} in {}", region.name);
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn repair_says_what_it_has_left_and_why() {
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
+        let [a, b] = &lab.regions[..] else { panic!("two regions") };
+        lab.wan.partition(&["b"])?;
+        let [mended, flushed] = [2, 1].map(|database| Keys::new("key", 1).in_database(database));
+        [&mended, &flushed].iter().try_for_each(|keys| keys.write(a))?;
+        b.flush(1)?;
+        let said = verify(&lab.regions, &["--repair", "--yes", "--patience=100ms"])?;
+        let [left] = &said.verified()?.differences[..] else { bail!("{said:?}") };
+        ensure!(said.code == Some(1) && said.mended() == Some((1, 1)), "{said:?}");
+        ensure!((left.db, left.key.as_str()) == (1, "key:{0}") && left.note.contains("flushed"), "{left:?}");
+        mended.check_held(b)?;
+        flushed.check_gone(b)
     });
 }
 

@@ -624,7 +624,8 @@ table! {
         "0.2.0" "O(1)" "name bytes-per-second:integer" "Limits the rate at which this region sends to another one";
     RegionMerge "region|merge" -5 [WRITE ADMIN NO_MULTI] [] Region MERGE_SECOND NO_TIPS
         "0.1.0" "O(1)"
-        "key:key stamp state=(TOMBSTONE | EVICTED | held=(VALUE value [PXAT unix-time-milliseconds:unix-time]))"
+        "key:key stamp state=(TOMBSTONE | EVICTED | held=(VALUE value [PXAT unix-time-milliseconds:unix-time] \
+         [LIFE life] [SEEN stamps]))"
         "Merges a record as if another region had sent it";
     RegionPause "region|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.2.0" "O(1)" "name [by]" "Pauses the links to a region, which remains a member";

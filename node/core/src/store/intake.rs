@@ -68,6 +68,8 @@ pub struct Intake {
     /// and look like replaced ones.
     restamping: Option<(Restamping, Kept)>,
     source: Source,
+    /// Whether every value counts as asked for.
+    is_repair: bool,
     /// The checksum of the source's rules for key prefixes, once it has sent anything.
     prefixes: Option<u64>,
     tally: OutcomeCounts,
@@ -82,6 +84,11 @@ impl Intake {
     /// Creates an intake for what another region sends of these slots; `None` means all.
     pub fn of_region(slots: Option<SlotSet>) -> Self {
         Self { slots, source: Source::Region, ..Self::default() }
+    }
+
+    /// Creates an intake for what an operator copies from another region. Values that were seen before are wanted, too.
+    pub fn of_repair() -> Self {
+        Self { is_repair: true, ..Self::of_region(None) }
     }
 
     /// Creates an intake for what a replica returns to its primary. The origin of a replica stands for all unlisted
@@ -300,7 +307,7 @@ impl Intake {
                 let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
                 // Any other value was evicted here, and would only take the place of another.
                 let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
-                let is_wanted = is_news || is_listed || stripe.lacks.contains(slot, record.key);
+                let is_wanted = is_news || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
                 *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
             })
     }

@@ -11,18 +11,19 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use clock::Stamp;
 use config::PeerAddress;
 use node_core::{
     resp::Value,
     slot::{Slot, SlotRange},
-    store::{Digest, Parts},
+    store::{Digest, Parts, Seen},
 };
 use tokio::time::sleep;
 
 use super::{
     connection::{AskError, Connection, Dialler},
     limits::{ATTEMPT_PAUSE, ATTEMPTS_MAX},
-    replies::{self, SlotRows, bytes, list, text},
+    replies::{self, Fetched, SlotRows, list, text},
 };
 use crate::{cluster::UsageError, ports};
 
@@ -165,7 +166,8 @@ impl Region {
             words.extend(wanted.iter().map(u16::to_string));
             let words: Vec<_> = words.iter().map(String::as_bytes).collect();
             let reply = self.ask(&address, &words).await?;
-            let (next, page) = replies::page(&reply).ok_or_else(|| AskError::UnexpectedAnswer(address.clone()))?;
+            let (next, page) =
+                replies::page(&reply, self.identity.id).ok_or_else(|| AskError::UnexpectedAnswer(address.clone()))?;
             let rows = match all.take() {
                 None => page,
                 // `seen` of the first page holds for all pages, and the floor of the last page is the highest.
@@ -180,23 +182,34 @@ impl Region {
         }
     }
 
-    /// Returns the record of a key, as the arguments that [`merge`](Self::merge) takes; `None` if there is no record.
+    /// Returns the record of a key; `None` if there is none.
     ///
     /// # Errors
     /// [`AskError`]
-    pub(super) async fn fetch(&mut self, key: &[u8]) -> Result<Option<Vec<Vec<u8>>>, AskError> {
+    pub(super) async fn fetch(&mut self, key: &[u8]) -> Result<Option<Fetched>, AskError> {
         let words: [&[u8]; 3] = [b"REGION", b"FETCH", key];
         let reply = self.ask_owner(Slot::of(key), &words).await?;
-        Ok(list(&reply).map(|words| words.iter().filter_map(bytes).map(<[u8]>::to_vec).collect()))
+        let misfit = || AskError::UnexpectedAnswer(self.known[0].clone());
+        list(&reply).map(|words| replies::fetched(words).ok_or_else(misfit)).transpose()
     }
 
-    /// Merges a record. Returns the outcome, in the node's word.
+    /// Merges a record, perhaps with what a region that holds it has `seen`. Returns the outcome, in the node's word.
     ///
     /// # Errors
     /// [`AskError`]
-    pub(super) async fn merge(&mut self, key: &[u8], record: &[Vec<u8>]) -> Result<String, AskError> {
+    pub(super) async fn merge(
+        &mut self,
+        key: &[u8],
+        record: &Fetched,
+        seen: Option<&Seen>,
+    ) -> Result<String, AskError> {
         let mut words: Vec<&[u8]> = vec![b"REGION", b"MERGE", key];
-        words.extend(record.iter().map(Vec::as_slice));
+        words.extend(record.words.iter().map(Vec::as_slice));
+        let stamps = seen.into_iter().flat_map(Seen::iter).map(|(origin, time)| Stamp { time, origin }.to_string());
+        let stamps = stamps.collect::<Vec<_>>().join(",");
+        if !stamps.is_empty() {
+            words.extend([&b"SEEN"[..], stamps.as_bytes()]);
+        }
         let reply = self.ask_owner(Slot::of(key), &words).await?;
         text(&reply).ok_or_else(|| AskError::UnexpectedAnswer(self.known[0].clone()))
     }

@@ -28,11 +28,38 @@ impl Row {
 /// What a region knows about some keys of a slot.
 #[derive(Clone, Debug)]
 pub(super) struct SlotRows {
+    /// The id of the region.
+    pub(super) region: u8,
     pub(super) rows: BTreeMap<Vec<u8>, Row>,
     /// The floor of the slot, read after the rows.
     pub(super) floor: Stamp,
     /// What the slot has seen, read before the rows.
     pub(super) seen: Seen,
+}
+
+impl SlotRows {
+    /// Returns whether the latest change of a row was made in this region.
+    pub(super) fn has_issued(&self, row: &Row) -> bool {
+        row.version.stamp.origin.region().number() == self.region
+    }
+}
+
+/// A reply to REGION FETCH, which REGION MERGE takes as its arguments.
+#[derive(Clone, Debug)]
+pub(super) struct Fetched {
+    pub(super) words: Vec<Vec<u8>>,
+    /// The stamp of the latest change.
+    pub(super) stamp: Stamp,
+    /// The stamp of the write. A later change is one of the expiry.
+    pub(super) life: Stamp,
+    pub(super) kind: Kind,
+}
+
+impl Fetched {
+    /// Returns the bytes of the value, if there is one.
+    pub(super) fn value(&self) -> Option<&[u8]> {
+        self.words.get(2).map(Vec::as_slice)
+    }
 }
 
 /// A reply to REGION DIGEST.
@@ -51,27 +78,41 @@ pub(super) fn portion(reply: &Value) -> Option<Portion> {
     Some(Portion { cursor: text(cursor)?, first: integer(first)?.try_into().ok()?, digests })
 }
 
-/// Parses a reply to REGION ROWS: the cursor of the next page, and the rows.
-pub(super) fn page(reply: &Value) -> Option<(String, SlotRows)> {
+/// Parses a region's reply to REGION ROWS: the cursor of the next page, and the rows.
+pub(super) fn page(reply: &Value, region: u8) -> Option<(String, SlotRows)> {
     let [cursor, floor, seen, rows] = list(reply)? else { return None };
     let stamps = list(seen)?.iter().map(parsed::<Stamp>);
     let seen = stamps.map(|stamp| stamp.map(|stamp| (stamp.origin, stamp.time))).collect::<Option<_>>()?;
     let rows = list(rows)?.iter().map(row).collect::<Option<_>>()?;
-    Some((text(cursor)?, SlotRows { rows, floor: parsed(floor)?, seen }))
+    Some((text(cursor)?, SlotRows { region, rows, floor: parsed(floor)?, seen }))
 }
 
 fn row(value: &Value) -> Option<(Vec<u8>, Row)> {
     let [key, stamp, state, expiry, content] = list(value)? else { return None };
-    let kind = match bytes(state)? {
-        b"VALUE" => Kind::Value,
-        b"TOMBSTONE" => Kind::Tombstone,
-        b"EVICTED" => Kind::Evicted,
-        _ => return None,
-    };
     let expiry = integer(expiry).and_then(|ms| u64::try_from(ms).ok()).map(Expiry::at_unix_ms);
     let content = bytes(content).and_then(|text| u64::from_str_radix(str::from_utf8(text).ok()?, 16).ok());
-    let version = Version { stamp: parsed(stamp)?, kind };
+    let version = Version { stamp: parsed(stamp)?, kind: kind(state)? };
     Some((bytes(key)?.to_vec(), Row { version, expiry, content: content.unwrap_or_default() }))
+}
+
+/// Parses a reply to REGION FETCH that has a record.
+pub(super) fn fetched(reply: &[Value]) -> Option<Fetched> {
+    let [stamp, state, rest @ ..] = reply else { return None };
+    let life = match rest {
+        [_, .., word, life] if bytes(word)? == b"LIFE" => life,
+        _ => stamp,
+    };
+    let words = reply.iter().map(|word| bytes(word).map(<[u8]>::to_vec)).collect::<Option<_>>()?;
+    Some(Fetched { words, stamp: parsed(stamp)?, life: parsed(life)?, kind: kind(state)? })
+}
+
+fn kind(value: &Value) -> Option<Kind> {
+    match bytes(value)? {
+        b"VALUE" => Some(Kind::Value),
+        b"TOMBSTONE" => Some(Kind::Tombstone),
+        b"EVICTED" => Some(Kind::Evicted),
+        _ => None,
+    }
 }
 
 /// Parses a reply to REGION STATUS.
@@ -156,7 +197,7 @@ mod tests {
             Value::Array(vec![bulk("0"), bulk("floor"), Value::Array(vec![]), Value::Array(vec![])]),
         ];
         for misfit in misfits {
-            assert!(portion(&misfit).is_none() && page(&misfit).is_none() && time(&misfit).is_none(), "{misfit:?}");
+            assert!(portion(&misfit).is_none() && page(&misfit, 1).is_none() && time(&misfit).is_none(), "{misfit:?}");
         }
         for (first, last) in [(0, 16_384), (5, 4), (-1, 3)] {
             assert!(owners(&run(first, last)).is_none());

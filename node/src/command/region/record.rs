@@ -6,7 +6,7 @@
 //! REGION WATCH key version    -> OK
 //! REGION FETCH key
 //!   -> [stamp, VALUE value [PXAT ms] [LIFE stamp] | TOMBSTONE | EVICTED]
-//! REGION MERGE key stamp VALUE value [PXAT ms] [LIFE stamp] | TOMBSTONE | EVICTED
+//! REGION MERGE key stamp VALUE value [PXAT ms] [LIFE stamp] [SEEN stamp,...] | TOMBSTONE | EVICTED
 //!   -> APPLIED | STALE | REFUSED
 //! ```
 //! The stamp is that of the latest change. If the expiry was changed after the value was written, LIFE is the stamp of
@@ -17,11 +17,14 @@
 //! newer record, does not advance `seen`, and never restores a record at or below the floor of a slot. So deleted keys
 //! stay deleted, whatever is sent.
 //!
+//! The exception is a value with SEEN: what a node that holds it had seen of the slot, as REGION ROWS lists it. If that
+//! covers all that was forgotten here, none of it can have ended the value, and the floor lets it pass.
+//!
 //! As with a link, some stamps are errors: a stamp further ahead of this node's clock than `max_drift`, and a stamp
 //! with the origin of this node that it never issued. If a merged record is new here and concurrent with a record of
 //! another region, this counts as a conflict, as if the record had come over its link.
 
-use clock::{Incarnation, Stamp, too_far_ahead};
+use clock::{Incarnation, Origin, Stamp, too_far_ahead};
 use geo_link_core::link::check_own;
 use node_core::{
     command::CommandError,
@@ -83,7 +86,10 @@ pub(in crate::command) fn watch(call: Context<'_, '_, '_>) -> Done {
 /// `REGION MERGE key stamp state`
 pub(in crate::command) fn merge(call: Context<'_, '_, '_>) -> Done {
     let (args, now, store) = (call.args, call.keyspace.now(), call.keyspace.store());
-    let (key, newest, (life, state)) = (&args[2], stamp(&args[3])?, life_and_state(args.from(4))?);
+    let (rest, seen) = last_option(args.from(4), "seen");
+    let (rest, life) = last_option(rest, "life");
+    let (key, newest, state) = (&args[2], stamp(&args[3])?, state(rest)?);
+    let (life, seen) = (life.map(stamp).transpose()?, seen.map(seen_of).transpose()?);
     let max_drift = call.server().config.clock.max_drift;
     if too_far_ahead(newest.time, now.wall, max_drift) {
         return Err(Failure::text("ERR the stamp is further ahead of this node's clock than max_drift"));
@@ -98,8 +104,9 @@ pub(in crate::command) fn merge(call: Context<'_, '_, '_>) -> Done {
     };
     let record = FeedItem::Record { slot, record: Record { key, stamp: life.unwrap_or(newest), state } };
     let part = part.map(|part| FeedItem::Part { slot, part });
-    let mut intake = Intake::of_region(None);
-    for item in [Some(record), part].into_iter().flatten() {
+    let seen = seen.map(|seen| FeedItem::SlotSeen { slot, seen });
+    let mut intake = Intake::of_repair();
+    for item in [seen, Some(record), part].into_iter().flatten() {
         check_own(store.origin(), &item, |slot| store.promised_in(slot))
             .map_err(|error| Failure::from(format!("ERR {error}")))?;
         intake.take(store, &item, &Seen::new(), now).map_err(CommandError::from)?;
@@ -126,13 +133,26 @@ pub(crate) fn stamp(text: &[u8]) -> Result<Stamp, Failure> {
     stamp.filter(|stamp| stamp.origin.incarnation() != Incarnation::UNBORN).ok_or(Failure::text("ERR invalid stamp"))
 }
 
-/// Parses a state, and the stamp after LIFE if there is one at the end.
-fn life_and_state(args: Args<'_>) -> Result<(Option<Stamp>, State<'_>), Failure> {
+/// Parses stamps with commas between them.
+fn seen_of(text: &[u8]) -> Result<Seen, Failure> {
+    let mut seen = Seen::new();
+    for text in text.split(|byte| *byte == b',') {
+        let parsed = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+        let Stamp { time, origin } = parsed.ok_or(Failure::text("ERR invalid stamp"))?;
+        seen.advance(origin, time);
+        // As on a link: an origin without a life stands for its whole region.
+        seen.advance(Origin::new(origin.region(), Incarnation::UNBORN), time);
+    }
+    Ok(seen)
+}
+
+/// Splits an option with this name off the end of a value. Returns the rest, and the argument of the option.
+fn last_option<'a>(args: Args<'a>, name: &str) -> (Args<'a>, Option<&'a [u8]>) {
     match args.len().checked_sub(2) {
-        Some(end) if end >= 2 && args.get(end).is_some_and(|word| words::is(word, "life")) => {
-            Ok((Some(stamp(args.get(end + 1).unwrap_or_default())?), state(args.until(end))?))
+        Some(end) if end >= 2 && args.get(end).is_some_and(|word| words::is(word, name)) => {
+            (args.until(end), args.get(end + 1))
         }
-        _ => Ok((None, state(args)?)),
+        _ => (args, None),
     }
 }
 

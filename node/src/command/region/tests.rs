@@ -97,6 +97,7 @@ fn merge_never_restores_a_record_below_the_floor() {
         (&format!("REGION MERGE k {older} VALUE deleted"), "+STALE"),
         ("FLUSHALL", "+OK"),
         (&format!("REGION MERGE k {older} VALUE deleted"), "+REFUSED"),
+        (&format!("REGION MERGE k {older} VALUE deleted SEEN {old}"), "+REFUSED"),
         ("GET k", "$-1"),
     ]);
 }
@@ -115,6 +116,7 @@ fn merge_refuses_stamps_that_cannot_have_been_issued() {
         ("REGION MERGE k 5@2.1023 VALUE v", "-ERR invalid stamp"),
         ("REGION MERGE k five VALUE v", "-ERR invalid stamp"),
         ("REGION MERGE k 5@2.0 VALUE", "-ERR syntax error"),
+        ("REGION MERGE k 5@2.0 VALUE v SEEN 5@2.0,all", "-ERR invalid stamp"),
         ("REGION MERGE k 5@2.0 VALUE v LIFE 6@2.0", "-ERR syntax error"),
         ("REGION MERGE k 5@2.0 TOMBSTONE LIFE 4@2.0", "-ERR syntax error"),
         ("REGION MERGE k 5@2.0 VALUE v PXAT soon", "-ERR value is not an integer or out of range"),

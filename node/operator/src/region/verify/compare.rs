@@ -9,18 +9,20 @@
 //! | older | holds an earlier version, which the newest has replaced | yes |
 //! | missing | has nothing newer than a deleted or dropped version, or nothing at all | yes |
 //! | missing | dropped this very version: evicted it, or its clock let it expire | yes, if there is room |
-//! | missing | has no trace of the key, and its floor is at or above the version | no |
+//! | missing | has no trace of the key, and its floor is at or above the version | if it was surely not deleted |
 //! | conflict | holds a version concurrent with the newest: neither had seen the other | yes, the newest wins |
 //! | conflict | holds other content under the same stamp | no |
 //!
 //! # A repair respects the floor
 //! A region may lack a key whose newest version is at or below the region's floor. Then the key may have been deleted
-//! there, and the delete forgotten; or evicted, and the marker forgotten. Nothing that is left tells which. `merge`
-//! refuses such a record wherever it comes from (rule: whatever is forgotten raises the floor, and nothing at or below
-//! it comes back). A repair that bypassed this rule would bring deleted values back. Dropping the key in all other
-//! regions instead would lose what is most likely right: a region that lacked a delete has received it over its link,
-//! which sends a slot whole to a region that has seen less than the slot's floor. So the difference is reported and
-//! left alone. An operator who knows better writes the key again.
+//! there, and the delete forgotten; or evicted, and the marker forgotten. That region cannot tell which. But one that
+//! still holds the value can: if it has seen everything up to that floor, a delete would have ended its value, too.
+//!
+//! A repair runs when something has gone wrong, so it asks for more than `seen`. The holder must know of a stamp in the
+//! slot that is as late as that floor: otherwise the other region has forgotten something that never arrived. And the
+//! holder must have issued the value's stamp itself, unless the value is the last thing that was forgotten: before
+//! 0.3.0, a copy could miss the expiry that ended its original. In all other cases the difference is reported and left
+//! alone. An operator who knows better writes or deletes the key again.
 //!
 //! # Writes that are on their way
 //! A difference may be due only to the delay between regions, and `seen` tells. If a slot has seen an origin up to the
@@ -33,7 +35,7 @@
 //! In a conflict of the second kind both stamps are the same, so nothing will ever decide it. No two writes share a
 //! stamp, so something has gone wrong that this module does not know of, and a person should look.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use clock::Stamp;
 use node_core::{
@@ -52,7 +54,9 @@ pub(super) enum What {
     Missing,
     /// The region has dropped the newest version.
     Dropped,
-    /// The region has no trace of the key, and its floor is at or above the version.
+    /// The region has no trace of the key, and its floor is at or above the version, which was surely not deleted.
+    Lost,
+    /// The same, but the key may have been deleted.
     Forgotten,
     /// The region holds a version that was written concurrently with the newest.
     Conflict,
@@ -65,7 +69,7 @@ impl What {
     pub(super) const fn word(self) -> &'static str {
         match self {
             Self::Older => "older",
-            Self::Missing | Self::Dropped | Self::Forgotten => "missing",
+            Self::Missing | Self::Dropped | Self::Lost | Self::Forgotten => "missing",
             Self::Conflict | Self::Torn => "conflict",
         }
     }
@@ -76,6 +80,7 @@ impl What {
             Self::Older => "",
             Self::Missing => "never arrived",
             Self::Dropped => "evicted or ended there",
+            Self::Lost => "forgotten there, not deleted",
             Self::Forgotten => "forgotten there, perhaps deleted",
             Self::Conflict => "neither had seen the other",
             Self::Torn => "one stamp, two contents",
@@ -102,6 +107,8 @@ pub(super) struct Difference {
     pub(super) newest: Version,
     /// The region that holds the newest version, by its index.
     pub(super) newest_at: usize,
+    /// What that region has seen of the slot.
+    pub(super) seen: Seen,
     /// Whether the newest version may still arrive by itself.
     pub(super) on_its_way: bool,
 }
@@ -114,37 +121,47 @@ pub(super) fn compare(slot: Slot, regions: &[SlotRows], at_ms: u64) -> Vec<Diffe
     let mut differences = Vec::new();
     for key in keys {
         let held = regions.iter().enumerate().filter_map(|(place, region)| Some((region.rows.get(key)?, place)));
-        let newest = held.max_by_key(|(row, place)| (row.version, std::cmp::Reverse(*place)));
+        let newest = held.max_by_key(|(row, place)| (row.version, regions[*place].has_issued(row), Reverse(*place)));
         let Some((newest, newest_at)) = newest else { continue };
         for (region, known) in regions.iter().enumerate() {
             let row = known.rows.get(key);
-            let Some(what) = what(row, known.floor, newest, &regions[newest_at].seen, at_ms) else { continue };
+            let Some(what) = what(row, known.floor, newest, &regions[newest_at], at_ms) else { continue };
             let on_its_way = known.seen.at(newest.version.stamp.origin) < newest.version.stamp.time;
             let held = row.map(|row| row.version);
-            let newest = newest.version;
-            differences.push(Difference { slot, key: key.clone(), region, what, held, newest, newest_at, on_its_way });
+            let (key, newest, seen) = (key.clone(), newest.version, regions[newest_at].seen.clone());
+            differences.push(Difference { slot, key, region, what, held, newest, newest_at, seen, on_its_way });
         }
     }
     differences
 }
 
-/// Returns how a region with this row, or none, differs from the newest. Returns `None` if it does not.
-fn what(row: Option<&Row>, floor: Stamp, newest: &Row, newest_has_seen: &Seen, at_ms: u64) -> Option<What> {
+/// Returns how a region with this row, or none, differs from the newest, which `holder` has; `None` if it does not.
+fn what(row: Option<&Row>, floor: Stamp, newest: &Row, holder: &SlotRows, at_ms: u64) -> Option<What> {
     let is_shown = newest.is_readable(at_ms);
     let Some(row) = row else {
-        let forgotten = newest.version.stamp <= floor;
-        return is_shown.then_some(if forgotten { What::Forgotten } else { What::Missing });
+        return is_shown.then(|| absence(floor, newest, holder));
     };
     if row.version == newest.version {
         return (is_shown || row.is_readable(at_ms)).then_some(What::Torn).filter(|_| row != newest);
     }
     if row.is_readable(at_ms) {
         let stamp = row.version.stamp;
-        let was_seen = newest_has_seen.at(stamp.origin) >= stamp.time;
+        let was_seen = holder.seen.at(stamp.origin) >= stamp.time;
         return Some(if was_seen { What::Older } else { What::Conflict });
     }
     let dropped = row.version.stamp == newest.version.stamp;
     is_shown.then_some(if dropped { What::Dropped } else { What::Missing })
+}
+
+/// Returns what it means that a region with this floor has no trace of a value.
+fn absence(floor: Stamp, value: &Row, holder: &SlotRows) -> What {
+    if value.version.stamp > floor {
+        return What::Missing;
+    }
+    let has_seen = holder.seen.at(floor.origin) >= floor.time;
+    let knows_as_late = holder.floor >= floor || holder.rows.values().any(|row| row.version.stamp >= floor);
+    let is_current = holder.has_issued(value) || value.version.stamp == floor;
+    if has_seen && knows_as_late && is_current { What::Lost } else { What::Forgotten }
 }
 
 /// Keys of a slot whose differences may be on their way.

@@ -33,7 +33,7 @@ fn value(time: u64, by: u8) -> Row {
 fn region(row: impl Into<Option<Row>>, floor: u64, seen: u64) -> SlotRows {
     let rows = row.into().map(|row| (b"key".to_vec(), row)).into_iter().collect();
     let seen = [1, 2].map(|region| (origin(region), Time::from_ntp64(seen))).into_iter().collect();
-    SlotRows { rows, floor: stamp(floor, 1), seen }
+    SlotRows { region: 1, rows, floor: stamp(floor, 1), seen }
 }
 
 fn differences(regions: &[SlotRows]) -> Vec<Difference> {
@@ -56,7 +56,12 @@ fn each_difference_has_its_name() {
         (there(value(7, 1)), there(row(Kind::Tombstone, 5, 1)), What::Missing),
         (there(value(7, 1)), there(row(Kind::Evicted, 5, 1)), What::Missing),
         (there(value(7, 1)), there(row(Kind::Evicted, 7, 1)), What::Dropped),
-        (there(value(7, 1)), region(None, 7, 99), What::Forgotten),
+        (there(value(7, 1)), region(None, 7, 99), What::Lost),
+        (region(value(7, 1), 8, 99), region(None, 8, 99), What::Lost),
+        // The holder has not seen all that was forgotten, knows nothing as late, or has only a copy.
+        (region(value(7, 1), 8, 7), region(None, 8, 99), What::Forgotten),
+        (there(value(7, 1)), region(None, 8, 99), What::Forgotten),
+        (region(value(7, 2), 8, 99), region(None, 8, 99), What::Forgotten),
         // Region 1 has not seen what region 2 wrote at 5.
         (region(value(7, 1), 0, 4), there(value(5, 2)), What::Conflict),
         (there(value(7, 1)), there(Row { content: 8, ..value(7, 1) }), What::Torn),
@@ -137,7 +142,7 @@ proptest! {
             .into_iter()
             .map(|(rows, floor)| {
                 let named = rows.into_iter().enumerate().filter_map(|(key, row)| Some((vec![key as u8], row?)));
-                SlotRows { rows: named.collect::<BTreeMap<_, _>>(), floor: stamp(floor, 1), seen: Seen::new() }
+                SlotRows { region: 1, rows: named.collect::<BTreeMap<_, _>>(), floor: stamp(floor, 1), seen: Seen::new() }
             })
             .collect();
         let before = regions.clone();

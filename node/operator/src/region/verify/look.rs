@@ -39,12 +39,23 @@ pub(super) struct Findings {
     pub(super) differences: Vec<Difference>,
     /// Whether there were more differences than are kept.
     pub(super) is_cut: bool,
+    /// Why a repair has left differences, by region and key.
+    pub(super) reasons: BTreeMap<(usize, Vec<u8>), String>,
 }
 
 impl Findings {
     /// Returns whether nothing differs.
     pub(super) fn agree(&self) -> bool {
         self.differences.is_empty()
+    }
+
+    /// Returns what explains a difference.
+    pub(super) fn note(&self, found: &Difference) -> &str {
+        match self.reasons.get(&(found.region, found.key.clone())) {
+            Some(reason) => reason,
+            None if found.on_its_way => "perhaps on its way",
+            None => found.what.note(),
+        }
     }
 
     /// Returns the number of slots in which something differs.

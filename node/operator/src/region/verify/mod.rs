@@ -34,23 +34,27 @@ use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
 use config::PeerAddress;
+use serde_json::json;
 
-use self::look::{Findings, RegionComparison};
+use self::{
+    look::{Findings, RegionComparison},
+    repair::Mended,
+};
 use super::{
     connection::{ConnectionArgs, Dialler},
     contact::{Region, meet},
 };
 use crate::cluster::{
     UsageError,
-    output::{ChangeArgs, Consent, Output},
+    output::{ChangeArgs, Output},
 };
 
 /// Compare the data of regions, and show where they differ
 ///
 /// Digests of all slots are compared, and where they differ, the keys: each is missing, older or in conflict in some
 /// region. Writes that are still on their way are waited for. --repair shows its plan, asks, and merges the newest
-/// version of each key into the regions that lack it. Keys that a region has forgotten under its floor are left alone,
-/// since they may have been deleted. Exit codes: 0 the regions agree (after the repair, if one was requested), 1 they
+/// version of each key into the regions that lack it. Then it compares again, and says what is left and why: a key that
+/// may have been deleted is never restored. Exit codes: 0 the regions agree (after the repair, if one was requested), 1 they
 /// differ or cannot be reached, 2 wrong usage.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
@@ -85,45 +89,32 @@ pub(super) async fn run(args: VerifyArgs) -> anyhow::Result<ExitCode> {
         let name = &region.identity.name;
         return Err(UsageError::new(format!("all of these nodes are in {name}: name one of another region too")).into());
     }
-    let findings = look(&args, &dialler, &mut regions, &mut output).await?;
-    if !args.repair || !repair::is_due(&findings) {
+    let findings = look(&args, &mut regions, &mut output).await?;
+    print(&findings, &regions, &dialler, args.limit, &mut output)?;
+    if !(args.repair && repair::is_due(&findings) && output.agree(&repair::plan(&findings, &regions), consent)?) {
         return Ok(exit_code(&findings));
     }
-    let findings = mend(&args, &dialler, &findings, &mut regions, &mut output, consent).await?;
-    Ok(exit_code(&findings))
+    let attempts = repair::mend(&findings, &mut regions, &mut output).await?;
+    let mut after = look(&args, &mut regions, &mut output).await?;
+    let mended = Mended::judge(&attempts, &mut after);
+    output.table(&[mended.line()], &json!({ "mended": mended.json() }))?;
+    print(&after, &regions, &dialler, args.limit, &mut output)?;
+    Ok(exit_code(&after))
 }
 
-/// Compares the regions, and prints what was found.
-async fn look(
-    args: &VerifyArgs,
-    dialler: &Dialler,
-    regions: &mut [Region],
-    output: &mut Output,
-) -> anyhow::Result<Findings> {
-    let findings = RegionComparison { regions, patience: args.patience }.look(output).await?;
-    let lines = report::lines(&findings, regions, dialler.traffic(), args.limit);
-    output.table(
-        &lines,
-        &serde_json::json!({ "result": report::json(&findings, regions, dialler.traffic(), args.limit) }),
-    )?;
-    Ok(findings)
+async fn look(args: &VerifyArgs, regions: &mut [Region], output: &mut Output) -> anyhow::Result<Findings> {
+    RegionComparison { regions, patience: args.patience }.look(output).await
 }
 
-/// Repairs what can be repaired if the operator agrees, and compares again.
-async fn mend(
-    args: &VerifyArgs,
-    dialler: &Dialler,
+fn print(
     findings: &Findings,
-    regions: &mut [Region],
+    regions: &[Region],
+    dialler: &Dialler,
+    limit: usize,
     output: &mut Output,
-    consent: Consent,
-) -> anyhow::Result<Findings> {
-    if !output.agree(&repair::plan(findings, regions), consent)? {
-        return Ok(findings.clone());
-    }
-    let mended = repair::mend(findings, regions, output).await?;
-    output.table(&[mended.line()], &serde_json::json!({ "mended": mended.json() }))?;
-    look(args, dialler, regions, output).await
+) -> anyhow::Result<()> {
+    let lines = report::lines(findings, regions, dialler.traffic(), limit);
+    Ok(output.table(&lines, &json!({ "result": report::json(findings, regions, dialler.traffic(), limit) }))?)
 }
 
 fn exit_code(findings: &Findings) -> ExitCode {

@@ -1,6 +1,6 @@
 //! Describes the result of a comparison, for a person or for a program.
 
-use node_core::store::Version;
+use node_core::{database::Database, store::Version};
 use serde_json::{Value, json};
 
 use super::{compare::Difference, look::Findings};
@@ -47,7 +47,10 @@ fn head(findings: &Findings, names: &str) -> Line {
 
 fn table(findings: &Findings, regions: &[Region], limit: usize) -> Vec<Line> {
     let key = |found: &Difference| {
-        let text = found.key.escape_ascii().to_string();
+        let text = match Database::split(&found.key) {
+            (Database::FIRST, name) => name.escape_ascii().to_string(),
+            (database, name) => format!("[{}] {}", database.number(), name.escape_ascii()),
+        };
         if text.len() > KEY_CHARS_MAX { format!("{}...", &text[..KEY_CHARS_MAX - 3]) } else { text }
     };
     let shown = || findings.differences.iter().take(limit);
@@ -66,8 +69,7 @@ fn table(findings: &Findings, regions: &[Region], limit: usize) -> Vec<Line> {
         let (slot, held, newest) = (found.slot.to_string(), version(found.held), version(Some(found.newest)));
         let key = key(found);
         let cells = [&slot, &key, found.what.word(), name(found.region), &held, &newest, name(found.newest_at)];
-        let note = if found.on_its_way { "perhaps on its way" } else { found.what.note() };
-        lines.push(row(Style::Plain, cells).with(Style::Dim, note));
+        lines.push(row(Style::Plain, cells).with(Style::Dim, findings.note(found)));
     }
     let hidden = findings.differences.len().saturating_sub(limit) as u64;
     if hidden > 0 {
@@ -87,11 +89,13 @@ fn version(version: Option<Version>) -> String {
 pub(super) fn json(findings: &Findings, regions: &[Region], traffic: &Traffic, limit: usize) -> Value {
     let name = |region: usize| regions[region].identity.name.as_str();
     let differences = findings.differences.iter().take(limit).map(|found| {
+        let (database, key) = Database::split(&found.key);
         json!({
             "slot": found.slot.number(),
-            "key": String::from_utf8_lossy(&found.key),
+            "db": database.number(),
+            "key": String::from_utf8_lossy(key),
             "is": found.what.word(),
-            "note": if found.on_its_way { "perhaps on its way" } else { found.what.note() },
+            "note": findings.note(found),
             "in": name(found.region),
             "holds": found.held.map(|version| version.stamp.to_string()),
             "newest": found.newest.stamp.to_string(),
