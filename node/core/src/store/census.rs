@@ -13,6 +13,8 @@ pub struct Counters {
     pub misses: u64,
     /// Local writes, including deletes.
     pub writes: u64,
+    /// Values that a delete, a flush or an invalidation ended, from any region.
+    pub deleted: u64,
     /// Values that expired.
     pub expired: u64,
     /// Values dropped for memory.
@@ -39,6 +41,7 @@ impl Counters {
     pub fn add(&mut self, other: &Self) {
         self.hits += other.hits;
         self.misses += other.misses;
+        self.deleted += other.deleted;
         self.expired += other.expired;
         self.evicted += other.evicted;
         self.forgotten_early += other.forgotten_early;
@@ -57,6 +60,7 @@ impl Counters {
         Self {
             hits: self.hits.saturating_sub(base.hits),
             misses: self.misses.saturating_sub(base.misses),
+            deleted: self.deleted.saturating_sub(base.deleted),
             expired: self.expired.saturating_sub(base.expired),
             evicted: self.evicted.saturating_sub(base.evicted),
             forgotten_early: self.forgotten_early.saturating_sub(base.forgotten_early),
@@ -221,6 +225,7 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let ended = &mut self.flushes.ended[Database::split(held.key()).0.number()];
         if held.kind() == Kind::Value {
+            self.counters.deleted += 1;
             ended.values = ended.values.saturating_sub(1);
             ended.volatile = ended.volatile.saturating_sub(usize::from(held.expiry().is_some()));
         }

@@ -160,6 +160,7 @@ impl Stripe {
         let ends_all = self.slots.iter().all(|slot| self.table(slot).len() == 0 || ends(slot));
         let values = database.map_or(self.census.values, |database| self.census.of(database).values);
         if ends_all && (database.is_none() || values == self.census.values && self.census.tombstones == 0) {
+            self.counters.deleted += self.census.values as u64;
             self.empty();
         } else if values > 0 || database.is_none() {
             self.begin_sweep(&slots);

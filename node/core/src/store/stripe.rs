@@ -337,6 +337,7 @@ impl Stripe {
         }
         self.installed(at, record.stamp);
         if !matches!(record.state, State::Value { .. }) {
+            self.counters.deleted += u64::from(had_value);
             self.bury(at, handle);
         }
         Ok(())

@@ -105,6 +105,7 @@ fn publish_own(server: &Server, now: Now) {
     counter!(names::FILLS_TOTAL, "outcome" => "kept").absolute(counters.fills);
     counter!(names::FILLS_TOTAL, "outcome" => "refused").absolute(counters.fills_refused);
     counter!(names::FILL_TOKENS_TOTAL).absolute(counters.fill_tokens);
+    counter!(names::DELETED_TOTAL).absolute(counters.deleted);
     counter!(names::EVICTED_TOTAL).absolute(counters.evicted);
     counter!(names::EXPIRED_TOTAL).absolute(counters.expired);
     counter!(names::FORGOTTEN_EARLY_TOTAL).absolute(counters.forgotten_early);
@@ -194,6 +195,7 @@ fn describe() {
     describe_gauge!(names::FILLS, "keys that hold a fill");
     describe_counter!(names::FILLS_TOTAL, "fills of clients; one is refused if its key has changed since the miss");
     describe_counter!(names::FILL_TOKENS_TOTAL, "readers that were told to fill a key");
+    describe_counter!(names::DELETED_TOTAL, "values ended by a delete, a flush or an invalidation from any region");
     describe_counter!(names::EVICTED_TOTAL, "values evicted to free memory");
     describe_counter!(names::EXPIRED_TOTAL, "values that expired");
     describe_counter!(names::FORGOTTEN_EARLY_TOTAL, "tombstones and markers dropped before every region had seen them");

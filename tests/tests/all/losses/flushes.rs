@@ -73,6 +73,30 @@ fn flush_ends_only_its_database_among_keys_that_never_left_their_region() {
 }
 
 #[test]
+fn deletes_and_flushes_are_counted_in_every_region() {
+    with_lab(&of_one_node(&REGIONS), |lab| {
+        let (us, (deleted, flushed)) = (&lab.regions[0], kept_and_flushed());
+        [&deleted, &flushed, &flushed.in_database(2)].iter().try_for_each(|keys| keys.write(us))?;
+        lab.until_caught_up()?;
+        let until_counted = |sets: usize| {
+            lab.regions.iter().try_for_each(|region| {
+                until(&format!("{} has counted {sets} sets of keys", region.name), || {
+                    let counted = region.metric("meridian_deleted_total")?;
+                    ensure!(counted == (sets * KEYS) as f64, "it has counted {counted} keys");
+                    Ok(Some(()))
+                })
+            })
+        };
+        deleted.delete(us)?;
+        until_counted(1)?;
+        us.flush(1)?;
+        until_counted(2)?;
+        us.run::<()>(&["FLUSHALL"])?;
+        until_counted(3)
+    });
+}
+
+#[test]
 fn flush_ends_the_fills_of_its_database_in_other_regions() {
     with_lab(&of_one_node(&REGIONS), |lab| {
         let [us, eu] = &lab.regions[..] else { panic!("two regions") };
