@@ -220,7 +220,7 @@ pub struct History {
     pub forgotten: BTreeSet<u32>,
     /// Regions that the others did not know for a while. The others forgot stamps without waiting for them.
     pub outsiders: Vec<RegionIndex>,
-    /// How many new values the nodes of each region have refused.
+    /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
     pub refused_news: BTreeMap<RegionIndex, u64>,
     /// Losses that faults may have caused.
     pub losses: Vec<Loss>,

@@ -18,7 +18,7 @@ pub fn judge_tracking(history: &History, _: &Order<'_>) -> Finding {
     finding
 }
 
-/// Reports values that were refused although they were news. Only forgetting before all regions have seen a stamp can
+/// Reports new values that were refused, and values that were dropped in doubt. Only forgetting before all regions have seen a stamp can
 /// lead to that, and a region that was not linked has not seen it.
 pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
     if !history.forgotten.is_empty() || !history.outsiders.is_empty() {
@@ -26,7 +26,7 @@ pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
     }
     let violation = |(region, count): (&_, &u64)| Violation {
         about: history.name(*region).to_owned(),
-        what: format!("{count} new values were refused, although no node forgot early"),
+        what: format!("{count} values were refused or dropped at a floor, although no node forgot early"),
         operations: Vec::new(),
     };
     let violations = history.refused_news.iter().filter(|(_, count)| **count > 0).map(violation).collect();

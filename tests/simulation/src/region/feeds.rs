@@ -172,6 +172,9 @@ impl Region {
             target.among(followers, movers).into_iter().for_each(|known| known.lost(target.node, target.since()));
             return self.soon(index, 60, What::Dial(self.connections));
         }
+        // A slow copy stays incomplete for long enough that the broken rule matters.
+        let is_slow = self.broken == Some(Broken::TakesParts) && matches!(target.purpose, Purpose::Move(_));
+        let room = if is_slow { 1 } else { room };
         let (target, mut parcels) = (target.node, Vec::new());
         let frame = source.feed.as_mut().map(|feed| {
             if self.now >= source.orphans + ORPHANS_EVERY {

@@ -22,7 +22,7 @@ impl Region {
         let counters = store.counters();
         let more = counters.since(&counted);
         self.reasons.evicted += more.evicted;
-        self.reasons.refused_news += more.refused_news;
+        self.reasons.refused_news += more.refused_news + more.dropped_in_doubt;
         if more.forgotten_early > 0 {
             // Forgetting early raises a floor above the frontier.
             let is_early =

@@ -4,7 +4,7 @@
 //! keys that are never deleted and never expire: for each origin the node must have the last write up to the claimed
 //! stamp, or one with a greater stamp.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use clock::{Origin, Time};
 use node_core::{cluster::Assignment, slot::SlotSet};
@@ -16,16 +16,16 @@ use scenario::{
 use super::World;
 use crate::region::{Process, Region, Written};
 
-/// The times of all writes to such keys, by key and origin, in the order of stamps, with the first write.
+/// The stamps and true times of all writes to such keys, by key and origin, in the order of stamps, with the first write.
 #[derive(Debug, Default)]
-pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Written, Vec<Time>)>);
+pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Written, Vec<(Time, Duration)>)>);
 
 impl Claims {
     pub(super) fn note(&mut self, written: &Written, load: &Load) {
         let is_lasting = matches!(written.key.kind, Kind::Shared) && written.key.number >= load.mortal();
         if is_lasting {
             let claims = self.0.entry((written.key, written.stamp.origin));
-            claims.or_insert_with(|| (written.clone(), Vec::new())).1.push(written.stamp.time);
+            claims.or_insert_with(|| (written.clone(), Vec::new())).1.push((written.stamp.time, written.at));
         }
     }
 }
@@ -52,7 +52,13 @@ impl World {
                 continue;
             }
             let seen = store.lock(store.stripe_of(at.slot)).seen().at(at.slot, *origin);
-            let claimed = times.partition_point(|time| *time <= seen).checked_sub(1).map(|last| times[last]);
+            let claimed = times.partition_point(|(time, _)| *time <= seen).checked_sub(1).map(|last| times[last]);
+            // The base covers all that exists anywhere, and a write that was lost with its primary does not.
+            let is_gone = |(time, written): &(Time, Duration)| {
+                self.regions[usize::from(origin.region().number()) - 1].may_have_lost(*written)
+                    && *time <= store.lock(store.stripe_of(at.slot)).seen().of(at.slot).base()
+            };
+            let claimed = claimed.filter(|claimed| !is_gone(claimed)).map(|(time, _)| time);
             let held = self.held(process, first);
             if let Some(time) = claimed.filter(|time| (held.time, held.origin) < (*time, *origin)) {
                 let (id, node) = (region.make.id, process.node.id);
