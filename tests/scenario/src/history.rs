@@ -218,7 +218,7 @@ pub struct History {
     pub evicted: Vec<RegionIndex>,
     /// The numbers of the keys in whose slots a node may have forgotten a stamp early, by its counter.
     pub forgotten: BTreeSet<u32>,
-    /// Regions that the others did not know for a while. The others forgot stamps without waiting for them.
+    /// Regions that were removed for a while. The others forgot stamps without waiting for them.
     pub outsiders: Vec<RegionIndex>,
     /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
     pub refused_news: BTreeMap<RegionIndex, u64>,

@@ -44,7 +44,7 @@ pub enum Broken {
     AwaitsNothing,
     /// `REGION WAIT` does not wait.
     WaitsForNoRegion,
-    /// A transaction is executed command by command.
+    /// A region applies the changes of others item by item.
     SplitsTransactions,
     /// `FLUSHDB` ends all databases.
     FlushesAllDatabases,

@@ -99,10 +99,11 @@ async fn note_misses(run: &Run<'_>, snapshot: &Snapshot) {
     }
 }
 
-/// Records how many new values the nodes of each region have refused.
+/// Records how many new values the nodes of each region have refused, or dropped in doubt.
 pub(super) async fn note_refusals(run: &Run<'_>) {
     for place in run.places() {
-        let refused = count(run, place.0.into(), "meridian_refused_news_total").await;
+        let refused = count(run, place.0.into(), "meridian_refused_news_total").await
+            + count(run, place.0.into(), "meridian_dropped_in_doubt_total").await;
         run.history.borrow_mut().refused_news.insert(place, refused);
     }
 }

@@ -45,7 +45,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         let (history, key) = (self.history, self.write.key);
         history.evicted.contains(&region)
             || history.forgotten.contains(&key.number)
-            || key.is_filled() && history.outsiders.contains(&region)
+            || !key.is_everywhere() && history.outsiders.contains(&region)
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }
 

@@ -87,9 +87,7 @@ impl Process {
         let (mut keyspace, mut reply) = (Keyspace::new(&self.store, now), Reply::new(&mut out, Protocol::Resp2));
         if parsed.commands.len() > 1 {
             reply.array(parsed.commands.len());
-            if self.broken != Some(Broken::SplitsTransactions) {
-                keyspace.hold(parsed.keys());
-            }
+            keyspace.hold(parsed.keys());
         }
         for (command, args) in &parsed.commands {
             let (args, database) = (args.as_args(), names::database(parsed.request.key));

@@ -164,7 +164,8 @@ impl Region {
     pub(crate) fn pump(&mut self, index: usize, connection: u64) {
         self.connections += 1;
         let room = if self.random.random_ratio(1, 3) { self.random.random_range(1..BATCH_BYTES) } else { usize::MAX };
-        let Process { sources, followers, movers, store, clock, drops, .. } = &mut self.processes[index];
+        let Process { sources, followers, movers, store, clock, drops, offered, member, .. } =
+            &mut self.processes[index];
         let Some(source) = sources.iter_mut().find(|source| source.connection == connection) else { return };
         let target = &source.outflow.target;
         if self.now > source.heard + SILENCE || source.outflow.is_ended_by(*drops) {
@@ -172,11 +173,12 @@ impl Region {
             target.among(followers, movers).into_iter().for_each(|known| known.lost(target.node, target.since()));
             return self.soon(index, 60, What::Dial(self.connections));
         }
-        // A slow copy stays incomplete for long enough that the broken rule matters.
-        let is_slow = self.broken == Some(Broken::TakesParts) && matches!(target.purpose, Purpose::Move(_));
-        let room = if is_slow { 1 } else { room };
+        // With this broken rule a second copy of offered slots stays incomplete until they are offered again.
+        let is_offered = offered.is_some_and(|offered| member.transfers().has_given(offered));
+        let stalls =
+            self.broken == Some(Broken::TakesParts) && is_offered && matches!(target.purpose, Purpose::Move(_));
         let (target, mut parcels) = (target.node, Vec::new());
-        let frame = source.feed.as_mut().map(|feed| {
+        let frame = source.feed.as_mut().filter(|_| !stalls).map(|feed| {
             if self.now >= source.orphans + ORPHANS_EVERY {
                 source.orphans = self.now;
                 feed.queue_orphans(store);

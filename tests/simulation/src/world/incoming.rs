@@ -363,6 +363,9 @@ impl Sink for Owner<'_> {
 impl Owner<'_> {
     /// Applies one change, sometimes twice.
     fn take(&mut self, receiver: &Receiver, id: LinkId, change: &[FeedItem<'_>], now: Now) -> Result<(), StreamEnd> {
+        if self.part.broken == Some(Broken::SplitsTransactions) && change.len() > 1 {
+            return change.chunks(1).try_for_each(|item| self.take(receiver, id, item, now));
+        }
         let (store, part) = (&self.process.store, &mut *self.part);
         let is_repeated = matches!(change, [FeedItem::Record { .. }, ..]) && part.taken.is_multiple_of(REPLAYED);
         for _ in 0..=usize::from(is_repeated) {

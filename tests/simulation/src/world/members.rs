@@ -55,15 +55,6 @@ impl Plan {
 }
 
 impl World {
-    /// Counts the writes of a region that joins later as possibly lost. The others forget deletes without it, and then
-    /// refuse whatever is older in those slots.
-    pub(super) fn keep_joiner_outside(&mut self) {
-        if let Some(joiner) = self.regions.last_mut().filter(|_| self.plan == Plan::Joins) {
-            joiner.is_removed = true;
-            joiner.injuries.push(PossibleLoss { from: Duration::ZERO, until: None, whole: false });
-        }
-    }
-
     /// Schedules the first step.
     pub(super) fn begin_plan(&mut self) {
         if !self.plan.steps().is_empty() {

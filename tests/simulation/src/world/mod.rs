@@ -344,7 +344,6 @@ impl World {
         };
         world.lay_lines();
         world.place_gateways();
-        world.keep_joiner_outside();
         world
     }
 

@@ -190,7 +190,7 @@ impl World {
             outsiders: regions()
                 .last()
                 .map(|(place, _)| place)
-                .filter(|_| self.plan != Plan::Stays)
+                .filter(|_| matches!(self.plan, Plan::Leaves | Plan::Returns))
                 .into_iter()
                 .collect(),
             refused_news: regions().map(|(place, region)| (place, region.reasons.refused_news)).collect(),
