@@ -30,8 +30,8 @@ pub enum Effect {
     /// New stamps must be above everything that these slots hold or have held. This follows an offer, and concerns
     /// its slots. A shell that must not wait for stripes here does it just before it passes on the offer.
     StampAbove(SlotSet),
-    /// Whether another node is about to take slots over. Batches of other regions wait meanwhile: that node would lack
-    /// them, although this one had reported them as seen.
+    /// Whether another node is about to take slots over, or is the shard's primary. Batches of other regions wait
+    /// meanwhile: that node would lack them, although this one had reported them as seen.
     Leave(bool),
     /// Replication carries out this assignment from here on.
     Assign(Box<Assignment>),

@@ -161,7 +161,7 @@ impl Member {
         }
     }
 
-    fn own_primary(&self) -> Option<(NodeId, Run)> {
+    pub(super) fn own_primary(&self) -> Option<(NodeId, Run)> {
         self.map.shard_of(self.me).map(|(_, shard)| (shard.primary, shard.run))
     }
 

@@ -297,8 +297,11 @@ impl Member {
         if std::mem::take(&mut self.is_rerouted) {
             let routing = Routing::holding(&self.map, self.me, &self.holds.all(), Some(&self.transfers));
             self.routing = Arc::new(routing);
-            if std::mem::replace(&mut self.is_leaving, self.holds.is_leaving()) != self.is_leaving {
-                self.effects.push_back(Effect::Leave(self.is_leaving));
+            // A former primary has its links until it follows its successor.
+            let has_left = self.own_primary().is_some_and(|(primary, _)| primary != self.me);
+            let is_leaving = has_left || self.holds.is_leaving();
+            if std::mem::replace(&mut self.is_leaving, is_leaving) != is_leaving {
+                self.effects.push_back(Effect::Leave(is_leaving));
             }
         }
     }
