@@ -253,6 +253,9 @@ impl Stripe {
             self.fills.tokens.void(at);
             if let Some(handle) = self.held_fill(at, key) {
                 self.drop_fill(at, handle);
+                // Replicas do not get a record that has lost, and the fill may be an old row.
+                self.append(Item::reset(at.slot, self.floor(at.slot)));
+                self.publish();
             }
         }
     }
