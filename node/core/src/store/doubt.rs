@@ -91,7 +91,7 @@ impl Stripe {
     /// Returns all that a slot is known to have seen, of each origin and of each region.
     pub(super) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
         let (listed, own) = (self.seen.of(slot), self.hlc.origin());
-        let mut seen = matrix.with_births(&listed);
+        let mut seen = listed.clone();
         // This covers the last records of lives that were cut short, for which no watermark ever comes.
         seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
         // An origin sends the records of its predecessors before its own watermark.
