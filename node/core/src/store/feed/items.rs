@@ -136,25 +136,30 @@ impl Context<'_> {
         emit(&FeedItem::SlotSeen { slot, seen: stripe.seen_in_full(slot, self.matrix) })
     }
 
-    /// Emits the fill or the bid that an item of the log names. Returns `None` if the fill was dropped before it was
-    /// sent, and the consumer may hold the one before it.
+    /// Returns whether the fill that an item of the log names was dropped before it was sent, and the consumer may hold
+    /// the one before it.
+    pub(super) fn has_lost_fill(&self, stripe: &Stripe, at: Address, stamp: Stamp) -> bool {
+        self.copies_fills()
+            && stamp.time <= stripe.table(at.slot).fills_dropped
+            && stripe.fills.tokens.announced(at, stamp, self.now.wall).is_none()
+            && !stripe.entries_at(at).any(|entry| entry.is_fill() && entry.stamp() == stamp)
+    }
+
+    /// Emits the fill or the bid that an item of the log names.
     pub(super) fn emit_filled(
         &self,
         stripe: &Stripe,
         at: Address,
         stamp: Stamp,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
-    ) -> Option<usize> {
+    ) -> usize {
         let slot = at.slot;
         if let Some(key) = stripe.fills.tokens.announced(at, stamp, self.now.wall) {
-            return Some(if self.ships(stripe, key, stamp) { emit(&FeedItem::Bid { slot, key, stamp }) } else { 0 });
+            return if self.ships(stripe, key, stamp) { emit(&FeedItem::Bid { slot, key, stamp }) } else { 0 };
         }
-        let mut fills = stripe.entries_at(at).filter(|entry| entry.is_fill() && entry.stamp() == stamp).peekable();
-        if fills.peek().is_none() && self.copies_fills() && stamp.time <= stripe.table(slot).fills_dropped {
-            return None;
-        }
+        let fills = stripe.entries_at(at).filter(|entry| entry.is_fill() && entry.stamp() == stamp);
         let taken = fills.filter(|entry| self.takes_fill(stripe, *entry));
-        Some(taken.map(|entry| emit(&FeedItem::Fill { slot, fill: entry.plain(&mut Vec::new()).fill() })).sum())
+        taken.map(|entry| emit(&FeedItem::Fill { slot, fill: entry.plain(&mut Vec::new()).fill() })).sum()
     }
 
     fn takes_fill(&self, stripe: &Stripe, entry: Entry<'_>) -> bool {

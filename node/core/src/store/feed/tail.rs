@@ -131,7 +131,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             return Ok(change.end);
         }
         let end = self.run_end(slot, change.clone())?;
-        self.send_items(slot, change.start..end)
+        Ok(self.send_items(slot, change.start..end))
     }
 
     /// Sends the record that an item names, unless it has changed since. Most writes take this path.
@@ -153,19 +153,32 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             stripe.log.items_of(slot, positions).map(|(_, item)| item).filter(|item| self.is_news(slot, *item))
         };
         let is_current = news(change.clone()).all(|item| stripe.is_current(item));
-        if is_current || stripe.settings.is_sabotaged(Sabotage::SkipOverwritten) {
-            return Ok(change.end);
-        }
+        let ends_here = is_current || stripe.settings.is_sabotaged(Sabotage::SkipOverwritten);
+        let end = if ends_here { change.end } else { end };
         let distance = end.distance(change.start);
-        if distance > LOOK_AHEAD_MAX || news(change.start..end).any(|item| stripe.is_forgotten(item)) {
+        // This is decided before anything is sent: a part of a run is no state.
+        if (!ends_here && distance > LOOK_AHEAD_MAX)
+            || stripe.log.items_of(slot, change.start..end).any(|(_, item)| self.needs_scan(slot, item, ends_here))
+        {
             return Err(NeedsScan);
         }
         self.looks += distance as usize / SKIPS_PER_LOOK;
         Ok(end)
     }
 
+    /// Returns whether an item of a run stands for something that only a scan can tell the consumer.
+    fn needs_scan(&self, slot: Slot, item: Item, is_current: bool) -> bool {
+        let (stripe, context) = (self.stripe, self.context);
+        match item.subject() {
+            Subject::Key(..) => (!is_current || self.is_news(slot, item)) && stripe.is_forgotten(item),
+            Subject::Fill(at) => self.is_news(slot, item) && context.has_lost_fill(stripe, at, item.stamp()),
+            Subject::Reset(_) => context.reports_others(),
+            Subject::Regained(_) | Subject::Flush => false,
+        }
+    }
+
     /// Sends the present state of what the items of a slot name. Returns the position after the last one.
-    fn send_items(&mut self, slot: Slot, positions: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
+    fn send_items(&mut self, slot: Slot, positions: Range<LogPosition>) -> LogPosition {
         let (stripe, context, before) = (self.stripe, self.context, self.bytes);
         let (mut end, mut last) = (positions.start, None);
         // Changes of third regions that have overwritten something. The consumer must not get them in part.
@@ -181,7 +194,6 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 continue;
             }
             match item.subject() {
-                Subject::Key(..) if stripe.is_forgotten(item) => return Err(NeedsScan),
                 Subject::Key(..) => {
                     let carries = |stamp: Stamp| context.carries(stamp.origin, Some(slot));
                     for (entry, news) in stripe.resolve(item, carries) {
@@ -192,10 +204,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                         self.send_entry(slot, entry, news);
                     }
                 }
-                Subject::Fill(at) => {
-                    let sent = context.emit_filled(stripe, at, item.stamp(), &mut self.emit);
-                    self.bytes += sent.ok_or(NeedsScan)?;
-                }
+                Subject::Fill(at) => self.bytes += context.emit_filled(stripe, at, item.stamp(), &mut self.emit),
                 Subject::Regained(at) if context.scope == Scope::Everything => {
                     let records = stripe.entries_at(at).filter(|entry| !entry.is_fill());
                     records.for_each(|entry| self.send_entry(slot, entry, News::ALL));
@@ -203,7 +212,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 Subject::Regained(_) | Subject::Flush | Subject::Reset(_) => {}
             }
         }
-        Ok(end)
+        end
     }
 
     #[inline]
