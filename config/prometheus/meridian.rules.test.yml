@@ -215,7 +215,7 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNewsRefused.md"
               summary: "us:7102 refused values that it had never seen"
               description: "100 values in 5m were older than deletes that their slots have forgotten, so they might have been deleted. These keys are missing there."
-              runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region). Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
+              runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region), when a removed region returns, or beside a version before 0.3.0. Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
       - { eval_time: 10m10s, alertname: MeridianNewsRefused }
 
   - name: regions that differ are a warning until they agree

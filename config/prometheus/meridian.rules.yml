@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused values that it had never seen"
           description: "{{ printf \"%.0f\" $value }} values in 5m were older than deletes that their slots have forgotten, so they might have been deleted. These keys are missing there."
-          runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region). Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
+          runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region), when a removed region returns, or beside a version before 0.3.0. Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNewsRefused.md"
 
       # Regions also differ after evictions, and after deletes that were forgotten early. That is expected, so the alert
