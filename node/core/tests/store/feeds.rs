@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use clock::{Incarnation, Now, Origin, Stamp, Time};
 use node_core::{
+    limits::RUN_KEYS_MAX,
     slot::{SLOTS, Slot, SlotRange, SlotSet},
     store::{
         Claim, Eviction, EvictionPolicy, Feed, FeedItem, Intake, Outcome, Polled, Record, Scope, Seen, SeenTable,
@@ -77,25 +78,27 @@ fn large_slot_arrives_complete_while_its_table_changes() {
         numbers.for_each(|number| _ = write(&source, &key(number), &ms.to_string().into_bytes(), None, at_ms(ms)));
         ms
     };
-    set(0..20_000);
+    // More keys stay than fit into one run, so the slot is always sent in pieces.
+    let kept = RUN_KEYS_MAX + 4_000;
+    set(0..kept + 50_000);
     // All regions count as having seen the deletes, so that they leave no tombstones.
     source.settings().set_frontier(at_ms(1_000_000).wall);
     let (mut feed, mut intake) = (Feed::clone_all(&source, Scope::Everything, target.origin()), Intake::default());
     let mut under_way = 0;
     let mut has_all = |ms, bytes| pump(&mut feed, &source, &target, &mut intake, at_ms(ms), bytes);
-    for to in (25_000..=60_000).step_by(5_000) {
-        let ms = set(to - 5_000..to);
+    for to in (55_000..=90_000).step_by(5_000) {
+        let ms = set(kept + to - 5_000..kept + to);
         under_way += (0..10).filter(|_| !has_all(ms, 9_000)).count();
         if to % 10_000 == 0 {
-            (2_000..to).for_each(|number| _ = delete(&source, &key(number), at_ms(ms)));
+            (kept..kept + to).for_each(|number| _ = delete(&source, &key(number), at_ms(ms)));
         }
     }
     let ms = set(0..100);
     while !has_all(ms, usize::MAX) {}
     assert!(under_way > 50, "the transfer was rarely in progress: {under_way}");
-    assert_eq!(source.census().values, 2_000);
-    assert_eq!(target.census().values, 2_000);
-    assert!((0..2_000).all(|number| held(&target, &key(number)) == held(&source, &key(number))));
+    assert_eq!(source.census().values, kept);
+    assert_eq!(target.census().values, kept);
+    assert!((0..kept).all(|number| held(&target, &key(number)) == held(&source, &key(number))));
 }
 
 #[test]

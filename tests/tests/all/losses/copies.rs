@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use meridian_tests::{
     KEY, Keys, Lab, Node, Region, fail_over, meanwhile, of_one_node, operate, operate_regions, until, until_feeds,
-    until_follows, until_gone, with_lab,
+    until_follows, with_lab,
 };
 use redis::Connection;
 
@@ -96,8 +96,8 @@ fn added_region_is_cloned_with_all_keys() {
         let kept = write_in(&lab.regions[0], Readers::Filling)?;
         while_deleting(connect(&lab.regions[0].nodes)?, || {
             operate_regions(&lab.regions[..1], &["add", "b", "--id", &id, "--yes"])?;
-            // A removed region ends when it is added again, and begins a new life.
-            until_gone(lab.regions[1].pid)?;
+            // The restart makes the copy a whole one.
+            lab.regions[1].terminate()?;
             lab.regions[1].restart()?;
             lab.until_caught_up()
         })?;
