@@ -21,8 +21,8 @@
 //! - A silent origin, as long as regions disagree on it and their rows can be compared, which is the case between
 //!   regions of one node. A row that does not list the origin agrees as far as its base goes. The rows of several
 //!   primaries are about different slots and do not show in which of them the regions agree. There a silent origin does
-//!   not hold the frontier back, and the floor covers the risk: a consumer that lacked records of the origin gets such
-//!   a slot whole.
+//!   not hold the frontier back. Its successor does, until each row has seen it beyond its birth: a primary sends the
+//!   records of its predecessors before its own watermark.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -427,6 +427,10 @@ impl Matrix {
             let (Some(least), Some(most)) = (times.iter().min().copied(), times.iter().max().copied()) else {
                 continue;
             };
+            // A row that has not seen a speaker beyond its birth may lack records of the predecessor.
+            if !is_comparable && spoken_for.is_some() && least <= self.birth(origin) {
+                return Time::ZERO;
+            }
             if self.is_live(origin) || is_comparable && least != most {
                 frontier = Some(frontier.map_or(least, |frontier: Time| frontier.min(least)));
             }
@@ -697,5 +701,16 @@ mod tests {
         }
         let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 20), (origin(2, 1), 55), (origin(2, 2), 55)]);
         assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
+    }
+
+    #[test]
+    fn successor_holds_the_frontier_back_until_it_is_seen_beyond_its_birth() {
+        let mut matrix = Matrix::new(origin(1, 1), Time::from_ntp64(40), [region(2)]);
+        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
+        let (own, owned) = (seen(&[(origin(1, 0), 39), (origin(1, 1), 50), (origin(2, 0), 55)]), slots(0..100));
+        for (successor, frontier) in [(40, 0), (45, 45)] {
+            matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 10), (origin(1, 1), successor), (origin(2, 0), 60)]));
+            assert_eq!(matrix.frontier(&own, Some(&owned)), Time::from_ntp64(frontier));
+        }
     }
 }
