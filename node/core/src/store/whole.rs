@@ -94,7 +94,10 @@ impl Stripe {
             has_changed |= self.drop_doubtful_fills(slot, &judge);
         }
         if doubts.records > Time::ZERO {
+            let before = self.forgotten(slot);
             self.inherit(slot, &forgotten, floor.time);
+            // A region that gets the source's records through this node has the same doubt.
+            has_changed |= source != Source::Original && self.forgotten(slot) != before;
             if floor > self.floor(slot) {
                 has_changed = true;
                 self.raise_floor(slot, floor);
@@ -135,8 +138,13 @@ impl Stripe {
         let gone = self.handles_where(slot, is_gone);
         for handle in &gone {
             let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
-            let is_lost = entry.kind() == Kind::Value && !self.is_flushed(slot, entry);
-            self.counters.dropped_in_doubt += u64::from(is_lost && end.source != Source::Original);
+            if end.source != Source::Original && !self.is_flushed(slot, entry) {
+                self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
+                // A third region may lack this record, although it has seen all that the source has forgotten.
+                let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
+                self.note_forgotten(slot, stamp, is_withheld, true);
+            }
+            let entry = Entry::at(&self.heap, *handle);
             let Some(part) = entry.part().filter(|part| part.stamp > end.floor) else {
                 self.remove(slot, hash, *handle);
                 continue;
