@@ -123,8 +123,10 @@ impl Stripe {
                 return false;
             }
             self.graveyard.queue.pop_front();
-            if let Some(handle) = buried {
-                self.forget(item.slot, handle);
+            match buried {
+                Some(handle) if waits => self.forget(item.slot, handle),
+                Some(handle) => self.forget_as(item.slot, handle, false),
+                None => {}
             }
             self.publish();
         }
@@ -136,7 +138,7 @@ impl Stripe {
     pub(super) fn bury(&mut self, at: Address, handle: Handle) {
         let stamp = Entry::at(&self.heap, handle).newest();
         if self.is_forgettable(at.slot, stamp.time) {
-            self.forget(at.slot, handle);
+            self.forget_as(at.slot, handle, false);
             self.publish();
             return;
         }
@@ -156,7 +158,7 @@ impl Stripe {
             return self.drop_fill(at, handle);
         }
         if self.is_forgettable(at.slot, held.newest().time) || self.is_flushed(at.slot, held) {
-            self.forget(at.slot, handle);
+            self.forget_as(at.slot, handle, false);
             self.publish();
             return;
         }
@@ -169,6 +171,12 @@ impl Stripe {
     /// Removes an entry from its slot for good and raises the slot's floor to the latest stamp of the entry and its
     /// parts.
     pub(super) fn forget(&mut self, slot: Slot, handle: Handle) {
+        let time = Entry::at(&self.heap, handle).newest().time;
+        self.forget_as(slot, handle, !self.is_behind_frontier(slot, time));
+    }
+
+    /// As [`forget`](Self::forget), for a caller that has looked at the frontier. A replica's may have gone back since.
+    fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let is_withheld = self.prefixes.rule(held.key()).is_withheld();
@@ -177,7 +185,6 @@ impl Stripe {
             // The stamp of the flush stands in for it.
             return;
         }
-        let early = !self.is_behind_frontier(slot, stamp.time);
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
@@ -190,7 +197,8 @@ impl Stripe {
     pub(super) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
         let frontier = self.settings.frontier();
         let (above, until) = self.graveyard.unsent;
-        let has_arrived = || (time <= above || frontier > until) && time <= self.arrived(slot);
+        let is_sent = || time <= above || frontier > until || self.settings.peers() == 0;
+        let has_arrived = || is_sent() && time <= self.arrived(slot);
         time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
     }
 
