@@ -89,7 +89,7 @@ pub(crate) fn admin_get(admin: SocketAddr, path: &str) -> (u16, String) {
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(node) = self.node.take() {
-            let _ = node.stop();
+            node.stop();
         }
     }
 }

@@ -606,7 +606,7 @@ mod tests {
             assert!(!matrix.announce(origin(2, life), Time::from_ntp64(9), &claim(99, 0..16_384)));
         }
         assert!(matrix.announce(origin(2, 5), Time::from_ntp64(9), &claim(1, 0..16_384)));
-        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(1), "no report yet");
+        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::ZERO, "no report yet");
     }
 
     fn slots(numbers: std::ops::Range<u16>) -> SlotSet {
@@ -651,7 +651,7 @@ mod tests {
         assert_eq!(matrix.frontier(&own, Some(&slots(50..200))), Time::from_ntp64(30));
         assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::ZERO);
         matrix.announce(origin(2, 2), Time::from_ntp64(20), &claim(6, 200..300));
-        assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::from_ntp64(1), "no report yet");
+        assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::ZERO, "no report yet");
     }
 
     #[test]
@@ -673,7 +673,7 @@ mod tests {
         let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 55)]);
         for (epoch, numbers) in [(5, 0..200), (6, 0..300)] {
             matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(epoch, numbers.clone()));
-            assert_eq!(matrix.frontier(&own, Some(&slots(numbers.clone()))), Time::from_ntp64(1));
+            assert_eq!(matrix.frontier(&own, Some(&slots(numbers.clone()))), Time::ZERO);
             matrix.report(origin(2, 1), &row);
             assert_eq!(matrix.frontier(&own, Some(&slots(numbers))), Time::from_ntp64(30));
         }

@@ -115,7 +115,7 @@ impl Door for Sockets<'_> {
     }
 
     async fn is_told(&mut self, name: &str) -> Option<bool> {
-        self.tracking.take()?.is_told(name).await
+        self.tracking.take()?.wait_until_told(name).await
     }
 }
 

@@ -36,7 +36,7 @@ impl Tracking {
     }
 
     /// Returns whether an invalidation of this name has come, or comes soon; `None` if the connection ends.
-    pub(super) async fn is_told(mut self, name: &str) -> Option<bool> {
+    pub(super) async fn wait_until_told(mut self, name: &str) -> Option<bool> {
         let until = Instant::now() + limits::INVALIDATION_MAX;
         let names = |told: &Value| match told {
             Value::Array(names) => names.iter().any(|told| text(told).as_deref() == Some(name)),

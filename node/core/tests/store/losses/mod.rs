@@ -76,13 +76,14 @@ impl<'s> Link<'s> {
 
 /// Lets regions exchange everything, and forget what all have seen.
 fn settle(regions: &[&Store], ms: u64) {
-    for _ in 0..3 {
-        for from in regions {
-            let others = regions.iter().filter(|to| to.origin() != from.origin());
-            others.for_each(|to| Link::new(from, to, ms).flow(ms));
-        }
+    let pairs = regions.iter().flat_map(|from| regions.iter().map(move |to| (*from, *to)));
+    let mut links: Vec<_> =
+        pairs.filter(|(from, to)| from.origin() != to.origin()).map(|(from, to)| Link::new(from, to, ms)).collect();
+    // After a change of the speakers, forgetting waits for a later report.
+    for ms in [ms, ms + 1] {
+        (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
+        regions.iter().for_each(|store| tend(store, ms));
     }
-    regions.iter().for_each(|store| tend(store, ms));
 }
 
 /// Does the periodic work of a node.

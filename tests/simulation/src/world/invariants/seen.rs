@@ -16,9 +16,12 @@ use scenario::{
 use super::World;
 use crate::region::{Process, Region, Written};
 
-/// The stamps and true times of all writes to such keys, by key and origin, in the order of stamps, with the first write.
+/// The stamps and true times of writes, in the order of stamps.
+type Times = Vec<(Time, Duration)>;
+
+/// All writes to such keys, by key and origin: the first write, and the times of all.
 #[derive(Debug, Default)]
-pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Written, Vec<(Time, Duration)>)>);
+pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Written, Times)>);
 
 impl Claims {
     pub(super) fn note(&mut self, written: &Written, load: &Load) {
