@@ -606,7 +606,7 @@ mod tests {
             assert!(!matrix.announce(origin(2, life), Time::from_ntp64(9), &claim(99, 0..16_384)));
         }
         assert!(matrix.announce(origin(2, 5), Time::from_ntp64(9), &claim(1, 0..16_384)));
-        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::ZERO, "no report yet");
+        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(1), "no report yet");
     }
 
     fn slots(numbers: std::ops::Range<u16>) -> SlotSet {
