@@ -25,7 +25,10 @@ pub fn fail_over(lab: &Lab, region: &Region, heir: &Node) -> Result<()> {
     until(&format!("{} takes over", heir.name), || {
         let members = members(region)?;
         let member = members.iter().find(|member| member.addr == heir.addr).context("not in the cluster")?;
-        operate(lab, &region.nodes[0].name, &["failover", &member.id, "--yes"])?;
+        // An attempt that has failed may have had its effect, and on a busy machine a replica may take over by itself.
+        if !member.is_primary {
+            operate(lab, &region.nodes[0].name, &["failover", &member.id, "--yes"])?;
+        }
         Ok(Some(()))
     })
 }
