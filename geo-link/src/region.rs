@@ -184,7 +184,10 @@ impl Region {
     /// Returns whether the store has everything that the other regions had when its life began. Without peers that is
     /// the case at once.
     pub fn is_complete(&self) -> bool {
-        lock(&self.links).is_complete()
+        self.links(|links| {
+            links.follow_owned(&self.store);
+            links.is_complete()
+        })
     }
 
     /// Handles a peer's report of a younger life of this region, or of another process in the same life.

@@ -97,8 +97,8 @@ pub enum Outcome {
     Found(Option<Found>),
     /// The number after an increment.
     Number(i64),
-    /// Whether the key existed, for a delete or a change of its expiry; whether a fill was kept; whether an invalidation
-    /// came.
+    /// Whether the key existed, for a delete or a change of its expiry; whether a fill was kept; whether an
+    /// invalidation came.
     Was(bool),
     /// The command was not executed.
     Refused(String),
@@ -220,12 +220,21 @@ pub struct History {
     pub forgotten: BTreeSet<u32>,
     /// Regions that were removed for a while. The others forgot stamps without waiting for them.
     pub outsiders: Vec<RegionIndex>,
+    /// A region that the others did not know at first, and when they all did. No delete has to cross before that.
+    #[serde(skip)]
+    pub joined: Option<(RegionIndex, Duration)>,
+    /// Regions that lost their memory, and whose slots changed their primary before all regions had sent their values.
+    #[serde(skip)]
+    pub refilled_in_part: Vec<RegionIndex>,
     /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
     pub refused_news: BTreeMap<RegionIndex, u64>,
     /// Losses that faults may have caused.
     pub losses: Vec<Loss>,
     /// The clock offsets, in the order of the regions; regions without an entry have right clocks.
     pub skews: Vec<Skew>,
+    /// For how long a fill is kept only briefly after a write of its key.
+    #[serde(skip)]
+    pub hold: Duration,
     /// How far a region follows clocks that are ahead of its own.
     pub max_drift: Duration,
 }
@@ -332,6 +341,11 @@ impl History {
     /// Returns the name of a region.
     pub fn name(&self, region: RegionIndex) -> &str {
         self.regions.get(usize::from(region.0)).map_or("?", String::as_str)
+    }
+
+    /// Returns whether two regions were strangers at this time: they had never been linked.
+    pub fn are_strangers(&self, regions: [RegionIndex; 2], at: Duration) -> bool {
+        regions[0] != regions[1] && self.joined.is_some_and(|(late, joined)| regions.contains(&late) && at < joined)
     }
 
     /// Returns whether a region may have lost an operation that it executed between these times.

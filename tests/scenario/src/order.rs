@@ -97,8 +97,12 @@ impl<'a> Order<'a> {
         if !(first.key.is_register() || matches!(first.key.kind, Kind::Bystander(_))) || !first.may_be_done() {
             return false;
         }
-        // A flush promises to remove what its region has seen, however late it is called.
-        let is_earlier = || second.action != Action::Flush && self.is_earlier_by_clocks(first, second);
+        // A flush promises to remove what its region has seen, however late it is called. So does a delete in a region
+        // that was never linked with the other one.
+        let ends_only_seen = second.action == Action::Flush
+            || second.action == Action::Delete
+                && self.history.are_strangers([first.region, second.region], second.called);
+        let is_earlier = || !ends_only_seen && self.is_earlier_by_clocks(first, second);
         self.is_before_in_region(first, second) || self.was_seen_before(first, second) || is_earlier()
     }
 

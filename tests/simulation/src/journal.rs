@@ -2,9 +2,11 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeSet,
     time::Duration,
 };
 
+use clock::Origin;
 use scenario::{
     History,
     history::{Key, RegionIndex},
@@ -23,6 +25,8 @@ pub(crate) struct Journal {
     /// The first key of each set of accounts or pieces, and the stored names of the whole set.
     pub(crate) sets: Vec<(Key, Vec<Vec<u8>>)>,
     pub(crate) watch: Option<Watch>,
+    /// The lives whose successors did not have all their writes.
+    pub(crate) cut_short: RefCell<BTreeSet<Origin>>,
 }
 
 impl Journal {
@@ -30,6 +34,14 @@ impl Journal {
     pub(crate) fn new(load: Load, regions: u8, watch: Option<Watch>) -> Self {
         let firsts = (0..regions).map(|home| load.accounts(RegionIndex(home))).chain(load.pieces());
         let sets = firsts.map(|first| (first, first.set().into_iter().map(stored).collect())).collect();
-        Self { load, now: Cell::default(), is_over: Cell::new(false), history: RefCell::default(), sets, watch }
+        Self {
+            load,
+            now: Cell::default(),
+            is_over: Cell::new(false),
+            history: RefCell::default(),
+            sets,
+            watch,
+            cut_short: RefCell::default(),
+        }
     }
 }

@@ -18,8 +18,6 @@ const SEEDS: u64 = 120;
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
 const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
-/// Worlds with a known fault, each with its weather. They run only on request.
-const STILL_FAILING: &str = include_str!("../../seeds/open.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -48,9 +46,7 @@ fn run_all(is_stormy: bool) {
     let seeds = Seeds::choose(ONCE_FAILED, SEEDS);
     let (mut operations, mut faults, mut judged) = (0, 0, BTreeMap::new());
     let (mut bystanders, mut thorough) = ((0, 0), 0);
-    let weather = if is_stormy { "stormy" } else { "calm" };
-    let is_open = |seed: &u64| STILL_FAILING.lines().any(|line| line.starts_with(&format!("{seed} # {weather}:")));
-    for seed in seeds.all().filter(|seed| seeds.count != SEEDS || !is_open(seed)) {
+    for seed in seeds.all() {
         match World::new(WorldOptions::new(seed, is_stormy)).run() {
             Ok(verdict) => {
                 (operations, faults) = (operations + verdict.operations, faults + verdict.faults);

@@ -122,6 +122,13 @@ impl<E> Links<E> {
         self.refill.is_complete()
     }
 
+    /// Makes the store complete if it owns no slot any more. Call it at intervals.
+    pub fn follow_owned(&mut self, store: &Store) {
+        if !self.is_complete() && store.owned().is_some_and(|owned| owned.is_empty()) {
+            self.refill.end();
+        }
+    }
+
     /// Returns whether this stream sends a clone.
     pub fn is_cloning(&self, id: LinkId) -> bool {
         self.refill.cloning() == Some(id.region())
@@ -272,7 +279,10 @@ mod tests {
     use std::{collections::BTreeSet, time::Duration};
 
     use clock::{Incarnation, Now, Origin, RegionId, Time};
-    use node_core::store::{Claim, Store, StoreOptions};
+    use node_core::{
+        slot::SlotSet,
+        store::{Claim, Store, StoreOptions},
+    };
 
     use super::{Links, LinksEvent};
     use crate::{
@@ -363,6 +373,17 @@ mod tests {
         assert_eq!((links.is_complete(), events(&mut links)), (true, vec![LinksEvent::Complete]));
         links.watermark(&store, one);
         assert_eq!(events(&mut links), []);
+    }
+
+    #[test]
+    fn store_that_gives_its_slots_away_during_a_refill_is_complete() {
+        let store = store();
+        let mut links = links(&store);
+        links.follow_owned(&store);
+        assert_eq!(events(&mut links), []);
+        store.set_owned(SlotSet::new(), 1);
+        links.follow_owned(&store);
+        assert_eq!(events(&mut links), [LinksEvent::Complete]);
     }
 
     #[test]

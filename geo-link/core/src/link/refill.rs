@@ -200,6 +200,11 @@ impl Refill {
         self.check_complete();
     }
 
+    /// Ends the refill of a store that has given all its slots away. No stream comes to it any more.
+    pub(crate) const fn end(&mut self) {
+        (self.stage, self.is_complete) = (Stage::Through, true);
+    }
+
     /// Stores the measured round trip to a region.
     pub(crate) fn set_distance(&mut self, region: RegionId, rtt: Duration) {
         self.distances.insert(region, rtt);

@@ -22,7 +22,7 @@
 //! # Foreign slots
 //! When a slot has moved to another owner, the node drops its records of that slot. Otherwise the slot would begin with
 //! old records if it ever came back. For the same reason the node drops leftover records of a slot that begins to
-//! arrive.
+//! arrive, also when the move begins anew: the owner's new primary may not have them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -161,8 +161,12 @@ pub fn foreign(former: &ClusterMap, map: &ClusterMap, me: NodeId) -> SlotSet {
     let mut foreign = former.slots(was);
     if let Some(is) = is {
         foreign.subtract(&map.slots(is));
-        let begin_feed = |(slot, to): &(Slot, ShardId)| *to == is && former.target(*slot) != Some(is);
-        foreign.extend(map.moves().filter(begin_feed).map(|(slot, _)| slot));
+        let feed = |map: &ClusterMap, slot| {
+            map.moving(slot).filter(|moving| moving.to == is && !moving.is_in_doubt()).map(|moving| moving.since)
+        };
+        let begins = |slot: &Slot| feed(map, *slot).is_some_and(|since| feed(former, *slot) != Some(since));
+        let is_new = |slot: &Slot| map.target(*slot) == Some(is) && former.target(*slot) != Some(is);
+        foreign.extend(map.moves().map(|(slot, _)| slot).filter(|slot| is_new(slot) || begins(slot)));
     }
     foreign
 }

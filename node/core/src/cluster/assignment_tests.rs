@@ -131,6 +131,18 @@ fn slots_that_left_or_begin_to_arrive_are_foreign() {
 }
 
 #[test]
+fn slots_are_foreign_again_when_their_move_begins_anew_unless_they_may_be_taken() {
+    let begun = moving(two_shards());
+    assert_eq!(foreign(&begun, &promoted(begun.clone(), false), node(3)), slots(0..100));
+    let (from, to, since) = (ShardId(0), ShardId(1), begun.epoch());
+    let prepared = after(begun, MapCommand::Prepare { slots: slots(0..100), from, to, since });
+    let in_doubt = promoted(prepared.clone(), false);
+    assert!(foreign(&prepared, &in_doubt, node(3)).is_empty());
+    let not_taken = after(in_doubt.clone(), MapCommand::Unprepare { prepared: prepared.epoch() });
+    assert_eq!(foreign(&in_doubt, &not_taken, node(3)), slots(0..100));
+}
+
+#[test]
 fn skipped_map_leaves_no_foreign_slots_behind() {
     let (before, ended) = (two_shards(), moved(moving(two_shards())));
     assert_eq!(foreign(&before, &ended, node(0)), slots(0..100));

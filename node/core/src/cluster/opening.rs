@@ -3,14 +3,10 @@
 //! The receiving node checks against its [`Assignment`] whether it expects the connection ([`Assignment::expects`]),
 //! and refuses all others.
 
-use clock::Origin;
 use serde::{Deserialize, Serialize};
 
 use super::{Assignment, MovingSlots, NodeId};
-use crate::{
-    slot::SlotSet,
-    store::{Feed, Intake, Scope, SeenTable, Store},
-};
+use crate::{slot::SlotSet, store::Intake};
 
 /// The first frame of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,26 +34,19 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// Returns the intake for the records of such a connection.
-    pub fn intake(&self) -> Intake {
+    /// Returns the intake for the records of such a connection, at a node with this assignment.
+    pub fn intake(&self, assignment: &Assignment) -> Intake {
         match self {
             Self::Follow => Intake::default(),
-            Self::Return => Intake::of_returned(),
+            Self::Return => {
+                // The giver sends arriving slots again, and a replica's copy of them is incomplete.
+                let mut slots = SlotSet::all();
+                if let Assignment::Primary { arriving, .. } = assignment {
+                    arriving.values().for_each(|moving| slots.subtract(&moving.slots));
+                }
+                Intake::of_returned(slots)
+            }
             Self::Move(moving) => Intake::of_slots(moving.slots.clone()),
-        }
-    }
-
-    /// Creates the feed for such a connection to `consumer`, which has `seen` this much. `is_clone` says that it never
-    /// had a full copy.
-    ///
-    /// Every feed includes records of ended origins that have arrived here. Those are the records that a replica
-    /// returns.
-    pub fn feed(&self, store: &Store, consumer: Origin, is_clone: bool, seen: SeenTable) -> Feed {
-        match self {
-            Self::Move(moving) => Feed::of_slots(store, moving.slots.clone()),
-            Self::Follow if is_clone => Feed::clone_rest(store, Scope::Everything, consumer, seen),
-            Self::Follow => Feed::resume(store, Scope::Everything, consumer, seen),
-            Self::Return => Feed::resume(store, Scope::Region(store.origin().region()), consumer, seen),
         }
     }
 }

@@ -73,13 +73,15 @@ impl Stripe {
         self.disturb_fill(at, record.key, record.stamp, outcome);
         match outcome {
             Outcome::Applied => {
-                let is_regained = !self.is_news(at.slot, record.stamp) || self.lacks.contains(at.slot, record.key);
+                let is_regained = !self.is_news(at.slot, record.stamp)
+                    || record.stamp.time <= self.lacks.former_base
+                    || self.lacks.contains(at.slot, record.key);
                 self.install(at, found, record, now)?;
                 if let State::Value { bytes, .. } = record.state {
                     self.compress_written(at, record.key, bytes);
-                    if is_regained {
-                        self.note_regained(at, now);
-                    }
+                }
+                if is_regained && record.state != State::Evicted {
+                    self.note_regained(at, now);
                 }
             }
             Outcome::Refused => {
@@ -159,16 +161,21 @@ impl Stripe {
     /// Records that a record was refused at the floor. It counts as seen from here on. A consumer that is told so may
     /// still hold an older version of the key: the record may have been evicted here, or the floor may have risen
     /// before all regions had seen what was forgotten. So the consumer gets the slot whole, and drops that older
-    /// version. If nothing was forgotten early, no consumer can hold one, and nothing is logged.
+    /// version. A record that was seen before only matters if something was dropped early since the last refusal.
     fn note_refused(&mut self, slot: Slot, key: &[u8], stamp: Stamp) {
-        if self.is_news(slot, stamp) && stamp.origin != self.hlc.origin() {
+        let is_news = self.is_news(slot, stamp) && stamp.origin != self.hlc.origin();
+        if is_news {
             self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
         }
-        let table = self.table_mut(slot);
-        if mem::take(&mut table.has_early_drops) {
-            let floor = table.floor;
-            self.append(Item::reset(slot, floor));
+        if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
+            self.log_reset(slot);
         }
+    }
+
+    /// Makes the consumers that follow this node in everything copy a slot whole.
+    pub(super) fn log_reset(&mut self, slot: Slot) {
+        self.append(Item::reset(slot, self.floor(slot)));
+        self.publish();
     }
 
     /// As [`apply_vouched`](Self::apply_vouched), but without the value: there is no memory for it, so it is evicted on
@@ -239,7 +246,8 @@ impl Stripe {
     /// Completes a slot of which a source has sent everything that this stripe lacked. From here on the slot has seen
     /// what the source had seen.
     pub(super) fn finish_slot(&mut self, slot: Slot, seen: &Seen) {
-        self.seen.join(slot, &seen.with(|origin, time| self.is_other(origin).then_some(time)));
+        let seen = self.believe(seen.with(|origin, time| self.is_other(origin).then_some(time)));
+        self.seen.join(slot, &seen);
         self.publish();
     }
 
@@ -247,7 +255,7 @@ impl Stripe {
     pub fn advance_seen(&mut self, slots: &SlotRange, origin: Origin, time: Time) {
         if self.is_other(origin) {
             self.seen.advance(slots, origin, time);
-        } else if origin == self.rest() {
+        } else if origin == self.rest() && !self.is_welcoming() {
             self.seen.advance_base(slots, time);
             self.drop_covered();
         }

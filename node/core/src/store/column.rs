@@ -89,17 +89,19 @@ impl Column {
         is_news
     }
 
-    /// Returns whether no time exceeds that of `other` in any slot where `other` is not zero. Both columns have the
-    /// same number of slots.
-    pub(super) fn is_within(&self, other: &Self) -> bool {
+    /// Returns whether no time exceeds that of `other`. Where `other` is zero, only the slots count whose index is
+    /// accepted by `counts`. Both columns have the same number of slots.
+    pub(super) fn is_within(&self, other: &Self, counts: impl Fn(usize) -> bool) -> bool {
         let slots = match self {
             Self::Runs(runs) => runs.last().map_or(0, |(end, _)| *end),
             Self::Slots(times) => times.len(),
         };
         let mut start = 0;
         self.runs(0, slots).all(|(end, time)| {
-            let start = std::mem::replace(&mut start, end);
-            other.runs(start, end).all(|(_, said)| said == Time::ZERO || time <= said)
+            other.runs(start, end).all(|(end, said)| {
+                let mut slots = std::mem::replace(&mut start, end)..end;
+                time <= said || said == Time::ZERO && !slots.any(&counts)
+            })
         })
     }
 
@@ -144,11 +146,16 @@ impl Column {
 
     /// Lowers all greater times to `limit`.
     pub(super) fn lower(&mut self, limit: Time) {
+        self.change_all(|time| time.min(limit));
+    }
+
+    /// Changes the times of all slots.
+    pub(super) fn change_all(&mut self, change: impl Fn(Time) -> Time) {
         match self {
-            Self::Slots(times) => times.iter_mut().for_each(|time| *time = (*time).min(limit)),
+            Self::Slots(times) => times.iter_mut().for_each(|time| *time = change(*time)),
             Self::Runs(runs) => {
                 let end = runs.last().map_or(0, |(end, _)| *end);
-                self.change(0, end, |time| time.min(limit));
+                self.change(0, end, change);
             }
         }
     }

@@ -17,7 +17,8 @@
 //! # Strangers
 //! Two regions may have data before they are linked for the first time. What one has forgotten until then says nothing
 //! about the writes of the other, which it could not have had. So a slot notes the regions that it knew of when it
-//! forgot something, and its floor counts only for their records.
+//! forgot something, and its floor counts only for their records. Once lives were forgotten, a slot no longer knows
+//! which regions it has met, and its floor counts for all.
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
@@ -56,6 +57,20 @@ impl Forgotten {
         Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX }
     }
 
+    /// Raises entries of regions above what a node that was removed has `seen` of them, where it may lack their record
+    /// nevertheless: the first stamps of an origin may lie under the last watermark of its predecessor. `here` is what
+    /// this node has seen of the slot.
+    pub(super) fn widen_for(&mut self, seen: &Seen, here: &Seen, matrix: &Matrix) {
+        self.latest = self.latest.with(|of, time| {
+            let is_of = |(origin, _): &(Origin, Time)| all_of(origin.region()) == of;
+            let reached = seen.iter().filter(is_of).map(|(_, time)| time).max().unwrap_or_default();
+            let is_missed = |(origin, until)| matrix.birth(origin).max(seen.at(origin)) < time && time <= until;
+            let is_close = (time..time.after(matrix.forgetting().after)).contains(&reached);
+            let may_lack = is_close && here.iter().filter(is_of).any(is_missed);
+            Some(if may_lack { Time::from_ntp64(reached.ntp64() + 1) } else { time })
+        });
+    }
+
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
     pub(super) fn doubt(&self, seen: &Seen) -> Time {
         self.doubt_under(|_| Time::MAX, seen)
@@ -79,6 +94,11 @@ impl Stripe {
         let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
         let [withheld, withheld_early] = table.withheld_floors;
         Forgotten { latest, withheld, withheld_early, regions: table.floor_regions }
+    }
+
+    /// Returns whether the floor of a slot counts even for the records of strangers.
+    pub fn floor_counts_for_all(&self, slot: Slot) -> bool {
+        self.table(slot).floor_regions == u64::MAX
     }
 
     /// Returns the floor that counts for a record with this stamp.
@@ -169,10 +189,10 @@ impl Stripe {
         table.floor_regions |= forgotten.regions;
     }
 
-    /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it. So the list
-    /// of origins stays short.
-    pub(super) fn fold_forgotten(&mut self) {
-        let (forgotten, exchanged) = (&mut self.graveyard.forgotten, self.settings.exchanged());
+    /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it: up
+    /// to `exchanged`. So the list of origins stays short.
+    pub(super) fn fold_forgotten(&mut self, exchanged: Time) {
+        let forgotten = &mut self.graveyard.forgotten;
         let is_over = |origin: &Origin| *origin != all_of(origin.region()) && forgotten.maximum(*origin) <= exchanged;
         for origin in forgotten.origins().filter(is_over).collect::<Vec<_>>() {
             if let Some(times) = forgotten.unlist(origin) {

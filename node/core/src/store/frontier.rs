@@ -372,6 +372,11 @@ impl Matrix {
         self.regions.keys().filter(|region| **region != self.own).fold(0, |bits, region| bits | bit(*region))
     }
 
+    /// Returns the regions that were ever removed, with one bit for each id.
+    pub(super) fn former_peers(&self) -> u64 {
+        self.retired.keys().fold(0, |bits, region| bits | bit(*region))
+    }
+
     /// Returns whether a region is a member, or was one of which a life is known.
     pub fn knows(&self, region: RegionId) -> bool {
         self.regions.contains_key(&region) || self.youngest(region).is_some()

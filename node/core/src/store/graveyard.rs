@@ -8,7 +8,8 @@
 //!
 //! The frontier is that of the node, and says nothing about a slot that is still being copied to it, or has just been.
 //! So a slot also waits until it has seen every region itself. Otherwise its floor would rise above records that are
-//! yet to arrive.
+//! yet to arrive. A slot that moves here waits until it is owned, and until the other regions have heard of it from
+//! here.
 //!
 //! The frontier does not cover the last records of a life that was cut short either, which only this node may have. So
 //! when a life ends, or a record arrives behind the frontier, forgetting waits until all regions have heard this node
@@ -20,7 +21,7 @@
 //! The order is nearly that of stamps: for local deletes it is exact, and a marker whose value is older than the
 //! frontier never enters the queue. An item whose key has been written since is skipped.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use clock::{Incarnation, Stamp, Time};
 
@@ -32,7 +33,7 @@ use super::{
     settings::Sabotage,
     stripe::{Address, KeyHash, Stripe},
 };
-use crate::slot::{Slot, SlotRange};
+use crate::slot::{Slot, SlotRange, SlotSet};
 
 /// What an entry takes of its slot's table on average, in bytes.
 const BUCKET_BYTES: usize = 8;
@@ -66,6 +67,8 @@ pub(super) struct Graveyard {
     pub(super) forgotten: SeenTable,
     /// Other regions may lack records above the first time, until the frontier has passed the second.
     unsent: (Time, Time),
+    /// Slots that were taken over. The frontier says nothing about them until it has passed this time.
+    taken: (SlotSet, Time),
 }
 
 impl Graveyard {
@@ -75,6 +78,7 @@ impl Graveyard {
             entry_bytes: 0,
             forgotten: SeenTable::new(slots),
             unsent: (Time::MAX, Time::ZERO),
+            taken: (SlotSet::new(), Time::ZERO),
         }
     }
 
@@ -87,6 +91,7 @@ impl Graveyard {
     pub(super) fn lower(&mut self, limit: Time) {
         self.forgotten.lower(limit);
         self.unsent.1 = self.unsent.1.min(limit);
+        self.taken.1 = self.taken.1.min(limit);
     }
 
     /// Returns the bytes that count against the budget.
@@ -197,13 +202,15 @@ impl Stripe {
     pub(super) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
         let frontier = self.settings.frontier();
         let (above, until) = self.graveyard.unsent;
-        let is_sent = || time <= above || frontier > until || self.settings.peers() == 0;
+        let (taken, taken_until) = &self.graveyard.taken;
+        let is_covered = || self.owns(slot) && (frontier > *taken_until || !taken.contains(slot));
+        let is_sent = || self.settings.peers() == 0 || (time <= above || frontier > until) && is_covered();
         let has_arrived = || is_sent() && time <= self.arrived(slot);
         time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
     }
 
-    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before their
-    /// next watermark.
+    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before
+    /// their next watermark.
     pub(super) fn note_unsent(&mut self, above: Time) {
         let (before, until) = self.graveyard.unsent;
         let frontier = self.settings.frontier();
@@ -214,9 +221,36 @@ impl Stripe {
     /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
     pub(super) fn arrived(&self, slot: Slot) -> Time {
         let own = self.hlc.origin();
-        let is_owned = self.owned.as_ref().is_none_or(|owned| owned.contains(slot));
-        let is_copy = !is_owned || own.incarnation() == Incarnation::UNBORN;
+        let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
         self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
+    }
+
+    /// Returns the slots that the frontier is about.
+    pub(super) fn covered_slots(&self) -> SlotSet {
+        let mut slots = self.owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
+        if self.settings.frontier() <= self.graveyard.taken.1 && self.settings.has_peers() {
+            slots.subtract(&self.graveyard.taken.0);
+        }
+        slots
+    }
+
+    fn owns(&self, slot: Slot) -> bool {
+        self.owned.as_ref().is_none_or(|owned| owned.contains(slot))
+    }
+
+    /// Sets the slots that the frontier is about. Reports of other regions cover new ones by the time `until`.
+    pub(super) fn set_owned(&mut self, owned: Option<Arc<SlotSet>>, until: Time) {
+        if let Some((former, owned)) = self.owned.as_ref().zip(owned.as_ref()) {
+            let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
+            taken.subtract(former);
+            if !taken.is_empty() {
+                if self.settings.frontier() <= self.graveyard.taken.1 {
+                    taken.add(&self.graveyard.taken.0);
+                }
+                self.graveyard.taken = (taken, until);
+            }
+        }
+        self.owned = owned;
     }
 
     pub(super) fn raise_floor(&mut self, slot: Slot, stamp: Stamp) {

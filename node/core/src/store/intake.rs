@@ -12,9 +12,10 @@ use smallvec::SmallVec;
 
 use super::{
     Store,
+    entry::Entry,
     feed::FeedItem,
     heap::HeapFull,
-    record::{Outcome, Part, Record, State},
+    record::{Kind, Outcome, Part, Record, State},
     restamp::Restamping,
     seen::Seen,
     settings::Sabotage,
@@ -91,10 +92,10 @@ impl Intake {
         Self { is_repair: true, ..Self::of_region(None) }
     }
 
-    /// Creates an intake for what a replica returns to its primary. The origin of a replica stands for all unlisted
-    /// origins, so its watermark is ignored.
-    pub fn of_returned() -> Self {
-        Self { source: Source::Replica, ..Self::default() }
+    /// Creates an intake for what a replica returns to its primary, of these slots. The origin of a replica stands for
+    /// all unlisted origins, so its watermark is ignored.
+    pub fn of_returned(slots: SlotSet) -> Self {
+        Self { source: Source::Replica, ..Self::of_slots(slots) }
     }
 
     /// Creates an intake for a primary that began its life by this restamping. Replaced records give way to whatever
@@ -212,9 +213,12 @@ impl Intake {
                 let whole = self.whole.remove(slot).unwrap_or_default();
                 if let Some(floor) = *floor {
                     let end = WholeEnd { source: self.source, rules_agree: !self.prefixes_differ(store), floor, seen };
-                    stripe.finish_whole(*slot, whole, end, &store.matrix());
+                    stripe.finish_whole(*slot, &whole, end, &store.matrix());
                 }
                 stripe.finish_slot(*slot, seen);
+                if self.is_move() {
+                    stripe.finish_moved_fills(*slot);
+                }
             }
             _ => {
                 self.give_way(stripe, item);
@@ -254,6 +258,9 @@ impl Intake {
                 if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
                     stripe.note_withheld(slot, &record, now.wall);
                 }
+                if self.reveals_gap(stripe, at, &record, outcome) {
+                    stripe.resend(at, now.wall);
+                }
                 self.last_life = Some(record.stamp);
                 outcome
             }
@@ -263,11 +270,14 @@ impl Intake {
             FeedItem::Part { slot, part } => {
                 self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
             }
-            FeedItem::Fill { slot, fill } if !is_foreign => {
-                return stripe.copy_fill(stripe.address(slot, fill.key), &fill, has_room, now.wall);
-            }
-            FeedItem::Fill { slot, fill } if has_room => {
-                return stripe.accept_fill(stripe.address(slot, fill.key), &fill, now.wall);
+            FeedItem::Fill { slot, fill } => {
+                self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
+                let at = stripe.address(slot, fill.key);
+                return match (is_foreign, has_room) {
+                    (false, _) => stripe.copy_fill(at, &fill, has_room, now.wall),
+                    (true, true) => stripe.accept_fill(at, &fill, now.wall),
+                    (true, false) => Ok(()),
+                };
             }
             _ => return Ok(()),
         };
@@ -296,6 +306,35 @@ impl Intake {
         Ok(outcome)
     }
 
+    /// Returns whether the source gives its slots to this node.
+    fn is_move(&self) -> bool {
+        self.source == Source::Original && self.slots.is_some()
+    }
+
+    /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
+    /// seen.
+    #[inline]
+    fn reveals_gap(&self, stripe: &Stripe, at: Address, record: &Record<'_>, outcome: Outcome) -> bool {
+        let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
+        match (self.source, outcome) {
+            // The regions may have forgotten its life.
+            (Source::Replica, Outcome::Applied) => true,
+            // The same record, returned to the giver of a slot that was copied before.
+            (Source::Original, Outcome::Applied) if self.is_move() => {
+                let origin = record.stamp.origin;
+                let is_own = origin.region() == stripe.hlc.origin().region();
+                is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
+            }
+            // A stranger's value has lost against a delete that some regions have forgotten by now.
+            (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) && is_old(record.stamp) => {
+                let held = stripe.find(at, record.key).map(|handle| Entry::at(&stripe.heap, handle));
+                stripe.is_news(at.slot, record.stamp)
+                    && held.is_some_and(|held| held.kind() == Kind::Tombstone && is_old(held.stamp()))
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
     fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
         if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
@@ -307,7 +346,11 @@ impl Intake {
                 let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
                 // Any other value was evicted here, and would only take the place of another.
                 let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
-                let is_wanted = is_news || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
+                // The life was forgotten here before a replica there returned its last records.
+                let base = stripe.seen().of(slot).base();
+                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(|to| to > base);
+                let is_wanted =
+                    is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
                 *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
             })
     }

@@ -1,14 +1,15 @@
 //! Values that a node lacks, and gets again from other regions.
 //!
-//! A new expiry travels without its value. A region may have dropped that value meanwhile: it was evicted, or it expired
-//! during a cut while another region kept extending it. The region then notes the key, and asks for it over its links:
-//! first the region that has changed the expiry, then the others. The answer is the record and its part, after what the
-//! sender has seen of the slot. So it is accepted under the floor, unless it is in [doubt](super::doubt).
+//! A new expiry travels without its value. A region may have dropped that value meanwhile: it was evicted, or it
+//! expired during a cut while another region kept extending it. The region then notes the key, and asks for it over its
+//! links: first the region that has changed the expiry, then the others. The answer is the record and its part, after
+//! what the sender has seen of the slot. So it is accepted under the floor, unless it is in [doubt](super::doubt).
 //!
 //! A region also asks for a value that a rule lists it for, if it has heard of the write through a region that the rule
 //! leaves out.
 //!
-//! Replicas and the targets of slot moves note keys as well, and ask for them when they own the slot. Until then they get what their primary regains.
+//! Replicas and the targets of slot moves note keys as well, and ask for them when they own the slot. Until then they
+//! get what their primary regains.
 //!
 //! # Lives under two names
 //! A peer of protocol 3 gets a new expiry as a whole value with the stamp of that expiry, and takes that stamp for the
@@ -46,6 +47,10 @@ type Key = (Slot, Box<[u8]>);
 pub(super) struct Lacks {
     keys: BTreeMap<Key, Lack>,
     bytes: usize,
+    /// When a slot last turned out to have a record that other regions may lack, although they count it as seen.
+    pub(super) resent: BTreeMap<Slot, Time>,
+    /// The highest base before one was lowered. Replicas may still count records up to it as seen.
+    pub(super) former_base: Time,
 }
 
 #[derive(Debug)]
@@ -71,6 +76,10 @@ impl Lacks {
 
     pub(super) fn contains(&self, slot: Slot, key: &[u8]) -> bool {
         !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
+    }
+
+    pub(super) fn resent_at(&self, slot: Slot) -> Time {
+        self.resent.get(&slot).copied().unwrap_or_default()
     }
 
     fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&[u8], &Lack)> {
@@ -232,14 +241,26 @@ impl Stripe {
         self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, began, now))
     }
 
-    /// Passes a value on to the nodes that copy this one, although they count it as seen.
+    /// Passes a record on to the nodes that copy this one, although they count it as seen.
     pub(super) fn note_regained(&mut self, at: Address, now: Time) {
         if self.hlc.origin().incarnation() != Incarnation::UNBORN {
-            let stamp = self.hlc.issue(now, Time::ZERO);
-            self.log_change(at.slot, Item::regained(at, stamp));
+            let stamp = self.log_again(at, now);
             // A replica that misses the item gets the slot whole.
             self.note_fills_dropped(at.slot, stamp.time);
         }
+    }
+
+    /// Sends the slot of a record whole to the other regions, which may lack it although they count it as seen.
+    pub(super) fn resend(&mut self, at: Address, now: Time) {
+        let stamp = self.log_again(at, now);
+        self.lacks.resent.insert(at.slot, stamp.time);
+    }
+
+    /// Names a key in the log under a new stamp, which no consumer has seen.
+    fn log_again(&mut self, at: Address, now: Time) -> Stamp {
+        let stamp = self.hlc.issue(now, Time::ZERO);
+        self.log_change(at.slot, Item::regained(at, stamp));
+        stamp
     }
 
     /// Gives a value the name that a part has for its life, if that is the stamp of its expiry. Returns the entry.

@@ -46,6 +46,9 @@
 //! completes. Then the oldest lives beyond [`Forgetting::lives_bound`] are removed from the list without a rise of the
 //! base.
 //!
+//! Nodes learn of an added region one after the other. So for a while a node takes no base from others, and its feeds
+//! ignore that of their consumers.
+//!
 //! # Rejected alternatives
 //! - Treat an unlisted origin as seen up to zero: everything that it ever wrote would be sent again.
 //! - Raise the base as soon as all reports of a life agree: equal reports say nothing about records that arrived ahead
@@ -61,7 +64,6 @@ use std::{
 use clock::{Incarnation, Origin, Time};
 
 use super::{Matrix, Seen, Store, Stripe};
-use crate::slot::SlotRange;
 
 /// How many ended lives stay listed, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,10 +104,7 @@ impl Store {
         let last = (ended.len() > lives_max).then(|| ended.len() - lives_kept.min(lives_max) - 1);
         let base = last.zip(until).map(|(last, until)| until.min(ended[last].0));
         if let Some(base) = base.filter(|base| *base >= ended[0].0) {
-            let owned = self.owned();
-            let all = [SlotRange::ALL];
-            let slots = owned.as_ref().map_or(&all[..], |owned| owned.ranges());
-            (0..self.stripes()).for_each(|index| self.lock(index).raise_base(slots, base));
+            (0..self.stripes()).for_each(|index| self.lock(index).raise_base(base));
             ended = self.ended_lives(&matrix);
         }
         for (_, origin) in &ended[..ended.len().saturating_sub(lives_bound)] {
@@ -142,10 +141,31 @@ impl Store {
         Origin::new(self.origin().region(), Incarnation::UNBORN)
     }
 
+    /// Withdraws what the base has claimed, since regions were added, and takes no base from other nodes until the
+    /// frontier has passed `until`. Floors count against those that are `returning`, even if this process never met
+    /// them.
+    pub(super) fn welcome(&self, returning: u64, until: Time) {
+        for index in 0..self.stripes() {
+            let mut stripe = self.lock(index);
+            stripe.welcomes_until = Some(until);
+            if stripe.seen.base_maximum() > Time::ZERO {
+                stripe.lacks.former_base = stripe.lacks.former_base.max(stripe.seen.base_maximum());
+                stripe.seen.withdraw_base();
+            }
+            stripe.tables.iter_mut().for_each(|table| table.floor_regions |= returning);
+        }
+    }
+
     /// Lowers the base to `limit` at most: another region may have more records of unlisted origins than was known.
     pub(super) fn lower_base(&self, limit: Time) {
         self.settings.lower_exchanged(limit);
-        (0..self.stripes()).for_each(|index| self.lock(index).seen.lower_base(limit));
+        for index in 0..self.stripes() {
+            let mut stripe = self.lock(index);
+            if stripe.seen.base_maximum() > limit {
+                stripe.lacks.former_base = stripe.lacks.former_base.max(stripe.seen.base_maximum());
+                stripe.seen.lower_base(limit);
+            }
+        }
     }
 }
 
@@ -155,16 +175,32 @@ impl Stripe {
         Origin::new(self.hlc.origin().region(), Incarnation::UNBORN)
     }
 
-    /// Records that everything up to `base` has arrived in these slots, from all origins.
-    fn raise_base(&mut self, slots: &[SlotRange], base: Time) {
-        slots.iter().for_each(|slots| self.seen.advance_base(slots, base));
+    /// Returns whether a region was added so recently that the base of another node may not cover its records.
+    pub(super) fn is_welcoming(&self) -> bool {
+        self.welcomes_until.is_some_and(|until| self.settings.frontier() <= until)
+    }
+
+    /// Returns what another node has seen, without what only its base claims while this one
+    /// [welcomes](Self::is_welcoming) a region.
+    pub(super) fn believe(&self, seen: Seen) -> Seen {
+        if self.is_welcoming() {
+            seen.with(|_, time| (time > seen.base()).then_some(time)).without_base()
+        } else {
+            seen
+        }
+    }
+
+    /// Records that everything up to `base` has arrived from all origins, in the slots that the frontier is about.
+    fn raise_base(&mut self, base: Time) {
+        self.covered_slots().ranges().iter().for_each(|slots| self.seen.advance_base(slots, base));
         self.drop_covered();
     }
 
     /// Removes the origins from the lists that the base covers completely.
     pub(super) fn drop_covered(&mut self) {
         let (own, rest) = (self.hlc.origin(), self.rest());
-        for (_, times) in self.seen.drop_covered().into_iter().filter(|(origin, _)| origin.region() == own.region()) {
+        let covered = self.seen.drop_covered(|index| self.tables[index].latest() > Time::ZERO);
+        for (_, times) in covered.into_iter().filter(|(origin, _)| origin.region() == own.region()) {
             // `heard` has no entry for stamps that were issued here.
             for slot in self.slots.clone().iter() {
                 let latest = times.at(self.slots.index(slot)).min(self.table(slot).newest);

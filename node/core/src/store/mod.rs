@@ -48,6 +48,7 @@ mod progress;
 mod readers;
 mod record;
 mod restamp;
+mod returns;
 mod rows;
 mod s3fifo;
 mod seen;
@@ -71,7 +72,7 @@ use std::{
     },
 };
 
-use clock::{Hlc, Incarnation, Now, Origin, Time};
+use clock::{Hlc, Incarnation, Now, Origin, Stamp, Time};
 use foldhash::fast::FixedState;
 
 pub(crate) use self::prefetch::prefetch_in;
@@ -151,6 +152,8 @@ pub struct Store {
     /// How often the owned slots have changed. It rises before their data is dropped, so it can be read under the lock
     /// of a stripe alone.
     owned_changes: AtomicU64,
+    /// The primary before this one, and how far its feed had come.
+    predecessor: Mutex<Option<Stamp>>,
     /// What waits have to know of the slots that have left or come.
     moves: Mutex<moves::Moves>,
     /// How often the owned slots and the speakers had changed when the stripes last learned of that.
@@ -227,6 +230,7 @@ impl Store {
             origin: AtomicU16::new(options.origin.bits()),
             owned: Mutex::default(),
             owned_changes: AtomicU64::new(0),
+            predecessor: Mutex::default(),
             moves: Mutex::default(),
             stripes_told: AtomicU64::new(0),
             covers: Mutex::default(),
@@ -325,6 +329,7 @@ impl Store {
     ///
     /// Call it only while there are no writes.
     pub fn begin_life(&self, origin: Origin, birth: Time, start: Time) {
+        self.note_predecessor();
         self.update_matrix(|matrix| matrix.follow(origin, birth));
         self.set_origin(origin, start.max(birth));
     }
@@ -435,8 +440,13 @@ impl Store {
         let mut matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
         let matrix_now = Arc::make_mut(&mut matrix);
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
+        let added = matrix_now.peers() & !self.settings.peers();
         self.settings.set_peers(matrix_now.peers());
+        let (returning, after) = (added & matrix_now.former_peers(), matrix_now.forgetting().after);
         drop(matrix);
+        if added != 0 {
+            self.welcome(returning, self.settings.frontier().after(after));
+        }
         if let Some(limit) = doubt {
             self.lower_base(limit);
         }
@@ -456,30 +466,21 @@ impl Store {
         last.clone()
     }
 
-    /// Returns what this node has seen, slot by slot, including the watermark of its own origin. The node sends this
-    /// table to the nodes that feed it.
-    pub fn seen_table(&self, now: Now) -> SeenTable {
-        let mut table = SeenTable::new(SlotRange::ALL);
-        for index in 0..self.stripes() {
-            let mut stripe = self.lock(index);
-            table.join_table(stripe.seen());
-            let (slots, watermark) = (stripe.slots().clone(), stripe.watermark(now.wall));
-            table.advance(&slots, self.origin(), watermark);
-        }
-        table
-    }
-
     /// Recomputes the frontier, which never goes back.
     pub fn advance_frontier(&self, now: Now) -> Time {
         let (changes, seen) = (self.owned_changes.load(Relaxed), self.seen_minima(now));
         let (owned, matrix) = (self.owned(), self.matrix());
         let frontier = matrix.frontier(&seen, owned.as_deref());
+        // A replica takes part in no round.
+        let is_replica = self.origin().incarnation() == Incarnation::UNBORN;
+        let behind_frontier = self.settings.frontier().before(matrix.forgetting().after);
+        let exchanged = if is_replica { behind_frontier } else { self.settings.exchanged() };
         if self.stripes_told.swap(changes + matrix.changes(), Relaxed) != changes + matrix.changes() {
             for index in 0..self.stripes() {
                 let mut stripe = self.lock(index);
-                stripe.owned.clone_from(&owned);
+                stripe.set_owned(owned.clone(), now.wall.after(matrix.forgetting().after));
                 stripe.note_unsent(self.settings.frontier());
-                stripe.fold_forgotten();
+                stripe.fold_forgotten(exchanged);
             }
         }
         self.settings.advance_frontier(frontier);

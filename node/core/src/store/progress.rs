@@ -9,10 +9,23 @@
 
 use clock::{Now, Origin, RegionId, Time};
 
-use super::{Seen, Store};
-use crate::slot::SlotSet;
+use super::{Seen, SeenTable, Store};
+use crate::slot::{SlotRange, SlotSet};
 
 impl Store {
+    /// Returns what this node has seen, slot by slot, including the watermark of its own origin. The node sends this
+    /// table to the nodes that feed it.
+    pub fn seen_table(&self, now: Now) -> SeenTable {
+        let mut table = SeenTable::new(SlotRange::ALL);
+        for index in 0..self.stripes() {
+            let mut stripe = self.lock(index);
+            table.join_table(stripe.seen());
+            let (slots, watermark) = (stripe.slots().clone(), stripe.watermark(now.wall));
+            table.advance(&slots, self.origin(), watermark);
+        }
+        table
+    }
+
     /// Returns what this node has seen in every slot that it owns, including the watermark of its own origin. For an
     /// origin that speaks, only the slots that it speaks for count ([`Time::MAX`] if this node owns none of them); for
     /// a silent origin, all slots count.

@@ -262,14 +262,14 @@ impl SeenTable {
         self.base.greatest()
     }
 
-    /// Removes and returns the listed origins whose entries do not exceed the base. Slots without a base do not count:
-    /// the node does not own them.
-    pub(super) fn drop_covered(&mut self) -> Vec<(Origin, Column)> {
+    /// Removes and returns the listed origins whose entries do not exceed the base. A slot without a base counts only
+    /// if `has_data` accepts its index: the others belong to other shards.
+    pub(super) fn drop_covered(&mut self, has_data: impl Fn(usize) -> bool) -> Vec<(Origin, Column)> {
         if self.base.greatest() == Time::ZERO {
             return Vec::new();
         }
         let base = &self.base;
-        let dropped: Vec<_> = self.origins.extract_if(.., |(_, times)| times.is_within(base)).collect();
+        let dropped: Vec<_> = self.origins.extract_if(.., |(_, times)| times.is_within(base, &has_data)).collect();
         self.version += u64::from(!dropped.is_empty());
         dropped
     }
@@ -279,6 +279,17 @@ impl SeenTable {
         let place = self.place(origin).ok()?;
         self.version += 1;
         Some(self.origins.remove(place).1)
+    }
+
+    /// Withdraws the base, and the entries that it may have raised.
+    pub(super) fn withdraw_base(&mut self) {
+        let base = self.base.greatest();
+        for (_, times) in &mut self.origins {
+            times.change_all(|time| if time > base { time } else { Time::ZERO });
+        }
+        self.origins.retain(|(_, times)| times.greatest() > Time::ZERO);
+        self.version += 1;
+        self.lower_base(Time::ZERO);
     }
 
     /// Keeps only these origins in the list, so that all others count as seen up to the base.

@@ -116,6 +116,8 @@ pub struct Stripe {
     pub(super) heard: SeenTable,
     /// The slots that were dropped since the current origin began to stamp here.
     pub(super) dropped: SlotSet,
+    /// The frontier up to which the region that was added last counts as new.
+    pub(super) welcomes_until: Option<Time>,
     /// The slots that the node owned when the frontier was last computed; `None` means all.
     pub(super) owned: Option<Arc<SlotSet>>,
     pub(super) graveyard: Graveyard,
@@ -156,6 +158,7 @@ impl Stripe {
             seen: SeenTable::new(slots.clone()),
             heard: SeenTable::new(slots.clone()),
             dropped: SlotSet::new(),
+            welcomes_until: None,
             owned: None,
             graveyard: Graveyard::new(slots.clone()),
             pool: Pool::new(u64::from(slots.first.number()) + 1),

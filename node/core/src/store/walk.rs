@@ -6,7 +6,7 @@ use clock::{Stamp, Time};
 
 use super::{
     entry::Entry,
-    log::{Item, LogPosition},
+    log::{Item, LogPosition, Subject},
     record::{Kind, Record},
     seen::Seen,
     settings::Sabotage,
@@ -198,10 +198,14 @@ impl Stripe {
     /// Returns the position after the change that the log has at `position`, in the item `first`.
     ///
     /// The items of a change have one stamp. What has arrived from another node in one run is passed on as one change,
-    /// too: its items are consecutive and of one slot. Items with this node's own stamps may lie between them.
+    /// too: its items are consecutive and of one slot. Items with this node's own stamps may lie between them, also
+    /// several that only ask to send something again.
     #[inline]
     pub(super) fn change_end(&self, position: LogPosition, first: Item) -> LogPosition {
-        let has_arrived = |item: Item| item.stamp().origin != self.hlc.origin();
+        let has_arrived = |item: Item| {
+            item.stamp().origin != self.hlc.origin()
+                || matches!(item.subject(), Subject::Regained(_) | Subject::Reset(_))
+        };
         let (mut end, mut last) = (position.next(), first);
         while let Some(item) = self.log.item(end) {
             let is_of_run = || item.slot() == last.slot() && end.distance(position) < RUN_KEYS_MAX as u64;

@@ -4,11 +4,15 @@
 //! drops the older values that are missing among them.
 //!
 //! A replica, or the new owner of a slot, becomes a copy of the source in this way. Any other receiver has values of
-//! its own that the source has evicted, or was never allowed to have. So it drops only what is in [doubt](super::doubt),
-//! and nothing at all if it has seen everything that the source has forgotten. Keys whose values do not reach all
-//! regions are in doubt only if the source has forgotten such a key. Keys that never leave their region are not.
+//! its own that the source has evicted, or was never allowed to have. So it drops only what is in
+//! [doubt](super::doubt), and nothing at all if it has seen everything that the source has forgotten. Keys whose values
+//! do not reach all regions are in doubt only if the source has forgotten such a key. Keys that never leave their
+//! region are not.
 
-use std::collections::HashSet;
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use clock::{Stamp, Time};
 
@@ -25,6 +29,8 @@ pub(super) type Kept = HashSet<Box<[u8]>>;
 #[derive(Debug, Default)]
 pub(super) struct Whole {
     pub(super) kept: Kept,
+    /// The fills that the source has sent. It holds them in spite of all that it has forgotten.
+    pub(super) fills: HashMap<Box<[u8]>, Stamp>,
     /// `None` if the source is too old to say.
     pub(super) forgotten: Option<Forgotten>,
 }
@@ -64,9 +70,9 @@ struct Judge {
 
 impl Stripe {
     /// Drops what the source of a whole slot has forgotten, as far as this node may lack it.
-    pub(super) fn finish_whole(&mut self, slot: Slot, whole: Whole, end: WholeEnd<'_>, matrix: &Matrix) {
+    pub(super) fn finish_whole(&mut self, slot: Slot, whole: &Whole, end: WholeEnd<'_>, matrix: &Matrix) {
         let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
-        let mut forgotten = whole.forgotten.unwrap_or_else(|| Forgotten::guess(floor, seen));
+        let mut forgotten = whole.forgotten.clone().unwrap_or_else(|| Forgotten::guess(floor, seen));
         if !end.rules_agree {
             (forgotten.withheld, forgotten.withheld_early) = (floor.time, floor.time);
         }
@@ -91,7 +97,11 @@ impl Stripe {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
             }
         } else if doubts.fills > Time::ZERO {
-            has_changed |= self.drop_doubtful_fills(slot, &judge);
+            // The readers of a slot that has started empty have all come after what other regions have forgotten.
+            let own = self.hlc.origin().region();
+            let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
+            let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
+            has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
         }
         if doubts.records > Time::ZERO {
             let before = self.forgotten(slot);
@@ -135,7 +145,7 @@ impl Stripe {
                 && entry.stamp().time <= self.doubt_of(entry, judge)
                 && !(entry.is_partial() || entry.is_fill() || kept.contains(entry.key()))
         };
-        let gone = self.handles_where(slot, is_gone);
+        let (gone, mut with_parts) = (self.handles_where(slot, is_gone), Vec::new());
         for handle in &gone {
             let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
             if end.source != Source::Original && !self.is_flushed(slot, entry) {
@@ -145,29 +155,34 @@ impl Stripe {
                 self.note_forgotten(slot, stamp, is_withheld, true);
             }
             let entry = Entry::at(&self.heap, *handle);
-            let Some(part) = entry.part().filter(|part| part.stamp > end.floor) else {
-                self.remove(slot, hash, *handle);
-                continue;
-            };
-            let key = part.key.to_vec();
-            let part = Part { key: &key, ..part };
-            if self.keep_part(Address { slot, hash }, Some(*handle), &part).is_err() {
-                self.forget(slot, *handle);
+            match entry.part().filter(|part| part.stamp > end.floor) {
+                Some(part) => with_parts.push((hash, part.key.to_vec(), Part { key: &[], ..part })),
+                None => self.remove(slot, hash, *handle),
+            }
+        }
+        // A new marker may push others out of the graveyard, so handles do not last.
+        for (hash, key, part) in with_parts {
+            let at = Address { slot, hash };
+            if let Some(handle) = self.find(at, &key)
+                && self.keep_part(at, Some(handle), &Part { key: &key, ..part }).is_err()
+            {
+                self.forget(slot, handle);
             }
         }
         !gone.is_empty()
     }
 
-    /// Voids the tokens of a slot, and drops the fills whose readers may have missed before the hold of a forgotten
-    /// delete was over. Returns whether there were any.
-    fn drop_doubtful_fills(&mut self, slot: Slot, judge: &Judge) -> bool {
+    /// Voids the tokens of a slot, and drops the unsent fills whose readers may have missed before the hold of a
+    /// forgotten delete was over, by clocks that differ by up to `skew`. Returns whether there were any.
+    fn drop_doubtful_fills(&mut self, slot: Slot, whole: &Whole, judge: &Judge, skew: Duration) -> bool {
         if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return false;
         }
         self.fills.tokens.void_slot(slot);
         let gone = self.handles_where(slot, |entry| {
             let (doubt, hold) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).hold);
-            entry.is_fill() && doubt > Time::ZERO && entry.missed() <= doubt.after(hold)
+            let is_sent = || whole.fills.get(entry.key()) == Some(&entry.stamp());
+            entry.is_fill() && doubt > Time::ZERO && entry.missed() <= doubt.after(hold + skew) && !is_sent()
         });
         self.counters.dropped_in_doubt += gone.len() as u64;
         gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));

@@ -151,13 +151,14 @@ impl Dialler for Feeding<'_> {
 
 impl Source for Feeding<'_> {
     fn begin_feed(&mut self, want: Want, consumer: Origin) -> Option<Feed> {
-        let (store, Target { address, purpose, .. }) = (&self.shared.store, &self.outflow.target);
+        let store = &self.shared.store;
         let (is_clone, seen) = match want {
             Want::Clone(seen) => (true, seen),
             Want::Resume(seen) => (false, seen),
             Want::Later => return None,
         };
-        let feed = purpose.feed(store, consumer, is_clone, seen);
+        let feed = self.outflow.begin_feed(store, consumer, is_clone, seen);
+        let Target { address, purpose, .. } = &self.outflow.target;
         let (slots, records) = (feed.slots_waiting(), feed.backlog(store));
         tracing::info!(%address, ?purpose, slots, records, "sending missing records");
         Some(feed)

@@ -34,6 +34,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         let at = read.map_or(Duration::MAX, |read| read.called);
         let has_arrived = |end: &Operation| {
             let travels = end.action == Action::Flush || write.key.prefix != Prefix::Nothing;
+            let travels = travels && !history.are_strangers([region, end.region], end.called);
             let is_sent = travels && read.is_none() && history.judged.contains(&end.region);
             let stays = !history.may_be_lost(end.region, end.called, end.returned)
                 && !history.may_be_forgotten(end.region, end.returned, at);
@@ -44,6 +45,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                 && end.is_done()
                 && end.called > missed
                 && has_arrived(end)
+                && !(history.hold < history.apart() && may_be_hidden(order, end, missed))
         };
         if let Some(end) = order.operations(write.key).iter().find(ends) {
             let shown: Vec<_> = [write, end].into_iter().chain(read).collect();
@@ -51,6 +53,16 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         }
     }
     finding
+}
+
+/// Returns whether another region's write from before a miss may have a greater stamp than a later delete or flush,
+/// which then never leaves its region. Only a hold that is longer than the clocks differ covers that case.
+fn may_be_hidden(order: &Order<'_>, end: &Operation, missed: Duration) -> bool {
+    order.operations(end.key).iter().any(|other| {
+        let is_write = matches!(other.action, Action::Delete | Action::Flush | Action::Set(..));
+        let is_rival = is_write && other.region != end.region && other.called < missed;
+        is_rival && !order.is_before(other, end) && !order.is_earlier_by_clocks(other, end)
+    })
 }
 
 /// Reports every value that is found in a region which it may not reach.
@@ -89,7 +101,7 @@ fn sights<'a>(history: &'a History, order: &Order<'a>) -> impl Iterator<Item = S
 mod tests {
     use super::{judge, judge_reach};
     use crate::{
-        history::{Action, Key, Kind, Outcome},
+        history::{Action, Key, Kind, Outcome, Skew},
         oracles::testing::{HERE, HistoryBuilder, THERE, ms, value},
     };
 
@@ -108,6 +120,18 @@ mod tests {
             scribe.ends([Some(1), None]);
             assert_eq!(scribe.complaints(judge), complaints);
         }
+    }
+
+    #[test]
+    fn a_delete_may_be_hidden_by_a_concurrent_one_only_if_the_hold_is_too_short() {
+        let mut scribe = filled();
+        scribe.delete(HERE, 5..6);
+        scribe.delete(THERE, 15..16);
+        scribe.ends([Some(1), None]);
+        scribe.history.skews = vec![Skew { least_ms: 0, most_ms: 100, back_ms: 0 }];
+        assert_eq!(scribe.complaints(judge), 0);
+        scribe.history.hold = ms(100);
+        assert_eq!(scribe.complaints(judge), 1);
     }
 
     #[test]

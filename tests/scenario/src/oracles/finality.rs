@@ -61,6 +61,10 @@ mod tests {
         scribe.delete(HERE, 2_000..2_001);
         scribe.read(HERE, 2_100..2_101, Some(1));
         assert_eq!(scribe.complaints(judge), 1);
+        scribe.history.joined = Some((THERE, ms(2_050)));
+        assert_eq!(scribe.complaints(judge), 0, "the regions were not linked yet");
+        scribe.history.joined = Some((THERE, ms(1_950)));
+        assert_eq!(scribe.complaints(judge), 1);
         scribe.history.operations[0].returned = ms(1_000);
         assert_eq!(scribe.complaints(judge), 0, "the write may be later than the delete");
     }

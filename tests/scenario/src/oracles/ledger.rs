@@ -109,7 +109,11 @@ fn fate(
         return Fate::Lost;
     }
     let is_absent = standing.iter().all(|found| found.is_none() || stands(found) || supersedes(found));
-    if is_absent && ends.iter().any(|end| !order.is_before(end, write)) {
+    // The value of a region that is linked later may take the place of a deleted one.
+    let is_followed = |end: &Operation| {
+        standing.iter().flatten().all(|found| history.are_strangers([end.region, found.region], end.called))
+    };
+    if ends.iter().any(|end| !order.is_before(end, write) && (is_absent || is_followed(end))) {
         return Fate::Ended;
     }
     if is_absent && (!history.may_miss.is_empty() || history.forgotten.contains(&write.key.number)) {

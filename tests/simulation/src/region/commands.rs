@@ -172,6 +172,7 @@ impl Process {
     /// few of these moments.
     pub(crate) fn view_after(&self, change: &[FeedItem<'_>], now: Now) {
         let Load::Mixed { place: region, journal } = &self.load else { return };
+        self.note_doubts(change, &journal.cut_short.borrow());
         journal.watch.iter().for_each(|watch| watch.note_arrived(&self.label(), change));
         for (key, names) in &journal.sets {
             let own = names::slot(key.number);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clock::{Origin, Time};
 use node_core::{
     cluster::{
-        Assignment, Epoch, Life, NodeId, Purpose, Settled,
+        Assignment, Epoch, Life, NodeId, Purpose, Settled, Start,
         feeds::{Change, Inflow, Need, Outflow, Target},
     },
     slot::{SlotRange, SlotSet},
@@ -89,7 +89,10 @@ impl Region {
         match next {
             Assignment::Idle => {}
             Assignment::Primary { life, start, .. } => {
-                let start = start.at(process.clock.at(self.now).wall);
+                let (has_all, start) = (*start == Start::Now, start.at(process.clock.at(self.now).wall));
+                if !has_all {
+                    self.note_heir(index);
+                }
                 self.lead(index, *life, start);
             }
             Assignment::Replica { life, .. } => {
@@ -270,7 +273,7 @@ impl Region {
         self.load.count_unused_as_seen(&mut seen, &process.store);
         let Some(source) = process.sources.iter_mut().find(|source| source.connection == connection) else { return };
         source.heard = self.now;
-        source.feed = Some(source.outflow.target.purpose.feed(&process.store, consumer, whole, seen));
+        source.feed = Some(source.outflow.begin_feed(&process.store, consumer, whole, seen));
     }
 
     fn apply(&mut self, pid: ProcessId, connection: u64, parcels: &[Parcel], saw: &Seen, settled: Option<Settled>) {

@@ -4,6 +4,7 @@
 //! and adds the time that things take: a request has a duration, and some steps wait for running requests.
 
 use std::{
+    cell::RefCell,
     collections::BTreeMap,
     sync::{
         Arc,
@@ -32,6 +33,7 @@ use super::{
     member::HOLD_BUDGET,
     members::peers,
     raft::ProcessId,
+    reasons::Doubts,
 };
 use crate::Broken;
 
@@ -99,6 +101,7 @@ pub(crate) struct Process {
     pub(super) wrote: Vec<Written>,
     /// The counters and the frontier when the region last looked at them.
     pub(super) counted: (Counters, Time),
+    pub(super) doubts: RefCell<Doubts>,
     /// The local time of the next sweep.
     sweep_at: Duration,
     pub(super) load: Load,
@@ -196,6 +199,7 @@ impl Process {
             marks: None,
             wrote: Vec::new(),
             counted: (Counters::default(), Time::ZERO),
+            doubts: RefCell::default(),
             sweep_at: Duration::ZERO,
             load: make.load.clone(),
             broken: make.broken,
@@ -223,11 +227,9 @@ impl Process {
     pub(crate) fn keep_house(&mut self, now: Now) {
         let least = self.followers.least().unwrap_or(Time::MAX);
         self.store.settings().set_frontier_limit(least);
-        if self.progress.serving().is_some() {
-            self.store.advance_frontier(now);
-            if self.broken == Some(Broken::FrontierRunsAhead) {
-                self.store.settings().set_frontier(now.wall);
-            }
+        self.store.advance_frontier(now);
+        if self.broken == Some(Broken::FrontierRunsAhead) && self.progress.serving().is_some() {
+            self.store.settings().set_frontier(now.wall);
         }
         let sweeps = now.monotonic >= self.sweep_at;
         if sweeps {

@@ -2,27 +2,86 @@
 
 use std::collections::BTreeSet;
 
-use super::Region;
+use clock::{Origin, Stamp};
+use node_core::store::FeedItem;
+
+use super::{Load, Process, Region};
 use crate::names::{SLOTS, slot};
 
 /// What the processes of a region have counted.
 #[derive(Debug, Default)]
 pub(crate) struct Reasons {
     pub(crate) evicted: u64,
+    pub(crate) forgotten_early: u64,
+    /// Values that were refused or dropped in doubt while the region was not behind.
     pub(crate) refused_news: u64,
-    /// The numbers of the slots in which a stamp may have been forgotten early.
+    /// The numbers of the slots in which they were.
+    pub(crate) doubted: BTreeSet<u32>,
+    /// The numbers of the slots in which a stamp may have been forgotten before this region had it: early, or because
+    /// only a failed primary had it.
     pub(crate) forgotten: BTreeSet<u32>,
+    /// Whether a primary has continued with less data than its predecessor had, and has not caught up yet.
+    pub(crate) is_behind: bool,
+    /// Whether slots have changed their primary while the region was refilled.
+    pub(crate) was_refill_cut_short: bool,
+}
+
+/// The values that a process has refused or dropped in doubt.
+#[derive(Debug, Default)]
+pub(super) struct Doubts {
+    count: (u64, u64),
+    /// The numbers of their slots, since the region last looked at them.
+    slots: BTreeSet<u32>,
+    /// Whether one of them was a write that a failed primary had not passed on.
+    has_lost_write: bool,
+}
+
+impl Process {
+    /// Notes the slot of a change that has just arrived, if it made the store refuse or drop a value.
+    pub(super) fn note_doubts(&self, change: &[FeedItem<'_>], cut_short: &BTreeSet<Origin>) {
+        let (counters, doubts) = (self.store.counters(), &mut *self.doubts.borrow_mut());
+        let count = (counters.refused_news, counters.dropped_in_doubt);
+        let before = std::mem::replace(&mut doubts.count, count);
+        if before != count {
+            let is_lost = |stamp: Stamp| cut_short.contains(&stamp.origin);
+            doubts.has_lost_write |= before.0 != count.0 && change.iter().filter_map(FeedItem::stamp).any(is_lost);
+            doubts.slots.extend((0..SLOTS).filter(|of| change.iter().any(|item| item.slot() == Some(slot(*of)))));
+        }
+    }
 }
 
 impl Region {
+    /// Notes that a process is about to continue with less data than its predecessor may have had.
+    pub(super) fn note_heir(&mut self, index: usize) {
+        if let Load::Mixed { journal, .. } = &self.load
+            && self.injuries.iter().any(|injury| injury.until.is_none())
+        {
+            self.reasons.is_behind = true;
+            let matrix = self.processes[index].store.matrix();
+            journal.cut_short.borrow_mut().extend(matrix.speakers(self.make.id).map(|(origin, _)| origin));
+        }
+    }
+
     /// Adds what a process has counted since the last call. Call it often, and before the process drops slots.
     pub(crate) fn count_reasons(&mut self, index: usize) {
+        if self.reasons.is_behind && self.injuries.iter().any(|injury| injury.whole) {
+            let map = self.raft.map();
+            self.reasons.was_refill_cut_short |=
+                map.moves().next().is_some() || map.shards().any(|(_, shard)| shard.has_all);
+        }
         let process = &mut self.processes[index];
         let (store, (counted, frontier)) = (&process.store, process.counted);
         let counters = store.counters();
         let more = counters.since(&counted);
         self.reasons.evicted += more.evicted;
-        self.reasons.refused_news += more.refused_news + more.dropped_in_doubt;
+        self.reasons.forgotten_early += more.forgotten_early;
+        let Doubts { slots: doubted, has_lost_write, .. } = process.doubts.get_mut();
+        if std::mem::take(has_lost_write) || self.reasons.is_behind {
+            self.reasons.forgotten.append(doubted);
+        } else {
+            self.reasons.refused_news += more.refused_news + more.dropped_in_doubt;
+            self.reasons.doubted.append(doubted);
+        }
         if more.forgotten_early > 0 {
             // Forgetting early raises a floor above the frontier.
             let is_early =

@@ -25,6 +25,7 @@ impl Region {
         let map = self.raft.map().clone();
         let (state, now) = (self.disk.map_or(State::FIRST, State::next_life), self.processes[0].clock.at(self.now));
         let life = Life::of_lone_node(self.make.id, state, now.wall);
+        self.reasons.is_behind |= self.disk.is_some();
         self.lead(0, life, life.birth);
         let process = &mut self.processes[0];
         process.store.set_owned(self.load.slots().clone(), 1);

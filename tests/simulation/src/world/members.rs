@@ -12,10 +12,16 @@ use node_core::cluster::Peer;
 use rand::RngExt;
 
 use super::{EndId, Event, NAMES, World};
-use crate::region::PossibleLoss;
+use crate::{
+    names::{SLOTS, slot},
+    region::{PossibleLoss, Process},
+};
 
 /// The pause between two looks of the operator.
 const LOOK: Duration = Duration::from_millis(80);
+/// A region that only some of the others know for more looks than this is an outsider to the rest: they get its
+/// records, but do not wait for it.
+const LOOKS_IN_PART_MAX: u32 = 10;
 /// The pause before each step of the plan.
 const PAUSE_MS: std::ops::Range<u64> = 200..1_200;
 
@@ -82,13 +88,23 @@ impl World {
             }
         }
         if !is_done {
+            self.looks_in_part += u32::from((0..place).any(|other| self.regions[other].knows(subject)));
             return self.after(LOOK, Event::Member(step));
         }
         self.note(|| format!("all others know whether {} is a member: {is_member}", NAMES[place]));
         self.steps_done = step + 1;
+        self.joined_a_base = self.regions[..place].iter().flat_map(|region| &region.processes).any(has_had_base);
+        self.joined = (self.plan == Plan::Joins).then_some(now);
         let pause = if self.are_faults_suspended { 1..2 } else { PAUSE_MS };
         let pause = self.random.random_range(pause);
         self.after(Duration::from_millis(pause), Event::Member(step + 1));
+    }
+
+    /// Returns whether some region has forgotten stamps without waiting for the last one, after it had records of it.
+    pub(super) fn has_outsider(&self) -> bool {
+        matches!(self.plan, Plan::Leaves | Plan::Returns)
+            || self.looks_in_part > LOOKS_IN_PART_MAX
+            || self.joined_a_base
     }
 
     /// Returns whether all steps are done.
@@ -187,6 +203,13 @@ impl World {
         let ends: Vec<EndId> = self.splits.iter().filter(|(_, split)| is_unknown(split)).map(|(id, _)| *id).collect();
         ends.into_iter().for_each(|id| self.refuse_split(id, no_peer()));
     }
+}
+
+/// Returns whether a process has a floor that counts for every region: it has forgotten lives, and so cannot tell a new
+/// region from one that it has met.
+fn has_had_base(process: &Process) -> bool {
+    let store = &process.store;
+    (0..SLOTS).map(slot).any(|slot| store.lock(store.stripe_of(slot)).floor_counts_for_all(slot))
 }
 
 /// Returns the refusal for a removed region.

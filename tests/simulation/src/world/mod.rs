@@ -205,6 +205,12 @@ pub struct World {
     /// What happens to the last region, and how many steps of that are done.
     plan: Plan,
     steps_done: usize,
+    /// When it was linked for the first time, if that was after the start.
+    joined: Option<Duration>,
+    /// How often the operator has found that only some of the others know it.
+    looks_in_part: u32,
+    /// Whether the others had forgotten lives by then.
+    joined_a_base: bool,
 }
 
 /// The id of one end of a stream. Ids are never reused.
@@ -337,6 +343,9 @@ impl World {
             has_jumps,
             plan,
             steps_done: 0,
+            joined: None,
+            looks_in_part: 0,
+            joined_a_base: false,
             regions,
             journal,
             workers: Workers::default(),
@@ -557,10 +566,16 @@ impl World {
     /// Checks everything that must always hold.
     fn look(&mut self) -> Result<(), String> {
         self.look_at_removed();
-        for region in &mut self.regions {
+        for (region, inbound) in self.regions.iter_mut().zip(&mut self.inbound) {
+            for (process, inbound) in region.processes.iter().zip(inbound) {
+                inbound.iter_mut().for_each(|inbound| inbound.links.follow_owned(&process.store));
+            }
             region.now = self.now;
             region.look_at_injuries();
             (0..region.processes.len()).for_each(|index| region.count_reasons(index));
+        }
+        if self.regions.iter().any(|region| region.reasons.is_behind) && self.is_linked() {
+            self.regions.iter_mut().for_each(|region| region.reasons.is_behind &= !region.is_well());
         }
         self.forget_lives_early();
         self.wrong.take().map_or(Ok(()), Err)?;

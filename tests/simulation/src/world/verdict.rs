@@ -1,6 +1,9 @@
 //! The end of a world: waits until it has settled, reads the final state, and judges everything.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use clock::{Stamp, Time};
 use scenario::{
@@ -10,7 +13,7 @@ use scenario::{
     order::Order,
 };
 
-use super::{NAMES, World, faults::AHEAD_MAX, members::Plan};
+use super::{NAMES, World, faults::AHEAD_MAX};
 use crate::{
     names::{slot, stored},
     region::{DRIFT_MAX, Process, Region},
@@ -109,6 +112,7 @@ impl World {
         let is_settled = |world: &Self| {
             world.check_frontier().is_ok()
                 && (world.now > enough || world.are_equal(&keys))
+                && world.check_greatest().is_ok()
                 && world.check_replicas(&keys).is_ok()
         };
         while self.now < until && !is_settled(self) {
@@ -118,11 +122,13 @@ impl World {
     }
 
     fn are_equal(&self, keys: &Keys) -> bool {
-        keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
-            let mut standing = self.members().map(|place| self.suitability(&self.regions[place], name));
-            let first = standing.next().flatten();
-            standing.all(|other| other == first)
-        })
+        let are_copies_equal = self.members().all(|place| self.check_replicas_of(&self.regions[place], keys).is_ok());
+        are_copies_equal
+            && keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
+                let mut standing = self.members().map(|place| self.suitability(&self.regions[place], name));
+                let first = standing.next().flatten();
+                standing.all(|other| other == first)
+            })
     }
 
     /// Returns the state of a key at the primary of its slot.
@@ -180,22 +186,30 @@ impl World {
         }
         let evicted: Vec<_> =
             regions().filter(|(_, region)| region.reasons.evicted > 0).map(|(place, _)| place).collect();
+        let has_outsider = self.has_outsider();
+        let reasons = || self.regions.iter().map(|region| &region.reasons);
+        let mut forgotten: BTreeSet<u32> = reasons().flat_map(|reasons| &reasons.forgotten).copied().collect();
+        if has_outsider || !forgotten.is_empty() || reasons().any(|reasons| reasons.forgotten_early > 0) {
+            // For a region that returns, all that was forgotten in its absence was forgotten early.
+            forgotten.extend(reasons().flat_map(|reasons| &reasons.doubted));
+        }
         History {
             regions: NAMES[..self.regions.len()].iter().map(|name| (*name).to_owned()).collect(),
             judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
             // A value that is evicted before it was sent is missing everywhere.
             may_miss: regions().map(|(place, _)| place).filter(|_| !evicted.is_empty()).collect(),
             evicted,
-            forgotten: self.regions.iter().flat_map(|region| &region.reasons.forgotten).copied().collect(),
-            outsiders: regions()
-                .last()
+            forgotten,
+            outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
+            refilled_in_part: regions()
+                .filter(|(_, it)| it.reasons.was_refill_cut_short)
                 .map(|(place, _)| place)
-                .filter(|_| matches!(self.plan, Plan::Leaves | Plan::Returns))
-                .into_iter()
                 .collect(),
+            joined: regions().last().zip(self.joined).map(|((place, _), at)| (place, at)),
             refused_news: regions().map(|(place, region)| (place, region.reasons.refused_news)).collect(),
             losses: regions().flat_map(|(place, region)| losses(place, region)).collect(),
             skews: self.regions.iter().map(|region| self.skew(region)).collect(),
+            hold: self.journal.load.hold,
             max_drift: DRIFT_MAX,
             ..history
         }

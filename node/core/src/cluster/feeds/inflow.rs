@@ -51,7 +51,7 @@ impl Inflow {
     /// Accepts a connection, if a node with this assignment expects it.
     pub fn accept(assignment: &Assignment, from: NodeId, purpose: Purpose) -> Option<Self> {
         let life = if let Assignment::Replica { life, .. } = assignment { Some(*life) } else { None };
-        let intake = assignment.expects(from, &purpose).then(|| purpose.intake())?;
+        let intake = assignment.expects(from, &purpose).then(|| purpose.intake(assignment))?;
         Some(Self { purpose, intake, from, life, waiting: None, feed: None, drops: None })
     }
 
@@ -65,8 +65,8 @@ impl Inflow {
     /// Returns whether a waiting sender can be told what is needed. A replica first returns its records, and carries
     /// out the map of its primary.
     pub fn is_due(&self, drops: Drops, host: &mut impl FeedHost) -> bool {
-        self.waiting.is_some()
-            && (self.purpose != Purpose::Follow || drops.carried() >= self.waiting && host.progress().may_be_fed())
+        let is_level = drops.carried() >= self.waiting && !self.is_ended_by(drops);
+        self.waiting.is_some() && (self.purpose != Purpose::Follow || is_level && host.progress().may_be_fed())
     }
 
     /// Returns what to tell the sender, once that is due.
@@ -90,14 +90,16 @@ impl Inflow {
             store.follow_restamped(life.restamping());
             self.intake = Intake::of_restamped(life.restamping());
         }
-        let mut seen = store.seen_table(now);
+        let mut seen =
+            if self.purpose == Purpose::Return { store.seen_table_at_home(now) } else { store.seen_table(now) };
         progress.unsure().iter().for_each(|slot| seen.clear(slot));
         Some(if progress.holding().is_none() { Need::Clone(seen) } else { Need::Resume(seen) })
     }
 
     /// Returns whether the connection has to end because this node has dropped slots.
     pub fn is_ended_by(&self, drops: Drops) -> bool {
-        self.drops.is_some_and(|before| before != drops.begun)
+        let is_late = self.purpose == Purpose::Follow && self.waiting.is_some_and(|epoch| drops.is_ahead_of(epoch));
+        is_late || self.drops.is_some_and(|before| before != drops.begun)
     }
 
     /// Returns whether another feed has cleared what this one brought. Late items of this one would mark records as

@@ -1,12 +1,12 @@
 //! The sending end of a feed inside a region. `inflow` is the other end.
 
-use clock::Now;
+use clock::{Now, Origin};
 
 use super::{Drops, FeedHost, Target};
 use crate::{
     cluster::{Epoch, Purpose, Settled},
     slot::SlotSet,
-    store::{Feed, FeedItem, Polled, Seen, Store},
+    store::{Feed, FeedItem, Polled, Scope, Seen, SeenTable, Store},
 };
 
 /// The sending end. It outlives its connections.
@@ -38,6 +38,23 @@ impl Outflow {
         self.target.purpose == Purpose::Follow && self.drops.is_some_and(|before| before != drops.begun)
     }
 
+    /// Creates the feed to `consumer`, which has `seen` this much. `is_clone` says that it never had a full copy.
+    ///
+    /// Every feed includes records of ended origins that have arrived here. Those are the records that a replica
+    /// returns. It cannot return fills, since its primary may have had a delete of their keys meanwhile.
+    pub fn begin_feed(&mut self, store: &Store, consumer: Origin, is_clone: bool, mut seen: SeenTable) -> Feed {
+        match &self.target.purpose {
+            Purpose::Move(moving) => Feed::of_slots(store, moving.slots.clone()),
+            Purpose::Follow if is_clone => Feed::clone_rest(store, Scope::Everything, consumer, seen),
+            Purpose::Follow => Feed::resume(store, Scope::Everything, consumer, seen),
+            Purpose::Return => {
+                store.distrust_base(&mut seen);
+                self.returned.add(&store.drop_unseen_fills(&seen));
+                Feed::resume(store, Scope::Region(store.origin().region()), consumer, seen)
+            }
+        }
+    }
+
     /// Returns what batches report: the frontier, which a replica takes from its primary.
     pub fn report(store: &Store) -> Seen {
         [(store.origin(), store.settings().frontier())].into_iter().collect()
@@ -64,6 +81,9 @@ impl Outflow {
             }
             emit(item)
         });
+        if returns && polled == Polled::Drained {
+            store.resend_if_promoted(&self.returned, now.wall);
+        }
         let settled = |until| Settled { until, offset: feed.position(), as_of: now.monotonic };
         (polled, watermark.filter(|_| polled == Polled::Drained).map(settled))
     }

@@ -72,7 +72,8 @@ impl Context<'_> {
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));
             let life = is_wanted(entry.stamp()) && !self.is_idle(stripe, slot, entry, since);
             let bytes = self.emit_record(stripe, slot, entry, News { life, part }, emit);
-            let seen = since.at(entry.newest().origin);
+            // It is unknown how long a replica that needs a scan was away.
+            let seen = if self.scope == Scope::Everything { Time::ZERO } else { since.at(entry.newest().origin) };
             bytes + if part && !life { self.emit_if_expired(stripe, slot, entry, seen, emit) } else { 0 }
         };
         if !entry.is_fill() {
@@ -114,7 +115,9 @@ impl Context<'_> {
         let ttl =
             entry.expiry().map(|expiry| Duration::from_millis(expiry.unix_ms().saturating_sub(changed.unix_ms())));
         let may_have_expired = self.scope == Scope::Everything || ttl.is_none_or(|ttl| ttl <= 2 * overdue);
-        let is_of_use = self.vocabulary == Vocabulary::All && entry.is_readable(now.unix_ms()) && seen > Time::ZERO;
+        let can_ask = self.scope != Scope::Everything;
+        let is_of_use =
+            self.vocabulary == Vocabulary::All && entry.is_readable(now.unix_ms()) && !(can_ask && seen == Time::ZERO);
         if !(may_have_expired && is_of_use) {
             return 0;
         }

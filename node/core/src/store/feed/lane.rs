@@ -30,6 +30,8 @@ pub(super) struct Lane {
     /// Slots whose next completed scan is whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
+    /// If the consumer is another region: the latest time that it had seen of this region when the feed began.
+    pub(super) overlap: Option<Time>,
     pub(super) asked: Asked,
     /// Everything that this stripe has stamped up to here was sent.
     pub(super) watermark: Option<Stamp>,
@@ -48,6 +50,7 @@ impl Lane {
             queued: SlotSet::new(),
             reset: BTreeSet::new(),
             scan: None,
+            overlap: None,
             asked: Asked::default(),
             watermark: None,
             minima: (u64::MAX, Seen::new()),

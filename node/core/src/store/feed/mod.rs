@@ -281,6 +281,8 @@ pub struct Feed {
     is_watermark_due: bool,
     /// Whether the feed was polled.
     has_begun: bool,
+    /// Whether it has had nothing left to send.
+    has_drained: bool,
     /// The lane that is next.
     turn: usize,
     /// The request for a wake-up after which the logs last had no news, and whether it was for own writes only.
@@ -294,15 +296,17 @@ impl Feed {
     ///
     /// A feed to another region is about the slots that this node owns.
     pub fn resume(store: &Store, scope: Scope, consumer: Origin, seen: SeenTable) -> Self {
-        let mut feed = Self::new(scope, consumer, seen);
-        if consumer.region() != store.origin().region() {
+        let (mut feed, own, mut overlap) = (Self::new(scope, consumer, seen), store.origin().region(), None);
+        if consumer.region() != own {
+            let of_region = feed.seen.origins().filter(|origin| origin.region() == own);
+            overlap = Some(of_region.map(|origin| feed.seen.maximum(origin)).max().unwrap_or_default());
             feed.owned = store.owned();
             feed.slots.clone_from(&feed.owned);
             feed.owned.iter().for_each(|slots| store.note_fed(consumer.region(), slots));
         }
         for index in 0..store.stripes() {
             let stripe = store.lock(index);
-            let mut lane = Lane { slots: feed.slots.clone(), ..Lane::new(stripe.log.start()) };
+            let mut lane = Lane { slots: feed.slots.clone(), overlap, ..Lane::new(stripe.log.start()) };
             lane.queue_lost(&stripe, |origin| scope.contains(origin), &feed.seen);
             if scope == Scope::Everything {
                 lane.queue_under_floor(&stripe, |_| true, &feed.seen);
@@ -391,6 +395,7 @@ impl Feed {
             reached: Time::ZERO,
             is_watermark_due: false,
             has_begun: false,
+            has_drained: false,
             turn: 0,
             quiet: None,
             slots_scanned: 0,
@@ -437,8 +442,14 @@ impl Feed {
     pub fn queue_orphans(&mut self, store: &Store) {
         let matrix = store.matrix();
         self.ended_as_of = Some(matrix.changes());
-        let base = matrix.base_of(self.consumer.region()).filter(|_| self.consumer.region() != store.origin().region());
-        self.seen.advance_base(&SlotRange::ALL, base.unwrap_or(Time::ZERO));
+        // The report may be that of a former life, which had more. That only matters until everything was sent.
+        let is_current = self.has_drained && self.consumer.region() != store.origin().region();
+        let base = matrix.base_of(self.consumer.region()).filter(|_| is_current);
+        if !store.lock(0).is_welcoming() {
+            self.seen.advance_base(&SlotRange::ALL, base.unwrap_or(Time::ZERO));
+        } else if self.seen.base_maximum() > Time::ZERO {
+            self.seen.withdraw_base();
+        }
         let mut all_ended: BTreeMap<Origin, SlotSet> = BTreeMap::new();
         // The origins of the stripe before, if none of them has ended. Most stripes list the same.
         let mut live = Vec::new();
@@ -631,6 +642,7 @@ impl Feed {
         if !is_all {
             self.queue_orphans(store);
         }
+        self.has_drained |= is_all;
         is_all
     }
 }

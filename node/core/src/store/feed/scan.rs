@@ -19,9 +19,9 @@
 //!
 //! # One run
 //! A scan is sent during one hold of the stripe's lock, and the consumer applies it at once. So the consumer goes from
-//! one state of the slot to another. A slot that is too large to walk in one hold is first *surveyed*, in several holds:
-//! the scan notes which keys it has to send, and then sends these and the ones that have changed meanwhile. If that is
-//! more than [`RUN_KEYS_MAX`] keys or [`RUN_BYTES_MAX`], the slot is sent in pieces, with the tail in between.
+//! one state of the slot to another. A slot that is too large to walk in one hold is first *surveyed*, in several
+//! holds: the scan notes which keys it has to send, and then sends these and the ones that have changed meanwhile. If
+//! that is more than [`RUN_KEYS_MAX`] keys or [`RUN_BYTES_MAX`], the slot is sent in pieces, with the tail in between.
 
 use std::collections::BTreeSet;
 
@@ -105,13 +105,17 @@ impl Lane {
         }
         let Scan { slot, whole, seen: claimed, .. } = scan;
         self.reset.remove(&slot);
-        seen.join(slot, &claimed);
         if context.vocabulary == Vocabulary::All && context.scope == Scope::Everything {
             stripe.lack_items(slot).for_each(|item| _ = emit(&item));
         }
         if whole && context.vocabulary == Vocabulary::All && stripe.floor(slot) > Stamp::ZERO {
-            emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
+            let mut forgotten = stripe.forgotten(slot);
+            if context.other_region().is_some_and(|region| context.matrix.retired(region).is_some()) {
+                forgotten.widen_for(&seen.of(slot), &claimed, context.matrix);
+            }
+            emit(&FeedItem::SlotForgotten { slot, forgotten });
         }
+        seen.join(slot, &claimed);
         emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
         Some(looks)
     }
@@ -168,7 +172,9 @@ impl Scan {
     fn must_be_whole(&self, stripe: &Stripe, context: &Context<'_>, is_reset: bool) -> bool {
         let table = stripe.table(self.slot);
         let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
-        (is_reset || self.low < table.floor.time || lacks_fills) && !stripe.settings.is_sabotaged(Sabotage::NoReset)
+        let is_resent = context.other_region().is_some() && self.low < stripe.lacks.resent_at(self.slot);
+        (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
+            && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }
 
     /// Does what fits into one hold of the lock. Returns whether all records are sent.

@@ -5,21 +5,26 @@
 //! - If the records of a change are still as it left them, the run is that change.
 //! - If one was overwritten since, its state is gone. The run then takes all items of the slot up to the end of the
 //!   log, and ends in the present state.
-//! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record of
-//!   an origin that has ended: it may have arrived in one run with records that the tail does not carry.
+//! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record
+//!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
+//! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
+//!   records of an ended origin may lie there, and the first ones of a successor whose clock is behind.
 //!
 //! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
 
 use std::{collections::BTreeSet, ops::Range};
 
-use clock::Stamp;
+use clock::{Stamp, Time};
 
 use super::{FeedItem, Scope, context::Context, lane::Lane};
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX},
+    limits::{
+        FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD,
+    },
     slot::Slot,
     store::{
         SeenTable, Stripe,
+        doubt::bit,
         entry::Entry,
         log::{Item, LogPosition, Subject},
         settings::Sabotage,
@@ -32,6 +37,8 @@ struct Hold<'a, E> {
     stripe: &'a Stripe,
     context: &'a Context<'a>,
     seen: &'a SeenTable,
+    /// See [`Lane::overlap`].
+    overlap: Option<Time>,
     emit: E,
     /// The items that were examined.
     looks: usize,
@@ -54,7 +61,7 @@ impl Lane {
         if self.position < stripe.log.start() {
             self.skip_lost(stripe, context, seen);
         }
-        let mut hold = Hold { stripe, context, seen, emit, looks: 0, bytes: 0 };
+        let mut hold = Hold { stripe, context, seen, overlap: self.overlap, emit, looks: 0, bytes: 0 };
         let mut change_end = self.position;
         while let Some(item) = stripe.log.item(self.position).filter(|_| hold.has_room(self.position < change_end)) {
             let position = self.position;
@@ -121,10 +128,15 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.context.carries(origin, Some(slot)) && time > self.seen.at(slot, origin)
     }
 
+    /// Returns whether a stamp is of a region whose records the consumer gets from another feed.
+    fn is_of_third(&self, slot: Slot, Stamp { origin, .. }: Stamp) -> bool {
+        !self.context.carries(origin, Some(slot)) && !self.context.is_the_consumers(origin, slot)
+    }
+
     /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
     #[inline]
     fn send_run(&mut self, slot: Slot, first: Item, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
-        if !self.context.is_in_scope(first.stamp().origin) {
+        if !self.context.is_in_scope(first.stamp().origin) || self.may_be_under_floor(slot, first.stamp()) {
             return Err(NeedsScan);
         }
         if change.end == change.start.next() && self.send_if_current(first) {
@@ -132,6 +144,17 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         }
         let end = self.run_end(slot, change.clone())?;
         Ok(self.send_items(slot, change.start..end))
+    }
+
+    /// Returns whether another region may have forgotten later stamps than this one before it knew of the record.
+    #[inline]
+    fn may_be_under_floor(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
+        let Some(overlap) = self.overlap else { return false };
+        if origin == self.stripe.hlc.origin() {
+            time <= overlap && time <= self.seen.least_of_regions(slot, bit(origin.region()))
+        } else {
+            self.context.matrix.has_ended(origin, slot)
+        }
     }
 
     /// Sends the record that an item names, unless it has changed since. Most writes take this path.
@@ -170,10 +193,20 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     fn needs_scan(&self, slot: Slot, item: Item, is_current: bool) -> bool {
         let (stripe, context) = (self.stripe, self.context);
         match item.subject() {
-            Subject::Key(..) => (!is_current || self.is_news(slot, item)) && stripe.is_forgotten(item),
+            Subject::Key(at) => {
+                let is_news = self.is_news(slot, item);
+                // A third region's change may have arrived in a scan, and then the log does not show all its keys. A large
+                // slot is too costly to scan for each conflict.
+                let is_overwritten = || {
+                    stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD
+                        && stripe.entries_at(at).any(|entry| !entry.is_fill() && self.is_of_third(slot, entry.newest()))
+                };
+                (!is_current || is_news) && stripe.is_forgotten(item) || !is_current && is_news && is_overwritten()
+            }
             Subject::Fill(at) => self.is_news(slot, item) && context.has_lost_fill(stripe, at, item.stamp()),
             Subject::Reset(_) => context.reports_others(),
-            Subject::Regained(_) | Subject::Flush => false,
+            Subject::Regained(_) => self.overlap.is_some() && item.stamp().time <= stripe.lacks.resent_at(slot),
+            Subject::Flush => false,
         }
     }
 
@@ -197,10 +230,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 Subject::Key(..) => {
                     let carries = |stamp: Stamp| context.carries(stamp.origin, Some(slot));
                     for (entry, news) in stripe.resolve(item, carries) {
-                        let stamp = entry.newest();
-                        if !carries(stamp) && !context.is_the_consumers(stamp.origin, slot) {
-                            overwriting.insert(stamp);
-                        }
+                        overwriting.extend(Some(entry.newest()).filter(|stamp| self.is_of_third(slot, *stamp)));
                         self.send_entry(slot, entry, news);
                     }
                 }

@@ -254,8 +254,7 @@ impl Stripe {
             if let Some(handle) = self.held_fill(at, key) {
                 self.drop_fill(at, handle);
                 // Replicas do not get a record that has lost, and the fill may be an old row.
-                self.append(Item::reset(at.slot, self.floor(at.slot)));
-                self.publish();
+                self.log_reset(at.slot);
             }
         }
     }
@@ -280,14 +279,21 @@ impl Stripe {
         self.census.fills > 0 && self.drop_where(slot, |entry| entry.is_fill())
     }
 
-    /// Drops all fills of a slot that arrives whole from the node that this one copies, here and on the nodes that copy this one.
+    /// Drops all fills of a slot that arrives whole from the node that this one copies, here and on the nodes that copy
+    /// this one.
     pub(super) fn reset_fills(&mut self, slot: Slot) {
         if self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return;
         }
         if self.drop_fills(slot) || self.table(slot).fills_dropped > Time::ZERO {
-            self.append(Item::reset(slot, self.floor(slot)));
-            self.publish();
+            self.log_reset(slot);
+        }
+    }
+
+    /// Makes replicas copy the fills of a slot that has arrived in a move. They may have those of an earlier attempt.
+    pub(super) fn finish_moved_fills(&mut self, slot: Slot) {
+        if self.fills.are_used() {
+            self.log_reset(slot);
         }
     }
 

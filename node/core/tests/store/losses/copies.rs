@@ -4,7 +4,9 @@ use clock::{Incarnation, Origin};
 use node_core::{
     limits::RUN_KEYS_MAX,
     slot::{Slot, SlotSet},
-    store::{EvictionPolicy, Feed, Intake, Prefixes, Reach, Rule, Sabotage, Scope, Store, StoreOptions, Vocabulary},
+    store::{
+        EvictionPolicy, Expiry, Feed, Intake, Prefixes, Reach, Rule, Sabotage, Scope, Store, StoreOptions, Vocabulary,
+    },
 };
 
 use super::{Link, fill, node, read, replica_of, settle, tend};
@@ -36,7 +38,7 @@ fn taker(regions: u8) -> Store {
     store
 }
 
-fn move_slot(from: &Store, to: &Store, ms: u64) {
+pub(super) fn move_slot(from: &Store, to: &Store, ms: u64) {
     let (feed, intake) = (Feed::of_slots(from, the_slot()), Intake::of_slots(the_slot()));
     Link { from, to, feed, intake, values: 0 }.flow(ms);
 }
@@ -157,4 +159,23 @@ fn delete_that_was_forgotten_early_puts_only_keys_of_its_kind_in_doubt() {
         Link::new(&us, &eu, 30_000).flow(30_000);
         assert_eq!((lost(&eu), us.counters().forgotten_early), (expected.to_vec(), 1));
     }
+}
+
+#[test]
+fn whole_slot_leaves_the_later_expiries_of_dropped_values_under_any_budget() {
+    let [us, eu] = [1, 2].map(|id| node(id, 2, 1_000));
+    settle(&[&us, &eu], 0);
+    let keys = bystanders_and_deletes(&eu, 50);
+    Link::new(&eu, &us, 3).flow(3);
+    us.settings().set_tombstone_budget(0);
+    keys.iter().for_each(|key| _ = delete(&us, key, at_ms(4)));
+    tend(&us, 5);
+    for key in &keys {
+        let at = eu.address(key);
+        let expiry = Some(Expiry::at_unix_ms(u64::MAX / 4));
+        eu.lock(eu.stripe_of(at.slot)).set_expiry(at, key, expiry, at_ms(6).wall).unwrap();
+    }
+    eu.settings().set_tombstone_budget(eu.settings().tombstone_bytes());
+    Link::new(&us, &eu, 7).flow(7);
+    assert_eq!((missing(&eu, &keys), eu.counters().dropped_in_doubt), (50, 50));
 }

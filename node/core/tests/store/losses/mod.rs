@@ -4,6 +4,7 @@ mod changes;
 mod copies;
 mod expiries;
 mod flushes;
+mod lives;
 
 use clock::{Incarnation, Now, Origin, Time};
 use node_core::store::{

@@ -33,7 +33,7 @@ impl World {
         of_region.map(|(_, written)| written).filter(|written| !is_there(written)).map(|written| written.at).min()
     }
 
-    pub(super) fn check_greatest(&self) -> Result<(), String> {
+    pub(in crate::world) fn check_greatest(&self) -> Result<(), String> {
         for (key, all) in self.invariants.greatest.0.iter().filter(|(key, _)| key.is_register()) {
             let stays = all.iter().filter(|(from, written)| !self.regions[*from].may_have_lost(written.at));
             let Some((_, greatest)) = stays.max_by_key(|(_, written)| written.stamp) else { continue };

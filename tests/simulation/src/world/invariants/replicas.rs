@@ -1,25 +1,32 @@
 //! At rest every replica has the same data as its primary.
 
 use node_core::slot::Slot;
-
 use scenario::history::Kind;
 
 use super::{Keys, World};
+use crate::region::Region;
 
 impl World {
     pub(in crate::world) fn check_replicas(&self, keys: &Keys) -> Result<(), String> {
-        for region in self.members().map(|place| &self.regions[place]).filter(|region| !region.may_miss()) {
-            let map = region.raft.map();
-            // Each node ends the fills of rows by its own clock.
-            for (key, name) in keys.iter().filter(|(key, _)| key.kind != Kind::Row) {
-                let Some((shard, primary)) = map.owner(Slot::of(name)).zip(region.owner(name)) else { continue };
-                let held = self.key_state_at(primary, name);
-                for (node, _) in map.replicas(shard) {
-                    let found = self.key_state_at(&region.processes[region.index_of(node)], name);
-                    if found != held {
-                        let id = region.make.id;
-                        return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));
-                    }
+        let mut regions = self.members().map(|place| &self.regions[place]).filter(|region| !region.may_miss());
+        regions.try_for_each(|region| self.check_replicas_of(region, keys))
+    }
+
+    pub(in crate::world) fn check_replicas_of(&self, region: &Region, keys: &Keys) -> Result<(), String> {
+        let map = region.raft.map();
+        // Each node ends the fills of rows by its own clock.
+        for (key, name) in keys.iter().filter(|(key, _)| key.kind != Kind::Row) {
+            let Some((shard, primary)) = map.owner(Slot::of(name)).zip(region.owner(name)) else { continue };
+            let held = self.key_state_at(primary, name);
+            // A former primary may keep a value that was lost with it, and that no other region could send.
+            if held.is_none() && !key.is_everywhere() && !key.is_filled() && !region.injuries.is_empty() {
+                continue;
+            }
+            for (node, _) in map.replicas(shard) {
+                let found = self.key_state_at(&region.processes[region.index_of(node)], name);
+                if found != held {
+                    let id = region.make.id;
+                    return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));
                 }
             }
         }
