@@ -89,8 +89,8 @@ impl Column {
         is_news
     }
 
-    /// Returns whether no time exceeds that of `other`. Where `other` is zero, only the slots count whose index is
-    /// accepted by `counts`. Both columns have the same number of slots.
+    /// Returns whether no time exceeds that of `other`. Where `other` is zero, a slot counts only if
+    /// `counts` accepts its index. Both columns have the same number of slots.
     pub(super) fn is_within(&self, other: &Self, counts: impl Fn(usize) -> bool) -> bool {
         let slots = match self {
             Self::Runs(runs) => runs.last().map_or(0, |(end, _)| *end),

@@ -8,8 +8,8 @@
 //!
 //! The frontier is that of the node, and says nothing about a slot that is still being copied to it, or has just been.
 //! So a slot also waits until it has seen every region itself. Otherwise its floor would rise above records that are
-//! yet to arrive. A slot that moves here waits until it is owned, and until the other regions have heard of it from
-//! here.
+//! yet to arrive. A slot that moves here waits until it is owned, and until the frontier has passed that moment by a
+//! margin.
 //!
 //! The frontier does not cover the last records of a life that was cut short either, which only this node may have. So
 //! when a life ends, or a record arrives behind the frontier, forgetting waits until all regions have heard this node

@@ -262,7 +262,7 @@ impl SeenTable {
         self.base.greatest()
     }
 
-    /// Removes and returns the listed origins whose entries do not exceed the base. A slot without a base counts only
+    /// Removes and returns the listed origins that are not seen beyond the base. A slot without a base counts only
     /// if `has_data` accepts its index: the others belong to other shards.
     pub(super) fn drop_covered(&mut self, has_data: impl Fn(usize) -> bool) -> Vec<(Origin, Column)> {
         if self.base.greatest() == Time::ZERO {

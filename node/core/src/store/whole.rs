@@ -172,7 +172,7 @@ impl Stripe {
         !gone.is_empty()
     }
 
-    /// Voids the tokens of a slot, and drops the unsent fills whose readers may have missed before the hold of a
+    /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a
     /// forgotten delete was over, by clocks that differ by up to `skew`. Returns whether there were any.
     fn drop_doubtful_fills(&mut self, slot: Slot, whole: &Whole, judge: &Judge, skew: Duration) -> bool {
         if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {

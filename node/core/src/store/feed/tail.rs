@@ -8,7 +8,7 @@
 //! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record
 //!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
-//!   records of an ended origin may lie there, and the first ones of a successor whose clock is behind.
+//!   records of an ended origin may lie there, and the first ones of a successor with a clock that is behind.
 //!
 //! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
 
@@ -128,7 +128,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.context.carries(origin, Some(slot)) && time > self.seen.at(slot, origin)
     }
 
-    /// Returns whether a stamp is of a region whose records the consumer gets from another feed.
+    /// Returns whether a stamp is of a region that the consumer hears through another feed.
     fn is_of_third(&self, slot: Slot, Stamp { origin, .. }: Stamp) -> bool {
         !self.context.carries(origin, Some(slot)) && !self.context.is_the_consumers(origin, slot)
     }
@@ -195,8 +195,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         match item.subject() {
             Subject::Key(at) => {
                 let is_news = self.is_news(slot, item);
-                // A third region's change may have arrived in a scan, and then the log does not show all its keys. A large
-                // slot is too costly to scan for each conflict.
+                // A third region's change may have arrived in a scan, and then the log does not show all its keys.
+                // A large slot is too costly to scan for each conflict.
                 let is_overwritten = || {
                     stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD
                         && stripe.entries_at(at).any(|entry| !entry.is_fill() && self.is_of_third(slot, entry.newest()))
