@@ -170,7 +170,8 @@ impl Incoming {
         let speaks = &admitted.slots;
         let of = about.as_ref().map_or(speaks.len(), |about| about.intersection(speaks).len());
         self.scanned = CloneProgress { slots: 0, of };
-        (self.intake, self.counted) = (Intake::of_region(about), OutcomeCounts::default());
+        (self.intake, self.counted) =
+            (Intake::of_region(about).sent_by(admitted.id.region()), OutcomeCounts::default());
         receiver.welcome(now, admitted.wish.want(store, now));
     }
 

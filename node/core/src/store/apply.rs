@@ -74,7 +74,7 @@ impl Stripe {
         match outcome {
             Outcome::Applied => {
                 let is_regained = !self.is_news(at.slot, record.stamp)
-                    || record.stamp.time <= self.lacks.former_base
+                    || self.resends.is_under_former_base(record.stamp)
                     || self.lacks.contains(at.slot, record.key);
                 self.install(at, found, record, now)?;
                 if let State::Value { bytes, .. } = record.state {
@@ -202,6 +202,7 @@ impl Stripe {
         self.remove_all(slot);
         self.clear_flushes(slot);
         self.clear_lacks(slot);
+        self.resends.clear(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
         (table.withheld_floors, table.floor_regions) = ([Time::ZERO; 2], 0);
@@ -248,6 +249,7 @@ impl Stripe {
     pub(super) fn finish_slot(&mut self, slot: Slot, seen: &Seen) {
         let seen = self.believe(seen.with(|origin, time| self.is_other(origin).then_some(time)));
         self.seen.join(slot, &seen);
+        self.scans_arrived += 1;
         self.publish();
     }
 

@@ -181,7 +181,7 @@ impl Stripe {
     }
 
     /// As [`forget`](Self::forget), for a caller that has looked at the frontier. A replica's may have gone back since.
-    fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
+    pub(super) fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let is_withheld = self.prefixes.rule(held.key()).is_withheld();

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use clock::{Now, Origin, Stamp, Time};
+use clock::{Now, Origin, RegionId, Stamp, Time};
 use smallvec::SmallVec;
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
     entry::Entry,
     feed::FeedItem,
     heap::HeapFull,
-    record::{Kind, Outcome, Part, Record, State},
+    record::{Kind, Outcome, Part, Record, State, Version},
     restamp::Restamping,
     seen::Seen,
     settings::Sabotage,
@@ -69,6 +69,8 @@ pub struct Intake {
     /// and look like replaced ones.
     restamping: Option<(Restamping, Kept)>,
     source: Source,
+    /// The region of the source, if it is another one.
+    region: Option<RegionId>,
     /// Whether every value counts as asked for.
     is_repair: bool,
     /// The checksum of the source's rules for key prefixes, once it has sent anything.
@@ -85,6 +87,12 @@ impl Intake {
     /// Creates an intake for what another region sends of these slots; `None` means all.
     pub fn of_region(slots: Option<SlotSet>) -> Self {
         Self { slots, source: Source::Region, ..Self::default() }
+    }
+
+    /// Names the region that sends. Values of third regions that it has evicted are then asked of others.
+    #[must_use]
+    pub fn sent_by(self, region: RegionId) -> Self {
+        Self { region: Some(region), ..self }
     }
 
     /// Creates an intake for what an operator copies from another region. Values that were seen before are wanted, too.
@@ -242,6 +250,7 @@ impl Intake {
             FeedItem::Record { slot, record } => {
                 self.note_kept(slot, record.key);
                 let at = stripe.address(slot, record.key);
+                let held = self.held_before_old(stripe, at, &record);
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
                 let outcome = match if is_foreign {
                     stripe.prefixes.rule(record.key).narrow(record, own)
@@ -256,9 +265,10 @@ impl Intake {
                     stripe.note_answer(slot, &record);
                 }
                 if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
-                    stripe.note_withheld(slot, &record, now.wall);
+                    let passing_on = self.region.is_some_and(|region| region != record.stamp.origin.region());
+                    stripe.note_marker(slot, &record, passing_on, now.wall);
                 }
-                if self.reveals_gap(stripe, at, &record, outcome) {
+                if self.reveals_gap(stripe, at, &record, outcome, held) {
                     stripe.resend(at, now.wall);
                 }
                 self.last_life = Some(record.stamp);
@@ -311,10 +321,36 @@ impl Intake {
         self.source == Source::Original && self.slots.is_some()
     }
 
-    /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
-    /// seen.
+    /// Returns what is held of the key of a record that lies behind the frontier, and `None` for all later records.
+    ///
+    /// A copy first forgets a tombstone that waits for nothing. Its original may have forgotten it already, and then
+    /// accepted a stranger's older value.
     #[inline]
-    fn reveals_gap(&self, stripe: &Stripe, at: Address, record: &Record<'_>, outcome: Outcome) -> bool {
+    fn held_before_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Version> {
+        if record.stamp.time > stripe.settings.frontier() {
+            return None;
+        }
+        let handle = stripe.find(at, record.key)?;
+        let held = Entry::at(&stripe.heap, handle).version();
+        let is_in_the_way = held.kind == Kind::Tombstone && held.stamp > record.stamp;
+        if self.source == Source::Original && is_in_the_way && stripe.is_forgettable(at.slot, held.stamp.time) {
+            stripe.forget_as(at.slot, handle, false);
+            return None;
+        }
+        Some(held)
+    }
+
+    /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
+    /// seen. `held` is what it [held before](Self::held_before_old).
+    #[inline]
+    fn reveals_gap(
+        &self,
+        stripe: &Stripe,
+        at: Address,
+        record: &Record<'_>,
+        outcome: Outcome,
+        held: Option<Version>,
+    ) -> bool {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
             // The regions may have forgotten its life.
@@ -326,10 +362,13 @@ impl Intake {
                 is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
             }
             // A stranger's value has lost against a delete that some regions have forgotten by now.
-            (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) && is_old(record.stamp) => {
-                let held = stripe.find(at, record.key).map(|handle| Entry::at(&stripe.heap, handle));
-                stripe.is_news(at.slot, record.stamp)
-                    && held.is_some_and(|held| held.kind() == Kind::Tombstone && is_old(held.stamp()))
+            (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
+                held.is_some_and(|held| held.kind == Kind::Tombstone && is_old(held.stamp))
+                    && stripe.is_news(at.slot, record.stamp)
+            }
+            // The same, if the delete arrives a second time after the value.
+            (Source::Region, Outcome::Applied) if record.state == State::Tombstone => {
+                held.is_some_and(|held| held.kind == Kind::Value) && !stripe.is_news(at.slot, record.stamp)
             }
             _ => false,
         }

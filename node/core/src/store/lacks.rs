@@ -5,8 +5,8 @@
 //! links: first the region that has changed the expiry, then the others. The answer is the record and its part, after
 //! what the sender has seen of the slot. So it is accepted under the floor, unless it is in [doubt](super::doubt).
 //!
-//! A region also asks for a value that a rule lists it for, if it has heard of the write through a region that the rule
-//! leaves out.
+//! A region also asks for a value of which it got only a marker, where another region may have more: a third region has
+//! evicted it before it passed it on, or a rule for its prefix leaves the sender out.
 //!
 //! Replicas and the targets of slot moves note keys as well, and ask for them when they own the slot. Until then they
 //! get what their primary regains.
@@ -19,14 +19,13 @@
 
 use std::{collections::BTreeMap, ops::Bound, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use clock::{Incarnation, RegionId, Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 
 use super::{
     Change, Expiry, FeedItem, HeapFull, Kind, Part, Record, Seen, State, Store, Stripe,
     doubt::bit,
     entry::{End, Entry},
     heap::Handle,
-    log::Item,
     stripe::Address,
 };
 use crate::{
@@ -47,10 +46,6 @@ type Key = (Slot, Box<[u8]>);
 pub(super) struct Lacks {
     keys: BTreeMap<Key, Lack>,
     bytes: usize,
-    /// When a slot last turned out to have a record that other regions may lack, although they count it as seen.
-    pub(super) resent: BTreeMap<Slot, Time>,
-    /// The highest base before one was lowered. Replicas may still count records up to it as seen.
-    pub(super) former_base: Time,
 }
 
 #[derive(Debug)]
@@ -76,10 +71,6 @@ impl Lacks {
 
     pub(super) fn contains(&self, slot: Slot, key: &[u8]) -> bool {
         !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
-    }
-
-    pub(super) fn resent_at(&self, slot: Slot) -> Time {
-        self.resent.get(&slot).copied().unwrap_or_default()
     }
 
     fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&[u8], &Lack)> {
@@ -166,9 +157,11 @@ impl Stripe {
         }
     }
 
-    /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have.
-    pub(super) fn note_withheld(&mut self, slot: Slot, marker: &Record<'_>, now: Time) {
-        if self.prefixes.rule(marker.key).lists(self.hlc.origin().region()) {
+    /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have,
+    /// or for one that it has evicted and is `passing_on` for a third region.
+    pub(super) fn note_marker(&mut self, slot: Slot, marker: &Record<'_>, passing_on: bool, now: Time) {
+        let (rule, own) = (self.prefixes.rule(marker.key), self.hlc.origin().region());
+        if rule.lists(own) || passing_on && rule.shares_values_with(own) {
             let (life, change) = (marker.stamp, Change::Expiry(None));
             self.add_lack(slot, &Part { key: marker.key, life, stamp: life, change }, now);
         }
@@ -239,28 +232,6 @@ impl Stripe {
             return false;
         }
         self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, began, now))
-    }
-
-    /// Passes a record on to the nodes that copy this one, although they count it as seen.
-    pub(super) fn note_regained(&mut self, at: Address, now: Time) {
-        if self.hlc.origin().incarnation() != Incarnation::UNBORN {
-            let stamp = self.log_again(at, now);
-            // A replica that misses the item gets the slot whole.
-            self.note_fills_dropped(at.slot, stamp.time);
-        }
-    }
-
-    /// Sends the slot of a record whole to the other regions, which may lack it although they count it as seen.
-    pub(super) fn resend(&mut self, at: Address, now: Time) {
-        let stamp = self.log_again(at, now);
-        self.lacks.resent.insert(at.slot, stamp.time);
-    }
-
-    /// Names a key in the log under a new stamp, which no consumer has seen.
-    fn log_again(&mut self, at: Address, now: Time) -> Stamp {
-        let stamp = self.hlc.issue(now, Time::ZERO);
-        self.log_change(at.slot, Item::regained(at, stamp));
-        stamp
     }
 
     /// Gives a value the name that a part has for its life, if that is the stamp of its expiry. Returns the entry.

@@ -146,10 +146,10 @@ impl Store {
     /// them.
     pub(super) fn welcome(&self, returning: u64, until: Time) {
         for index in 0..self.stripes() {
-            let mut stripe = self.lock(index);
+            let stripe = &mut *self.lock(index);
             stripe.welcomes_until = Some(until);
             if stripe.seen.base_maximum() > Time::ZERO {
-                stripe.lacks.former_base = stripe.lacks.former_base.max(stripe.seen.base_maximum());
+                stripe.resends.note_base(stripe.seen.base_maximum());
                 stripe.seen.withdraw_base();
             }
             stripe.tables.iter_mut().for_each(|table| table.floor_regions |= returning);
@@ -160,9 +160,9 @@ impl Store {
     pub(super) fn lower_base(&self, limit: Time) {
         self.settings.lower_exchanged(limit);
         for index in 0..self.stripes() {
-            let mut stripe = self.lock(index);
+            let stripe = &mut *self.lock(index);
             if stripe.seen.base_maximum() > limit {
-                stripe.lacks.former_base = stripe.lacks.former_base.max(stripe.seen.base_maximum());
+                stripe.resends.note_base(stripe.seen.base_maximum());
                 stripe.seen.lower_base(limit);
             }
         }

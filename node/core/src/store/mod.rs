@@ -47,6 +47,7 @@ mod prefixes;
 mod progress;
 mod readers;
 mod record;
+mod resend;
 mod restamp;
 mod returns;
 mod rows;

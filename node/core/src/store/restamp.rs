@@ -323,6 +323,8 @@ impl Stripe {
         self.heard.lower(limit);
         self.log.forget(limit, gone);
         self.graveyard.lower(limit);
+        self.resends.lower(limit);
+        self.welcomes_until = self.welcomes_until.map(|until| until.min(limit));
     }
 
     /// Returns the latest time under the horizon that was stamped here or heard of.

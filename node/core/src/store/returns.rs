@@ -48,7 +48,7 @@ impl Store {
     /// Notes the slots in which this replica has returned records. Its primary sends them whole to other regions, and
     /// if the primary fails first, this node has to.
     pub fn resend_if_promoted(&self, slots: &SlotSet, now: Time) {
-        slots.iter().for_each(|slot| _ = self.lock(self.stripe_of(slot)).lacks.resent.insert(slot, now));
+        slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).resends.add(slot, now));
     }
 
     /// Drops the fills that a primary has not `seen`. Returns their slots.

@@ -35,6 +35,7 @@ use super::{
     prefixes::Prefixes,
     readers::Readers,
     record::{Expiry, Kind, Record, State},
+    resend::Resends,
     s3fifo::Queues,
     seen::SeenTable,
     settings::Settings,
@@ -111,6 +112,8 @@ pub struct Stripe {
     pub(super) tables: Box<[SlotTable]>,
     pub(super) heap: Heap,
     pub(super) seen: SeenTable,
+    /// The number of scans that have arrived. Each raises `seen` in one slot alone.
+    pub(super) scans_arrived: u64,
     /// Per slot and origin, the latest stamp that was installed here. Records beyond `seen` arrived ahead of the
     /// watermark that would have covered them. That watermark never comes if the origin has fallen silent.
     pub(super) heard: SeenTable,
@@ -131,6 +134,7 @@ pub struct Stripe {
     pub(super) fills: Fills,
     pub(super) flushes: Flushes,
     pub(super) lacks: Lacks,
+    pub(super) resends: Resends,
     pub(super) prefixes: Arc<Prefixes>,
     pub(super) ledger: Arc<Ledger>,
     pub(super) hasher: FixedState,
@@ -156,6 +160,7 @@ impl Stripe {
             hlc,
             log: Log::new(log_records),
             seen: SeenTable::new(slots.clone()),
+            scans_arrived: 0,
             heard: SeenTable::new(slots.clone()),
             dropped: SlotSet::new(),
             welcomes_until: None,
@@ -171,6 +176,7 @@ impl Stripe {
             fills: Fills::default(),
             flushes: Flushes::default(),
             lacks: Lacks::default(),
+            resends: Resends::default(),
             prefixes: Arc::default(),
             ledger,
             hasher,

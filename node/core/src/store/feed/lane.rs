@@ -23,6 +23,8 @@ pub(super) struct Lane {
     pub(super) ahead: BTreeMap<Slot, LogPosition>,
     /// The version of the stripe's flushes that the consumer was told.
     pub(super) flushes: u64,
+    /// The number of scans that had arrived at the stripe when [`Lane::queue_unreported`] last looked.
+    pub(super) scans_arrived: u64,
     /// Slots that wait for a scan, in order.
     pub(super) waiting: VecDeque<Slot>,
     /// The same slots, for fast lookup.
@@ -46,6 +48,7 @@ impl Lane {
             position,
             ahead: BTreeMap::new(),
             flushes: 0,
+            scans_arrived: 0,
             waiting: VecDeque::new(),
             queued: SlotSet::new(),
             reset: BTreeSet::new(),
@@ -190,6 +193,22 @@ impl Lane {
                 }
             }
         }
+    }
+
+    /// Queues the slots that have seen more of an origin than the consumer knows, if it was `told` no watermark of that
+    /// origin. There is none during a clone, or for a region that is not heard directly. A copy that takes over
+    /// without that knowledge would doubt what it holds.
+    ///
+    /// Call it when everything is sent. The scans then carry no record.
+    pub(super) fn queue_unreported(&mut self, stripe: &Stripe, told: &Seen, seen: &mut SeenTable) {
+        if std::mem::replace(&mut self.scans_arrived, stripe.scans_arrived) == stripe.scans_arrived {
+            return;
+        }
+        let minima = seen.minima_in(stripe.slots());
+        for origin in stripe.seen().origins().filter(|origin| told.at(*origin) == Time::ZERO) {
+            self.queue_newer(stripe.seen(), seen, &minima, origin, |_| true);
+        }
+        self.waiting.iter().for_each(|slot| seen.join(*slot, &stripe.seen().of(*slot)));
     }
 
     /// Queues the slots that may have arrived here whole, and of which the consumer lacks something under the floor.

@@ -620,6 +620,9 @@ impl Feed {
                 looks += 1 + read + scanned.unwrap_or(0) + lane.answer(stripe, &context, &mut emit);
                 self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
             }
+            if self.scope == Scope::Everything && lane.is_drained(stripe) {
+                lane.queue_unreported(stripe, &self.told, &mut self.seen);
+            }
             idle = if lane.is_drained(stripe) { idle + 1 } else { 0 };
             if idle > 0 && walk == Walk::Settling {
                 if lane.update_minima(stripe, &context) {

@@ -172,7 +172,7 @@ impl Scan {
     fn must_be_whole(&self, stripe: &Stripe, context: &Context<'_>, is_reset: bool) -> bool {
         let table = stripe.table(self.slot);
         let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
-        let is_resent = context.other_region().is_some() && self.low < stripe.lacks.resent_at(self.slot);
+        let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
         (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
             && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }

@@ -136,19 +136,20 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
     #[inline]
     fn send_run(&mut self, slot: Slot, first: Item, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
-        if !self.context.is_in_scope(first.stamp().origin) || self.may_be_under_floor(slot, first.stamp()) {
-            return Err(NeedsScan);
-        }
-        if change.end == change.start.next() && self.send_if_current(first) {
+        if change.end == change.start.next() && !self.is_for_scans(slot, first.stamp()) && self.send_if_current(first) {
             return Ok(change.end);
         }
         let end = self.run_end(slot, change.clone())?;
         Ok(self.send_items(slot, change.start..end))
     }
 
-    /// Returns whether another region may have forgotten later stamps than this one before it knew of the record.
+    /// Returns whether only a scan may send a record. That holds outside the scope, and where another region may have
+    /// forgotten later stamps before it knew of the record.
     #[inline]
-    fn may_be_under_floor(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
+    fn is_for_scans(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
+        if !self.context.is_in_scope(origin) {
+            return true;
+        }
         let Some(overlap) = self.overlap else { return false };
         if origin == self.stripe.hlc.origin() {
             time <= overlap && time <= self.seen.least_of_regions(slot, bit(origin.region()))
@@ -191,10 +192,10 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
 
     /// Returns whether an item of a run stands for something that only a scan can tell the consumer.
     fn needs_scan(&self, slot: Slot, item: Item, is_current: bool) -> bool {
-        let (stripe, context) = (self.stripe, self.context);
+        let (stripe, context, is_news) = (self.stripe, self.context, self.is_news(slot, item));
         match item.subject() {
+            _ if is_news && self.is_for_scans(slot, item.stamp()) => true,
             Subject::Key(at) => {
-                let is_news = self.is_news(slot, item);
                 // A third region's change may have arrived in a scan, and then the log does not show all its keys.
                 // A large slot is too costly to scan for each conflict.
                 let is_overwritten = || {
@@ -203,9 +204,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 };
                 (!is_current || is_news) && stripe.is_forgotten(item) || !is_current && is_news && is_overwritten()
             }
-            Subject::Fill(at) => self.is_news(slot, item) && context.has_lost_fill(stripe, at, item.stamp()),
+            Subject::Fill(at) => is_news && context.has_lost_fill(stripe, at, item.stamp()),
             Subject::Reset(_) => context.reports_others(),
-            Subject::Regained(_) => self.overlap.is_some() && item.stamp().time <= stripe.lacks.resent_at(slot),
+            Subject::Regained(_) => self.overlap.is_some() && item.stamp().time <= stripe.resends.due(slot),
             Subject::Flush => false,
         }
     }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use node_core::{
     keyspace::Keyspace,
     limits::{RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
-    store::{Sabotage, Store},
+    store::{Claim, Sabotage, Store},
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
 use super::{Link, node, read, replica_of, tend};
-use crate::support::{at_ms, write};
+use crate::support::{at_ms, origin, write};
 
 const KEYS: [&[u8]; 4] = [b"{t}a", b"{t}b", b"{t}c", b"{t}d"];
 
@@ -109,4 +109,21 @@ fn slot_beyond_the_limits_of_a_run_arrives_in_pieces() {
             assert!(bytes == 1 || counts.len() > 2, "{counts:?}");
         }
     }
+}
+
+#[test]
+fn last_change_of_an_ended_life_does_not_overtake_the_one_before() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    let (mut onward, mut inward) = (Link::new(&eu, &us, 0), Link::new(&asia, &eu, 0));
+    change(&asia, &[(KEYS[0], Some(1)), (KEYS[1], Some(1))], 1);
+    inward.flow(1);
+    onward.flow(1);
+    write(&eu, b"{t}own", b"v", None, at_ms(2));
+    change(&asia, &[(KEYS[1], Some(2)), (KEYS[2], Some(2))], 3);
+    inward.flow(3);
+    eu.update_matrix(|matrix| matrix.announce(origin(3, 1), at_ms(4).wall, &Claim::all()));
+    let mut shown = BTreeSet::new();
+    while !onward.step(at_ms(5), 1, || _ = shown.insert(state(&us))) {}
+    shown.remove(&State::default());
+    assert_eq!(shown, [state(&asia)].into());
 }

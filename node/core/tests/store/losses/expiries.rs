@@ -139,3 +139,19 @@ fn expiry_of_an_earlier_life_does_not_end_a_value_that_was_set_at_the_same_time(
     settle(&[&us, &eu], 14);
     assert_eq!((ask(&mut link, 9_000), expiry(&us), expiry(&eu)), (0, Some(None), Some(None)));
 }
+
+#[test]
+fn value_that_a_relay_has_evicted_is_asked_of_its_own_region() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    write(&asia, KEY, b"v", None, at_ms(1));
+    Link::new(&asia, &eu, 1).flow(1);
+    eu.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    eu.lock(eu.stripe_of(eu.address(KEY).slot)).evict_one(at_ms(2).wall);
+    let mut relay = Link::new(&eu, &us, 3);
+    assert!(relay.feed.relay(&eu, &[asia.origin().region()].into()));
+    relay.flow(3);
+    let mut direct = Link::new(&asia, &us, 4);
+    direct.flow(4);
+    assert_eq!(read(&us, KEY, 4), None);
+    assert_eq!((ask(&mut direct, 5), read(&us, KEY, 5)), (1, Some(b"v".to_vec())));
+}

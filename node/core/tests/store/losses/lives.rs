@@ -160,3 +160,15 @@ fn what_other_regions_claim_of_a_former_primary_does_not_keep_its_records_from_r
     assert!(seen_of(&heir, former.origin()) > copied);
     assert_eq!(heir.seen_table_at_home(at_ms(5)).at(Slot::of(KEY), former.origin()), copied);
 }
+
+#[test]
+fn replica_learns_what_single_slots_have_seen() {
+    let us = node(1, 2, 100);
+    let replica = replica_of(&us);
+    write(&us, KEY, b"v", None, at_ms(1));
+    let mut follow = Link::new(&us, &replica, 1);
+    follow.flow(1);
+    claim(&us, [(origin(2, 0), at_ms(2).wall)].into_iter().collect());
+    follow.flow(3);
+    assert_eq!((seen_of(&replica, origin(2, 0)), follow.values), (at_ms(2).wall, 1));
+}

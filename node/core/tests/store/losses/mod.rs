@@ -5,6 +5,7 @@ mod copies;
 mod expiries;
 mod flushes;
 mod lives;
+mod strangers;
 
 use clock::{Incarnation, Now, Origin, Time};
 use node_core::store::{
@@ -46,7 +47,7 @@ impl<'s> Link<'s> {
             for (one, other) in [(from, to), (to, from)] {
                 one.update_matrix(|matrix| matrix.announce(other.origin(), Time::ZERO, &Claim::all()));
             }
-            (Scope::Region(from.origin().region()), Intake::of_region(None))
+            (Scope::Region(from.origin().region()), Intake::of_region(None).sent_by(from.origin().region()))
         };
         Self { from, to, feed: Feed::resume(from, scope, to.origin(), to.seen_table(at_ms(ms))), intake, values: 0 }
     }
