@@ -1,5 +1,5 @@
 //! Counts the instructions of a worker in user space per GET and SET, with and without the features that could slow
-//! them.
+//! them, and those that a record costs on a link.
 //!
 //! Pipelines of 16, values of 100 bytes, 100,000 keys. The count does not depend on what else the machine does. It
 //! needs valgrind. `MERIDIAN_TEST_BINARY` names another build to compare with.
@@ -7,15 +7,18 @@
 #[allow(dead_code, reason = "another bench uses the rest")]
 mod flood;
 
-use std::{fs, process::Command};
+use std::{fs, net::SocketAddr, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use flood::{Flood, Request};
-use meridian_tests::LoneNode;
+use meridian_tests::{Lab, LoneNode, of_one_node};
 use redis::cmd;
 
 const KEYS: u64 = 100_000;
 const REQUESTS: u64 = 160_000;
+/// How often each key is written over a link.
+const ROUNDS: u64 = 3;
+const CALLGRIND: [&str; 3] = ["valgrind", "--tool=callgrind", "--separate-threads=yes"];
 
 /// What another client sends beforehand. Each case adds to the one before.
 const CASES: [(&str, &[&str]); 4] = [
@@ -26,7 +29,7 @@ const CASES: [(&str, &[&str]); 4] = [
 ];
 
 fn main() -> Result<()> {
-    let wrapper = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--callgrind-out-file=counts"];
+    let wrapper = [&CALLGRIND[..], &["--callgrind-out-file=counts"]].concat();
     let (node, mut others) = (LoneNode::start(&wrapper, "")?, Vec::new());
     node.connect()?;
     Flood::of_each(KEYS).send_all(node.port, KEYS)?;
@@ -41,26 +44,51 @@ fn main() -> Result<()> {
         cmd("EXISTS").arg((0..10_000).map(|number| format!("tracked:{number}")).collect::<Vec<_>>()).exec(other)?;
         println!("{name:<26}{:>8}{:>8}", count(&node, Request::Get)?, count(&node, Request::Set)?);
     }
-    Ok(())
+    drop(node);
+    count_replication()
 }
 
 fn count(node: &LoneNode, request: Request) -> Result<u64> {
-    let control = |action: &str| {
-        let output = Command::new("callgrind_control").args([action, &node.process.pid().to_string()]).output()?;
-        ensure!(output.status.success(), "{output:?}");
-        Ok(())
-    };
-    control("--zero")?;
+    control("--zero", node.process.pid())?;
     Flood::new(request, KEYS, 16).send_all(node.port, REQUESTS)?;
-    control("--dump")?;
-    let mut of_worker = None;
-    for file in
-        fs::read_dir(&node.dir)?.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("counts."))
-    {
+    Ok(dump(node.process.pid(), node.dir.path(), "server::connection")? / REQUESTS)
+}
+
+/// Prints what a record costs the threads that run a link between two regions of one node.
+fn count_replication() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let file = format!("--callgrind-out-file={}/counts.%p", dir.path().display());
+    let wrapper = [&CALLGRIND[..], &[&file, "--trace-children=yes", "--trace-children-skip-by-arg=wan"]].concat();
+    let lab = Lab::start_under(&wrapper, &of_one_node(&["--regions=us-east,eu-west"]))?;
+    let [sender, receiver] = [0, 1].map(|region| &lab.regions[region].nodes[0]);
+    let write = || {
+        Flood::of_each(KEYS).send_all(sender.addr.parse::<SocketAddr>()?.port(), KEYS)?;
+        lab.until_caught_up()
+    };
+    write()?;
+    [sender, receiver].iter().try_for_each(|node| control("--zero", node.pid))?;
+    (0..ROUNDS).try_for_each(|_| write())?;
+    let sent = dump(sender.pid, dir.path(), "Feed")? / (ROUNDS * KEYS);
+    let received = dump(receiver.pid, dir.path(), "Intake")? / (ROUNDS * KEYS);
+    println!("a record on a link: {sent} to send, {received} to receive");
+    Ok(())
+}
+
+fn control(action: &str, pid: u32) -> Result<()> {
+    let output = Command::new("callgrind_control").args([action, &pid.to_string()]).output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
+/// Returns the instructions of the busiest thread of a process that has run a function with this in its name.
+fn dump(pid: u32, dir: &Path, function: &str) -> Result<u64> {
+    control("--dump", pid)?;
+    let mut most = None;
+    for file in fs::read_dir(dir)?.flatten().filter(|file| file.file_name().to_string_lossy().starts_with("counts.")) {
         let counts = fs::read_to_string(file.path())?;
         let total = counts.lines().find_map(|line| line.strip_prefix("totals: ")?.parse::<u64>().ok());
-        of_worker = of_worker.max(total.filter(|_| counts.contains("server::connection")));
+        most = most.max(total.filter(|_| counts.contains(function)));
         fs::remove_file(file.path())?;
     }
-    Ok(of_worker.context("callgrind has not counted the worker")? / REQUESTS)
+    most.with_context(|| format!("callgrind has counted no thread with {function}"))
 }

@@ -106,14 +106,27 @@ impl Lab {
         Self::start_by(meridian()?, arguments)
     }
 
+    /// As [`start`](Self::start). `wrapper` is the command that runs the lab.
+    ///
+    /// # Errors
+    /// As for [`Lab::start`].
+    pub fn start_under(wrapper: &[&str], arguments: &[&str]) -> Result<Self> {
+        let mut command = Command::new("env");
+        command.args(wrapper).arg(meridian()?);
+        Self::start_as(command, arguments)
+    }
+
     /// Starts a lab with another program, which then runs all processes of the lab.
     ///
     /// # Errors
     /// As for [`Lab::start`].
     pub(crate) fn start_by(program: &Path, arguments: &[&str]) -> Result<Self> {
+        Self::start_as(Command::new(program), arguments)
+    }
+
+    fn start_as(mut command: Command, arguments: &[&str]) -> Result<Self> {
         let share = Share::wait_for(arguments);
         let dir = tempfile::tempdir()?;
-        let mut command = Command::new(program);
         command.args(["lab", "--json", "--until-stdin-closes", "--dir"]).arg(dir.path()).args(arguments);
         let log = dir.path().join("lab.log");
         let mut process = ChildProcess::start(command.stdout(Stdio::piped()), &log)?;
