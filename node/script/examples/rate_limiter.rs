@@ -55,7 +55,7 @@ fn main() {
     let (runs, number) = (arguments.next().unwrap_or(1), arguments.next().unwrap_or(0));
     let body = SCRIPTS.get(number).copied().unwrap_or_default();
     let script = Script::new(body.as_bytes()).expect("the script has no header");
-    let mut interpreter = Interpreter::new(Limits::default());
+    let mut interpreter = Interpreter::new(Limits::default(), 0);
     let library = interpreter.register(LIBRARY.as_bytes(), &mut Constant).expect("the library is valid");
     let keys: ArgsBuf = ["limit:{user:1234}"].into_iter().collect();
     let values = ["60000", r#"{"id":7,"name":"meridian","tags":["a","b"]}"#];

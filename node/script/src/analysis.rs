@@ -9,7 +9,7 @@
 //! yes only if it recognizes every use of such a table, and if no global is assigned.
 
 /// The tables that a script must not hold.
-const TABLES: [&[u8]; 12] = [
+const TABLES: [&[u8]; 13] = [
     b"ARGV",
     b"KEYS",
     b"bit",
@@ -19,6 +19,7 @@ const TABLES: [&[u8]; 12] = [
     b"math",
     b"os",
     b"redis",
+    b"server",
     b"string",
     b"struct",
     b"table",

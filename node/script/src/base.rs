@@ -4,14 +4,13 @@
 //!   ([`sandbox`](crate::sandbox)).
 //! * `pcall` returns the text of an error reply instead of its table, as scripts for older versions of Redis expect.
 //!   Neither `pcall` nor `xpcall` catches the end of a script by force.
-//! * `load` and `loadstring` take Lua text only.
 //! * `collectgarbage` has no lasting effect on the collector, which all scripts share.
 //! * `unpack` computes the number of results without an overflow.
 
 use std::borrow::Cow;
 
 use crate::{
-    lua::{BYTE_CODE, Original, Raise, Stack, Value},
+    lua::{Original, Raise, Stack, Value},
     number::{NUMBER_PRECISION, c_int, write_general},
     redis::until_zero,
     sandbox::{READ_ONLY, push_front},
@@ -41,11 +40,6 @@ pub(crate) fn open(stack: &mut Stack<'_>, globals: i32) {
     stack.set_function("setmetatable", setmetatable);
     stack.set_function("unpack", unpack);
     stack.set_function("xpcall", xpcall);
-    for (name, original) in [("load", Original::Load), ("loadstring", Original::LoadString)] {
-        stack.push_field(globals, name);
-        stack.surround(original);
-        stack.set_field(globals, name);
-    }
     stack.pop();
 }
 
@@ -223,58 +217,6 @@ fn setmetatable(stack: &mut Stack<'_>) -> Result {
         stack.truncate(2);
     }
     stack.set_metatable(1);
-    Ok(1)
-}
-
-/// Prepares the arguments of `loadstring`: compiled code becomes a text that is not Lua, with the name that it would
-/// have.
-pub(crate) fn prepare_loadstring(stack: &mut Stack<'_>) -> Result {
-    if let Value::Text(text @ [BYTE_CODE, ..]) = stack.value(1) {
-        let text = [b" ", text].concat();
-        if matches!(stack.value(2), Value::None | Value::Nil) {
-            stack.truncate(1);
-            stack.push_copy(1);
-        }
-        stack.push_text(&text);
-        stack.replace(1);
-    }
-    Ok(0)
-}
-
-/// Prepares the arguments of `load`: the function that reads the text is replaced by one that does not give compiled
-/// code.
-pub(crate) fn prepare_load(stack: &mut Stack<'_>) -> Result {
-    if matches!(stack.value(2), Value::None | Value::Nil) {
-        // Lua's compiler does not protect this name from the garbage collector, but its place on the stack does.
-        stack.truncate(stack.top().min(1));
-        if stack.top() == 1 {
-            stack.push_text(b"=(load)");
-        }
-    }
-    if stack.value(1) == Value::Function {
-        stack.push_copy(1);
-        stack.push_boolean(true);
-        stack.push_function(read_piece, 2);
-        stack.replace(1);
-    }
-    Ok(0)
-}
-
-/// Reads a piece of a text for `load`. It keeps the function that has the text, and whether this is the first piece.
-fn read_piece(stack: &mut Stack<'_>) -> Result {
-    stack.push_upvalue(1);
-    stack.call(0, Some(1), None)?;
-    stack.push_upvalue(2);
-    let is_first = stack.value(stack.top()) == Value::Boolean(true);
-    stack.pop();
-    let piece = stack.top();
-    if is_first && let Value::Text([first, ..]) = stack.value(piece) {
-        if *first == BYTE_CODE {
-            stack.push_text(b" \x1b");
-        }
-        stack.push_boolean(false);
-        stack.set_upvalue(2);
-    }
     Ok(1)
 }
 

@@ -3,6 +3,8 @@
 //! Some values stay on the stack of the main thread for good: the handler of errors, the globals, the names of the
 //! fields that replies are made of, and the compiled code. So a run finds them without a search.
 
+use std::collections::HashSet;
+
 use node_core::resp::{Args, Reply};
 
 use crate::{
@@ -10,14 +12,16 @@ use crate::{
     compiled::Compiled,
     error::ScriptError,
     failure,
-    host::Host,
+    host::{Host, LogLevel},
     library::{Library, Source},
-    limits::{GARBAGE_BYTES_KEPT, Limits, MEMORY_BYTES_MAX},
+    limits::{GARBAGE_BYTES_KEPT, KEPT_SHARE, Limits, MEMORY_BYTES_MAX},
     lua::{Stack, State},
+    random::Random,
     registration::Loading,
     reply,
     sandbox::{self, Globals},
     script::{Script, ScriptId},
+    session::Session,
 };
 
 /// Runs scripts and functions, for one thread.
@@ -67,10 +71,13 @@ enum Mode {
 }
 
 impl Interpreter {
-    /// Creates an interpreter with nothing compiled.
-    pub fn new(limits: Limits) -> Self {
-        let mut state = State::new();
+    /// Creates an interpreter with nothing compiled. `entropy` determines the results of `math.random`.
+    pub fn new(limits: Limits, entropy: u64) -> Self {
+        let limits = Limits { memory_bytes: limits.memory_bytes.min(MEMORY_BYTES_MAX) };
+        let mut state = State::new(limits.memory_bytes, Session { random: Random::new(entropy), ..Session::default() });
         let mut stack = state.stack();
+        // Lua makes this text after it has caught an error. Since it exists already, that cannot fail.
+        stack.push_text(b"error in error handling");
         stack.push_function(base::on_error, 0);
         let on_error = stack.top();
         let fields = on_error + 1;
@@ -97,7 +104,6 @@ impl Interpreter {
             stack.push_copy(table);
             stack.set(globals.scripts_direct).expect("a name is a key");
         }
-        let limits = Limits { memory_bytes: limits.memory_bytes.min(MEMORY_BYTES_MAX) };
         Self { state, slots, limits, scripts: Compiled::new(), libraries: Compiled::new(), mode: Mode::Script }
     }
 
@@ -117,13 +123,12 @@ impl Interpreter {
     }
 
     fn compile(&mut self, script: &Script) -> Result<CompiledScript, ScriptError> {
-        if self.scripts.is_full() {
+        if self.scripts.is_full() || self.keeps_too_much() {
             self.forget_scripts();
         }
         self.select(Mode::Script);
         let slots = self.slots;
         let mut stack = self.state.stack();
-        stack.context().allow_memory(self.limits.memory_bytes);
         let result = stack.load(script.code(), c"@user_script");
         let result = match result {
             Ok(()) => {
@@ -180,6 +185,26 @@ impl Interpreter {
         self.replace_table(self.slots.scripts);
     }
 
+    /// Drops all libraries except these, with their local variables.
+    pub fn keep_libraries<'l>(&mut self, kept: impl IntoIterator<Item = &'l Library>) {
+        let kept: HashSet<_> = kept.into_iter().map(Library::id).collect();
+        let (mut stack, dropped) = (self.state.stack(), self.libraries.extract(|id| !kept.contains(id)));
+        for position in &dropped {
+            stack.push_nil();
+            stack.set_item(self.slots.libraries, *position);
+        }
+        stack.push_nil();
+        stack.set_item(self.slots.globals.callbacks, 1);
+        if !dropped.is_empty() {
+            stack.collect_garbage();
+        }
+    }
+
+    /// Returns the bytes that Lua uses.
+    pub fn memory_used(&mut self) -> usize {
+        self.state.stack().context().memory_used()
+    }
+
     /// Runs the text of a library and returns what it registers: FUNCTION LOAD.
     ///
     /// # Errors
@@ -192,6 +217,7 @@ impl Interpreter {
         }
         let library = Library::new(&source.name, code, loading.functions);
         self.keep_callbacks(&library);
+        self.bound_kept(host);
         Ok(library)
     }
 
@@ -239,7 +265,7 @@ impl Interpreter {
         push: impl FnOnce(&mut Stack<'_>) -> i32,
     ) -> Result<(), ScriptError> {
         let slots = self.slots;
-        let (result, memory_added) = self.state.run(host, self.limits.memory_bytes, |stack| {
+        let (result, memory_added) = self.state.run(host, |stack| {
             stack.truncate(slots.count);
             let context = stack.context();
             context.session.reset();
@@ -258,7 +284,29 @@ impl Interpreter {
         if memory_added > GARBAGE_BYTES_KEPT {
             self.forget_arguments();
         }
+        self.bound_kept(host);
         result
+    }
+
+    /// Drops all code if too much memory stays in use between runs.
+    fn bound_kept(&mut self, host: &mut dyn Host) {
+        if self.keeps_too_much() {
+            self.forget_scripts();
+        }
+        if self.keeps_too_much() {
+            host.log(LogLevel::Warning, b"functions keep too much memory, so their local variables start anew");
+            self.keep_libraries([]);
+        }
+    }
+
+    /// Returns whether what stays between runs exceeds its share. Looks only when half as much again is in use, so
+    /// that collections are rare.
+    fn keeps_too_much(&mut self) -> bool {
+        let (stack, most) = (self.state.stack(), self.limits.memory_bytes / KEPT_SHARE);
+        stack.context().memory_used() > most + most / 2 && {
+            stack.collect_garbage();
+            stack.context().memory_used() > most
+        }
     }
 
     /// Drops the arguments of the last script, which would otherwise stay until the next one, and all garbage.
@@ -281,7 +329,7 @@ impl Interpreter {
     fn load(&mut self, source: &Source<'_>, loading: Loading, host: &mut dyn Host) -> Result<Loading, ScriptError> {
         self.select(Mode::Function);
         let slots = self.slots;
-        self.state.run(host, self.limits.memory_bytes, |stack| {
+        self.state.run(host, |stack| {
             stack.truncate(slots.count);
             let session = &stack.context().session;
             session.reset();

@@ -3,9 +3,9 @@
 //! Scripts find what Redis 7.0 offers them: Lua 5.1, the table `redis`, and the libraries `cjson`, `cmsgpack`, `struct`
 //! and `bit`. Replies and errors are those of Redis, byte for byte, with these differences:
 //!
-//! * Nothing that one script does is visible to another. So `math.random` starts with the same sequence in each run,
-//!   and the settings of `cjson` are the usual ones.
-//! * `os.clock` exists, as in later versions of Redis.
+//! * Nothing that one script does is visible to another. So `math.randomseed` and the settings of `cjson` last
+//!   for one run.
+//! * `os.clock`, the name `server` and `cjson.decode_array_with_array_mt` exist, as in later versions of Redis and Valkey.
 //! * Doubles have the fewest digits that identify them, as everywhere in Meridian.
 //! * What makes Redis crash or hang is an error here, for example `error({})`.
 //!
@@ -15,6 +15,7 @@
 //!
 //! # What is bounded
 //! * **Memory**: [`Limits::memory_bytes`] for Lua and for what functions build outside of it, such as JSON.
+//!   Compiled code and the local variables of libraries may keep a quarter of that between runs.
 //! * **Time**: the host is asked regularly whether the script has to end, also during searches with patterns and while
 //!   long texts are copied. Other functions need no more time than it takes to go once through the memory of the
 //!   script.

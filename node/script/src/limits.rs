@@ -5,8 +5,8 @@ use std::time::Duration;
 /// The limits of an [`Interpreter`](crate::Interpreter).
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The memory that one run may add to that of the interpreter, garbage included, in bytes; at most
-    /// [`MEMORY_BYTES_MAX`]. Policy: the script gets the error `not enough memory`.
+    /// The memory of the interpreter, in bytes; at most [`MEMORY_BYTES_MAX`]. Policy: garbage is collected, and then
+    /// the script gets the error `not enough memory`.
     pub memory_bytes: usize,
 }
 
@@ -27,6 +27,9 @@ pub const LOAD_MAX: Duration = Duration::from_millis(500);
 pub const COMPILED_MAX: usize = 2_000;
 /// The length of the texts that an interpreter keeps compiled, in bytes. Policy: as for [`COMPILED_MAX`].
 pub const COMPILED_BYTES_MAX: usize = 16 << 20;
+/// What stays between runs may take the memory of the interpreter divided by this. Policy: all code is dropped and
+/// loaded again, so the local variables of libraries start anew.
+pub(crate) const KEPT_SHARE: usize = 4;
 /// The number of independent configurations that a script may create with `cjson.new`. Policy: an error.
 pub(crate) const JSON_CONFIGURATIONS_MAX: usize = 10_000;
 /// Buffers that grew beyond this size are released after the run, in bytes.

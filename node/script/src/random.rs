@@ -1,16 +1,16 @@
 //! `math.random`: the sequence of POSIX `lrand48`, as in Redis, on every platform.
 //!
-//! Each run starts with the same sequence, so a script cannot see what others have drawn.
+//! Each run starts at another place, which does not depend on what other scripts have drawn or seeded.
 
-use std::{borrow::Cow, cell::Cell};
+use std::{borrow::Cow, cell::Cell, hash::BuildHasher};
+
+use foldhash::quality::FixedState;
 
 use crate::{
     lua::{Raise, Stack},
     number::c_int,
 };
 
-/// The state from which an unseeded sequence starts.
-const START: u64 = 0x1234_ABCD_330E;
 /// The lowest 16 bits of each seeded state.
 const SEED_LOW: u64 = 0x330E;
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;
@@ -20,27 +20,32 @@ const STATE_BITS: u32 = 48;
 const MAX: u32 = i32::MAX as u32;
 
 /// A linear congruential generator with 48 bits.
-pub(crate) struct Random(Cell<u64>);
-
-impl Default for Random {
-    fn default() -> Self {
-        Self(Cell::new(START))
-    }
+#[derive(Default)]
+pub(crate) struct Random {
+    state: Cell<u64>,
+    /// Counts the runs, from a random number on.
+    run: Cell<u64>,
 }
 
 impl Random {
+    pub(crate) fn new(entropy: u64) -> Self {
+        Self { state: Cell::new(0), run: Cell::new(entropy) }
+    }
+
+    /// Begins the sequence of the next run.
     pub(crate) fn reset(&self) {
-        self.0.set(START);
+        self.run.set(self.run.get().wrapping_add(1));
+        self.state.set(FixedState::default().hash_one(self.run.get()));
     }
 
     fn seed(&self, seed: i32) {
-        self.0.set(u64::from(seed as u32) << 16 | SEED_LOW);
+        self.state.set(u64::from(seed as u32) << 16 | SEED_LOW);
     }
 
     /// Returns the next number, from 0 to [`MAX`].
     fn next(&self) -> u32 {
-        let state = self.0.get().wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & ((1 << STATE_BITS) - 1);
-        self.0.set(state);
+        let state = self.state.get().wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT) & ((1 << STATE_BITS) - 1);
+        self.state.set(state);
         (state >> (STATE_BITS - 31)) as u32
     }
 }
@@ -82,15 +87,11 @@ pub(crate) fn randomseed(stack: &mut Stack<'_>) -> Result<i32, Raise> {
 mod tests {
     use super::Random;
 
-    /// The numbers are those of `lrand48` after `srand48(5)`, and at the start of a process of Redis.
+    /// The numbers are those of `lrand48` after `srand48(5)`.
     #[test]
     fn the_sequence_is_that_of_lrand48() {
         let random = Random::default();
-        let start = [random.next(), random.next()];
         random.seed(5);
-        let seeded = random.next();
-        random.reset();
-        assert_eq!([random.next(), random.next()], start);
-        assert_eq!(seeded, 1_127_084_414);
+        assert_eq!(random.next(), 1_127_084_414);
     }
 }

@@ -81,7 +81,7 @@ pub(crate) fn open(stack: &mut Stack<'_>, on_error: i32) -> Globals {
     stack.set_function("debug", redis::debug);
     stack.set_function("replicate_commands", redis::replicate_commands);
     push_front(stack);
-    stack.set_field(scripts_real, "redis");
+    set_redis(stack, scripts_real);
     stack.push_copy(on_error);
     stack.set_field(scripts_real, "__redis__err__handler");
     let (scripts, _) = push_globals_front(stack, scripts_real);
@@ -91,7 +91,7 @@ pub(crate) fn open(stack: &mut Stack<'_>, on_error: i32) -> Globals {
     let functions_real = copy_globals(stack, all);
     push_redis(stack);
     push_front(stack);
-    stack.set_field(functions_real, "redis");
+    set_redis(stack, functions_real);
     let (functions, functions_link) = push_globals_front(stack, functions_real);
 
     stack.push_table(0);
@@ -105,7 +105,7 @@ pub(crate) fn open(stack: &mut Stack<'_>, on_error: i32) -> Globals {
     stack.set_field(stack.top() - 1, "register_function");
     refuse_missing(stack);
     push_front(stack);
-    stack.set_field(loading, "redis");
+    set_redis(stack, loading);
     refuse_missing(stack);
     Globals { scripts, scripts_real, scripts_direct, functions, functions_real, functions_link, loading, callbacks }
 }
@@ -163,7 +163,7 @@ fn open_libraries(stack: &mut Stack<'_>) -> i32 {
 fn push_direct(stack: &mut Stack<'_>, globals: i32) -> i32 {
     stack.push_table(0);
     let direct = stack.top();
-    for name in BASE.iter().chain(&LIBRARIES).chain(&["redis"]) {
+    for name in BASE.iter().chain(&LIBRARIES).chain(&["redis", "server"]) {
         stack.push_field(globals, name);
         if stack.push_real_table(stack.top()) {
             stack.replace(stack.top() - 1);
@@ -240,6 +240,13 @@ fn missing(stack: &mut Stack<'_>) -> Result<i32, Raise> {
     let name = stack.text(2).map_err(|_| Raise::text("the name of a global variable must be a string or number"))?;
     let text = [b"Script attempted to access nonexistent global variable '", redis::until_zero(name), b"'"].concat();
     Err(Raise::Text(Cow::Owned(text)))
+}
+
+/// Moves the table at the top of the stack into a table of globals, as `redis` and under Valkey's name for it.
+fn set_redis(stack: &mut Stack<'_>, globals: i32) {
+    stack.push_copy(stack.top());
+    stack.set_field(globals, "redis");
+    stack.set_field(globals, "server");
 }
 
 /// Pushes the table `redis` that scripts and functions have.

@@ -29,7 +29,7 @@ fn run(reply: &'static str, body: &str, protocol: Protocol) -> String {
     let script = Script::new(body.as_bytes()).expect("the script has no header");
     let (none, mut out) = (ArgsBuf::new(), Vec::new());
     let mut writer = Reply::new(&mut out, protocol);
-    let mut interpreter = Interpreter::new(Limits::default());
+    let mut interpreter = Interpreter::new(Limits::default(), 0);
     let result = interpreter.run(&script, none.as_args(), none.as_args(), &mut Constant(reply), &mut writer);
     result.unwrap_or_else(|error| panic!("{body}: {error}"));
     String::from_utf8(out).expect("the replies are text")

@@ -3,7 +3,6 @@
 #![allow(unsafe_code, reason = "Lua is a C library; the rules are in the header of the module `lua`")]
 
 use std::{
-    borrow::Cow,
     ffi::{CStr, c_void},
     mem::MaybeUninit,
     slice,
@@ -20,9 +19,6 @@ use super::{
     stack::{Stack, Value},
     state::{Function, bridge},
 };
-
-/// The first byte of compiled code, which Lua would run unchecked.
-pub(crate) const BYTE_CODE: u8 = 0x1b;
 
 /// Where Lua code stands.
 #[derive(Debug, PartialEq)]
@@ -71,18 +67,10 @@ impl Stack<'_> {
     /// # Errors
     /// The message of the compiler is at the top of the stack.
     pub(crate) fn load(&mut self, text: &[u8], name: &CStr) -> Result<(), Raise> {
-        let mut text = Cow::Borrowed(text);
-        if text.first() == Some(&BYTE_CODE) {
-            text.to_mut().insert(0, b' ');
-        }
-        // Lua's compiler forgets to protect its copy of the name from the garbage collector. Equal strings are one
-        // string, so this one protects it.
-        self.push_text(name.to_bytes());
         self.grow();
         // SAFETY: *slots*; Lua copies what it needs of the text, and reports errors as a result.
         let load = || unsafe { luaL_loadbuffer(self.lua, text.as_ptr().cast(), text.len(), name.as_ptr()) };
         let status = self.context.strictly(load);
-        self.replace(self.top - 1);
         if status == 0 { Ok(()) } else { Err(Raise::Value) }
     }
 
@@ -191,15 +179,23 @@ impl Stack<'_> {
         self.set_field(self.top - 1, "err");
     }
 
-    /// Fails if the run has used its memory. Code that allocates in a loop has to call this.
+    /// Fails if there is no room for this many bytes. Code that allocates in a loop has to call this.
     #[inline]
     pub(crate) fn check_memory(&self, planned: usize) -> Result<(), Raise> {
-        if planned < self.context.memory_left() { Ok(()) } else { Err(Raise::Memory) }
+        if planned < self.context.memory_left() { Ok(()) } else { self.check_without_garbage(planned) }
+    }
+
+    #[cold]
+    fn check_without_garbage(&self, planned: usize) -> Result<(), Raise> {
+        self.collect_garbage();
+        // Without a margin, each round of a loop might collect again.
+        let margin = self.context.memory_used() / 16;
+        if planned.saturating_add(margin) < self.context.memory_left() { Ok(()) } else { Err(Raise::Memory) }
     }
 
     /// Releases all memory that nothing refers to.
-    pub(crate) fn collect_garbage(&mut self) {
-        // SAFETY: there are no finalizers, so no code runs.
+    pub(crate) fn collect_garbage(&self) {
+        // SAFETY: there are no finalizers, so no code runs. A text that is borrowed from a slot stays where it is.
         unsafe { lua_gc(self.lua, LUA_GCCOLLECT, 0) };
     }
 }

@@ -25,7 +25,7 @@ mod tables;
 mod walk;
 
 pub(crate) use self::{
-    calls::{BYTE_CODE, Position},
+    calls::Position,
     originals::{Library, Original},
     raise::Raise,
     stack::{Stack, Value},

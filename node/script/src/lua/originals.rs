@@ -18,7 +18,7 @@ use super::{
     stack::{Stack, Value},
     state::enter,
 };
-use crate::{base, libraries::table};
+use crate::libraries::table;
 
 /// How much of the thread's stack may be in use when a coroutine starts or goes on, in bytes. Policy: the error
 /// `C stack overflow`. A coroutine needs at most as much again.
@@ -33,10 +33,6 @@ pub(crate) enum Original {
     Resume,
     /// `coroutine.wrap`
     Wrap,
-    /// `load`, which takes only text.
-    Load,
-    /// `loadstring`, which takes only text.
-    LoadString,
     /// `table.sort`, which sorts numbers or strings without Lua's function.
     Sort,
 }
@@ -60,8 +56,6 @@ impl Stack<'_> {
             Original::Next => next,
             Original::Resume => resume,
             Original::Wrap => wrap,
-            Original::Load => load,
-            Original::LoadString => loadstring,
             Original::Sort => sort,
         };
         self.push_c_function(function, 1);
@@ -132,22 +126,6 @@ unsafe extern "C-unwind" fn next(lua: *mut lua_State) -> i32 {
             }
             Ok(0)
         });
-        original(lua, 1)
-    }
-}
-
-unsafe extern "C-unwind" fn load(lua: *mut lua_State) -> i32 {
-    // SAFETY: as above.
-    unsafe {
-        enter(lua, base::prepare_load);
-        original(lua, 1)
-    }
-}
-
-unsafe extern "C-unwind" fn loadstring(lua: *mut lua_State) -> i32 {
-    // SAFETY: as above.
-    unsafe {
-        enter(lua, base::prepare_loadstring);
         original(lua, 1)
     }
 }

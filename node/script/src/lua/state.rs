@@ -1,7 +1,7 @@
 //! The Lua state: its memory, the way from Lua into Rust, and the end of a script by force.
 //!
-//! The allocator counts the bytes that Lua uses. While Lua code runs, it refuses what exceeds the limit of the run, and
-//! Lua reports `not enough memory`. While Rust code runs, it refuses nothing, and the code has to check the limit where
+//! The allocator counts the bytes that Lua uses. While Lua code runs, it refuses what exceeds the limit, and Lua
+//! reports `not enough memory`. While Rust code runs, it refuses nothing, and the code has to check the limit where
 //! it allocates in a loop ([`Stack::check_memory`]).
 
 #![allow(unsafe_code, reason = "Lua is a C library; the rules are in the header of the module `lua`")]
@@ -17,7 +17,7 @@ use std::{
 };
 
 use mlua_sys::{
-    LUA_MASKCOUNT, LUA_MINSTACK, lua_Debug, lua_State, lua_checkstack, lua_close, lua_error, lua_getallocf,
+    LUA_MASKCOUNT, LUA_MINSTACK, lua_Alloc, lua_Debug, lua_State, lua_checkstack, lua_close, lua_error, lua_getallocf,
     lua_newstate, lua_sethook, lua_tolstring, luaL_argerror,
 };
 
@@ -31,6 +31,11 @@ const BYTES_PER_CHECK: usize = 64 << 20;
 const SHORT_BYTES_MAX: usize = 4 << 10;
 /// The alignment of Lua's objects: that of pointers and doubles.
 const ALIGNMENT: usize = 8;
+
+unsafe extern "C-unwind" {
+    /// Makes the collector keep the memory under a ceiling, and sets the second allocator. `build.rs` adds it to Lua.
+    fn lua_setceiling(lua: *mut lua_State, ceiling: usize, insist: lua_Alloc);
+}
 
 /// A Lua state of one thread.
 pub(crate) struct State {
@@ -59,7 +64,7 @@ pub(crate) struct Context {
 #[derive(Default)]
 struct Memory {
     used: Cell<usize>,
-    limit: Cell<usize>,
+    limit: usize,
     /// Whether an allocation beyond the limit is refused.
     strict: Cell<bool>,
     /// The number of bytes that were allocated, read or written since the host was asked.
@@ -67,20 +72,23 @@ struct Memory {
 }
 
 impl State {
-    pub(crate) fn new() -> Self {
+    /// Creates a state that may use this much memory.
+    pub(crate) fn new(memory_bytes: usize, session: Session) -> Self {
         let context = NonNull::from(Box::leak(Box::new(Context {
-            memory: Memory { limit: Cell::new(usize::MAX), ..Memory::default() },
+            memory: Memory { limit: memory_bytes, ..Memory::default() },
             main: Cell::new(ptr::null_mut()),
             host: Cell::new(None),
             ended: Cell::new(false),
             panic: Cell::new(None),
             stack_start: Cell::new(0),
-            session: Session::default(),
+            session,
         })));
         // SAFETY: the context lives until `drop`, after Lua has released its last block. The allocator refuses nothing,
         // so there is a state.
         let lua = unsafe { lua_newstate(allocate, context.as_ptr().cast()) };
         let lua = NonNull::new(lua).expect("the allocator does not refuse the memory of a new state");
+        // SAFETY: both allocators take the same context, and manage the same blocks.
+        unsafe { lua_setceiling(lua.as_ptr(), memory_bytes, insist) };
         let state = Self { lua, context };
         state.context().main.set(lua.as_ptr());
         state.watch();
@@ -103,23 +111,17 @@ impl State {
         }
     }
 
-    /// Runs `body` for a host. Lua may add `memory_bytes` to its memory until the end.
+    /// Runs `body` for a host.
     ///
     /// # Panics
     /// If the host or a function has panicked, with the same panic.
-    pub(crate) fn run<R>(
-        &mut self,
-        host: &mut dyn Host,
-        memory_bytes: usize,
-        body: impl FnOnce(&mut Stack<'_>) -> R,
-    ) -> R {
+    pub(crate) fn run<R>(&mut self, host: &mut dyn Host, body: impl FnOnce(&mut Stack<'_>) -> R) -> R {
         // SAFETY: only the lifetime changes, and `Lent` removes the pointer before the reference ends.
         let host = unsafe { mem::transmute::<NonNull<dyn Host + '_>, NonNull<dyn Host>>(NonNull::from(host)) };
         // SAFETY: as in `context`. The stack does not change which context there is.
         let context = unsafe { &*self.context.as_ptr() };
         context.host.set(Some(host));
         context.stack_start.set(stack_address());
-        context.allow_memory(memory_bytes);
         let lent = Lent(context);
         let result = body(&mut self.stack());
         drop(lent);
@@ -225,11 +227,6 @@ impl Context {
         self.ended.get()
     }
 
-    /// Lets Lua add this many bytes to its memory from now on.
-    pub(crate) fn allow_memory(&self, bytes: usize) {
-        self.memory.limit.set(self.memory.used.get() + bytes);
-    }
-
     /// Returns how much of the thread's stack the run uses, in bytes.
     pub(super) fn stack_used(&self) -> usize {
         self.stack_start.get().abs_diff(stack_address())
@@ -240,9 +237,9 @@ impl Context {
         self.memory.used.get()
     }
 
-    /// Returns the number of bytes that the run may still allocate.
+    /// Returns the number of bytes that may still be allocated.
     pub(crate) fn memory_left(&self) -> usize {
-        self.memory.limit.get().saturating_sub(self.memory.used.get())
+        self.memory.limit.saturating_sub(self.memory.used.get())
     }
 
     /// Runs Lua code: from here on allocations beyond the limit are refused.
@@ -273,7 +270,7 @@ unsafe extern "C" fn allocate(context: *mut c_void, block: *mut c_void, old: usi
         let used = (memory.used.get() - old).saturating_add(new);
         let is_strict = memory.strict.get();
         if new > old {
-            if is_strict && used > memory.limit.get() {
+            if is_strict && used > memory.limit {
                 return ptr::null_mut();
             }
             context.count_bytes(new);
@@ -295,6 +292,21 @@ unsafe extern "C" fn allocate(context: *mut c_void, block: *mut c_void, old: usi
             alloc::handle_alloc_error(layout(new));
         }
         allocated.cast()
+    }
+}
+
+/// Lua's allocator where no protected call would catch a refusal.
+///
+/// # Safety
+/// As for [`allocate`].
+unsafe extern "C" fn insist(context: *mut c_void, block: *mut c_void, old: usize, new: usize) -> *mut c_void {
+    // SAFETY: as the caller ensures.
+    unsafe {
+        let strict = &(*context.cast::<Context>()).memory.strict;
+        let was_strict = strict.replace(false);
+        let allocated = allocate(context, block, old, new);
+        strict.set(was_strict);
+        allocated
     }
 }
 

@@ -123,6 +123,18 @@ impl<'stack, 'call> Walk<'stack, 'call> {
         })
     }
 
+    /// Returns the length of the current table, if its metatable has this field and that counts as true.
+    pub(crate) fn length_if_marked(&mut self, mark: &str) -> Option<i32> {
+        let table = self.stack.top();
+        if !self.stack.reserve(2) || !self.stack.push_metatable(table) {
+            return None;
+        }
+        self.stack.push_field(table + 1, mark);
+        let is_marked = !matches!(self.value(), Value::Nil | Value::Boolean(false));
+        self.stack.truncate(table);
+        is_marked.then(|| self.stack.length(table) as i32)
+    }
+
     /// Checks that the current value is a table with room for a value above it.
     fn table_and_room(&mut self) -> (*mut lua_State, i32) {
         let table = self.stack.top();

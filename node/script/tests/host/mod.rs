@@ -42,7 +42,7 @@ impl Server {
             hash_seed: 1,
         });
         Self {
-            interpreter: Interpreter::new(Limits::default()),
+            interpreter: Interpreter::new(Limits::default(), 0),
             commands: Commands { store, read_only: false },
             scripts: HashMap::new(),
             libraries: Vec::new(),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Configuration, Result, configuration};
+use super::{ARRAY_MARK, Configuration, Result, configuration};
 use crate::{
     lua::{Raise, Stack},
     number::read_number,
@@ -23,6 +23,12 @@ pub(super) fn decode(stack: &mut Stack<'_>) -> Result {
     let mut reader = Reader { text: until_zero(text), at: 0, token_at: 0, options };
     let mut open: Vec<Open> = Vec::new();
     let mut token = reader.next();
+    let metatable = options.marks_arrays.then(|| {
+        stack.push_record(1);
+        stack.push_boolean(true);
+        stack.set_field(stack.top() - 1, ARRAY_MARK);
+        stack.top()
+    });
     'value: loop {
         match token {
             Token::String(text) => stack.push_text(&text),
@@ -42,6 +48,10 @@ pub(super) fn decode(stack: &mut Stack<'_>) -> Result {
             Token::ArrayStart => {
                 reader.check_depth(stack, open.len() + 1)?;
                 stack.push_table(0);
+                if let Some(metatable) = metatable {
+                    stack.push_copy(metatable);
+                    stack.set_metatable(stack.top() - 1);
+                }
                 token = reader.next();
                 if !matches!(token, Token::ArrayEnd) {
                     open.push(Open { table: stack.top(), items: Some(0) });

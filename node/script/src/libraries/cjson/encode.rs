@@ -1,6 +1,6 @@
 //! `cjson.encode`
 
-use super::{Configuration, InvalidNumbers, Result, configuration};
+use super::{ARRAY_MARK, Configuration, InvalidNumbers, Result, configuration};
 use crate::{
     lua::{Raise, Stack, Step, Value, Visit, Walk},
     number::write_general,
@@ -76,6 +76,9 @@ fn refusal(kind: &str, reason: &str) -> Raise {
 
 /// Returns the last position of the current table if it is an array: if all keys are positions.
 fn array_length(walk: &mut Walk<'_, '_>, options: &Configuration) -> Result<Option<i32>> {
+    if let Some(length) = walk.length_if_marked(ARRAY_MARK) {
+        return Ok(Some(length));
+    }
     let (mut last, mut count) = (0_i32, 0_i32);
     let is_array = walk.all_keys(|key| {
         let Value::Number(key) = key else { return false };

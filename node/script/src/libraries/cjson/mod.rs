@@ -14,6 +14,9 @@ use crate::{
 
 type Result<T = i32> = std::result::Result<T, Raise>;
 
+/// The field of a metatable by which a table is written as an array, even if it is empty.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
 /// How one instance of the library writes and reads.
 #[derive(Clone, Copy)]
 struct Configuration {
@@ -29,6 +32,8 @@ struct Configuration {
     encode_precision: i32,
     encode_invalid: InvalidNumbers,
     decode_invalid: bool,
+    /// Whether decoded arrays get a metatable with [`ARRAY_MARK`].
+    marks_arrays: bool,
     /// Without a meaning here: buffers are always kept.
     keep_buffer: bool,
 }
@@ -52,6 +57,7 @@ impl Default for Configuration {
             encode_precision: 14,
             encode_invalid: InvalidNumbers::Refused,
             decode_invalid: true,
+            marks_arrays: false,
             keep_buffer: true,
         }
     }
@@ -128,6 +134,9 @@ fn push_instance(stack: &mut Stack<'_>, position: usize) {
         "encode_invalid_numbers": |stack: &mut Stack<'_>| option(stack, encode_invalid_numbers),
         "decode_invalid_numbers": |stack: &mut Stack<'_>| {
             option(stack, |stack, options| boolean(stack, 1, &mut options.decode_invalid))
+        },
+        "decode_array_with_array_mt": |stack: &mut Stack<'_>| {
+            option(stack, |stack, options| boolean(stack, 1, &mut options.marks_arrays))
         },
         "new": new
     );
