@@ -138,7 +138,7 @@ impl<C: Connect + Sync> Dialler for Link<'_, C> {
             Ok(Err(error)) => return Err(Disconnect::Dial(error.to_string())),
             Err(_) => return Err(Disconnect::Dial("cannot connect in time".to_owned())),
         };
-        sender.set_complete(self.region.is_complete());
+        sender.set_complete(self.region.has_everything());
         sender.set_claim(self.region.store.claim());
         Ok(stream)
     }

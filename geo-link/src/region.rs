@@ -190,6 +190,11 @@ impl Region {
         })
     }
 
+    /// Returns whether the store is complete and has evicted nothing.
+    pub(crate) fn has_everything(&self) -> bool {
+        self.is_complete() && self.links(|links| links.has_everything(&self.store))
+    }
+
     /// Handles a peer's report of a younger life of this region, or of another process in the same life.
     pub(crate) fn superseded(&self, by: Origin) {
         if by.region() == self.store.origin().region() {

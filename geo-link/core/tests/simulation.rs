@@ -209,7 +209,7 @@ impl World {
             if is_cut {
                 return link.end.handle_lost(now, self.random.next_u64());
             }
-            link.end.sender.set_complete(region.links.is_complete());
+            link.end.sender.set_complete(region.links.has_everything(&region.store));
             link.end.handle_connected(now);
             link.inbox = Inbox::new(FRAME_BYTES_MAX);
             link.wire = Some(self.wires.len());

@@ -122,6 +122,12 @@ impl<E> Links<E> {
         self.refill.is_complete()
     }
 
+    /// Returns whether a greeting recommends this node for a clone. That of a node which has evicted would have gaps
+    /// that no other region fills.
+    pub fn has_everything(&self, store: &Store) -> bool {
+        self.is_complete() && store.counters().evicted == 0
+    }
+
     /// Makes the store complete if it owns no slot any more. Call it at intervals.
     pub fn follow_owned(&mut self, store: &Store) {
         if !self.is_complete() && store.owned().is_some_and(|owned| owned.is_empty()) {

@@ -157,7 +157,7 @@ pub struct Hello {
     pub epoch: u64,
     /// The slots for which that origin speaks.
     pub claim: Claim,
-    /// Whether it has everything that the other regions had when it started.
+    /// Whether it has everything that the other regions had when it started, and has evicted nothing.
     pub complete: bool,
     /// The longest frame that it accepts, in bytes.
     pub frame_bytes_max: usize,

@@ -142,7 +142,7 @@ impl World {
         let process = &self.regions[end.region].processes[end.index];
         let inbound = self.inbound[end.region][end.index].as_ref();
         end.inbox = Inbox::new(FRAME_BYTES_MAX);
-        end.stream.sender.set_complete(inbound.is_some_and(|inbound| inbound.links.is_complete()));
+        end.stream.sender.set_complete(inbound.is_some_and(|inbound| inbound.links.has_everything(&process.store)));
         end.stream.sender.set_claim(process.store.claim());
         end.stream.handle_connected(process.clock.at(self.now));
         self.drive_outgoing(id);
