@@ -9,7 +9,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{
             AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
             Ordering::{AcqRel, Acquire, Relaxed, Release},
@@ -21,7 +21,7 @@ use std::{
 
 use node_core::command_table::{Command, CommandId, TABLE};
 
-use crate::limits::OUTBOX_BYTES_MAX;
+use crate::limits::{OUTBOX_BYTES_MAX, STALL_MAX};
 
 /// All clients of a node.
 #[derive(Debug, Default)]
@@ -37,14 +37,14 @@ pub struct Clients {
 /// The size of the buffers of all clients together, in bytes, and its limit.
 ///
 /// Policy: above the limit, the clients with the largest buffers are closed until the others are within the limit.
-/// Above twice the limit this happens at once, otherwise after two consecutive checks above the limit. By then, a
-/// client that reads a large reply without delay has received it.
+/// Up to twice the limit that concerns only clients that have neither sent nor read for [`STALL_MAX`]. Beyond that it
+/// concerns all but one, which may be on its way with a value as large as the node can store.
 #[derive(Debug)]
 struct Buffers {
     bytes: AtomicUsize,
     bytes_max: AtomicUsize,
-    /// Whether the last check was above the limit.
-    was_over: AtomicBool,
+    /// The most that one client may hold for a single value.
+    value_bytes_max: AtomicUsize,
     /// How many clients were closed for this reason.
     evicted: AtomicU64,
 }
@@ -54,7 +54,7 @@ impl Default for Buffers {
         Self {
             bytes: AtomicUsize::new(0),
             bytes_max: AtomicUsize::new(usize::MAX),
-            was_over: AtomicBool::new(false),
+            value_bytes_max: AtomicUsize::new(usize::MAX),
             evicted: AtomicU64::new(0),
         }
     }
@@ -119,43 +119,42 @@ impl Clients {
         self.buffers.evicted.load(Relaxed)
     }
 
-    /// Sets the limit for all buffers and checks it. Has to be called at intervals.
-    pub(crate) fn limit_buffers(&self, bytes_max: usize) {
+    /// Returns whether the buffers of all clients are within their limit.
+    pub(crate) fn has_room(&self) -> bool {
+        self.buffer_bytes() <= self.buffers.bytes_max.load(Relaxed)
+    }
+
+    /// Sets the limits for all buffers and for a single value, and checks them. Has to be called at intervals.
+    pub(crate) fn limit_buffers(&self, bytes_max: usize, value_bytes_max: usize, now: Duration) {
         self.buffers.bytes_max.store(bytes_max, Relaxed);
-        let is_over = self.buffer_bytes() > bytes_max;
-        if self.buffers.was_over.swap(is_over, Relaxed) && is_over {
-            self.close_largest();
+        self.buffers.value_bytes_max.store(value_bytes_max, Relaxed);
+        if !self.has_room() {
+            self.close_largest(now);
         }
     }
 
     /// Closes clients at once if the buffers exceed twice the limit. Has to be called when a client delays a reply.
-    pub(crate) fn bound_buffers(&self) {
+    pub(crate) fn bound_buffers(&self, now: Duration) {
         if self.buffer_bytes() / 2 > self.buffers.bytes_max.load(Relaxed) {
-            self.close_largest();
+            self.close_largest(now);
         }
     }
 
-    /// Closes the clients with the largest buffers until the others are within the limit. Skips clients with CLIENT
-    /// NO-EVICT.
-    fn close_largest(&self) {
-        let bytes_max = self.buffers.bytes_max.load(Relaxed);
+    /// Carries out the policy of [`Buffers`]. Skips clients with CLIENT NO-EVICT.
+    fn close_largest(&self, now: Duration) {
+        let (bytes_max, value_max) = (self.buffers.bytes_max.load(Relaxed), self.buffers.value_bytes_max.load(Relaxed));
         let mut clients: Vec<_> = self.all().into_iter().map(|client| (client.buffer_bytes(), client)).collect();
         let mut held: usize = clients.iter().map(|(bytes, _)| bytes).sum();
         clients.retain(|(bytes, client)| *bytes > 0 && !client.no_evict.load(Relaxed));
         clients.sort_unstable_by_key(|(bytes, client)| (*bytes, client.id));
-        while held > bytes_max
-            && let Some((bytes, client)) = clients.pop()
-        {
-            held -= bytes;
-            // Another worker may have closed the client already.
-            if client.close() {
-                self.buffers.evicted.fetch_add(1, Relaxed);
-                tracing::warn!(
-                    client = client.id,
-                    bytes,
-                    bytes_max,
-                    "closing a client, because the buffers of all clients are too large"
-                );
+        let is_stalled = |client: &Client| now > client.active() + STALL_MAX;
+        let spared = clients.iter().rposition(|(bytes, client)| *bytes <= value_max && !is_stalled(client));
+        held -= spared.map_or(0, |place| clients.remove(place).0.saturating_sub(bytes_max));
+        for (bytes, client) in clients.iter().rev() {
+            if held / 2 > bytes_max || held > bytes_max && is_stalled(client) {
+                held -= bytes;
+                // Another worker may have closed the client already.
+                self.buffers.evicted.fetch_add(client.close_at(Limit::AllClients).into(), Relaxed);
             }
         }
     }
@@ -171,6 +170,17 @@ impl Clients {
         let idle = |client: &&Arc<Client>| !waits(client) && now.saturating_sub(client.active()) > timeout;
         self.all().iter().filter(idle).for_each(|client| _ = client.close());
     }
+}
+
+/// A limit at which a client is closed.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Limit {
+    #[error("closing the connection: the client reads no replies, and its requests exceed client-query-buffer-limit")]
+    Query,
+    #[error("closing the connection: the reply exceeds client-output-buffer-limit")]
+    Output,
+    #[error("closing the connection: the buffers of all clients exceed maxmemory-clients")]
+    AllClients,
 }
 
 /// The registration of a client. Dropping it removes the client, however its connection ends.
@@ -199,7 +209,7 @@ pub(crate) struct Client {
     pub(crate) fd: i32,
     /// When the client connected, on the monotonic clock.
     pub(crate) since: Duration,
-    /// When the client last sent anything, in nanoseconds on the monotonic clock.
+    /// When the client last sent anything or took delayed replies, in nanoseconds on the monotonic clock.
     active: AtomicU64,
     /// The number of the last command, plus one.
     command: AtomicU32,
@@ -230,6 +240,8 @@ pub(crate) struct Client {
     outbox: Mutex<Vec<u8>>,
     has_mail: AtomicBool,
     closing: AtomicBool,
+    /// The limit at which the client is closed, if it is one.
+    limit: OnceLock<Limit>,
     waker: Mutex<Option<Waker>>,
 }
 
@@ -269,6 +281,7 @@ impl Client {
             outbox: Mutex::default(),
             has_mail: AtomicBool::new(false),
             closing: AtomicBool::new(false),
+            limit: OnceLock::new(),
             waker: Mutex::new(None),
         }
     }
@@ -345,20 +358,18 @@ impl Client {
         self.blocked.store(blocked, Relaxed);
     }
 
-    /// Sends a message that is not a reply, unless it repeats the last one. A client that does not read its messages is
-    /// closed.
-    pub(crate) fn post(&self, message: &[u8]) {
+    /// Sends a message that is not a reply, unless it repeats the last one. If too many wait, `summary` replaces them
+    /// all.
+    pub(crate) fn post(&self, message: &[u8], summary: impl FnOnce() -> Vec<u8>) {
         let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
         if outbox.ends_with(message) {
             return;
         }
         if outbox.len() + message.len() > OUTBOX_BYTES_MAX {
-            drop(outbox);
-            tracing::warn!(client = self.id, "closing a client that does not read its messages");
-            self.close();
-            return;
+            *outbox = summary();
+        } else {
+            outbox.extend_from_slice(message);
         }
-        outbox.extend_from_slice(message);
         drop(outbox);
         self.has_mail.store(true, Release);
         self.wake();
@@ -379,6 +390,19 @@ impl Client {
         let is_first = !self.closing.swap(true, AcqRel);
         self.wake();
         is_first
+    }
+
+    /// As [`close`](Self::close), but tells the client and the log why.
+    pub(crate) fn close_at(&self, limit: Limit) -> bool {
+        if !self.is_closing() && self.limit.set(limit).is_ok() {
+            tracing::warn!(client = self.id, address = %self.address, bytes = self.buffer_bytes(), %limit, "closing a client");
+        }
+        self.close()
+    }
+
+    /// Returns the limit at which the client is closed, if it is one.
+    pub(crate) fn limit(&self) -> Option<Limit> {
+        self.limit.get().copied()
     }
 
     fn wake(&self) {

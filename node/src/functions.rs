@@ -123,15 +123,18 @@ impl Functions {
         texts.answered.insert(name.to_owned(), at) != Some(at)
     }
 
-    /// Changes a library as a client wishes.
+    /// Changes libraries as a client wishes, in this order. A library without code is deleted.
     ///
     /// # Errors
     /// [`TooLarge`]; nothing changed.
-    pub(crate) fn set(&self, name: &str, code: Option<&[u8]>, now: Time) -> Result<(), TooLarge> {
+    pub(crate) fn set(&self, changes: &[(&str, Option<&[u8]>)], now: Time) -> Result<(), TooLarge> {
         let mut texts = self.texts();
-        texts.agreed.set(name, code.map(<[u8]>::to_vec), now)?;
-        let at = texts.agreed.get(name).map_or(now, |text| text.at);
-        texts.answered.insert(name.to_owned(), at);
+        let mut agreed = texts.agreed.clone();
+        changes.iter().try_for_each(|(name, code)| agreed.set(name, code.map(<[u8]>::to_vec), now))?;
+        for (name, _) in changes {
+            texts.answered.insert((*name).to_owned(), agreed.get(name).map_or(now, |text| text.at));
+        }
+        texts.agreed = agreed;
         self.note_change();
         self.changed.notify_one();
         Ok(())

@@ -10,8 +10,23 @@ use node_core::cluster::member::limits::{HAND_OVER_MAX, SUCCESSION_MAX};
 /// cache. The rest is read in the next turn.
 pub const READ_BYTES: usize = 64 * 1024;
 
-/// Bytes of replies after which a connection stops executing and writes. Waiting for that write is the back-pressure on
-/// a client that sends but does not read: the node holds this much and one reply for it, never more.
+/// Bytes of requests after which a turn ends. Policy: other connections have their turns first.
+pub const TURN_BYTES_MAX: usize = 2 * READ_BYTES;
+
+/// For a client that does not read, requests are executed only while it has this many times more bytes of them waiting
+/// than of replies. So what the node holds is in proportion to the smaller of the two.
+pub const REQUESTS_PER_REPLY_BYTE: usize = 2;
+
+/// How long a client may neither send nor read while its buffers are over a limit. Policy: it is closed.
+pub const STALL_MAX: Duration = Duration::from_secs(5);
+
+/// How long a client that is closed for an error has to read it. Policy: it finds only the end.
+pub const FAREWELL_MAX: Duration = Duration::from_secs(10);
+
+/// The replies that are kept for such a client, so that the error does not follow half a reply. Policy: as above.
+pub const FAREWELL_BYTES_MAX: usize = 1024 * 1024;
+
+/// Bytes of replies after which a connection stops executing and writes.
 pub const OUTPUT_FLUSH_BYTES: usize = 64 * 1024;
 
 /// Capacity up to which a buffer for replies is kept for another turn: the size to which a turn that reaches
@@ -37,6 +52,9 @@ pub const RING_BUFFERS: u16 = 64;
 /// The most sockets whose requests go to the kernel in one call. Policy: the others go with the next.
 pub const RING_SOCKETS_PER_CALL: usize = 128;
 
+/// The pause before requests go to the kernel again if it has not taken them.
+pub const RING_RETRY: Duration = Duration::from_millis(1);
+
 /// The completions that fit into their queue. Policy: the kernel keeps further ones until there is room.
 pub const RING_COMPLETIONS: u32 = 4_096;
 
@@ -44,7 +62,7 @@ pub const RING_COMPLETIONS: u32 = 4_096;
 /// is two polls. With a hundred active connections, more frequent polling finds little and costs system calls.
 pub const EVENT_INTERVAL: u32 = 256;
 
-/// Maximum growth of the buffer of an incomplete request at a time, whatever size the client announces.
+/// Growth of the buffer of an incomplete request at a time, or a quarter of it, whatever size the client announces.
 pub const PENDING_GROWTH_BYTES: usize = 1024 * 1024;
 
 /// The kernel's queue of connections that are not accepted yet; Redis's `tcp-backlog`.
@@ -62,7 +80,7 @@ const _: () = assert!(MARK_MARGIN.as_millis() * 2 < clock::limits::MARK_ABOVE_ST
 /// Silence after which the kernel checks whether a client is still there; Redis's `tcp-keepalive`.
 pub const KEEPALIVE: Duration = Duration::from_secs(300);
 
-/// Time limit of a TLS handshake. Policy: the connection is closed.
+/// How long a TLS handshake may wait for the client in all. Policy: the connection is closed.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// How long connections may take to finish their current work when the node stops. Policy: they are closed.
@@ -71,9 +89,20 @@ pub const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Memory that the Lua interpreter of one worker may take. Policy: the script that needs more fails.
 pub const SCRIPT_MEMORY_MAX: usize = 256 << 20;
 
-/// Total size of the scripts that a node remembers. Policy: the oldest that came with EVAL are forgotten; their clients
-/// send them again.
-pub const SCRIPT_BYTES_MAX: usize = 64 << 20;
+/// Memory for the scripts that came with SCRIPT LOAD, and for those that came with EVAL. Policy: the older half is
+/// forgotten, but first those that were not called by their digest lately. Their clients send them again.
+pub const LOADED_SCRIPT_BYTES_MAX: usize = 64 << 20;
+/// See [`LOADED_SCRIPT_BYTES_MAX`].
+pub const PASSING_SCRIPT_BYTES_MAX: usize = 4 << 20;
+
+/// What a script takes beyond its text, in bytes.
+pub const SCRIPT_OVERHEAD_BYTES: usize = 512;
+
+/// After a long run, a script runs aside until this many of its runs in a row were short.
+pub const SCRIPT_PROBATION_RUNS: u8 = 16;
+
+/// How often a worker frees the scripts and libraries that were removed.
+pub const SCRIPT_TEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Scripts that a worker keeps compiled. Policy: it forgets all, and compiles them again when they are called.
 pub const SCRIPTS_PER_WORKER: usize = 4_096;
@@ -95,8 +124,14 @@ pub const REFILL_CONTACT_MAX: Duration = Duration::from_secs(3);
 /// How long it waits while other regions send its data. Policy: it is ready, and the rest arrives later.
 pub const REFILL_MAX: Duration = Duration::from_secs(600);
 
-/// Messages, other than replies, that wait for one client. Policy: the client is closed.
+/// Invalidations that wait for one client. Policy: one that concerns all keys replaces them.
 pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
+
+/// Changed keys that a turn collects for the clients that follow their prefixes. Policy: they are sent at once.
+pub const BATCHED_KEYS_MAX: usize = 10_000;
+
+/// How long a round of housekeeping may remove notes of readers. Policy: the next round continues.
+pub const READERS_TEND_MAX: Duration = Duration::from_millis(5);
 
 /// Longest argument that the slow log keeps, in bytes. The rest is cut off and counted, as in Redis.
 pub const SLOWLOG_ARGUMENT_BYTES: usize = 128;

@@ -115,7 +115,9 @@ impl MemoryLimiter {
     /// Runs one round. Returns whether the next one may have work even if nothing changes.
     pub fn tend(&mut self, server: &Server, now: Time) -> bool {
         let limit = server.store.settings().max_memory();
-        server.clients.limit_buffers(client_buffers_max(server.parameters.maxmemory_clients(), limit));
+        let buffers_max = client_buffers_max(server.parameters.maxmemory_clients(), limit);
+        let value_max = if limit == 0 { usize::MAX } else { limit };
+        server.clients.limit_buffers(buffers_max, value_max, server.clock.now().monotonic);
         // A worker on the same core would wait until the round has ended. Near the limit, memory matters more.
         let is_calm = limit == 0 || entries_max(limit, process::resident_bytes() as usize, 0) == limit;
         let mut rest = Rests::new(is_calm);

@@ -7,12 +7,21 @@
 //! already; then it waits for the missing ones.
 //!
 //! # Long runs
-//! A script that runs for long keeps its stripes, and its worker. After [`SCRIPT_LONG`] the other workers know of it:
-//! they let requests for these stripes wait instead of blocking, and refuse them with BUSY once the script has exceeded
-//! `busy-reply-threshold`. New connections go to a spare worker, so that SCRIPT KILL always reaches the node.
+//! A script keeps its stripes and its worker until it ends. So scripts that may take long run
+//! [aside](crate::server::aside), on a worker without connections:
+//! - the first run of a script, but not of a function, whose local variables belong to its worker;
+//! - a run that has taken [`SCRIPT_LONG`] and written nothing, which begins again there;
+//! - the runs after a long one.
+//!
+//! Other workers let requests for the stripes of such a run wait instead of blocking, and refuse them with BUSY once it
+//! has exceeded `busy-reply-threshold`. A script that was always short may still write and then take long. Its worker
+//! is silent then, so new connections go to a spare worker.
+//!
+//! [`SCRIPT_LONG`]: crate::limits::SCRIPT_LONG
+
+mod cache;
 
 use std::{
-    collections::{HashMap, VecDeque},
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed},
@@ -21,31 +30,44 @@ use std::{
 };
 
 use script::{Script, ScriptError};
-use tokio::time::sleep;
+use tokio::{sync::Notify, time::timeout};
 
+use self::cache::Cache;
 use crate::{
     command::Failure,
-    limits::{SCRIPT_BYTES_MAX, SCRIPT_POLL},
+    limits::{SCRIPT_POLL, SCRIPT_PROBATION_RUNS},
 };
 
 /// The scripts of a node. See the module documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
-    known: RwLock<Library>,
+    known: RwLock<Cache>,
     /// Rises when scripts are forgotten, so that each worker forgets what it has compiled.
     generation: AtomicU64,
-    long: Mutex<Vec<Arc<LongRun>>>,
+    long: Mutex<Long>,
+    /// Whether there is a long run or a reservation.
     is_any_long: AtomicBool,
+    /// Whether a reservation has made a request wait.
+    has_delayed: AtomicBool,
+    /// Notified when stripes may be free again.
+    released: Notify,
 }
 
-/// The scripts by digest.
+/// What holds stripes for long, or may do so.
 #[derive(Debug, Default)]
-struct Library {
-    by_digest: HashMap<Box<str>, Arc<Known>>,
-    /// The digests of scripts that came with EVAL, oldest first. They are dropped first, since their clients send them
-    /// again.
-    passing: VecDeque<Box<str>>,
-    bytes: usize,
+struct Long {
+    runs: Vec<Arc<LongRun>>,
+    /// The stripes of the request that runs aside, as bits.
+    reserved: u64,
+}
+
+/// Reserves stripes until it is dropped.
+pub(crate) struct Reservation<'s>(&'s Scripts);
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.0.narrow_reservation(0);
+    }
 }
 
 /// A script that the node knows.
@@ -55,6 +77,8 @@ pub(crate) struct Known {
     pub(crate) reached: Reached,
     /// Whether a client has loaded it with SCRIPT LOAD.
     is_loaded: AtomicBool,
+    /// Whether it was found by its digest since scripts were last dropped.
+    is_called: AtomicBool,
 }
 
 /// Which keys a script or a function touches, as far as is known.
@@ -69,14 +93,31 @@ pub(crate) enum Reach {
     Anything,
 }
 
-/// What the runs of a script or a function have touched so far.
+/// What the runs of a script or a function have touched so far, and how long they took.
 #[derive(Debug, Default)]
-pub(crate) struct Reached(AtomicU8);
+pub(crate) struct Reached {
+    reach: AtomicU8,
+    /// How many more short runs it takes until it no longer runs aside.
+    probation: AtomicU8,
+}
 
 impl Reached {
+    /// Returns whether a recent run was long.
+    pub(crate) fn was_long(&self) -> bool {
+        self.probation.load(Relaxed) > 0
+    }
+
+    /// Records whether a run was long.
+    pub(crate) fn note_length(&self, is_long: bool) {
+        if is_long || self.was_long() {
+            let left = if is_long { SCRIPT_PROBATION_RUNS } else { self.probation.load(Relaxed).saturating_sub(1) };
+            self.probation.store(left, Relaxed);
+        }
+    }
+
     /// Returns which keys it touches.
     pub(crate) fn get(&self) -> Reach {
-        match self.0.load(Relaxed) {
+        match self.reach.load(Relaxed) {
             0 => Reach::Unknown,
             1 => Reach::Keys,
             _ => Reach::Anything,
@@ -85,8 +126,8 @@ impl Reached {
 
     /// Records what a run has touched. A script that has touched other keys once may do so again.
     pub(crate) fn note(&self, reach: Reach) {
-        if self.0.load(Relaxed) < reach as u8 {
-            self.0.fetch_max(reach as u8, Relaxed);
+        if self.reach.load(Relaxed) < reach as u8 {
+            self.reach.fetch_max(reach as u8, Relaxed);
         }
     }
 }
@@ -102,45 +143,38 @@ impl Scripts {
         check: impl FnOnce(&Script) -> Result<(), ScriptError>,
     ) -> Result<Arc<Known>, ScriptError> {
         let script = Script::new(text)?;
-        if let Some(known) = self.find(script.digest()) {
-            return Ok(known);
+        if let Some(known) = self.known.read().unwrap_or_else(PoisonError::into_inner).get(script.digest()) {
+            return Ok(known.clone());
         }
         check(&script)?;
-        let known = Arc::new(Known { script, reached: Reached::default(), is_loaded: AtomicBool::new(false) });
-        let mut library = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        library.bytes += text.len();
-        library.by_digest.insert(known.script.digest().into(), known.clone());
-        library.passing.push_back(known.script.digest().into());
-        let mut has_dropped = false;
-        while library.bytes > SCRIPT_BYTES_MAX
-            && let Some(oldest) = library.passing.pop_front()
-        {
-            let is_loaded = library.by_digest.get(&oldest).is_some_and(|known| known.is_loaded.load(Relaxed));
-            if !is_loaded && let Some(dropped) = library.by_digest.remove(&oldest) {
-                library.bytes -= dropped.script.body().len();
-                has_dropped = true;
-            }
-        }
-        drop(library);
-        if has_dropped {
-            self.generation.fetch_add(1, Relaxed);
-        }
+        let (is_loaded, is_called) = Default::default();
+        let known = Arc::new(Known { script, reached: Reached::default(), is_loaded, is_called });
+        self.change_cache(|cache| cache.add(&known));
         Ok(known)
     }
 
-    /// Keeps a script until SCRIPT FLUSH.
-    pub(crate) fn keep(&self, known: &Known) {
-        known.is_loaded.store(true, Relaxed);
+    /// Counts a script among those that came with SCRIPT LOAD.
+    pub(crate) fn keep(&self, known: &Arc<Known>) {
+        self.change_cache(|cache| cache.load(known));
+    }
+
+    /// Changes the cache. `change` returns whether it has dropped scripts.
+    fn change_cache(&self, change: impl FnOnce(&mut Cache) -> bool) {
+        if change(&mut self.known.write().unwrap_or_else(PoisonError::into_inner)) {
+            self.generation.fetch_add(1, Relaxed);
+        }
     }
 
     /// Returns the script with this digest, in lower case, if the node knows it.
     pub(crate) fn find(&self, digest: &str) -> Option<Arc<Known>> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).by_digest.get(digest).cloned()
+        let known = self.known.read().unwrap_or_else(PoisonError::into_inner).get(digest)?.clone();
+        known.is_called.store(true, Relaxed);
+        Some(known)
     }
 
     /// Forgets all scripts.
     pub(crate) fn flush(&self) {
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = Library::default();
+        *self.known.write().unwrap_or_else(PoisonError::into_inner) = Cache::default();
         self.generation.fetch_add(1, Relaxed);
     }
 
@@ -149,10 +183,9 @@ impl Scripts {
         self.generation.load(Relaxed)
     }
 
-    /// Returns how many scripts the node knows, and the bytes of their texts.
+    /// Returns how many scripts the node knows, and the bytes that they take.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let library = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        (library.by_digest.len(), library.bytes)
+        self.known.read().unwrap_or_else(PoisonError::into_inner).size()
     }
 }
 
@@ -190,29 +223,54 @@ pub(crate) enum Unkillable {
 }
 
 impl Scripts {
-    /// Returns whether any script has been running for long.
+    /// Returns whether any script has been running for long, or may do so.
     #[inline]
     pub(crate) fn is_any_long(&self) -> bool {
         self.is_any_long.load(Relaxed)
     }
 
+    /// Returns whether any script has been running for long.
+    pub(crate) fn has_long_run(&self) -> bool {
+        self.is_any_long() && !self.long().is_empty()
+    }
+
     /// Returns the scripts that have been running for long.
     pub(crate) fn long(&self) -> Vec<Arc<LongRun>> {
-        self.long.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.long.lock().unwrap_or_else(PoisonError::into_inner).runs.clone()
     }
 
     /// Announces a script that has been running for long.
     pub(crate) fn begin_long(&self, run: Arc<LongRun>) {
-        let mut long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
-        long.push(run);
-        self.is_any_long.store(true, Relaxed);
+        self.change_long(|long| long.runs.push(run));
     }
 
     /// Removes such a script when it has ended.
     pub(crate) fn end_long(&self, run: &Arc<LongRun>) {
+        self.change_long(|long| long.runs.retain(|other| !Arc::ptr_eq(other, run)));
+        self.released.notify_waiters();
+    }
+
+    /// Reserves all stripes for the request that is about to run aside.
+    pub(crate) fn reserve(&self) -> Reservation<'_> {
+        self.change_long(|long| long.reserved = u64::MAX);
+        Reservation(self)
+    }
+
+    /// Gives up the reservation of all stripes but these.
+    pub(crate) fn narrow_reservation(&self, stripes: u64) {
+        self.change_long(|long| long.reserved &= stripes);
+        self.released.notify_waiters();
+    }
+
+    /// Returns whether a reservation has made a request wait since the last call.
+    pub(crate) fn take_has_delayed(&self) -> bool {
+        self.has_delayed.swap(false, Relaxed)
+    }
+
+    fn change_long(&self, change: impl FnOnce(&mut Long)) {
         let mut long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
-        long.retain(|other| !Arc::ptr_eq(other, run));
-        self.is_any_long.store(!long.is_empty(), Relaxed);
+        change(&mut long);
+        self.is_any_long.store(long.reserved != 0 || !long.runs.is_empty(), Relaxed);
     }
 
     /// Returns whether a long script that waits for nothing holds one of these stripes.
@@ -222,8 +280,13 @@ impl Scripts {
 
     /// Returns what a request for these stripes has to do while a script holds one of them.
     pub(crate) fn obstacle(&self, stripes: u64, now: Duration, busy_after: Duration) -> Option<Obstacle> {
-        let long = self.long();
-        let run = long.iter().find(|run| run.stripes.load(Relaxed) & stripes != 0)?;
+        let long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(run) = long.runs.iter().find(|run| run.stripes.load(Relaxed) & stripes != 0) else {
+            // The reserving request may wait for a long run elsewhere, and must not hold up more than that does.
+            let is_reserved = long.reserved & stripes != 0 && long.runs.is_empty();
+            self.has_delayed.fetch_or(is_reserved, Relaxed);
+            return is_reserved.then_some(Obstacle::Wait);
+        };
         if now.saturating_sub(run.since) < busy_after {
             return Some(Obstacle::Wait);
         }
@@ -244,10 +307,11 @@ impl Scripts {
         if harmless.is_empty() { Err(Unkillable::HasWritten) } else { Ok(()) }
     }
 
-    /// Waits a moment if any script has been running for long.
+    /// Waits a moment if any script holds stripes for long.
     pub(crate) async fn until_next_look(&self) {
+        let released = self.released.notified();
         if self.is_any_long() {
-            sleep(SCRIPT_POLL).await;
+            _ = timeout(SCRIPT_POLL, released).await;
         }
     }
 }

@@ -4,15 +4,20 @@
 //! each change. This module finds the clients, and puts a message into the outbox of each. Its connection sends the
 //! outbox between two turns, so a message never overtakes the reply to an earlier read.
 //!
+//! The keys that one turn changes go to a client that follows their prefix in one message ([`Batch`]).
+//!
 //! A client may not trust its copies without end. Each of these ends its trust: the end of its connection, which it
 //! notices itself; a lost lease of this node, after which another node may take writes; and a slot that leaves.
+
+mod batch;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Arc, PoisonError, RwLock, Weak,
+        Arc, Mutex, PoisonError, RwLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::Instant,
 };
 
 use node_core::{
@@ -20,11 +25,13 @@ use node_core::{
     database::Database,
     keyspace::Keyspace,
     resp::{Args, Protocol, Reply},
-    store::{Invalidation, Store},
+    store::{Invalidation, NotedKey, Store},
 };
 
+pub(crate) use self::batch::Batch;
 use crate::{
     clients::Clients,
+    limits::READERS_TEND_MAX,
     server::{Server, session::Session},
 };
 
@@ -54,6 +61,10 @@ pub struct Tracking {
     followers: RwLock<BTreeSet<u64>>,
     /// Whether this node had a lease at the last look.
     was_leased: AtomicBool,
+    /// Whether a client has stopped tracking its reads since the last sweep for its notes began.
+    has_lost_reader: AtomicBool,
+    /// The stripe and the key at which that sweep goes on.
+    sweep: Mutex<Option<(usize, Option<NotedKey>)>>,
 }
 
 impl Tracking {
@@ -82,7 +93,7 @@ impl Tracking {
         followers.extend(follows.then_some(client));
         match mode {
             Some(mode) => _ = modes.insert(client, mode),
-            None => _ = modes.remove(&client),
+            None => _ = self.has_lost_reader.fetch_or(modes.remove(&client).is_some() && !followed, Relaxed),
         }
         if followed || follows {
             let prefixes: BTreeSet<_> = followers.iter().flat_map(|client| &modes[client].prefixes).flatten().collect();
@@ -109,12 +120,44 @@ impl Tracking {
             modes.iter().for_each(|(reader, mode)| send(clients, *reader, mode, None));
             return;
         };
-        let follows = |mode: &Mode| mode.prefixes.iter().flatten().any(|prefix| key.starts_with(prefix));
         let followers = self.followers.read().unwrap_or_else(PoisonError::into_inner);
         for (reader, mode) in changed.readers.union(&followers).filter_map(|reader| modes.get_key_value(reader)) {
-            if (mode.prefixes.is_none() || follows(mode)) && !(mode.no_loop && changed.writer == *reader) {
-                send(clients, *reader, mode, Some(key));
+            if mode.no_loop && changed.writer == *reader {
+                continue;
             }
+            let Some(prefixes) = &mode.prefixes else {
+                send(clients, *reader, mode, Some(&[key]));
+                continue;
+            };
+            if let Some(prefix) = prefixes.iter().position(|prefix| key.starts_with(prefix)) {
+                batch::add(*reader, prefix, key, |keys| send(clients, *reader, mode, Some(keys)));
+            }
+        }
+    }
+
+    /// Removes the notes beyond `tracking-table-max-keys`, and those of clients that no longer track. Has to be called
+    /// at intervals.
+    pub fn tend(&self, server: &Server) {
+        let (store, began) = (&server.store, Instant::now());
+        for index in (0..store.stripes()).cycle() {
+            if store.tracked_keys() <= keys_max(server) || began.elapsed() > READERS_TEND_MAX {
+                break;
+            }
+            store.lock(index).trim_notes(keys_max(server));
+        }
+        let mut sweep = self.sweep.lock().unwrap_or_else(PoisonError::into_inner);
+        if sweep.is_none() && self.has_lost_reader.swap(false, Relaxed) {
+            *sweep = Some((0, None));
+        }
+        while began.elapsed() <= READERS_TEND_MAX
+            && let Some((index, from)) = sweep.take()
+        {
+            let mut stripe = store.lock(index);
+            let modes = self.modes.read().unwrap_or_else(PoisonError::into_inner);
+            *sweep = match stripe.retain_readers(from, |reader| modes.contains_key(&reader)) {
+                None => (index + 1 < store.stripes()).then_some((index + 1, None)),
+                next => Some((index, next)),
+            };
         }
     }
 
@@ -127,40 +170,44 @@ impl Tracking {
     }
 }
 
-/// Sends an invalidation to a client, or to the one that stands in for it.
-fn send(clients: &Clients, reader: u64, mode: &Mode, key: Option<&[u8]>) {
+/// Sends an invalidation of these keys, or of all, to a client or to the one that stands in for it.
+fn send(clients: &Clients, reader: u64, mode: &Mode, keys: Option<&[&[u8]]>) {
     let wanted = mode.redirect.unwrap_or(reader);
     let Some(receiver) = clients.find(wanted).or_else(|| clients.find(reader)) else { return };
     let protocol = Protocol::from_version(receiver.protocol.load(Relaxed).into()).unwrap_or_default();
+    let has_channel = mode.redirect.is_some() && receiver.id == wanted && receiver.is_subscribed.load(Relaxed);
+    if protocol == Protocol::Resp3 || has_channel {
+        let lost = (receiver.id != wanted).then_some(wanted);
+        receiver.post(&message(protocol, lost, keys), || message(protocol, lost, None));
+    }
+}
+
+/// Returns an invalidation, or the message that the client which should get them is `lost`.
+fn message(protocol: Protocol, lost: Option<u64>, keys: Option<&[&[u8]]>) -> Vec<u8> {
     let mut message = Vec::new();
     let mut push = Reply::new(&mut message, protocol);
-    match (protocol, receiver.id == wanted) {
-        (Protocol::Resp3, true) => {
-            push.push(2);
-            push.text("invalidate");
-        }
-        (Protocol::Resp2, true) if mode.redirect.is_some() && receiver.is_subscribed.load(Relaxed) => {
-            push.array(3);
-            push.text("message");
-            push.bulk(CHANNEL);
-        }
-        (Protocol::Resp3, false) => {
-            // The client must not go on trusting its copies.
-            push.push(2);
-            push.text("tracking-redir-broken");
-            push.integer(wanted.cast_signed());
-            return receiver.post(&message);
-        }
-        (Protocol::Resp2, _) => return,
+    if protocol == Protocol::Resp2 {
+        push.array(3);
+        push.text("message");
+        push.bulk(CHANNEL);
+    } else {
+        push.push(2);
+        push.text(if lost.is_some() { "tracking-redir-broken" } else { "invalidate" });
     }
-    match key {
-        None => push.null(),
-        Some(key) => {
-            push.array(1);
-            push.bulk(key);
+    match (lost, keys) {
+        (Some(client), _) => push.integer(client.cast_signed()),
+        (None, None) => push.null(),
+        (None, Some(keys)) => {
+            push.array(keys.len());
+            keys.iter().for_each(|key| push.bulk(key));
         }
     }
-    receiver.post(&message);
+    message
+}
+
+/// Returns how many keys may have readers.
+fn keys_max(server: &Server) -> usize {
+    Some(server.parameters.tracked_keys_max.load(Relaxed) as usize).filter(|keys| *keys > 0).unwrap_or(usize::MAX)
 }
 
 /// Notes the client as a reader of the keys of a command, before the command reads them.
@@ -179,16 +226,12 @@ pub(crate) fn note_reads(
         mode.prefixes.is_none() && (!mode.opt_in || said == Some(true)) && !(mode.opt_out && said == Some(false));
     let reads = command.is(Flags::READONLY) || matches!(command.id, CommandId::CacheGet | CommandId::CacheMget);
     if reads && counts {
-        let keys_max = match server.parameters.tracked_keys_max.load(Relaxed) as usize {
-            0 => usize::MAX,
-            all => all.div_ceil(server.store.stripes()),
-        };
         let now = keyspace.now().wall;
         for key in command.keys_of(args) {
             keyspace.on(key, |stripe, at| {
                 // A value that has ended is dropped first. Otherwise the read would drop it, and use up the note.
                 stripe.probe(at, key, now);
-                stripe.note_reader(at.slot, key, session.client.id, keys_max);
+                stripe.note_reader(at.slot, key, session.client.id, keys_max(server));
             });
         }
     }

@@ -10,8 +10,6 @@
 //!
 //! Errors follow the rules of Redis. If a command is refused while queuing, EXEC executes nothing and returns
 //! EXECABORT. If a command fails during execution, its error is part of the reply, and the other commands still run.
-//!
-//! Other regions do not see a transaction as a unit: its records are sent one by one, like any others.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -261,6 +259,10 @@ pub(crate) fn unwatch(call: Context<'_, '_, '_>) -> Done {
 
 /// `EXEC`
 pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
+    let has_scripts = queued_flags(call.session).contains(Flags::NO_MANDATORY_KEYS) && can_execute(call.session);
+    if has_scripts && call.worker.has_aside() && command::has_queued_long(call.worker, call.session) {
+        return Err(command::go_aside(call.session));
+    }
     let Some(transaction) = call.session.transaction.take_if(|transaction| transaction.open) else {
         return Err(Failure::text("ERR EXEC without MULTI"));
     };
@@ -302,10 +304,8 @@ fn run(
     }
     let began = worker.ticks.raw();
     let done = command::execute(command.id, Context { worker, session, args, keyspace, reply });
-    let nanos = worker.ticks.delta_as_nanos(began, worker.ticks.raw());
-    worker.stats.note_call(command.id, nanos, done.is_err());
+    worker.note_inner_call(session, command, args, began, done.as_ref().err());
     if let Err(failure) = done {
-        worker.server.stats.note_error(failure.to_string().as_bytes());
         reply.error(failure);
     }
 }

@@ -33,6 +33,15 @@ pub const RESTAMP_DRIFTS: u32 = 2;
 /// visits as many empty buckets.
 pub const SCAN_ENTRIES_PER_KEY: usize = 10;
 
+/// If other databases have more keys, SCAN visits that many times more entries, up to this factor.
+pub const SCAN_DILUTION_MAX: usize = 100;
+
+/// Notes of readers that are examined during one hold of a stripe's lock. Policy: the next hold continues.
+pub const NOTES_PER_HOLD: usize = 512;
+
+/// The least memory that an entry takes, in bytes. Policy: under a lower limit even an empty store is full.
+pub const ENTRY_BYTES_MIN: usize = 16;
+
 /// Entries that one call of REGION DIGEST or REGION ROWS visits; then it returns where to continue.
 ///
 /// Hashing an entry takes about 200 ns, so the worker's other clients wait for at most 4 ms.
@@ -83,7 +92,7 @@ pub const LACK_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest key that is asked for, in bytes. Policy: a longer one stays a miss until it is written again.
 pub const LACK_KEY_BYTES_MAX: usize = 32 * 1024;
 
-/// How often a key is asked for. Policy: it is asked for again when its expiry changes again.
+/// How often a key is asked for. Policy: after that only a region that has changed it and was never reached is asked.
 pub const LACK_ATTEMPTS_MAX: u8 = 16;
 
 /// How long the answer may take before a key is asked for again.

@@ -41,6 +41,7 @@ use meridian_node::{
     server::{
         Server, ServerParts,
         acceptor::{self, Listening},
+        aside::Aside,
         tls,
         worker::Worker,
     },
@@ -454,13 +455,17 @@ type Workers = (acceptor::Workers, Vec<JoinHandle<()>>);
 
 fn start_workers(server: &Arc<Server>, count: usize) -> anyhow::Result<Workers> {
     let (mut queues, mut threads) = (Vec::new(), Vec::new());
+    let ((aside, jobs), script_server) = (Aside::new(), server.clone());
+    threads.push(spawn("long-scripts", move || {
+        or_stop(&script_server.clone(), "worker", jobs.run(script_server, count + 1));
+    })?);
     // The last one is the spare worker.
     for index in 0..=count {
         let (queue, arrivals) = mpsc::channel(ACCEPT_QUEUE);
-        let worker_server = server.clone();
+        let (worker_server, aside) = (server.clone(), aside.clone());
         queues.push(queue);
         threads.push(spawn(&format!("worker-{index}"), move || {
-            or_stop(&worker_server.clone(), "worker", Worker::run(worker_server, index, arrivals));
+            or_stop(&worker_server.clone(), "worker", Worker::run(worker_server, index, arrivals, aside));
         })?);
     }
     let spare = queues.pop().context("there is always a spare worker")?;

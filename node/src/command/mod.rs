@@ -34,7 +34,7 @@ pub(crate) use self::{
     cache::{FILLING, FillWait},
     connection::{NODE, not_authenticated},
     region::stamp,
-    script::Runtime,
+    script::{Runtime, go_aside, has_queued_long, only_reads},
     subscribe::refusal_to_subscriber,
     waiting::{Question, Waiting},
     words::utf8,

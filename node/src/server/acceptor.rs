@@ -101,7 +101,7 @@ async fn accept(server: &Server, listener: &TcpListener, tls: Option<&Handshakes
                 }
             }
         };
-        let worker = if server.scripts.is_any_long() { &workers.spare } else { worker };
+        let worker = if server.scripts.has_long_run() { &workers.spare } else { worker };
         if worker.send(arrival).await.is_err() {
             // Cannot happen in practice: the workers end after the acceptor.
             return;
@@ -124,6 +124,10 @@ async fn admit(
     let now = server.clock.now().monotonic;
     let local = stream.local_addr().ok()?;
     let Some(admission) = server.clients.admit(address, local, stream.as_raw_fd(), now, max as usize) else {
+        let refused = server.clients.refused();
+        if refused.is_power_of_two() {
+            tracing::warn!(refused, maxclients = max, "refusing clients, because there are too many");
+        }
         if tls.is_none() {
             // Best effort: a client that cannot receive the error at once does not get it.
             let _ = stream.try_write(b"-ERR max number of clients reached\r\n");

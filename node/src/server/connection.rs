@@ -2,241 +2,345 @@
 //!
 //! # Turns
 //! A turn is one read, the execution of every complete request in it, and one write. The bytes go to a buffer that all
-//! connections of the worker share. The requests are parsed and executed in place, and the replies collect in a buffer
-//! from the worker's pool. So a connection that waits for its client holds no buffer at all. Only the rest of an
-//! incomplete request is copied, and that copy is freed when the request is complete.
+//! connections of the worker share, and the replies collect in a buffer from the worker's pool. So a connection that
+//! waits for its client holds no buffer at all.
 //!
 //! A turn makes two system calls, however many commands it has; on a [`ring`](super::ring) many turns share one. It
 //! writes only after all other connections that were ready have had their turn ([`yield_to_ready_connections`]). The
 //! keys that the commands of a pipeline will read are fetched into the processor's cache together beforehand
 //! ([`prefetch`](node_core::store::Store::prefetch)).
 //!
-//! # Back-pressure
-//! When the replies of a turn exceed [`OUTPUT_FLUSH_BYTES`], the connection writes them before it executes the next
-//! request, and waits for that write as long as it takes. Meanwhile it reads nothing. So for a client that sends
-//! without reading, the node holds only its last replies and the requests of one read, and the kernel's full buffers
-//! stop the client. The total size of unread replies over all clients is bounded as well ([`Clients::bound_buffers`]).
+//! # A client that does not read yet
+//! Many clients send a whole pipeline before they read anything. When the socket takes no more replies, the connection
+//! therefore goes on reading. It keeps the requests, and executes them only while that keeps less than their replies
+//! would ([`REQUESTS_PER_REPLY_BYTE`]). At `client-query-buffer-limit` or `maxmemory-clients` it stops reading, which
+//! slows a client that reads slowly. A client that reads nothing for [`STALL_MAX`] there is closed.
 //!
 //! # Ends
 //! A connection ends when the client closes it, breaks the protocol or quits, or when another part of the node
-//! [closes](crate::clients::Client::close) it. A panic in a command ends the task; the worker notices and counts it. If
-//! the lease of a primary has expired since a write, the connection ends without
+//! [closes](crate::clients::Client::close) it. After an error the node drops what the client still sends, since a
+//! socket that is closed with unread bytes would take the error with it. A panic in a command ends the task; the worker
+//! notices and counts it. If the lease of a primary has expired since a write, the connection ends without
 //! [acknowledging](Worker::may_acknowledge) the write. Each of these affects only this connection.
 
 use std::{
     future::poll_fn,
     io, mem,
-    ops::Range,
     pin::Pin,
     rc::Rc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
 };
 
-use node_core::{
-    keyspace::KnownKey,
-    resp::{Args, Limits, Parsed, Parser, Reply},
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    task::yield_now,
+    time::{sleep, timeout},
 };
-use tokio::io::{AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
 use super::{
-    execute::{Flow, Turn},
-    session::Session,
+    backlog::Backlog,
+    requests::{Next, Pending, Requests},
+    session::{Delay, Session},
     stream::Stream,
     worker::Worker,
 };
 use crate::{
-    clients::Clients,
-    limits::{OUTPUT_FLUSH_BYTES, OUTPUTS_KEPT, PENDING_GROWTH_BYTES, READ_BYTES},
+    clients::{Client, Limit},
+    limits::{FAREWELL_MAX, OUTPUTS_KEPT, READ_BYTES, REQUESTS_PER_REPLY_BYTE, STALL_MAX, WAIT_CHECK_INTERVAL},
 };
 
 /// A connection. See the module documentation.
 pub(crate) struct Connection {
+    wire: Wire,
+    requests: Requests,
+}
+
+/// The socket of a connection, and the replies that wait for it.
+struct Wire {
     stream: Stream,
-    session: Session,
-    parser: Parser,
-    pending: Pending,
-}
-
-/// What a connection does after a turn.
-enum Next {
-    /// Reads on: all complete requests were executed.
-    Read,
-    /// Executes the remaining requests once the replies are written.
-    Execute,
-    /// Waits, because the next request may not be executed yet.
-    Wait,
-    /// Forwards the requests that have collected for other nodes.
-    Forward,
-    /// Closes the connection.
-    Close,
-}
-
-/// The result of a wait.
-enum Waited {
-    /// The request may be executed, or has to wait for something else.
-    Enough,
-    /// The client has to be closed.
-    Closing,
+    backlog: Backlog,
+    client: Arc<Client>,
+    /// Whether a read ahead has found the end of the client's requests.
+    has_ended: bool,
 }
 
 impl Connection {
     pub(crate) fn new(stream: Stream, session: Session) -> Self {
-        Self { stream, session, parser: Parser::new(), pending: Pending::default() }
+        let wire = Wire { stream, backlog: Backlog::default(), client: session.client.clone(), has_ended: false };
+        Self { wire, requests: Requests::new(session) }
     }
 
     /// Serves the client until one of the ends in the module documentation.
     pub(crate) async fn serve(mut self, worker: Rc<Worker>) -> io::Result<()> {
         poll_fn(|cx| {
-            self.session.client.wake_by(cx.waker());
+            self.wire.client.wake_by(cx.waker());
             Poll::Ready(())
         })
         .await;
         let mut next = Next::Read;
-        loop {
-            let output;
+        while !self.wire.client.is_closing() {
+            let mut output;
             (output, next) = match next {
                 Next::Read => poll_fn(|cx| self.poll_turn(cx, &worker)).await?,
-                Next::Execute => self.execute_pending(&worker),
-                Next::Wait => match self.wait(&worker).await {
-                    Waited::Closing => break,
-                    Waited::Enough => self.execute_pending(&worker),
-                },
-                Next::Forward => match self.forward(&worker).await {
-                    Some(replies) => (replies, Next::Execute),
-                    None => break,
-                },
-                Next::Close => break,
+                Next::Execute => self.requests.execute_pending(&worker),
+                Next::Wait if self.requests.session.delay == Delay::Aside => {
+                    Box::pin(self.execute_aside(&worker)).await?
+                }
+                Next::Wait => (Vec::new(), Box::pin(self.wait(&worker)).await?),
+                Next::Forward => self.forward(&worker).await,
+                Next::Close | Next::Refuse => break,
             };
-            if !output.is_empty() {
+            if output.is_empty() {
+                worker.give_back(output);
+                if next == Next::Execute {
+                    yield_now().await;
+                }
+            } else {
                 if let Some(ring) = worker.ring.get() {
                     ring.note_waiting(Rc::strong_count(&worker.yielded));
-                    self.stream = self.stream.follow_load(ring, &self.session.client)?;
+                    self.wire.stream = self.wire.stream.follow_load(ring, &self.wire.client)?;
                 }
-                if !self.stream.is_batched(output.len()) {
+                if !self.wire.stream.is_batched(output.len()) {
                     yield_to_ready_connections(&worker.yielded).await;
                 }
-                if !worker.may_acknowledge(&mut self.session) {
+                if !worker.may_acknowledge(&mut self.requests.session) {
                     break;
                 }
-                self.send(&output, output.capacity(), &worker.server.clients).await?;
-                worker.stats.written_bytes.add(output.len() as u64);
+                let Wire { stream, backlog, .. } = &mut self.wire;
+                poll_fn(|cx| Poll::Ready(backlog.send(cx, stream, mem::take(&mut output), &worker))).await?;
             }
-            worker.give_back(output);
-            if self.session.client.is_closing() {
-                break;
+            if !self.wire.backlog.is_empty() && !matches!(next, Next::Close | Next::Refuse) {
+                Box::pin(self.until_client_reads(&worker)).await?;
             }
         }
-        poll_fn(|cx| match Pin::new(&mut self.stream).poll_shutdown(cx) {
-            Poll::Pending if self.session.client.is_closing() => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
-            polled => polled,
-        })
-        .await
+        self.requests.pending = Pending::default();
+        self.requests.note_pending();
+        Box::pin(self.wire.end(&worker, next == Next::Refuse)).await
     }
 
     /// Waits for bytes, and executes the requests that they complete. Messages that were posted to the client come
     /// first: by now the replies to its earlier requests are sent.
     fn poll_turn(&mut self, cx: &mut Context<'_>, worker: &Worker) -> Poll<io::Result<(Vec<u8>, Next)>> {
-        if self.session.client.is_closing() {
+        if self.wire.client.is_closing() {
             return Poll::Ready(Ok((Vec::new(), Next::Close)));
         }
-        if let Some(mail) = self.session.client.take_mail() {
+        if let Some(mail) = self.wire.client.take_mail() {
             return Poll::Ready(Ok((mail, Next::Read)));
         }
-        if !self.pending.is_empty() {
-            self.pending.make_room();
-            let read = ready!(poll_read_buf(Pin::new(&mut self.stream), cx, &mut self.pending.bytes))?;
-            return Poll::Ready(Ok(self.after_read(worker, read)));
+        if !self.requests.pending.is_empty() {
+            while !self.requests.pending.is_due() {
+                if ready!(self.wire.poll_read_more(cx, &mut self.requests.pending, worker))? == 0 {
+                    return Poll::Ready(Ok((Vec::new(), Next::Close)));
+                }
+            }
+            return Poll::Ready(Ok(self.requests.execute_pending(worker)));
         }
         let mut input = worker.input.borrow_mut();
         let mut buffer = ReadBuf::new(&mut input);
-        ready!(tokio::io::AsyncRead::poll_read(Pin::new(&mut self.stream), cx, &mut buffer))?;
+        ready!(Pin::new(&mut self.wire.stream).poll_read(cx, &mut buffer))?;
         let input = buffer.filled();
         if input.is_empty() {
             return Poll::Ready(Ok((Vec::new(), Next::Close)));
         }
         worker.stats.read_bytes.add(input.len() as u64);
-        let mut output = worker.take_output();
-        let progress = execute(&mut self.parser, &mut self.session, worker, input, &mut output);
-        self.pending.keep(&input[progress.consumed..], progress.missing);
-        self.note_pending();
-        Poll::Ready(Ok((output, progress.next)))
+        Poll::Ready(Ok(self.requests.execute(worker, input)))
     }
 
-    /// Handles a read into the connection's own buffer.
-    fn after_read(&mut self, worker: &Worker, read: usize) -> (Vec<u8>, Next) {
-        if read == 0 {
-            return (Vec::new(), Next::Close);
+    /// Sends the backlog and reads ahead, until the backlog is sent or it takes less memory to execute more requests.
+    async fn until_client_reads(&mut self, worker: &Worker) -> io::Result<()> {
+        let (wire, pending, server) = (&mut self.wire, &mut self.requests.pending, &*worker.server);
+        wire.client.note_unsent(wire.backlog.unsent(), wire.backlog.held());
+        server.clients.bound_buffers(server.clock.now().monotonic);
+        let bytes_max = server.parameters.query_bytes_max.load(Relaxed) as usize;
+        let executes = |wire: &Wire, pending: &Pending| {
+            pending.is_due() && pending.len() > READ_BYTES + REQUESTS_PER_REPLY_BYTE * wire.backlog.unsent()
+        };
+        let reads = |wire: &Wire, pending: &Pending| {
+            !executes(wire, pending) && pending.len() < bytes_max && server.clients.has_room()
+        };
+        loop {
+            let exchange = poll_fn(|cx| {
+                if wire.poll_send(cx, worker)?.is_ready() || wire.client.is_closing() {
+                    return Poll::Ready(Ok(()));
+                }
+                wire.read_ahead(cx, pending, worker, reads);
+                if executes(wire, pending) { Poll::Ready(Ok(())) } else { Poll::Pending }
+            });
+            // Other clients may give room back without a signal.
+            if let Ok(done) = timeout(WAIT_CHECK_INTERVAL, exchange).await {
+                return done;
+            }
+            if pending.len() >= bytes_max && server.clock.now().monotonic > wire.client.active() + STALL_MAX {
+                wire.client.close_at(Limit::Query);
+            }
         }
-        worker.stats.read_bytes.add(read as u64);
-        self.execute_pending(worker)
     }
 
-    /// Executes the complete requests in the connection's own buffer.
-    fn execute_pending(&mut self, worker: &Worker) -> (Vec<u8>, Next) {
-        let mut output = worker.take_output();
-        let progress = execute(&mut self.parser, &mut self.session, worker, self.pending.unread(), &mut output);
-        self.pending.consume(progress.consumed, progress.missing);
-        self.note_pending();
-        (output, progress.next)
-    }
-
-    fn note_pending(&self) {
-        self.session.client.note_pending(self.pending.unread().len(), self.pending.bytes.capacity());
-    }
-
-    /// Waits until the next request may be executed, or the client is closed.
-    async fn wait(&mut self, worker: &Worker) -> Waited {
-        let client = self.session.client.clone();
+    /// Waits until the next request may be executed, and sends messages meanwhile. A client that has asked to wait is
+    /// given up when it closes its socket.
+    async fn wait(&mut self, worker: &Worker) -> io::Result<Next> {
+        let (wire, Requests { session, pending, .. }) = (&mut self.wire, &mut self.requests);
+        let (client, has_asked) = (wire.client.clone(), session.fill_wait.is_some() || session.waiting.is_some());
+        let bytes_max = pending.len() + READ_BYTES;
+        let ended = poll_fn(|cx| {
+            while wire.poll_send(cx, worker)?.is_ready()
+                && let Some(mail) = client.take_mail()
+            {
+                wire.backlog.push(mail);
+            }
+            if has_asked {
+                let reads = |_: &Wire, pending: &Pending| pending.len() < bytes_max && worker.server.clients.has_room();
+                wire.read_ahead(cx, pending, worker, reads);
+            }
+            if client.is_closing() || has_asked && wire.has_ended {
+                Poll::Ready(Ok(Next::Close))
+            } else {
+                Poll::Pending
+            }
+        });
         client.set_blocked(true);
-        let closing = poll_fn(|_| if client.is_closing() { Poll::Ready(()) } else { Poll::Pending });
-        let waited = tokio::select! {
-            () = until_executable(worker, &mut self.session) => Waited::Enough,
-            () = closing => Waited::Closing,
+        let next = tokio::select! {
+            biased;
+            () = until_executable(worker, session) => Ok(Next::Execute),
+            ended = ended => ended,
         };
         client.set_blocked(false);
-        waited
+        next
     }
 
-    /// Forwards the collected requests to other nodes, and returns the replies. `None` if the client has to be closed.
-    async fn forward(&mut self, worker: &Worker) -> Option<Vec<u8>> {
-        let (client, mut output) = (self.session.client.clone(), worker.take_output());
-        let closing = poll_fn(|_| if client.is_closing() { Poll::Ready(()) } else { Poll::Pending });
+    /// Has the next request executed by the worker for scripts that may take long.
+    async fn execute_aside(&mut self, worker: &Worker) -> io::Result<(Vec<u8>, Next)> {
+        self.requests.session.delay = Delay::default();
+        let client = self.wire.client.clone();
+        let lent = mem::replace(&mut self.requests, Requests::new(Session::new(client.clone(), false)));
+        client.set_blocked(true);
+        let (output, next);
+        (self.requests, output, next) = worker.execute_aside(lent).await?;
+        client.set_blocked(false);
+        Ok((output, next))
+    }
+
+    /// Forwards the collected requests to other nodes, and returns the replies.
+    async fn forward(&mut self, worker: &Worker) -> (Vec<u8>, Next) {
+        let (client, mut output) = (&self.wire.client, worker.take_output());
         tokio::select! {
-            () = worker.forward(&mut self.session, &mut output) => {}
-            () = closing => return None,
+            () = worker.forward(&mut self.requests.session, &mut output) => {}
+            () = until_closing(client) => return (Vec::new(), Next::Close),
         }
         if output.len() > worker.server.parameters.output_bytes_max() {
-            tracing::warn!(client = client.id, bytes = output.len(), "client's output exceeds its limit");
-            return None;
+            client.close_at(Limit::Output);
+            return (Vec::new(), Next::Close);
         }
-        Some(output)
+        (output, Next::Execute)
+    }
+}
+
+impl Wire {
+    /// Reads behind the bytes that are pending. Returns how many have arrived.
+    fn poll_read_more(
+        &mut self,
+        cx: &mut Context<'_>,
+        pending: &mut Pending,
+        worker: &Worker,
+    ) -> Poll<io::Result<usize>> {
+        let buffer = pending.with_room();
+        let (read, held) = (poll_read_buf(Pin::new(&mut self.stream), cx, buffer)?, buffer.capacity());
+        self.client.note_pending(pending.len(), held);
+        if let Poll::Ready(count @ 1..) = read {
+            worker.stats.read_bytes.add(count as u64);
+            self.client.note_active(worker.server.clock.now().monotonic);
+        }
+        read.map(Ok)
     }
 
-    /// Writes all of `output`, however long the client takes to read it. A client that has to be closed only gets what
-    /// its socket accepts at once. `held` is the capacity of the buffer of `output`.
-    async fn send(&mut self, output: &[u8], held: usize, clients: &Clients) -> io::Result<()> {
-        let mut sent = 0;
-        let (stream, client) = (&mut self.stream, &self.session.client);
-        let sending = poll_fn(|cx| {
-            while sent < output.len() {
-                match Pin::new(&mut *stream).poll_write(cx, &output[sent..]) {
-                    Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                    Poll::Ready(written) => sent += written?,
-                    Poll::Pending if client.is_closing() => return Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
-                    Poll::Pending => {
-                        client.note_unsent(output.len() - sent, held);
-                        clients.bound_buffers();
-                        return Poll::Pending;
-                    }
-                }
-            }
-            Pin::new(&mut *stream).poll_flush(cx)
-        });
-        sending.await?;
-        client.note_unsent(0, 0);
-        Ok(())
+    /// Reads what has arrived, as long as `is_wanted`.
+    fn read_ahead(
+        &mut self,
+        cx: &mut Context<'_>,
+        pending: &mut Pending,
+        worker: &Worker,
+        is_wanted: impl Fn(&Self, &Pending) -> bool,
+    ) {
+        while !self.has_ended && is_wanted(self, pending) {
+            let Poll::Ready(read) = self.poll_read_more(cx, pending, worker) else { break };
+            self.has_ended = !matches!(read, Ok(1..));
+        }
+        if pending.is_empty() {
+            pending.consume(0, 0);
+            self.client.note_pending(0, 0);
+        }
     }
+
+    /// Sends the backlog.
+    fn poll_send(&mut self, cx: &mut Context<'_>, worker: &Worker) -> Poll<io::Result<()>> {
+        let before = self.backlog.unsent();
+        let sent = self.backlog.poll_send(cx, &mut self.stream);
+        if self.backlog.unsent() < before {
+            self.client.note_active(worker.server.clock.now().monotonic);
+        }
+        self.client.note_unsent(self.backlog.unsent(), self.backlog.held());
+        sent
+    }
+
+    /// Sends the last replies and ends the connection. A client that was closed gets what its socket takes at once,
+    /// unless it has to learn of a limit.
+    async fn end(&mut self, worker: &Worker, is_refused: bool) -> io::Result<()> {
+        let (client, limit) = (self.client.clone(), self.client.limit());
+        if let Some(limit) = limit {
+            if !self.backlog.cut_short() {
+                return Ok(());
+            }
+            self.backlog.push(format!("-ERR {limit}\r\n").into_bytes());
+        }
+        if !is_refused && limit.is_none() {
+            return tokio::select! {
+                biased;
+                ended = self.shut_down(worker) => ended,
+                () = until_closing(&client) => Err(io::ErrorKind::TimedOut.into()),
+            };
+        }
+        let farewell = async {
+            self.shut_down(worker).await?;
+            poll_fn(|cx| self.poll_drop_input(cx, worker).map(Ok)).await
+        };
+        tokio::select! {
+            biased;
+            ended = farewell => ended,
+            () = sleep(FAREWELL_MAX) => Err(io::ErrorKind::TimedOut.into()),
+            () = worker.server.stopping.cancelled() => Ok(()),
+        }
+    }
+
+    /// Sends the backlog, and then the end. The client may have to get rid of its requests before it reads.
+    async fn shut_down(&mut self, worker: &Worker) -> io::Result<()> {
+        poll_fn(|cx| {
+            if self.poll_send(cx, worker)?.is_pending() {
+                _ = self.poll_drop_input(cx, worker);
+                return Poll::Pending;
+            }
+            Poll::Ready(io::Result::Ok(()))
+        })
+        .await?;
+        poll_fn(|cx| Pin::new(&mut self.stream).poll_shutdown(cx)).await
+    }
+
+    /// Drops what the client sends, up to its end.
+    fn poll_drop_input(&mut self, cx: &mut Context<'_>, worker: &Worker) -> Poll<()> {
+        let mut input = worker.input.borrow_mut();
+        while !self.has_ended {
+            let mut buffer = ReadBuf::new(&mut input);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
+            self.has_ended = read.is_err() || buffer.filled().is_empty();
+        }
+        Poll::Ready(())
+    }
+}
+
+/// Waits until a client has to be closed, which wakes the task of its connection.
+async fn until_closing(client: &Client) {
+    poll_fn(|_| if client.is_closing() { Poll::Ready(()) } else { Poll::Pending }).await;
 }
 
 /// Waits until the reason to delay the next request may have passed.
@@ -244,9 +348,12 @@ async fn until_executable(worker: &Worker, session: &mut Session) {
     if let Some(sleep) = session.fill_wait.as_ref().and_then(|wait| wait.take_sleep()) {
         return sleep.await;
     }
-    match &mut session.waiting {
-        Some(waiting) => waiting.until_over(worker, worker.server.clock.now().monotonic).await,
-        None => worker.server.until_writable().await,
+    let server = &worker.server;
+    match (mem::take(&mut session.delay), &mut session.waiting) {
+        (Delay::Pause, _) => server.pause.until_over(|| server.clock.now().monotonic).await,
+        (Delay::Script | Delay::Aside, _) => server.scripts.until_next_look().await,
+        (Delay::Node, Some(waiting)) => waiting.until_over(worker, server.clock.now().monotonic).await,
+        (Delay::Node, None) => server.until_writable().await,
     }
 }
 
@@ -276,142 +383,4 @@ async fn yield_to_ready_connections(yielded: &Rc<()>) {
         Poll::Pending
     })
     .await;
-}
-
-/// How far a turn got.
-struct Progress {
-    /// Number of bytes at the start of the input that are processed.
-    consumed: usize,
-    /// Minimum number of bytes that the next request still needs.
-    missing: usize,
-    next: Next,
-}
-
-/// Executes the requests at the start of `input`, one after the other.
-fn execute(
-    parser: &mut Parser,
-    session: &mut Session,
-    worker: &Worker,
-    input: &[u8],
-    output: &mut Vec<u8>,
-) -> Progress {
-    let mut turn = worker.begin_turn(session);
-    let (mut limits, mut consumed): (Limits, usize) = (worker.server.parameters.request_limits(), 0);
-    let (store, (pipeline, keys)) = (&*worker.server.store, &mut *worker.ahead.borrow_mut());
-    let stop = |consumed, missing, next| Progress { consumed, missing, next };
-    loop {
-        while parser.is_idle() && consumed < input.len() {
-            let (start, requests) = (consumed, pipeline.read(&input[consumed..], &limits));
-            if requests.len() == 0 {
-                break;
-            }
-            // Most commands have their key first. For the others this is wasted, and does no harm.
-            keys.clear();
-            keys.extend(requests.clone().map(|(args, _)| store.address(args.get(1).unwrap_or_default())));
-            if store.gains_by_prefetch(keys) {
-                store.prefetch(keys);
-            }
-            for ((args, end), at) in requests.zip(&*keys) {
-                let known = args.get(1).map(|key| (key, *at));
-                if let Some(progress) =
-                    execute_one(session, worker, (args, known), consumed..start + end, output, &mut turn)
-                {
-                    return progress;
-                }
-                consumed = start + end;
-            }
-        }
-        limits.authenticated = session.authenticated;
-        match parser.parse(&input[consumed..], &limits) {
-            Ok(Parsed::Request { args, consumed: taken }) => {
-                if let Some(progress) =
-                    execute_one(session, worker, (args, None), consumed..consumed + taken, output, &mut turn)
-                {
-                    return progress;
-                }
-                consumed += taken;
-            }
-            Ok(Parsed::Incomplete { consumed: skipped, missing }) => {
-                let next = if session.has_run() { Next::Forward } else { Next::Read };
-                return stop(consumed + skipped, missing, next);
-            }
-            Err(_) if session.has_run() => return stop(consumed, 0, Next::Forward),
-            Err(error) => {
-                worker.stats.protocol_errors.add(1);
-                error.write(&mut Reply::new(output, session.protocol));
-                return stop(input.len(), 0, Next::Close);
-            }
-        }
-    }
-}
-
-/// Executes the request that lies at `bytes` of the input. Returns how far the turn got, if it ends here.
-#[inline(always)]
-fn execute_one(
-    session: &mut Session,
-    worker: &Worker,
-    (args, known): (Args<'_>, KnownKey<'_>),
-    bytes: Range<usize>,
-    output: &mut Vec<u8>,
-    turn: &mut Turn<'_>,
-) -> Option<Progress> {
-    let (consumed, next) = match worker.execute(session, args, known, output, turn) {
-        Flow::Next if output.len() < OUTPUT_FLUSH_BYTES => return None,
-        Flow::Next => (bytes.end, Next::Execute),
-        Flow::Close => (bytes.end, Next::Close),
-        Flow::Wait => (bytes.start, Next::Wait),
-        Flow::Forward => (bytes.start, Next::Forward),
-    };
-    Some(Progress { consumed, missing: 0, next })
-}
-
-/// The bytes of an incomplete request.
-#[derive(Default)]
-struct Pending {
-    bytes: Vec<u8>,
-    /// Number of bytes at the start that are processed.
-    start: usize,
-    /// Minimum number of bytes that are still missing.
-    missing: usize,
-}
-
-impl Pending {
-    fn is_empty(&self) -> bool {
-        self.bytes.len() == self.start
-    }
-
-    fn unread(&self) -> &[u8] {
-        &self.bytes[self.start..]
-    }
-
-    /// Copies the rest of the shared buffer.
-    fn keep(&mut self, rest: &[u8], missing: usize) {
-        if !rest.is_empty() {
-            self.bytes.extend_from_slice(rest);
-        }
-        self.missing = missing;
-    }
-
-    /// Marks bytes as processed, and frees the buffer when none are left.
-    fn consume(&mut self, consumed: usize, missing: usize) {
-        self.start += consumed;
-        self.missing = missing;
-        if self.is_empty() {
-            drop(mem::take(&mut self.bytes));
-            self.start = 0;
-        }
-    }
-
-    /// Makes room for the next read: for all missing bytes, but within a bound, since the client merely claims their
-    /// number.
-    fn make_room(&mut self) {
-        if self.start > 0 {
-            self.bytes.drain(..self.start);
-            self.start = 0;
-        }
-        let room = self.bytes.capacity() - self.bytes.len();
-        if room < self.missing.clamp(1, READ_BYTES) {
-            self.bytes.reserve(self.missing.clamp(READ_BYTES, PENDING_GROWTH_BYTES));
-        }
-    }
 }

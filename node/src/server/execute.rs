@@ -31,10 +31,11 @@ use node_core::{
 
 use super::{
     routed::Routed,
-    session::{Replies, Session},
+    session::{Delay, Replies, Session},
     worker::Worker,
 };
 use crate::{
+    clients::Limit,
     command::{self, Context, Failure, Waiting},
     limits::SCRIPT_LONG,
     pause::Paused,
@@ -83,6 +84,7 @@ pub(crate) struct Turn<'w> {
     key_bytes_max: usize,
     /// The calls that are not recorded yet.
     run: Run<'w>,
+    _changes: tracking::Batch<'w>,
 }
 
 impl Worker {
@@ -102,6 +104,7 @@ impl Worker {
             note_from_nanos,
             key_bytes_max: self.server.parameters.key_bytes_max(),
             run: Run::new(&self.stats, &self.ticks, long),
+            _changes: tracking::Batch::begin(&self.server),
         }
     }
 
@@ -135,9 +138,15 @@ impl Worker {
         };
         let unsampled = self.unsampled.get().checked_sub(1);
         self.unsampled.set(unsampled.unwrap_or_else(|| self.sample(session, command, args)));
+        // A request that waits is checked again, and then still follows its redirection.
+        let asking = session.cluster.asking;
+        let wait = |session: &mut Session| {
+            session.cluster.asking = asking;
+            Flow::Wait
+        };
         match self.admit(session, command, args, known, turn) {
             Admission::Yes => {}
-            Admission::Later => return Flow::Wait,
+            Admission::Later => return wait(session),
             Admission::Forwarded => return Flow::Next,
             Admission::BehindRun => return Flow::Forward,
             Admission::No(_) if session.has_run() => return Flow::Forward,
@@ -151,7 +160,7 @@ impl Worker {
         if session.transaction.is_some() && transaction::queues(session, command) {
             transaction::queue(self, session, command, args, &mut Reply::new(output, session.protocol));
         } else if self.call(session, command, args, known, output, turn) == Flow::Wait {
-            return Flow::Wait;
+            return wait(session);
         }
         self.finish(session, output, start)
     }
@@ -210,6 +219,25 @@ impl Worker {
             }
         }
         Flow::Next
+    }
+
+    /// Records a command of a transaction or a script, which `began` at this tick and has just ended.
+    pub(crate) fn note_inner_call(
+        &self,
+        session: &Session,
+        command: &'static Command,
+        args: Args<'_>,
+        began: u64,
+        failure: Option<&Failure>,
+    ) {
+        let nanos = self.ticks.delta_as_nanos(began, self.ticks.raw());
+        self.stats.note_call(command.id, nanos, failure.is_some());
+        if let Some(failure) = failure {
+            self.server.stats.note_error(failure.to_string().as_bytes());
+        }
+        if nanos >= self.server.parameters.note_from_nanos() {
+            slowlog::note(&self.server, &session.client, command, args, nanos, self.server.clock.now());
+        }
     }
 
     /// Reads the clocks again after a long call. Otherwise the rest of a pipeline would set expiries in the past.
@@ -324,10 +352,12 @@ impl Worker {
         }
         match self.server.pause.scope() {
             Paused::Nothing => Admission::Yes,
-            Paused::Writes if !(writes || scripted) => Admission::Yes,
+            Paused::Writes if !writes && (!scripted || command::only_reads(self, session, command, args)) => {
+                Admission::Yes
+            }
             // Otherwise no client could end the pause.
             _ if command.id == CommandId::ClientUnpause => Admission::Yes,
-            _ => Admission::Later,
+            _ => delayed(session, Delay::Pause),
         }
     }
 
@@ -352,16 +382,18 @@ impl Worker {
 
     /// Returns what a request does if a script that has been running for long holds what it needs.
     #[cold]
-    fn beside_scripts(&self, session: &Session, command: &Command, args: Args<'_>, now: Now) -> Option<Admission> {
-        if command.is(Flags::ALLOW_BUSY) || transaction::queues(session, command) {
+    fn beside_scripts(&self, session: &mut Session, command: &Command, args: Args<'_>, now: Now) -> Option<Admission> {
+        if command.is(Flags::ALLOW_BUSY) || transaction::queues(session, command) || self.is_aside() {
             return None;
         }
         let keyspace = Keyspace::new(&self.server.store, now);
-        let needs_all = transaction::may_touch_any_key(command);
+        // An eviction may need any stripe.
+        let needs_all =
+            transaction::may_touch_any_key(command) || command.is(Flags::DENYOOM) && self.server.store.is_full();
         let stripes = if needs_all { u64::MAX } else { keyspace.stripes_of(command.keys_of(args)) };
         let busy_after = Duration::from_millis(self.server.parameters.busy_ms.load(Relaxed));
         Some(match self.server.scripts.obstacle(stripes, now.monotonic, busy_after)? {
-            Obstacle::Wait => Admission::Later,
+            Obstacle::Wait => delayed(session, Delay::Script),
             Obstacle::Busy(failure) => Admission::No(failure),
         })
     }
@@ -406,12 +438,17 @@ impl Worker {
             return Flow::Close;
         }
         if output.len() > self.server.parameters.output_bytes_max() {
-            tracing::warn!(client = session.client.id, bytes = output.len(), "client's output exceeds its limit");
-            output.clear();
+            output.truncate(start);
+            session.client.close_at(Limit::Output);
             return Flow::Close;
         }
         Flow::Next
     }
+}
+
+const fn delayed(session: &mut Session, why: Delay) -> Admission {
+    session.delay = why;
+    Admission::Later
 }
 
 /// Returns whether a key of the request is longer than `most` bytes.

@@ -8,9 +8,12 @@
 //! thread with a current-thread runtime. Workers share no data that a command writes, except the stripes of the store.
 
 pub mod acceptor;
+pub mod aside;
+mod backlog;
 mod connection;
 pub(crate) mod execute;
 mod proxy;
+mod requests;
 #[cfg_attr(not(target_os = "linux"), path = "ring/absent.rs")]
 mod ring;
 mod routed;
@@ -160,10 +163,10 @@ impl Server {
         tracking.listen(&parts.store, &clients);
         let ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address } = parts;
         Self {
-            // The last one is that of the spare worker.
-            stats: Stats::new(config.node.worker_count() + 1),
-            turns: Turns::new(config.node.worker_count() + 1),
-            hot_keys: HotKeys::new(config.node.worker_count() + 1),
+            // The last two are those of the spare worker, and of the worker for long scripts.
+            stats: Stats::new(config.node.worker_count() + 2),
+            turns: Turns::new(config.node.worker_count() + 2),
+            hot_keys: HotKeys::new(config.node.worker_count() + 2),
             copies: proxy::Copies::default(),
             started: clock.now(),
             prefixes: Default::default(),
@@ -214,12 +217,10 @@ impl Server {
         }
     }
 
-    /// Waits until a write is possible: no pause is active, the cluster does not hold writes back, and the persisted
-    /// mark covers the current time. Also returns when the write is going to be refused.
+    /// Waits until a write is possible: the cluster does not hold writes back, and the persisted mark covers the
+    /// current time. Also returns when the write is going to be refused.
     pub(crate) async fn until_writable(&self) {
         self.cluster.until_rerouted().await;
-        self.scripts.until_next_look().await;
-        self.pause.until_over(|| self.clock.now().monotonic).await;
         let covered = self.mark.until_covers(self.clock.now().wall);
         if self.cluster.is_enabled {
             // If the disk fails, another node takes over. So the request is checked again: it may have to go elsewhere

@@ -41,6 +41,20 @@ impl Replies {
     }
 }
 
+/// Why a request is not executed yet, if the client has not asked to wait.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Delay {
+    /// Its slot is held, or the persisted mark does not cover the present time.
+    #[default]
+    Node,
+    /// Clients are paused.
+    Pause,
+    /// A script holds its stripes.
+    Script,
+    /// It has to be executed [aside](super::aside).
+    Aside,
+}
+
 /// The cluster state of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClusterSession {
@@ -73,6 +87,8 @@ pub(crate) struct Session {
     pub(crate) caching: Option<bool>,
     /// Why the node refuses writes of the script that is about to run.
     pub(crate) refusal: Option<Failure>,
+    /// Why the next request has to wait, until its connection has seen that.
+    pub(crate) delay: Delay,
     pub(crate) replies: Replies,
     pub(crate) over_tls: bool,
     pub(crate) cluster: ClusterSession,
@@ -99,6 +115,7 @@ impl Session {
             tracking: None,
             caching: None,
             refusal: None,
+            delay: Delay::default(),
             replies: Replies::default(),
             over_tls: false,
             cluster: ClusterSession::default(),

@@ -1,9 +1,11 @@
 //! TLS for clients: turns PEM files into acceptors for the server, and into connectors for our own client.
 
 use std::{
-    io,
+    future::poll_fn,
+    io, mem,
     path::{Path, PathBuf},
     sync::Arc,
+    task::Poll,
 };
 
 use arc_swap::ArcSwap;
@@ -16,7 +18,14 @@ use rustls::{
     },
     server::{VerifierBuilderError, WebPkiClientVerifier},
 };
+use tokio::{
+    sync::Semaphore,
+    task::yield_now,
+    time::{Instant, timeout},
+};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::limits::HANDSHAKE_MAX;
 
 /// Why the configured files cannot be used for TLS.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +80,26 @@ impl Handshakes {
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.0.load_full())
     }
+}
+
+/// Carries out a handshake step by step. A step costs as much as hundreds of commands, so the handshakes of a worker
+/// take `turns`, and its connections go first before each. Only the waits for the client count against the time limit.
+pub(super) async fn in_turns<T>(handshake: impl Future<Output = io::Result<T>>, turns: &Semaphore) -> io::Result<T> {
+    let (mut handshake, mut left) = (Box::pin(handshake), HANDSHAKE_MAX);
+    while !left.is_zero() {
+        let turn = turns.acquire().await;
+        yield_now().await;
+        if let Poll::Ready(done) = poll_fn(|cx| Poll::Ready(handshake.as_mut().poll(cx))).await {
+            return done;
+        }
+        drop(turn);
+        // The socket wakes this task when the next step is possible.
+        let (began, mut is_woken) = (Instant::now(), false);
+        _ = timeout(left, poll_fn(|_| if mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending }))
+            .await;
+        left = left.saturating_sub(began.elapsed());
+    }
+    Err(io::ErrorKind::TimedOut.into())
 }
 
 fn server_config(files: TlsFiles<'_>) -> Result<Arc<ServerConfig>, TlsError> {

@@ -14,23 +14,28 @@ use node_core::{cluster::Routing, resp::Pipeline, store::Address};
 use tokio::{
     net::TcpStream,
     runtime::{Builder, LocalOptions},
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
     task::{JoinError, JoinSet},
-    time::timeout,
+    time::{MissedTickBehavior, interval, timeout},
 };
 
 use super::{
     Server,
     acceptor::Arrival,
+    aside::Aside,
     connection::Connection,
     proxy::{Proxied, Upstreams},
     ring::Ring,
     session::Session,
     stream::Stream,
+    tls,
 };
 use crate::{
     command::Runtime,
-    limits::{DRAIN_MAX, EVENT_INTERVAL, HANDSHAKE_MAX, OUTPUT_KEPT_BYTES, OUTPUTS_KEPT, READ_BYTES},
+    limits::{
+        DRAIN_MAX, EVENT_INTERVAL, OUTPUT_FLUSH_BYTES, OUTPUT_KEPT_BYTES, OUTPUTS_KEPT, READ_BYTES,
+        SCRIPT_TEND_INTERVAL,
+    },
     stats::{self, WorkerStats},
 };
 
@@ -60,18 +65,24 @@ pub struct Worker {
     pub(super) upstreams: Upstreams,
     /// The interpreter of scripts.
     pub(crate) scripts: RefCell<Runtime>,
+    /// The way to the worker for long scripts, unless this is that worker, or there is none.
+    pub(super) aside: Option<Aside>,
+    /// The bytes of replies after which a turn ends.
+    pub(super) flush_bytes: usize,
+    /// Held by the TLS handshake that may take its next step.
+    handshakes: Semaphore,
     /// The routing of the latest turn with a script. It holds for the whole script, whatever changes meanwhile.
     pub(crate) script_routing: RefCell<Arc<Routing>>,
 }
 
 impl Worker {
     /// Serves arriving connections until the acceptor has ended, then lets the open ones finish.
-    pub fn run(server: Arc<Server>, index: usize, arrivals: mpsc::Receiver<Arrival>) -> io::Result<()> {
+    pub fn run(server: Arc<Server>, index: usize, arrivals: mpsc::Receiver<Arrival>, aside: Aside) -> io::Result<()> {
         let runtime = Builder::new_current_thread()
             .enable_all()
             .event_interval(EVENT_INTERVAL)
             .build_local(LocalOptions::default())?;
-        runtime.block_on(Rc::new(Self::new(server, index)).serve(arrivals))
+        runtime.block_on(Rc::new(Self { aside: Some(aside), ..Self::new(server, index) }).serve(arrivals))
     }
 
     /// Creates a worker without connections.
@@ -92,7 +103,30 @@ impl Worker {
             unsampled: Cell::new(0),
             upstreams: Upstreams::default(),
             scripts: RefCell::default(),
+            aside: None,
+            flush_bytes: OUTPUT_FLUSH_BYTES,
+            handshakes: Semaphore::new(1),
         }
+    }
+
+    /// Creates the worker for long scripts. Each of its turns has one request.
+    pub(super) fn for_long_scripts(server: Arc<Server>, index: usize) -> Self {
+        Self { flush_bytes: 0, ..Self::new(server, index) }
+    }
+
+    /// Returns whether this is the worker for long scripts.
+    pub(crate) const fn is_aside(&self) -> bool {
+        self.flush_bytes == 0
+    }
+
+    /// Returns whether this worker can leave a request to the worker for long scripts.
+    pub(crate) const fn has_aside(&self) -> bool {
+        self.aside.is_some()
+    }
+
+    /// Frees the scripts and libraries that the node no longer has.
+    pub(super) fn tend_scripts(&self) {
+        self.scripts.borrow_mut().tend(&self.server);
     }
 
     async fn serve(self: Rc<Self>, mut arrivals: mpsc::Receiver<Arrival>) -> io::Result<()> {
@@ -105,8 +139,11 @@ impl Worker {
         if self.index == 0 && !self.server.config.hotkeys.proxy_max_age.is_zero() {
             copier.spawn_local(self.clone().copy_hot_keys());
         }
+        let mut tending = interval(SCRIPT_TEND_INTERVAL);
+        tending.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
+                _ = tending.tick() => self.tend_scripts(),
                 arrival = arrivals.recv() => match arrival {
                     Some(arrival) => drop(connections.spawn_local(connect(self.clone(), arrival))),
                     None => break,
@@ -142,11 +179,14 @@ impl Worker {
         match ended {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, "connection broke"),
-            Err(error) => {
-                self.server.stats.note_panic();
-                tracing::error!(%error, "a command panicked; its connection is closed");
-            }
+            Err(_) => self.note_panic(),
         }
+    }
+
+    /// Counts a panic, whose message is in the log already.
+    pub(super) fn note_panic(&self) {
+        self.server.stats.note_panic();
+        tracing::error!("a command panicked; its connection is closed");
     }
 
     /// Returns a buffer for the replies of a turn.
@@ -173,7 +213,7 @@ async fn connect(worker: Rc<Worker>, arrival: Arrival) -> io::Result<()> {
     let stream = TcpStream::from_std(stream)?;
     let stream = match tls {
         None => Stream::Plain(stream),
-        Some(tls) => Stream::Tls(Box::new(timeout(HANDSHAKE_MAX, tls.accept(stream)).await??)),
+        Some(tls) => Stream::Tls(Box::new(tls::in_turns(tls.accept(stream), &worker.handshakes).await?)),
     };
     let is_in = worker.server.parameters.is_open_to(admission.client.address.ip());
     let mut session = Session::new(admission.client.clone(), is_in);

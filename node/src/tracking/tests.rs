@@ -1,6 +1,9 @@
 //! Tests of what clients are told.
 
-use crate::server::testing::{Client, lone_worker};
+use crate::{
+    limits::OUTBOX_BYTES_MAX,
+    server::testing::{Client, lone_worker},
+};
 
 /// Returns the messages that a client has got since the last call, each on one line.
 fn mail(client: &Client<'_>) -> Vec<String> {
@@ -110,4 +113,45 @@ fn client_is_told_when_it_cannot_be_told_any_more() {
     drop(receiver);
     reader.gives(&[("SET k 1", "+OK")]);
     assert_eq!(mail(&reader), [format!("2 $21 tracking-redir-broken :{id}")]);
+}
+
+#[test]
+fn keys_of_one_turn_reach_a_follower_in_one_message_for_each_prefix() {
+    let worker = lone_worker();
+    let (mut reader, mut writer) = (Client::of_resp3(&worker), Client::of(&worker));
+    reader.gives(&[("CLIENT TRACKING ON BCAST PREFIX a PREFIX b", "+OK")]);
+    writer.gives(&[("MSET a1 1 b1 1 c1 1 a2 1", "+OK")]);
+    assert_eq!(mail(&reader), ["2 $10 invalidate *2 $2 a1 $2 a2".to_owned(), changed("b1")]);
+}
+
+#[test]
+fn too_many_unread_messages_become_one_about_all_keys() {
+    let worker = lone_worker();
+    let (mut reader, mut writer) = (Client::of_resp3(&worker), Client::of(&worker));
+    reader.gives(&[("CLIENT TRACKING ON BCAST", "+OK")]);
+    let key = |number: usize| format!("{number}{}", "k".repeat(OUTBOX_BYTES_MAX / 200));
+    (0..201).for_each(|number| writer.gives(&[(&format!("SET {} 1", key(number)), "+OK")]));
+    assert_eq!(mail(&reader), ["2 $10 invalidate _".to_owned(), changed(&key(200))]);
+    assert!(!reader.session.client.is_closing());
+}
+
+#[test]
+fn notes_go_when_their_limit_is_lowered_or_their_readers_have_left() {
+    let worker = lone_worker();
+    let (server, mut readers) = (&*worker.server, [(); 2].map(|()| Client::of_resp3(&worker)));
+    let notes = || {
+        (0..100).for_each(|_| server.tracking.tend(server));
+        let counts = (0..server.store.stripes()).map(|index| server.store.lock(index).count_readers().1);
+        (server.store.tracked_keys(), counts.sum::<usize>())
+    };
+    for reader in &mut readers {
+        reader.gives(&[("CLIENT TRACKING ON", "+OK")]);
+        (0..3_000).for_each(|key| reader.gives(&[(&format!("GET {key}"), "_")]));
+    }
+    server.tracking.forget(readers[0].session.client.id, &server.store);
+    assert_eq!(notes(), (3_000, 3_000));
+    readers[1].gives(&[("CONFIG SET tracking-table-max-keys 3", "+OK")]);
+    assert_eq!((notes(), mail(&readers[1]).len()), ((3, 3), 2_997));
+    readers[1].gives(&[("CLIENT TRACKING OFF", "+OK")]);
+    assert_eq!(notes(), (0, 0));
 }

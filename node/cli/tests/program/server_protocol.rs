@@ -50,12 +50,14 @@ fn a_value_of_many_megabytes_comes_back() {
 
 #[test]
 fn a_client_that_does_not_read_delays_no_other() {
-    let server = Server::start(options().workers(1));
+    let server = Server::start(
+        options().workers(1).toml("[limits]\nclient_query_buffer_limit = \"2MiB\"\nproto_max_bulk_len = \"1MiB\""),
+    );
     let mut other = server.connect();
     other.ask("SET big", &[&b"x".repeat(100_000)], b"+OK\r\n");
     let mut greedy = server.connect();
     greedy.set_write_timeout(Duration::from_millis(300));
-    // Until the kernel's buffers are full in both directions.
+    // Until the node has stopped reading, and the kernel's buffers are full in both directions.
     while greedy.try_send(&b"GET big\r\n".repeat(1_000)) {}
     other.ask("PING", &[], b"+PONG\r\n");
     let held: usize = raw::field(&other.info("clients"), "client_recent_max_output_buffer").parse().unwrap();
@@ -143,7 +145,8 @@ fn output_over_the_limit_closes_the_connection() {
     );
     let mut client = server.connect();
     client.ask("SET big", &[&b"x".repeat(900_000)], b"+OK\r\n");
-    client.send(b"MGET big big\r\n");
+    client.send(b"PING\r\nMGET big big\r\n");
+    client.expect(b"+PONG\r\n-ERR closing the connection: the reply exceeds client-output-buffer-limit\r\n");
     client.expect_end();
 }
 

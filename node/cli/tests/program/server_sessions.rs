@@ -129,7 +129,8 @@ fn a_killed_client_is_closed_and_the_others_are_not() {
 
 #[test]
 fn a_client_that_does_not_read_can_be_killed() {
-    let server = Server::start(options());
+    let server =
+        Server::start(options().toml("[limits]\nclient_query_buffer_limit = \"2MiB\"\nproto_max_bulk_len = \"1MiB\""));
     let (mut killer, mut greedy) = (server.connect(), server.connect());
     killer.ask("SET big", &[&b"x".repeat(100_000)], b"+OK\r\n");
     greedy.set_write_timeout(Duration::from_millis(300));

@@ -13,8 +13,9 @@
 //!
 //! COUNT limits the number of keys that one call examines, whether or not they match. A call continues from slot to
 //! slot until it has examined that many. So one call lists a small keyspace, even if its keys are far apart: visiting
-//! all 16,384 slots of an empty keyspace took 75 us. Entries without a value, or of another database, count a tenth
-//! ([`SCAN_ENTRIES_PER_KEY`]). A lock is held for at most [`SCAN_ENTRIES_PER_HOLD`] entries.
+//! all 16,384 slots of an empty keyspace took 75 us. Entries without a value count a tenth
+//! ([`SCAN_ENTRIES_PER_KEY`]). Slots without a key of the database are skipped, and in the others the entries of a larger
+//! database count less ([`SCAN_DILUTION_MAX`]). A lock is held for at most [`SCAN_ENTRIES_PER_HOLD`] entries.
 //!
 //! KEYS holds the lock for one slot at a time. It never lists a key twice, and it is not a snapshot of all slots.
 //!
@@ -27,9 +28,10 @@ use clock::Time;
 
 use super::{Call, CommandError, Done, integer};
 use crate::{
+    command_table::CommandId,
     database::Database,
     glob::{self, Case},
-    limits::{SCAN_ENTRIES_PER_HOLD, SCAN_ENTRIES_PER_KEY},
+    limits::{SCAN_DILUTION_MAX, SCAN_ENTRIES_PER_HOLD, SCAN_ENTRIES_PER_KEY},
     resp::{Args, Reply},
     slot::{Slot, SlotRange, SlotSet},
     store::{ScanPosition, Stripe},
@@ -48,7 +50,8 @@ pub fn scan(call: &mut Call<'_, '_, '_>) -> Done {
     let options = Options::parse(args.from(2))?;
     let (slots, owned) = (options.pattern.slots(), call.keyspace.store().owned());
     let mut next = cursor.and_then(|cursor| cursor.within(&slots)).filter(|_| options.wants_strings);
-    let mut left = Budget { keys: options.count, entries: options.count.saturating_mul(SCAN_ENTRIES_PER_KEY) };
+    let mut left =
+        Budget { keys: options.count, entries: options.count.saturating_mul(SCAN_ENTRIES_PER_KEY * SCAN_DILUTION_MAX) };
     // The reply has the next cursor before the keys, but the cursor is known only after them.
     let (mut listed, mut count) = (Vec::new(), 0);
     let mut list = Reply::new(&mut listed, call.reply.protocol());
@@ -83,6 +86,9 @@ pub fn keys(call: &mut Call<'_, '_, '_>) -> Done {
     for slot in pattern.slots().iter().filter(|slot| owned.as_ref().is_none_or(|owned| owned.contains(*slot))) {
         let stripe = call.keyspace.store().stripe_of(slot);
         call.keyspace.on_stripe(stripe, |stripe| {
+            if !stripe.may_have(slot, call.database) {
+                return None;
+            }
             let (start, mut no_bound) = (ScanPosition::default(), usize::MAX);
             stripe.scan_keys(slot, start, now, &mut no_bound, |key| {
                 if let Some(key) = call.database.name_of(key).filter(|key| pattern.matches(key)) {
@@ -97,6 +103,15 @@ pub fn keys(call: &mut Call<'_, '_, '_>) -> Done {
     Ok(())
 }
 
+/// Returns the slots that a command on the whole keyspace concerns. A pattern may limit them to one.
+pub fn slots_of(command: CommandId, args: Args<'_>) -> SlotRange {
+    match command {
+        CommandId::Keys => Pattern(&args[1]).slots(),
+        CommandId::Scan => Options::parse(args.from(2)).map_or(SlotRange::ALL, |options| options.pattern.slots()),
+        _ => SlotRange::ALL,
+    }
+}
+
 /// Continues a scan of `slots` during one hold of a stripe's lock. Returns where the scan continues, or `None` when it
 /// is complete.
 fn scan_stripe(
@@ -107,7 +122,10 @@ fn scan_stripe(
     (database, left): (Database, &mut Budget),
     mut visit: impl FnMut(&[u8]),
 ) -> Option<ScanCursor> {
-    let granted = left.entries.min(SCAN_ENTRIES_PER_HOLD);
+    let census = stripe.census();
+    let dilution = (census.values / census.of(database).values.max(1)).clamp(1, SCAN_DILUTION_MAX);
+    let price = SCAN_DILUTION_MAX / dilution;
+    let granted = left.entries.div_ceil(price).min(SCAN_ENTRIES_PER_HOLD);
     let mut hold = granted;
     let next = loop {
         let look = |key: &[u8]| {
@@ -117,8 +135,8 @@ fn scan_stripe(
             }
             left.keys > 0
         };
-        let is_owned = owned.is_none_or(|owned| owned.contains(from.slot));
-        let stopped = if is_owned { stripe.scan_keys(from.slot, from.position, now, &mut hold, look) } else { None };
+        let is_wanted = stripe.may_have(from.slot, database) && owned.is_none_or(|owned| owned.contains(from.slot));
+        let stopped = if is_wanted { stripe.scan_keys(from.slot, from.position, now, &mut hold, look) } else { None };
         if let Some(position) = stopped {
             break Some(ScanCursor { position, ..from });
         }
@@ -127,7 +145,7 @@ fn scan_stripe(
             next => break next,
         }
     };
-    left.entries -= granted - hold;
+    left.entries = left.entries.saturating_sub((granted - hold) * price);
     next
 }
 
@@ -135,7 +153,7 @@ fn scan_stripe(
 struct Budget {
     /// The number of keys to examine.
     keys: usize,
-    /// The number of entries of any kind to examine.
+    /// The number of entries of any kind to examine, at the greatest dilution.
     entries: usize,
 }
 
@@ -397,6 +415,19 @@ mod tests {
         assert_eq!(scan(&mut server, "").0, ["key:1"]);
         server.database = Database::FIRST;
         assert_eq!(scan(&mut server, "").0, keys);
+    }
+
+    #[test]
+    fn small_database_beside_a_large_one_takes_few_calls() {
+        for (large, small) in [(0, 1), (1, 0), (1, 2)] {
+            let mut server = Server::new();
+            for (number, count) in [(large, 30_000), (small, 20)] {
+                server.database = Database::new(number).unwrap();
+                (0..count).for_each(|key| server.gives(&[(&format!("SET {{{}}}{key} v", key % 300), "OK")]));
+            }
+            let (keys, calls) = scan(&mut server, "");
+            assert!(keys.len() == 20 && calls <= 4, "{} keys in {calls} calls", keys.len());
+        }
     }
 
     #[test]

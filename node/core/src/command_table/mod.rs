@@ -85,7 +85,8 @@ pub fn resolve(args: Args<'_>) -> Result<&'static Command, Rejection> {
 /// Finds the command that a request is for, whatever the number of its arguments.
 #[inline(always)]
 fn identify(args: Args<'_>) -> Result<&'static Command, Rejection> {
-    let command = args.get(0).and_then(find).ok_or(Rejection::UnknownCommand)?;
+    let command =
+        args.get(0).and_then(|name| find(name).or_else(|| find_alias(name))).ok_or(Rejection::UnknownCommand)?;
     if !command.is_container() {
         return Ok(command);
     }
@@ -93,6 +94,12 @@ fn identify(args: Args<'_>) -> Result<&'static Command, Rejection> {
         Some(word) => command.subcommand(word).ok_or(Rejection::UnknownSubcommand(command)),
         None => Ok(command),
     }
+}
+
+/// Finds a command by a name that people often use for it.
+#[cold]
+fn find_alias(name: &[u8]) -> Option<&'static Command> {
+    name.eq_ignore_ascii_case(b"delete").then(|| Command::of(CommandId::Del))
 }
 
 /// Finds a command by its full name, `client|id` for a subcommand, as COMMAND INFO takes it.

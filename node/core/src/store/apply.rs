@@ -13,7 +13,7 @@ use super::{
     entry::{self, End, Entry},
     heap::{Handle, HeapFull},
     log::Item,
-    record::{Change, Outcome, Part, PartOutcome, Record, State, merge, merge_part, merge_where_partial},
+    record::{Change, Expiry, Kind, Outcome, Part, PartOutcome, Record, State, merge, merge_part, merge_where_partial},
     seen::Seen,
     settings::Sabotage,
     stripe::{Address, Stripe},
@@ -119,7 +119,14 @@ impl Stripe {
         match (merged, found) {
             (PartOutcome::Joins, Some(handle)) => {
                 let Change::Expiry(expiry) = part.change;
+                let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|at| at.has_passed(now.unix_ms()));
+                let held = Entry::at(&self.heap, handle);
+                let revives = held.kind() == Kind::Value && has_passed(held.expiry()) && !has_passed(expiry);
                 self.set_end(at, handle, End { expiry, stamp: part.stamp })?;
+                if revives {
+                    // A replica may have dropped the value meanwhile, and cannot ask for it.
+                    self.note_regained(at, now);
+                }
                 Ok(Outcome::Applied)
             }
             (PartOutcome::Waits, _) => self.keep_part(at, found, part).map(|()| Outcome::Applied),

@@ -123,11 +123,11 @@ impl Census {
 
     /// Changes the share of the database that a stored key is in, if it is not the first.
     #[inline]
-    fn share(&mut self, key: &[u8], change: impl FnOnce(&mut Share)) {
+    fn share(&mut self, key: &[u8], change: impl FnOnce(&mut Share, Database)) {
         if let (database, _) = Database::split(key)
             && !database.is_first()
         {
-            change(&mut self.others[database.number() - 1]);
+            change(&mut self.others[database.number() - 1], database);
         }
     }
 
@@ -171,6 +171,16 @@ impl Stripe {
         if table.is_unswept { self.keys_with_values(slot).count() } else { table.values as usize }
     }
 
+    /// Returns whether a slot may have values of a database.
+    pub fn may_have(&self, slot: Slot, database: Database) -> bool {
+        let table = self.table(slot);
+        if database.is_first() {
+            table.values > table.others
+        } else {
+            table.others > 0 && table.databases >> database.number() & 1 == 1
+        }
+    }
+
     /// Adds an entry to the census.
     pub(super) fn count(&mut self, slot: Slot, handle: Handle) {
         self.note_change(slot, handle);
@@ -185,7 +195,10 @@ impl Stripe {
             self.census.fills += usize::from(held.is_fill());
             let volatile = usize::from(held.expiry().is_some());
             self.census.volatile += volatile;
-            self.census.share(held.key(), |share| {
+            self.census.share(held.key(), |share, database| {
+                let table = &mut self.tables[self.slots.index(slot)];
+                table.databases = if table.others == 0 { 0 } else { table.databases } | 1 << database.number();
+                table.others += 1;
                 share.values += 1;
                 share.volatile += volatile;
             });
@@ -211,7 +224,8 @@ impl Stripe {
             self.census.fills -= usize::from(held.is_fill());
             let volatile = usize::from(held.expiry().is_some());
             self.census.volatile -= volatile;
-            self.census.share(held.key(), |share| {
+            self.census.share(held.key(), |share, _| {
+                self.tables[self.slots.index(slot)].others -= 1;
                 share.values -= 1;
                 share.volatile -= volatile;
             });

@@ -147,8 +147,14 @@ impl Intake {
         let mut stripe = store.lock(store.stripe_of(first));
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
-            if self.slots.as_ref().zip(item.slot()).is_none_or(|(slots, slot)| slots.contains(slot)) {
-                self.take_of_slot(store, &mut stripe, item, sender_seen, now, has_room)?;
+            if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
+                continue;
+            }
+            if item.stamp().is_some() {
+                self.give_way(&mut stripe, item);
+                self.take_change_of_key(&mut stripe, item, sender_seen, now, has_room)?;
+            } else {
+                self.take_of_slot(store, &mut stripe, item, now);
             }
         }
         drop(stripe);
@@ -160,6 +166,7 @@ impl Intake {
     }
 
     /// Processes an item that is not about a single slot.
+    #[inline(never)]
     fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
         match item {
             FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
@@ -192,16 +199,9 @@ impl Intake {
         }
     }
 
-    /// Processes an item of one slot.
-    fn take_of_slot(
-        &mut self,
-        store: &Store,
-        stripe: &mut Stripe,
-        item: &FeedItem<'_>,
-        sender_seen: &Seen,
-        now: Now,
-        has_room: bool,
-    ) -> Result<(), HeapFull> {
+    /// Processes an item of one slot that changes no key.
+    #[inline(never)]
+    fn take_of_slot(&mut self, store: &Store, stripe: &mut Stripe, item: &FeedItem<'_>, now: Now) {
         match item {
             FeedItem::Bid { slot, key, stamp } => stripe.accept_bid(stripe.address(*slot, key), key, *stamp, now.wall),
             FeedItem::SlotBegin { slot, whole } => {
@@ -228,12 +228,8 @@ impl Intake {
                     stripe.finish_moved_fills(*slot);
                 }
             }
-            _ => {
-                self.give_way(stripe, item);
-                self.take_change_of_key(stripe, item, sender_seen, now, has_room)?;
-            }
+            _ => {}
         }
-        Ok(())
     }
 
     /// Applies a record, a part or a fill, as far as its reach and the memory allow.
@@ -265,8 +261,8 @@ impl Intake {
                     stripe.note_answer(slot, &record);
                 }
                 if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
-                    let passing_on = self.region.is_some_and(|region| region != record.stamp.origin.region());
-                    stripe.note_marker(slot, &record, passing_on, now.wall);
+                    let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
+                    stripe.note_marker(slot, &record, self.region.unwrap_or(unnamed), now.wall);
                 }
                 if self.reveals_gap(stripe, at, &record, outcome, held) {
                     stripe.resend(at, now.wall);
@@ -296,6 +292,7 @@ impl Intake {
     }
 
     /// Applies a part, and notes its key if the value is missing.
+    #[inline(never)]
     fn take_part(
         &mut self,
         stripe: &mut Stripe,

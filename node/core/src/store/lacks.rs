@@ -58,6 +58,8 @@ struct Lack {
     expiry: Option<Expiry>,
     /// The regions that have precedence at the next attempt, with one bit for each id.
     preferred: u64,
+    /// The bit of the region of `part`, until it is asked.
+    unasked: u64,
     attempts: u8,
     /// When the last attempt was made, or else the key was noted.
     since: Time,
@@ -69,6 +71,7 @@ impl Lacks {
         self.keys.is_empty()
     }
 
+    #[inline(always)]
     pub(super) fn contains(&self, slot: Slot, key: &[u8]) -> bool {
         !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
     }
@@ -99,7 +102,7 @@ impl Lack {
         }
         let is_new_round = self.attempts == 0 || self.preferred & bit == 0;
         self.preferred = if is_new_round { !bit } else { self.preferred & !bit };
-        (self.attempts, self.since) = (self.attempts + 1, now);
+        (self.attempts, self.since, self.unasked) = (self.attempts + 1, now, self.unasked & !bit);
         true
     }
 }
@@ -158,9 +161,11 @@ impl Stripe {
     }
 
     /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have,
-    /// or for one that it has evicted and is `passing_on` for a third region.
-    pub(super) fn note_marker(&mut self, slot: Slot, marker: &Record<'_>, passing_on: bool, now: Time) {
+    /// or for one that was evicted on its way. `sender` is the region that it comes from.
+    pub(super) fn note_marker(&mut self, slot: Slot, marker: &Record<'_>, sender: RegionId, now: Time) {
         let (rule, own) = (self.prefixes.rule(marker.key), self.hlc.origin().region());
+        // Inside a region that evicts, most markers are of its own evictions.
+        let passing_on = sender != marker.stamp.origin.region() && (sender != own || self.counters.evicted == 0);
         if rule.lists(own) || passing_on && rule.shares_values_with(own) {
             let (life, change) = (marker.stamp, Change::Expiry(None));
             self.add_lack(slot, &Part { key: marker.key, life, stamp: life, change }, now);
@@ -176,7 +181,8 @@ impl Stripe {
         let known = self.lacks.keys.entry((slot, key.into())).or_insert_with(|| {
             self.lacks.bytes += Lacks::bytes_of(key);
             self.settings.lacking.fetch_add(1, Relaxed);
-            Lack { life, part, expiry, preferred: bit(part.origin.region()), attempts: 0, since: now }
+            let writer = bit(part.origin.region());
+            Lack { life, part, expiry, preferred: writer, unasked: writer, attempts: 0, since: now }
         });
         if (life, part) > (known.life, known.part) {
             (known.life, known.part, known.expiry) = (life, part, expiry);
@@ -225,10 +231,16 @@ impl Stripe {
     /// Returns whether to ask a region for a key. Gives up a key that is no longer lacking, or was asked often enough.
     fn ask(&mut self, key @ (slot, name): &Key, region: RegionId, began: Time, now: Time) -> bool {
         let lack = self.lacks.keys.get(key).filter(|lack| !lack.is_pending(began, now));
-        let Some(&Lack { life, part, attempts, .. }) = lack else { return false };
+        let Some(&Lack { life, part, attempts, unasked, .. }) = lack else { return false };
         let held = self.find(self.address(*slot, name), name).map(|handle| Entry::at(&self.heap, handle));
-        if attempts >= LACK_ATTEMPTS_MAX || !is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
+        // The region that has written the key is asked in any case, however long it is cut off.
+        let awaited = unasked & self.settings.peers();
+        let is_spent = attempts >= LACK_ATTEMPTS_MAX;
+        if is_spent && awaited == 0 || !is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
             self.end_lack(*slot, name);
+            return false;
+        }
+        if is_spent && awaited != bit(region) {
             return false;
         }
         self.lacks.keys.get_mut(key).is_some_and(|lack| lack.ask(region, began, now))

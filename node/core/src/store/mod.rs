@@ -94,7 +94,7 @@ pub use self::{
     lives::Forgetting,
     log::LogPosition,
     prefixes::{Prefixes, Reach, Rule},
-    readers::{Invalidation, Listener},
+    readers::{Invalidation, Listener, NotedKey},
     record::{
         Change, Expiry, Kind, Life, Outcome, Part, PartOutcome, Record, State, Version, merge, merge_part,
         merge_where_partial,
@@ -110,7 +110,7 @@ pub use self::{
     walk::ScanPosition,
 };
 use crate::{
-    limits::{EVICTION_STEPS_MAX, STRIPES_MAX},
+    limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX, STRIPES_MAX},
     prefix_map::PrefixMap,
     slot::{SLOTS, Slot, SlotRange, SlotSet},
 };
@@ -296,7 +296,13 @@ impl Store {
     /// Returns whether entries take more memory than they may.
     pub fn is_full(&self) -> bool {
         let limit = self.settings.entries_max();
-        limit != 0 && self.settings.used_bytes() > limit
+        limit != 0 && self.is_over(limit)
+    }
+
+    /// Returns whether entries exceed a limit, or not even one would fit.
+    #[inline]
+    fn is_over(&self, limit: usize) -> bool {
+        self.settings.used_bytes().max(ENTRY_BYTES_MIN) > limit
     }
 
     /// Returns the settings that an operator may change.
@@ -496,7 +502,7 @@ impl Store {
     #[inline]
     pub fn make_room(&self, now: Time) -> Result<(), OutOfMemory> {
         let limit = self.settings.entries_max();
-        if limit == 0 || self.settings.used_bytes() <= limit {
+        if limit == 0 || !self.is_over(limit) {
             return Ok(());
         }
         self.evict_down_to(limit, now)
@@ -506,7 +512,7 @@ impl Store {
     fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
         self.sweep_flushed_down_to(limit);
         let (mut hopeless, mut steps) = (0_u64, 0);
-        while self.settings.used_bytes() > limit {
+        while self.is_over(limit) {
             let due = (self.settings.usage() == Usage::Queues).then(|| self.settings.order.due_stripe()).flatten();
             let index = due.unwrap_or_else(|| self.evict_hand.fetch_add(1, Relaxed) % self.stripes());
             match self.lock(index).try_eviction(now, steps >= EVICTION_STEPS_MAX) {
@@ -567,6 +573,11 @@ impl Store {
     /// Sets the listener for changes of keys that clients have read. Only the first call has an effect.
     pub fn on_invalidation(&self, listener: Listener) {
         self.settings.listening.begin(listener);
+    }
+
+    /// Returns how many keys have readers.
+    pub fn tracked_keys(&self) -> usize {
+        self.settings.listening.noted.load(Relaxed)
     }
 
     /// Sets the prefixes of the keys whose every change the listener wants.

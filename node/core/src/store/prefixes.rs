@@ -121,10 +121,15 @@ pub struct Prefixes {
 
 impl Prefixes {
     /// Returns the rule for a key as it is stored.
-    #[inline]
+    #[inline(always)]
     pub fn rule(&self, key: &[u8]) -> &Rule {
         static DEFAULT: Rule = Rule::DEFAULT;
-        self.rules.longest(Database::split(key).1).unwrap_or(&DEFAULT)
+        if self.rules.is_empty() { &DEFAULT } else { self.search(key).unwrap_or(&DEFAULT) }
+    }
+
+    #[inline(never)]
+    fn search(&self, key: &[u8]) -> Option<&Rule> {
+        self.rules.longest(Database::split(key).1)
     }
 
     /// Returns for how long any key's last write decides about its fills.

@@ -13,9 +13,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    ops::Bound::{Included, Unbounded},
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -27,7 +28,7 @@ use super::{
     record::Kind,
     stripe::{Address, KeyHash, Stripe},
 };
-use crate::{database::Database, prefix_map::PrefixMap, slot::Slot};
+use crate::{database::Database, limits::NOTES_PER_HOLD, prefix_map::PrefixMap, slot::Slot};
 
 /// A change of a key that clients have to be told about.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +44,9 @@ pub struct Invalidation<'a> {
 /// Takes invalidations, while their stripe is locked.
 pub type Listener = Box<dyn Fn(Invalidation<'_>) + Send + Sync>;
 
+/// A key that has readers, as it is stored.
+pub type NotedKey = (Slot, Box<[u8]>);
+
 /// The listener, once there is one.
 #[derive(Default)]
 pub(super) struct Listening {
@@ -51,6 +55,8 @@ pub(super) struct Listening {
     prefixes: Mutex<Option<Arc<PrefixMap<()>>>>,
     /// How often they were set.
     version: AtomicU64,
+    /// The number of keys with readers, in all stripes.
+    pub(super) noted: AtomicUsize,
 }
 
 impl Listening {
@@ -84,7 +90,7 @@ impl fmt::Debug for Listening {
 #[derive(Debug, Default)]
 pub(super) struct Readers {
     /// Ordered by slot, since whole slots leave.
-    by_key: BTreeMap<(Slot, Box<[u8]>), BTreeSet<u64>>,
+    by_key: BTreeMap<NotedKey, BTreeSet<u64>>,
     /// The hash of each key in `by_key`.
     hashes: HashTable<KeyHash>,
     /// The prefixes that clients follow, if there are any.
@@ -105,22 +111,51 @@ impl Readers {
 }
 
 impl Stripe {
-    /// Notes that a client is about to read a key. At most `keys_max` keys are noted; for each one beyond, the readers
-    /// of another are told that it has changed.
+    /// Notes that a client is about to read a key. If the store then has more than `keys_max` noted keys, the readers
+    /// of another key of this stripe are told that it has changed.
     pub fn note_reader(&mut self, slot: Slot, key: &[u8], reader: u64, keys_max: usize) {
         let readers = self.readers.by_key.entry((slot, key.into())).or_default();
         if readers.is_empty() {
             let hash = KeyHash::of(&self.hasher, key);
             self.readers.hashes.insert_unique(hash.spread(), hash, |hash| hash.spread());
+            self.settings.listening.noted.fetch_add(1, Relaxed);
         }
         readers.insert(reader);
-        while self.readers.by_key.len() > keys_max.max(1) {
+        if self.settings.listening.noted.load(Relaxed) > keys_max && self.readers.by_key.len() > 1 {
             // The next one in the order of slots: as good as random, and not the new one.
             let after = self.readers.by_key.range((slot, Box::from(key))..).nth(1);
             let victim = after.or_else(|| self.readers.by_key.first_key_value()).map(|(key, _)| key.clone());
             let Some((slot, key)) = victim else { return };
             self.as_no_client(|stripe| stripe.tell_readers(slot, &key));
         }
+    }
+
+    /// Tells the readers of some keys that these have changed, while the store has more than `keys_max` noted keys.
+    pub fn trim_notes(&mut self, keys_max: usize) {
+        for _ in 0..NOTES_PER_HOLD / 16 {
+            let is_over = self.settings.listening.noted.load(Relaxed) > keys_max;
+            let Some((slot, key)) = self.readers.by_key.keys().next().filter(|_| is_over).cloned() else { return };
+            self.tell_readers(slot, &key);
+        }
+    }
+
+    /// Removes the notes of readers that no longer track, for some keys from `from` on. Returns where to continue.
+    pub fn retain_readers(&mut self, from: Option<NotedKey>, tracks: impl Fn(u64) -> bool) -> Option<NotedKey> {
+        let (mut looks, mut unread, mut next) = (0, Vec::new(), None);
+        for (key, readers) in self.readers.by_key.range_mut((from.map_or(Unbounded, Included), Unbounded)) {
+            if looks >= NOTES_PER_HOLD {
+                next = Some(key.clone());
+                break;
+            }
+            looks += readers.len();
+            readers.retain(|reader| tracks(*reader));
+            unread.extend(readers.is_empty().then(|| key.clone()));
+        }
+        unread.iter().for_each(|(slot, key)| drop(self.take_note(*slot, key)));
+        if next.is_none() {
+            self.readers.hashes.shrink_to_fit(|hash| hash.spread());
+        }
+        next
     }
 
     /// Returns how many keys have readers, and how many readers they have in all.
@@ -196,14 +231,18 @@ impl Stripe {
         }
     }
 
-    fn tell_readers(&mut self, slot: Slot, key: &[u8]) {
-        let readers = self.readers.by_key.remove(&(slot, Box::from(key)));
-        let hash = KeyHash::of(&self.hasher, key);
-        if readers.is_some()
-            && let Ok(noted) = self.readers.hashes.find_entry(hash.spread(), |noted| *noted == hash)
-        {
+    /// Removes the note of a key, and returns its readers.
+    fn take_note(&mut self, slot: Slot, key: &[u8]) -> Option<BTreeSet<u64>> {
+        let (readers, hash) = (self.readers.by_key.remove(&(slot, Box::from(key)))?, KeyHash::of(&self.hasher, key));
+        if let Ok(noted) = self.readers.hashes.find_entry(hash.spread(), |noted| *noted == hash) {
             noted.remove();
         }
+        self.settings.listening.noted.fetch_sub(1, Relaxed);
+        Some(readers)
+    }
+
+    fn tell_readers(&mut self, slot: Slot, key: &[u8]) {
+        let readers = self.take_note(slot, key);
         let is_news = self.readers.follows(key) && self.readers.last.as_deref() != Some(key);
         if readers.is_some() || is_news {
             let (readers, writer) = (&readers.unwrap_or_default(), self.writer);
@@ -226,7 +265,7 @@ impl Stripe {
     /// Tells all clients that everything has changed.
     pub(super) fn tell_all_readers(&mut self) {
         if self.has_readers() {
-            self.readers.by_key.clear();
+            self.settings.listening.noted.fetch_sub(std::mem::take(&mut self.readers.by_key).len(), Relaxed);
             self.readers.hashes = HashTable::new();
             self.settings.listening.tell(Invalidation { key: None, readers: &BTreeSet::new(), writer: self.writer });
         }

@@ -517,7 +517,7 @@ impl Stripe {
         }
         for table in &mut self.tables {
             drop(table.take_all());
-            (table.values, table.due_ms) = (0, super::table::NEVER);
+            (table.values, table.others, table.due_ms) = (0, 0, super::table::NEVER);
         }
         self.table_bytes = 0;
         self.heap = Heap::new();

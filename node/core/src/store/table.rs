@@ -72,6 +72,10 @@ pub(super) struct SlotTable {
     pub(super) due_ms: u64,
     /// How many of the entries are values.
     pub(super) values: u32,
+    /// How many of these are in other databases than the first.
+    pub(super) others: u32,
+    /// The other databases that had values here since there last were none, with one bit for each.
+    pub(super) databases: u16,
     /// Whether a record was dropped here for memory, and other nodes may still hold it, since consumers that follow
     /// this node in everything were last told to fetch the slot whole.
     pub(super) has_early_drops: bool,
@@ -84,6 +88,8 @@ impl SlotTable {
         Self {
             entries: Segments::new(),
             values: 0,
+            others: 0,
+            databases: 0,
             floor: Stamp::ZERO,
             newest: Time::ZERO,
             flushed: Time::ZERO,
@@ -148,6 +154,19 @@ impl SlotTable {
             let held = Entry::at(heap, handle);
             held.is_fill() && held.key() == key
         })
+    }
+
+    /// As [`with_hash`](Self::with_hash), with fewer instructions.
+    #[inline(always)]
+    pub(super) fn visit_with_hash(&self, hash: KeyHash, mut visit: impl FnMut(Handle)) {
+        self.entries.find(
+            hash,
+            #[inline(always)]
+            |handle| {
+                visit(handle);
+                false
+            },
+        );
     }
 
     /// Returns the entries whose keys may have this hash: all that do, and a few that do not.

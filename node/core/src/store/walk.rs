@@ -224,6 +224,23 @@ impl Stripe {
         entries.filter(move |held| KeyHash::of(&self.hasher, held.key()) == at.hash && !self.is_flushed(at.slot, *held))
     }
 
+    /// Visits the records at an address whose latest change has this stamp, except those that a flush has ended.
+    #[inline(always)]
+    pub(super) fn visit_changed<'s>(&'s self, at: Address, stamp: Stamp, mut visit: impl FnMut(Entry<'s>)) {
+        self.table(at.slot).visit_with_hash(
+            at.hash,
+            #[inline(always)]
+            |handle| {
+                let held = Entry::at(&self.heap, handle);
+                let is_named =
+                    held.newest() == stamp && !held.is_fill() && KeyHash::of(&self.hasher, held.key()) == at.hash;
+                if is_named && !self.is_flushed(at.slot, held) {
+                    visit(held);
+                }
+            },
+        );
+    }
+
     /// Returns whether the record or the fill that an item of the log names is still as the item left it.
     pub(super) fn is_current(&self, item: Item) -> bool {
         let is_named = |held: Entry<'_>| held.is_fill() == item.address().is_none() && held.newest() == item.stamp();

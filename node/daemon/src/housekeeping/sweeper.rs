@@ -52,6 +52,7 @@ impl Sweeper {
     pub(crate) fn run(mut self) {
         while !self.server.stopping.is_cancelled() {
             self.tend_store(self.server.clock.now());
+            self.server.tracking.tend(&self.server);
             self.server.links.follow_refill(&self.server, self.server.clock.now());
             if let Some(lone) = &mut self.lone {
                 lone.decide();

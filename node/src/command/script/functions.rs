@@ -7,7 +7,10 @@
 //! FUNCTION DUMP                                  RESTORE dump [FLUSH | APPEND | REPLACE]
 //! ```
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use node_core::{
     glob::{self, Case},
@@ -44,46 +47,61 @@ pub(in crate::command) fn load(call: Context<'_, '_, '_>) -> Done {
         return Err(format!("ERR Unknown option given: {}", utf8(unknown)).into());
     }
     let library = call.worker.scripts.borrow_mut().register(&call.args[call.args.len() - 1])?;
-    let loaded = loaded(&call);
-    add(&call, &loaded, &library, !options.is_empty())?;
+    let policy = if options.is_empty() { Policy::Append } else { Policy::Replace };
+    add(&call, std::slice::from_ref(&library), policy)?;
     call.reply.text(library.name());
     Ok(())
 }
 
-/// Adds a library, unless it conflicts with another one.
-fn add(call: &Context<'_, '_, '_>, loaded: &Loaded, library: &Library, replaces: bool) -> Done {
-    let functions = &call.worker.server.functions;
-    if let Some(known) = loaded.libraries.get(library.name()).filter(|_| !replaces) {
-        if known.code() == library.code() && functions.is_news(library.name()) {
-            return Ok(());
+/// What becomes of the present libraries when others are added.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Policy {
+    /// All stay.
+    Append,
+    /// Those with the same names go.
+    Replace,
+    /// All go.
+    Flush,
+}
+
+/// Adds all of these libraries, or none if one has a conflict.
+fn add(call: &Context<'_, '_, '_>, libraries: &[Library], policy: Policy) -> Done {
+    let (loaded, functions) = (loaded(call), &call.worker.server.functions);
+    let (mut new, mut names) = (BTreeMap::new(), BTreeSet::new());
+    for library in libraries {
+        let known = loaded.libraries.get(library.name()).filter(|_| policy == Policy::Append);
+        if known.is_some_and(|known| known.code() == library.code() && functions.is_news(library.name())) {
+            continue;
         }
-        return Err(format!("ERR Library '{}' already exists", library.name()).into());
+        if known.is_some() || new.insert(library.name(), library).is_some() {
+            return Err(format!("ERR Library '{}' already exists", library.name()).into());
+        }
     }
-    for function in library.functions() {
-        let taken = loaded.find(function.name.as_bytes());
-        if taken.is_some_and(|taken| taken.library.name() != library.name()) {
+    let stays = |name: &str| policy != Policy::Flush && !new.contains_key(name);
+    for function in new.values().flat_map(|library| library.functions()) {
+        let is_taken = loaded.find(function.name.as_bytes()).is_some_and(|taken| stays(taken.library.name()));
+        if is_taken || !names.insert(function.name.to_ascii_lowercase()) {
             return Err(format!("ERR Function {} already exists", function.name).into());
         }
     }
-    let now = call.keyspace.now().wall;
-    functions.set(library.name(), Some(library.code()), now).map_err(|error| format!("ERR {error}").into())
+    let removed = loaded.libraries.keys().filter(|name| !stays(name)).map(|name| (name.as_str(), None));
+    change(call, &removed.chain(new.iter().map(|(name, library)| (*name, Some(library.code())))).collect::<Vec<_>>())
+}
+
+fn change(call: &Context<'_, '_, '_>, changes: &[(&str, Option<&[u8]>)]) -> Done {
+    call.worker.server.functions.set(changes, call.keyspace.now().wall).map_err(|error| format!("ERR {error}").into())
 }
 
 /// `FUNCTION DELETE name`
 pub(in crate::command) fn delete(call: Context<'_, '_, '_>) -> Done {
     let (name, functions) = (utf8(&call.args[2]), &call.worker.server.functions);
     if loaded(&call).libraries.contains_key(&*name) {
-        remove(&call, &name)?;
+        change(&call, &[(&name, None)])?;
     } else if !functions.is_news(&name) {
         return Err(Failure::text("ERR Library not found"));
     }
     call.reply.ok();
     Ok(())
-}
-
-fn remove(call: &Context<'_, '_, '_>, name: &str) -> Done {
-    let now = call.keyspace.now().wall;
-    call.worker.server.functions.set(name, None, now).map_err(|error| format!("ERR {error}").into())
 }
 
 /// `FUNCTION FLUSH [ASYNC | SYNC]`
@@ -98,7 +116,7 @@ pub(in crate::command) fn flush(call: Context<'_, '_, '_>) -> Done {
             ));
         }
     }
-    loaded(&call).libraries.keys().try_for_each(|name| remove(&call, name))?;
+    add(&call, &[], Policy::Flush)?;
     call.reply.ok();
     Ok(())
 }
@@ -201,11 +219,11 @@ pub(in crate::command) fn dump(call: Context<'_, '_, '_>) -> Done {
 
 /// `FUNCTION RESTORE dump [FLUSH | APPEND | REPLACE]`
 pub(in crate::command) fn restore(call: Context<'_, '_, '_>) -> Done {
-    let (flushes, replaces) = match call.args.get(3) {
-        None => (false, false),
-        Some(policy) if is(policy, "append") => (false, false),
-        Some(policy) if is(policy, "flush") => (true, true),
-        Some(policy) if is(policy, "replace") => (false, true),
+    let policy = match call.args.get(3) {
+        None => Policy::Append,
+        Some(policy) if is(policy, "append") => Policy::Append,
+        Some(policy) if is(policy, "flush") => Policy::Flush,
+        Some(policy) if is(policy, "replace") => Policy::Replace,
         Some(_) => {
             return Err(Failure::text(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
@@ -217,11 +235,7 @@ pub(in crate::command) fn restore(call: Context<'_, '_, '_>) -> Done {
         let mut runtime = call.worker.scripts.borrow_mut();
         texts.iter().map(|code| runtime.register(code)).collect::<Result<_, _>>()?
     };
-    let before = if flushes { Arc::default() } else { loaded(&call) };
-    if flushes {
-        loaded(&call).libraries.keys().try_for_each(|name| remove(&call, name))?;
-    }
-    libraries.iter().try_for_each(|library| add(&call, &before, library, replaces))?;
+    add(&call, &libraries, policy)?;
     call.reply.ok();
     Ok(())
 }

@@ -15,6 +15,7 @@ use std::{
 use clock::Now;
 use node_core::{
     cluster::{Access, Route},
+    command::{is_of_whole_keyspace, scan},
     command_table::{Command, CommandId, Flags, Rejection, resolve},
     database::Database,
     keyspace::Keyspace,
@@ -34,6 +35,9 @@ use crate::{
 
 const NON_LOCAL: Failure = Failure::text("ERR Script attempted to access a non local key in a cluster node");
 const OTHER_SLOT: Failure = Failure::text("ERR Script attempted to access keys that do not hash to the same slot");
+const OTHER_SHARDS: Failure = Failure::text(
+    "ERR Script attempted a command on the keys of several shards. Send it to the proxy outside a script.",
+);
 const KEYS_IN_USE: Failure = Failure::text(
     "ERR Script accessed a key that KEYS does not name while another client was using it. Its next call locks \
      all keys.",
@@ -92,7 +96,8 @@ impl Rights {
     }
 
     fn check(&self, command: &Command) -> Result<(), Failure> {
-        if command.is(Flags::NOSCRIPT) || transaction::locks_by_itself(command) {
+        // WAIT answers at once, as in a transaction.
+        if command.is(Flags::NOSCRIPT) && command.id != CommandId::Wait || transaction::locks_by_itself(command) {
             return Err(Failure::text("ERR This Redis command is not allowed from script"));
         }
         if !command.is(Flags::WRITE) {
@@ -117,6 +122,8 @@ pub(super) enum Outcome {
     Strayed,
     /// It touched others that were not held, and has to run again. It has changed nothing.
     StartOver,
+    /// It takes long, and has to run again aside. It has changed nothing.
+    TooLong,
 }
 
 /// The host of one run of a script.
@@ -172,6 +179,16 @@ impl<'h, 's> Host<'h, 's> {
         self.outcome
     }
 
+    /// Returns whether the run has taken long.
+    pub(super) fn is_long(&self) -> bool {
+        self.long.is_some() || self.outcome == Outcome::TooLong
+    }
+
+    /// Returns whether the run was given up.
+    const fn is_void(&self) -> bool {
+        matches!(self.outcome, Outcome::StartOver | Outcome::TooLong)
+    }
+
     fn execute(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) -> Result<(), Failure> {
         let command = resolve(args).map_err(|rejection| match rejection {
             Rejection::WrongArity(_) => Failure::text("ERR Wrong number of args calling Redis command from script"),
@@ -207,16 +224,19 @@ impl<'h, 's> Host<'h, 's> {
             reply: &mut Reply::new(reply, protocol),
         };
         let done = command::execute(command.id, context);
-        let nanos = worker.ticks.delta_as_nanos(began, worker.ticks.raw());
-        worker.stats.note_call(command.id, nanos, done.is_err());
-        if let Err(failure) = &done {
-            worker.server.stats.note_error(failure.to_string().as_bytes());
-        }
+        worker.note_inner_call(self.session, command, args, began, done.as_ref().err());
         done
     }
 
     /// Makes sure that the script may touch what a command touches, and that it is held.
     fn reach(&mut self, command: &Command, args: Args<'_>) -> Result<(), Failure> {
+        if is_of_whole_keyspace(command.id) && (self.session.proxied.is_some() || self.session.is_node) {
+            // A client of the proxy means the keys of the whole region.
+            let (wanted, owned) = (scan::slots_of(command.id, args), self.keyspace.store().owned());
+            if owned.is_some_and(|owned| !wanted.iter().all(|slot| owned.contains(slot))) {
+                return Err(OTHER_SHARDS);
+            }
+        }
         if transaction::may_touch_any_key(command) {
             return self.stray(u64::MAX, self.keyspace.holds_all());
         }
@@ -355,8 +375,7 @@ fn may_call(args: Args<'_>) -> Option<bool> {
 impl script::Host for Host<'_, '_> {
     fn call(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) {
         let start = reply.len();
-        let done =
-            if self.outcome == Outcome::StartOver { Err(KEYS_IN_USE) } else { self.execute(args, protocol, reply) };
+        let done = if self.is_void() { Err(KEYS_IN_USE) } else { self.execute(args, protocol, reply) };
         if let Err(failure) = done {
             reply.truncate(start);
             Reply::new(reply, protocol).error(failure);
@@ -368,13 +387,17 @@ impl script::Host for Host<'_, '_> {
     }
 
     fn is_killed(&mut self) -> bool {
-        if self.outcome == Outcome::StartOver {
+        if self.is_void() {
             return true;
         }
         let (worker, ticks) = (self.worker, self.worker.ticks.raw());
         let nanos = worker.ticks.delta_as_nanos(self.began, ticks);
         if nanos < SCRIPT_LONG.as_nanos() as u64 {
             return false;
+        }
+        if worker.has_aside() && self.may_start_over && !self.has_written {
+            self.outcome = Outcome::TooLong;
+            return true;
         }
         let server = &worker.server;
         let is_killed = self.announce(server.clock.now(), nanos).is_killed.load(Relaxed);

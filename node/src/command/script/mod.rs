@@ -19,7 +19,7 @@ mod runtime;
 mod tests;
 
 use node_core::{
-    command_table::Flags,
+    command_table::{Command, CommandId, Flags},
     database::Database,
     number,
     resp::{Args, ArgsBuf},
@@ -32,7 +32,14 @@ use self::{
     runtime::Program,
 };
 use super::{Context, Done, Failure};
-use crate::scripts::{Reach, Unkillable};
+use crate::{
+    scripts::{Reach, Unkillable},
+    server::{
+        session::{Delay, Session},
+        worker::Worker,
+    },
+    transaction,
+};
 
 const NO_SCRIPT: Failure = Failure::text("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -80,6 +87,9 @@ pub(super) fn evalsha(call: Context<'_, '_, '_>) -> Done {
 /// Runs a program once, or a second time with all stripes if it turns out to need them.
 fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, given: &Given<'_>) -> Done {
     let Context { worker, session, args, keyspace, reply } = call;
+    if worker.has_aside() && !keyspace.is_holding() && program.may_be_long() {
+        return Err(go_aside(session));
+    }
     let names: ArgsBuf;
     let named = if session.database.is_first() {
         given.keys
@@ -106,22 +116,60 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
                 Reach::Keys => _ = keyspace.hold(given.keys.iter()),
                 Reach::Unknown | Reach::Anything => keyspace.hold_all(),
             }
+            if worker.is_aside() {
+                worker.server.scripts.narrow_reservation(keyspace.stripes_held());
+            }
         }
         let start = reply.buffered();
         let mut host = Host::new(worker, session, keyspace, given, &rights, (args, !was_holding));
         let done = runtime.run(program, (named, given.arguments), &mut host, reply);
         let outcome = host.outcome();
+        program.reached().note_length(host.is_long());
         drop(host);
         match outcome {
             Outcome::Stayed => program.reached().note(Reach::Keys),
             Outcome::Strayed | Outcome::StartOver => program.reached().note(Reach::Anything),
+            Outcome::TooLong => {}
         }
-        if outcome != Outcome::StartOver {
+        if matches!(outcome, Outcome::Stayed | Outcome::Strayed) {
             return Ok(done?);
         }
         reply.truncate(start);
+        if outcome == Outcome::TooLong {
+            return Err(go_aside(session));
+        }
         keyspace.release();
         reach = Reach::Anything;
+    }
+}
+
+/// Has the present request executed again, by the worker for long scripts.
+pub(crate) const fn go_aside(session: &mut Session) -> Failure {
+    session.delay = Delay::Aside;
+    Failure::Waits
+}
+
+/// Returns whether EXEC would run a script that may take long.
+pub(crate) fn has_queued_long(worker: &Worker, session: &Session) -> bool {
+    let mut runtime = worker.scripts.borrow_mut();
+    let mut programs =
+        transaction::queued(session).filter_map(|(command, args)| runtime.program(&worker.server, command, args));
+    programs.any(|program| program.may_be_long())
+}
+
+/// Returns whether all scripts of a request, or of the transaction that it executes, say that they only read.
+#[cold]
+pub(crate) fn only_reads(worker: &Worker, session: &Session, command: &Command, args: Args<'_>) -> bool {
+    let mut runtime = worker.scripts.borrow_mut();
+    let mut reads = |command: &Command, args: Args<'_>| {
+        !command.is(Flags::NO_MANDATORY_KEYS)
+            || command.is(Flags::READONLY)
+            || runtime.program(&worker.server, command, args).is_some_and(|program| program.flags().no_writes)
+    };
+    if command.id == CommandId::Exec {
+        transaction::queued(session).all(|(command, args)| reads(command, args))
+    } else {
+        reads(command, args)
     }
 }
 

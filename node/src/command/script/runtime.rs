@@ -3,14 +3,18 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use node_core::resp::{Args, Reply};
+use node_core::{
+    command_table::{Command, CommandId},
+    resp::{Args, Reply},
+};
 use script::{Interpreter, Library, Limits, ScriptError, ScriptFlags};
 
 use super::host::{Host, Loading};
 use crate::{
     functions::{self, Functions, Loaded},
     limits::{SCRIPT_MEMORY_MAX, SCRIPTS_PER_WORKER},
-    scripts::{Known, Reached, Scripts},
+    scripts::{Known, Reach, Reached, Scripts},
+    server::Server,
 };
 
 /// The scripts of one worker. See the module documentation.
@@ -28,7 +32,7 @@ pub(crate) struct Runtime {
 
 /// Returns the interpreter of a worker.
 fn interpreter(present: &mut Option<Interpreter>) -> &mut Interpreter {
-    present.get_or_insert_with(|| Interpreter::new(Limits { memory_bytes: SCRIPT_MEMORY_MAX }))
+    present.get_or_insert_with(|| Interpreter::new(Limits { memory_bytes: SCRIPT_MEMORY_MAX }, rand::random()))
 }
 
 /// What an interpreter runs.
@@ -45,6 +49,11 @@ impl Program {
             Self::Script(known) => known.script.flags(),
             Self::Function(known) => known.library.functions()[known.index].flags,
         }
+    }
+
+    /// Returns whether the next run may take long.
+    pub(super) fn may_be_long(&self) -> bool {
+        self.reached().was_long() || matches!(self, Self::Script(known) if known.reached.get() == Reach::Unknown)
     }
 
     pub(super) fn reached(&self) -> &Reached {
@@ -78,6 +87,25 @@ impl Runtime {
         Some(known)
     }
 
+    /// Returns what a request runs; `None` if it is no script or function, or none that exists.
+    pub(super) fn program(&mut self, server: &Server, command: &Command, args: Args<'_>) -> Option<Program> {
+        use CommandId as C;
+        match command.id {
+            C::Eval | C::EvalRo => self.with_text(&server.scripts, &args[1]).ok().map(Program::Script),
+            C::Evalsha | C::EvalshaRo => self.with_digest(&server.scripts, &args[1]).map(Program::Script),
+            C::Fcall | C::FcallRo => self.functions(&server.functions).find(&args[1]).cloned().map(Program::Function),
+            _ => None,
+        }
+    }
+
+    /// Frees the scripts and libraries that the node no longer has.
+    pub(crate) fn tend(&mut self, server: &Server) {
+        if self.interpreter.is_some() {
+            self.follow(&server.scripts);
+            self.functions(&server.functions);
+        }
+    }
+
     /// Returns the functions of the region.
     pub(super) fn functions(&mut self, functions: &Functions) -> Arc<Loaded> {
         if self.functions.0 != functions.version() {
@@ -85,6 +113,9 @@ impl Runtime {
                 functions.version(),
                 functions.loaded(|code| interpreter(&mut self.interpreter).register(code, &mut Loading)),
             );
+            if let Some(interpreter) = &mut self.interpreter {
+                interpreter.keep_libraries(self.functions.1.libraries.values().map(|library| &**library));
+            }
         }
         self.functions.1.clone()
     }

@@ -34,13 +34,13 @@ use std::{
 };
 
 use slab::Slab;
-use tokio::task::yield_now;
+use tokio::{task::yield_now, time::sleep};
 
-use self::queue::{Completion, Filled, Queue};
+use self::queue::{Completion, Filled, Queue, RequestId};
 pub(super) use self::socket::{Socket, detach, is_batched};
 use crate::{
     clients::Client,
-    limits::{OUTPUTS_KEPT, RING_BUFFER_BYTES, RING_BUSY_FROM, RING_CALM_CALLS, RING_SOCKETS_PER_CALL},
+    limits::{OUTPUTS_KEPT, RING_BUFFER_BYTES, RING_BUSY_FROM, RING_CALM_CALLS, RING_RETRY, RING_SOCKETS_PER_CALL},
 };
 
 /// See the module documentation.
@@ -77,6 +77,9 @@ struct State {
     awaits_output: bool,
     /// The number of requests that are not complete.
     requests: u8,
+    /// Those that may wait without end: for bytes, and for room.
+    read: Option<RequestId>,
+    room: Option<RequestId>,
     is_due: bool,
     is_dropped: bool,
 }
@@ -142,6 +145,8 @@ impl Ring {
             unsent: Vec::new(),
             awaits_output: false,
             requests: 0,
+            read: None,
+            room: None,
             is_due: false,
             is_dropped: false,
         });
@@ -157,7 +162,9 @@ impl Ring {
             poll_fn(|cx| self.poll_work(cx)).await?;
             let was_due = !self.shared.borrow().due.is_empty();
             let has_read = self.shared.borrow_mut().exchange()?;
-            if was_due && has_read {
+            if self.shared.borrow_mut().queue.has_leftovers() {
+                sleep(RING_RETRY).await;
+            } else if was_due && has_read {
                 // Connections and driver keep waking each other. This gives timers and other sockets their turn.
                 yield_now().await;
             }
@@ -166,7 +173,7 @@ impl Ring {
 
     fn poll_work(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut shared = self.shared.borrow_mut();
-        if shared.due.is_empty() {
+        if shared.due.is_empty() && !shared.queue.has_leftovers() {
             shared.driver.get_or_insert_with(|| cx.waker().clone());
             ready!(shared.queue.poll_ready(cx))?;
         }
@@ -191,7 +198,9 @@ impl Shared {
             few if few < RING_BUSY_FROM / 2 => self.busy_for.saturating_sub(1),
             _ => RING_CALM_CALLS,
         };
-        for _ in 0..RING_SOCKETS_PER_CALL {
+        // The queue only has room for these when it is empty.
+        let sockets = if self.queue.has_leftovers() { 0 } else { RING_SOCKETS_PER_CALL };
+        for _ in 0..sockets {
             let Some(number) = self.due.pop_front() else { break };
             self.request(number);
         }
@@ -213,20 +222,23 @@ impl Shared {
             return self.sockets.remove(number).filled.into_iter().for_each(|filled| queue.provide(filled));
         }
         if socket.is_dropped {
-            socket.requests += 1;
-            return queue.cancel(number, file);
+            for request in [socket.read.take(), socket.room.take()].into_iter().flatten() {
+                socket.requests += 1;
+                queue.cancel(number, request);
+            }
+            return;
         }
         if socket.output == Output::Full {
             (socket.output, socket.requests) = (Output::Requested, socket.requests + 1);
             socket.client.note_stalled(socket.unsent.capacity());
-            queue.await_room(number, file);
+            socket.room = Some(queue.await_room(number, file));
         } else if socket.output == Output::Free && !socket.unsent.is_empty() {
             (socket.output, socket.requests) = (Output::Requested, socket.requests + 1);
             queue.write(number, file, mem::take(&mut socket.unsent));
         }
         if socket.input == Input::Wanted {
             (socket.input, socket.requests) = (Input::Requested, socket.requests + 1);
-            queue.read(number, file);
+            socket.read = Some(queue.read(number, file));
         }
     }
 
@@ -235,6 +247,7 @@ impl Shared {
         socket.requests -= 1;
         match completion {
             Completion::Read(filled) => {
+                socket.read = None;
                 let is_all = filled.as_ref().is_some_and(|filled| (1..RING_BUFFER_BYTES).contains(&filled.left()));
                 (socket.input, socket.filled) = (if is_all { Input::Idle } else { Input::Direct }, filled);
                 socket.waker.wake_by_ref();
@@ -257,7 +270,7 @@ impl Shared {
                 }
             }
             Completion::Room => {
-                socket.output = Output::Free;
+                (socket.output, socket.room) = (Output::Free, None);
                 socket.client.note_stalled(0);
             }
             Completion::Cancelled => {}

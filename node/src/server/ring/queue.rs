@@ -24,7 +24,7 @@ use std::{
 use io_uring::{
     EnterFlags, IoUring, cqueue, opcode,
     squeue::{Entry, Flags},
-    types::{BufRingEntry, CancelBuilder, Fd},
+    types::{BufRingEntry, Fd},
 };
 use rustix::{
     event::PollFlags,
@@ -42,6 +42,10 @@ const POLL_FIRST: u16 = 1;
 
 /// The most requests for one socket between two calls of [`Queue::submit`].
 const REQUESTS_PER_SOCKET: usize = 2;
+
+/// The number of a request, until its completion.
+#[derive(Clone, Copy)]
+pub(super) struct RequestId(u64);
 
 /// See the module documentation.
 pub(super) struct Queue {
@@ -72,7 +76,7 @@ pub(super) enum Completion {
     Written(Vec<u8>, io::Result<usize>),
     /// The socket takes bytes again.
     Room,
-    /// The other requests of the socket are cancelled. Each still has its own completion.
+    /// Another request of the socket is cancelled. It still has its own completion.
     Cancelled,
 }
 
@@ -128,9 +132,9 @@ impl Queue {
     }
 
     /// Requests the next bytes that arrive.
-    pub(super) fn read(&mut self, socket: usize, file: RawFd) {
+    pub(super) fn read(&mut self, socket: usize, file: RawFd) -> RequestId {
         let read = opcode::Recv::new(Fd(file), std::ptr::null_mut(), RING_BUFFER_BYTES as u32).ioprio(POLL_FIRST);
-        self.push(socket, Request::Read, read.build().flags(Flags::BUFFER_SELECT));
+        self.push(socket, Request::Read, read.build().flags(Flags::BUFFER_SELECT))
     }
 
     /// Requests a write of as many bytes as the socket takes without waiting.
@@ -141,13 +145,18 @@ impl Queue {
     }
 
     /// Requests a completion when the socket takes bytes again.
-    pub(super) fn await_room(&mut self, socket: usize, file: RawFd) {
-        self.push(socket, Request::Room, opcode::PollAdd::new(Fd(file), PollFlags::OUT.bits().into()).build());
+    pub(super) fn await_room(&mut self, socket: usize, file: RawFd) -> RequestId {
+        self.push(socket, Request::Room, opcode::PollAdd::new(Fd(file), PollFlags::OUT.bits().into()).build())
     }
 
-    /// Cancels all requests of a socket.
-    pub(super) fn cancel(&mut self, socket: usize, file: RawFd) {
-        self.push(socket, Request::Cancel, opcode::AsyncCancel2::new(CancelBuilder::fd(Fd(file)).all()).build());
+    /// Cancels a request. The kernel finds it by its number at once; by its file it would look at all requests.
+    pub(super) fn cancel(&mut self, socket: usize, RequestId(request): RequestId) {
+        self.push(socket, Request::Cancel, opcode::AsyncCancel::new(request).build());
+    }
+
+    /// Returns whether the kernel has not taken all requests, which happens when it is short of memory.
+    pub(super) fn has_leftovers(&mut self) -> bool {
+        !self.ring.submission().is_empty()
     }
 
     /// Waits until there are completions.
@@ -164,16 +173,11 @@ impl Queue {
     }
 
     fn enter(&mut self) -> io::Result<()> {
-        loop {
-            let count = self.ring.submission().len();
-            // SAFETY: there is no argument, and `push` answers for the requests.
-            match unsafe { self.ring.submitter().enter::<()>(count as u32, 0, EnterFlags::GETEVENTS.bits(), None) } {
-                Ok(taken) if taken == count => return Ok(()),
-                Err(error) if !matches!(Errno::from_io_error(&error), Some(Errno::INTR | Errno::AGAIN)) => {
-                    return Err(error);
-                }
-                _ => {}
-            }
+        let count = self.ring.submission().len();
+        // SAFETY: there is no argument, and `push` answers for the requests.
+        match unsafe { self.ring.submitter().enter::<()>(count as u32, 0, EnterFlags::GETEVENTS.bits(), None) } {
+            Err(error) if !matches!(Errno::from_io_error(&error), Some(Errno::INTR | Errno::AGAIN)) => Err(error),
+            _ => Ok(()),
         }
     }
 
@@ -194,10 +198,12 @@ impl Queue {
         Some((socket, completion))
     }
 
-    fn push(&mut self, socket: usize, request: Request, entry: Entry) {
-        let entry = entry.user_data(self.requests.insert((socket, request)) as u64);
+    fn push(&mut self, socket: usize, request: Request, entry: Entry) -> RequestId {
+        let id = self.requests.insert((socket, request)) as u64;
+        let entry = entry.user_data(id);
         // SAFETY: only a write names memory, and `requests` keeps that until its completion.
         unsafe { self.ring.submission().push(&entry) }.expect("the queue has room for the requests of one call");
+        RequestId(id)
     }
 
     const fn buffer(&self, index: u16) -> *mut u8 {

@@ -331,8 +331,13 @@ fn take_length(name: &'static str, column: &mut &[u8]) -> Result<usize, BodyErro
     usize::try_from(take_number(name, column)?).map_err(|_| BodyError::Number(name))
 }
 
+#[inline(always)]
 fn take_number(name: &'static str, column: &mut &[u8]) -> Result<u64, BodyError> {
-    let (number, length) = u64::decode_var(column).ok_or(BodyError::Number(name))?;
+    let (number, length) = match column.first() {
+        // Most numbers take one byte.
+        Some(&number @ ..0x80) => (number.into(), 1),
+        _ => u64::decode_var(column).ok_or(BodyError::Number(name))?,
+    };
     *column = &column[length..];
     Ok(number)
 }

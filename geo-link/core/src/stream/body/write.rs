@@ -254,7 +254,14 @@ impl BodyWriter {
     }
 }
 
+#[inline(always)]
 fn put_varint(out: &mut Vec<u8>, number: u64) {
+    // Most numbers take one byte.
+    if number < 0x80 { out.push(number as u8) } else { put_long(out, number) }
+}
+
+#[inline(never)]
+fn put_long(out: &mut Vec<u8>, number: u64) {
     let mut bytes = [0; 10];
     let length = number.encode_var(&mut bytes);
     out.extend_from_slice(&bytes[..length]);

@@ -114,6 +114,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Returns the expiry, if it was changed after the life had begun.
+    #[inline(always)]
     pub(super) fn end(self) -> Option<End> {
         let changed = self.0[0] & CHANGED != 0;
         let stamp = changed.then(|| self.stamp_at(self.end_stamp())).filter(|stamp| *stamp > self.stamp())?;
@@ -180,6 +181,7 @@ impl<'a> Entry<'a> {
         Time::from_ntp64(u64::from_le_bytes(self.array(stamp + 2)))
     }
 
+    #[inline(always)]
     pub(super) fn version(self) -> Version {
         Version { stamp: self.stamp(), kind: self.kind() }
     }

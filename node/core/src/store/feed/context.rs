@@ -32,6 +32,7 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     /// Returns whether the tail carries records of `origin` in a slot, or in a whole stripe: those in scope, and those
     /// that no other feed would bring.
+    #[inline(always)]
     pub(super) fn carries(&self, origin: Origin, slot: Option<Slot>) -> bool {
         self.is_in_scope(origin) || self.is_orphan(origin, slot)
     }
@@ -61,8 +62,9 @@ impl Context<'_> {
             || database.is_none() && slots.iter().any(|slot| self.carries(stamp.origin, Some(slot))) && is_news()
     }
 
+    #[inline(always)]
     pub(super) fn is_in_scope(&self, origin: Origin) -> bool {
-        self.scope.contains(origin) || self.relayed.contains(&origin.region())
+        self.scope.contains(origin) || !self.relayed.is_empty() && self.relayed.contains(&origin.region())
     }
 
     /// Returns whether the feed reports how far others were seen. Such a feed must also report what this node has
@@ -72,6 +74,7 @@ impl Context<'_> {
     }
 
     /// Returns whether `origin` has ended in a slot, or everywhere, and the consumer is not that origin.
+    #[inline(never)]
     pub(super) fn is_orphan(&self, origin: Origin, slot: Option<Slot>) -> bool {
         let has_ended = || match slot {
             Some(slot) => self.matrix.has_ended(origin, slot),

@@ -51,7 +51,9 @@ impl Context<'_> {
         if has_life {
             bytes += emit(&FeedItem::Record { slot, record: entry.plain(buffer).record() });
         }
-        if let Some(part) = entry.part().filter(|_| news.part) {
+        if news.part
+            && let Some(part) = entry.part()
+        {
             bytes += emit(&FeedItem::Part { slot, part });
         }
         bytes

@@ -123,6 +123,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     }
 
     /// Returns whether the tail carries an item, and the consumer has not seen it.
+    #[inline(always)]
     fn is_news(&self, slot: Slot, item: Item) -> bool {
         let Stamp { time, origin } = item.stamp();
         self.context.carries(origin, Some(slot)) && time > self.seen.at(slot, origin)
@@ -145,7 +146,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
 
     /// Returns whether only a scan may send a record. That holds outside the scope, and where another region may have
     /// forgotten later stamps before it knew of the record.
-    #[inline]
+    #[inline(always)]
     fn is_for_scans(&self, slot: Slot, Stamp { time, origin }: Stamp) -> bool {
         if !self.context.is_in_scope(origin) {
             return true;
@@ -159,14 +160,14 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     }
 
     /// Sends the record that an item names, unless it has changed since. Most writes take this path.
-    #[inline]
+    #[inline(always)]
     fn send_if_current(&mut self, item: Item) -> bool {
         let (Some(at), stamp, mut is_current) = (item.address(), item.stamp(), false) else { return false };
-        for entry in self.stripe.entries_at(at).filter(|entry| !entry.is_fill() && entry.newest() == stamp) {
+        self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
             self.send_entry(at.slot, entry, News { life, part: !life });
             is_current = true;
-        }
+        });
         is_current
     }
 
@@ -246,7 +247,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         end
     }
 
-    #[inline]
+    #[inline(always)]
     fn send_entry(&mut self, slot: Slot, entry: Entry<'_>, news: News) {
         self.bytes += self.context.emit_record(self.stripe, slot, entry, news, &mut self.emit);
         if !news.life {

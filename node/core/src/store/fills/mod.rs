@@ -240,10 +240,14 @@ impl Stripe {
     }
 
     /// Drops the fill of a key and voids its tokens, because a record or a part has arrived, unless it had before.
+    #[inline(always)]
     pub(super) fn disturb_fill(&mut self, at: Address, key: &[u8], stamp: Stamp, outcome: Outcome) {
-        if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsIgnoreArrivals) {
-            return;
+        if self.fills.are_used() && !self.settings.is_sabotaged(Sabotage::FillsIgnoreArrivals) {
+            self.disturb_used_fill(at, key, stamp, outcome);
         }
+    }
+
+    fn disturb_used_fill(&mut self, at: Address, key: &[u8], stamp: Stamp, outcome: Outcome) {
         if outcome == Outcome::Applied {
             return self.replace_fill(at, key);
         }

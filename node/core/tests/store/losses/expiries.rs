@@ -1,9 +1,12 @@
 //! An expiry for a value that a region does not hold brings that value.
 
-use node_core::store::{Asker, EvictionPolicy, Expiry, Store, Vocabulary};
+use node_core::{
+    limits::LACK_ATTEMPTS_MAX,
+    store::{Asker, EvictionPolicy, Expiry, Store, Vocabulary},
+};
 
 use super::{Link, node, read, replica_of, settle, tend};
-use crate::support::{START_MS, at_ms, delete, held, write};
+use crate::support::{START_MS, at_ms, delete, held, origin, region, write};
 
 const KEY: &[u8] = b"{t}session";
 
@@ -150,8 +153,31 @@ fn value_that_a_relay_has_evicted_is_asked_of_its_own_region() {
     let mut relay = Link::new(&eu, &us, 3);
     assert!(relay.feed.relay(&eu, &[asia.origin().region()].into()));
     relay.flow(3);
-    let mut direct = Link::new(&asia, &us, 4);
-    direct.flow(4);
-    assert_eq!(read(&us, KEY, 4), None);
-    assert_eq!((ask(&mut direct, 5), read(&us, KEY, 5)), (1, Some(b"v".to_vec())));
+    // A replica takes over, and the cut lasts.
+    let heir = replica_of(&us);
+    Link::new(&us, &heir, 3).flow(3);
+    heir.begin_life(origin(1, 1), at_ms(4).wall, at_ms(4).wall);
+    [2, 3].into_iter().for_each(|id| heir.update_matrix(|matrix| matrix.set_member(region(id), true)));
+    let mut relay = Link::new(&eu, &heir, 5);
+    assert_eq!((1..100).map(|round| ask(&mut relay, round * 5_000)).sum::<usize>(), LACK_ATTEMPTS_MAX.into());
+    let mut direct = Link::new(&asia, &heir, 600_000);
+    direct.flow(600_000);
+    assert_eq!(read(&heir, KEY, 0), None);
+    assert_eq!((ask(&mut direct, 600_001), read(&heir, KEY, 0)), (1, Some(b"v".to_vec())));
+}
+
+#[test]
+fn replica_that_has_dropped_an_expired_value_gets_it_with_a_late_extension() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let replica = replica_of(&eu);
+    write(&us, KEY, b"v", at(1_000), at_ms(0));
+    let (mut link, mut follow) = (Link::new(&us, &eu, 1), Link::new(&eu, &replica, 1));
+    link.flow(1);
+    follow.flow(1);
+    expire(&us, at(9_000), 900);
+    tend(&replica, 12_000);
+    assert_eq!(read(&replica, KEY, 0), None);
+    link.flow(2_000);
+    follow.flow(2_000);
+    assert_eq!(expiry(&replica), Some(at(9_000)));
 }

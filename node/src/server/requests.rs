@@ -1,0 +1,225 @@
+//! The requests of a connection: parses them and has them executed, without touching the socket.
+//!
+//! Requests are parsed and executed in the buffer that they were read into. Only what is left of a read is copied, and
+//! that copy is freed when it is used up.
+
+use std::{mem, ops::Range};
+
+use node_core::{
+    keyspace::KnownKey,
+    resp::{Args, Limits, Parsed, Parser, Reply},
+};
+
+use super::{
+    execute::{Flow, Turn},
+    session::Session,
+    worker::Worker,
+};
+use crate::limits::{PENDING_GROWTH_BYTES, READ_BYTES, TURN_BYTES_MAX};
+
+/// All that a turn needs of a connection. Another worker can take it for a turn.
+pub(super) struct Requests {
+    pub(super) session: Session,
+    parser: Parser,
+    pub(super) pending: Pending,
+}
+
+/// What a connection does after a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// Reads on: all complete requests were executed.
+    Read,
+    /// Executes the remaining requests once the replies are written.
+    Execute,
+    /// Waits, because the next request may not be executed yet.
+    Wait,
+    /// Forwards the requests that have collected for other nodes.
+    Forward,
+    /// Closes the connection.
+    Close,
+    /// Closes it after an error that the client has to read, although it may still be sending.
+    Refuse,
+}
+
+impl Requests {
+    pub(super) fn new(session: Session) -> Self {
+        Self { session, parser: Parser::new(), pending: Pending::default() }
+    }
+
+    /// Executes the complete requests in bytes that were just read, and keeps the rest. Returns the replies.
+    #[inline]
+    pub(super) fn execute(&mut self, worker: &Worker, input: &[u8]) -> (Vec<u8>, Next) {
+        let mut output = worker.take_output();
+        let progress = execute(&mut self.parser, &mut self.session, worker, input, &mut output);
+        self.pending.keep(&input[progress.consumed..], progress.missing);
+        self.note_pending();
+        (output, progress.next)
+    }
+
+    /// Executes the complete requests that were kept.
+    pub(super) fn execute_pending(&mut self, worker: &Worker) -> (Vec<u8>, Next) {
+        let mut output = worker.take_output();
+        let progress = execute(&mut self.parser, &mut self.session, worker, self.pending.unread(), &mut output);
+        self.pending.consume(progress.consumed, progress.missing);
+        self.note_pending();
+        (output, progress.next)
+    }
+
+    /// Counts the kept bytes as buffers of the client.
+    #[inline]
+    pub(super) fn note_pending(&self) {
+        self.session.client.note_pending(self.pending.len(), self.pending.bytes.capacity());
+    }
+}
+
+/// How far a turn got.
+struct Progress {
+    /// Number of bytes at the start of the input that are processed.
+    consumed: usize,
+    /// Minimum number of bytes that the next request still needs.
+    missing: usize,
+    next: Next,
+}
+
+/// Executes the requests at the start of `input`, one after the other.
+fn execute(
+    parser: &mut Parser,
+    session: &mut Session,
+    worker: &Worker,
+    input: &[u8],
+    output: &mut Vec<u8>,
+) -> Progress {
+    let mut turn = worker.begin_turn(session);
+    let (mut limits, mut consumed): (Limits, usize) = (worker.server.parameters.request_limits(), 0);
+    let (store, (pipeline, keys)) = (&*worker.server.store, &mut *worker.ahead.borrow_mut());
+    let stop = |consumed, missing, next| Progress { consumed, missing, next };
+    loop {
+        while parser.is_idle() && consumed < input.len() {
+            let (start, requests) = (consumed, pipeline.read(&input[consumed..], &limits));
+            if requests.len() == 0 {
+                break;
+            }
+            if consumed > TURN_BYTES_MAX {
+                return stop(consumed, 0, Next::Execute);
+            }
+            // Most commands have their key first. For the others this is wasted, and does no harm.
+            keys.clear();
+            keys.extend(requests.clone().map(|(args, _)| store.address(args.get(1).unwrap_or_default())));
+            if store.gains_by_prefetch(keys) {
+                store.prefetch(keys);
+            }
+            for ((args, end), at) in requests.zip(&*keys) {
+                let known = args.get(1).map(|key| (key, *at));
+                if let Some(progress) =
+                    execute_one(session, worker, (args, known), consumed..start + end, output, &mut turn)
+                {
+                    return progress;
+                }
+                consumed = start + end;
+            }
+        }
+        limits.authenticated = session.authenticated;
+        match parser.parse(&input[consumed..], &limits) {
+            Ok(Parsed::Request { args, consumed: taken }) => {
+                if let Some(progress) =
+                    execute_one(session, worker, (args, None), consumed..consumed + taken, output, &mut turn)
+                {
+                    return progress;
+                }
+                consumed += taken;
+            }
+            Ok(Parsed::Incomplete { consumed: skipped, missing }) => {
+                let next = if session.has_run() { Next::Forward } else { Next::Read };
+                return stop(consumed + skipped, missing.max(1), next);
+            }
+            Err(_) if session.has_run() => return stop(consumed, 0, Next::Forward),
+            Err(error) => {
+                worker.stats.protocol_errors.add(1);
+                tracing::info!(client = session.client.id, address = %session.client.address, %error, "closing a client");
+                error.write(&mut Reply::new(output, session.protocol));
+                return stop(input.len(), 0, Next::Refuse);
+            }
+        }
+    }
+}
+
+/// Executes the request that lies at `bytes` of the input. Returns how far the turn got, if it ends here.
+#[inline(always)]
+fn execute_one(
+    session: &mut Session,
+    worker: &Worker,
+    (args, known): (Args<'_>, KnownKey<'_>),
+    bytes: Range<usize>,
+    output: &mut Vec<u8>,
+    turn: &mut Turn<'_>,
+) -> Option<Progress> {
+    let (consumed, next) = match worker.execute(session, args, known, output, turn) {
+        Flow::Next if output.len() < worker.flush_bytes => return None,
+        Flow::Next => (bytes.end, Next::Execute),
+        Flow::Close => (bytes.end, Next::Close),
+        Flow::Wait => (bytes.start, Next::Wait),
+        Flow::Forward => (bytes.start, Next::Forward),
+    };
+    Some(Progress { consumed, missing: 0, next })
+}
+
+/// Bytes that were read and not executed.
+#[derive(Default)]
+pub(super) struct Pending {
+    bytes: Vec<u8>,
+    /// Number of bytes at the start that are processed.
+    start: usize,
+    /// The first request needs at least this many unprocessed bytes.
+    needed: usize,
+}
+
+impl Pending {
+    pub(super) const fn len(&self) -> usize {
+        self.bytes.len() - self.start
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns whether the first request may be complete.
+    pub(super) const fn is_due(&self) -> bool {
+        !self.is_empty() && self.len() >= self.needed
+    }
+
+    fn unread(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+
+    /// Copies the rest of the shared buffer.
+    fn keep(&mut self, rest: &[u8], missing: usize) {
+        if !rest.is_empty() {
+            self.bytes.extend_from_slice(rest);
+        }
+        self.needed = rest.len() + missing;
+    }
+
+    /// Marks bytes as processed, and frees the buffer when none are left.
+    pub(super) fn consume(&mut self, consumed: usize, missing: usize) {
+        self.start += consumed;
+        self.needed = self.len() + missing;
+        if self.is_empty() {
+            drop(mem::take(&mut self.bytes));
+            self.start = 0;
+        }
+    }
+
+    /// Returns the buffer with room for the next read. It grows with what has arrived, since the client merely claims
+    /// the size of its request.
+    pub(super) fn with_room(&mut self) -> &mut Vec<u8> {
+        if self.start >= self.len() / 4 {
+            self.bytes.drain(..mem::take(&mut self.start));
+        }
+        let (missing, step) = (self.needed.saturating_sub(self.len()), self.bytes.len() / 4);
+        if self.bytes.capacity() - self.bytes.len() < missing.clamp(1, READ_BYTES) {
+            let wanted = if missing > READ_BYTES { missing.min(step.max(PENDING_GROWTH_BYTES)) } else { step };
+            self.bytes.reserve_exact(wanted.max(READ_BYTES));
+        }
+        &mut self.bytes
+    }
+}
