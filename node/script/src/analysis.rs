@@ -183,11 +183,11 @@ fn is_consumed(table: u32, instructions: impl Iterator<Item = Instruction>) -> b
 #[cfg(test)]
 mod tests {
     use super::only_reads;
-    use crate::lua::State;
+    use crate::{lua::State, session::Session};
 
     #[track_caller]
     fn check(script: &str, expected: bool) {
-        let mut state = State::new();
+        let mut state = State::new(1 << 20, Session::default());
         let mut stack = state.stack();
         stack.load(script.as_bytes(), c"@user_script").expect("the script is Lua");
         assert_eq!(only_reads(&stack.compiled()), expected, "{script}");
