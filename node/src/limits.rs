@@ -110,6 +110,9 @@ pub const SCRIPTS_PER_WORKER: usize = 4_096;
 /// How long a script may run before the other workers take account of it.
 pub const SCRIPT_LONG: Duration = Duration::from_millis(20);
 
+/// Up to this many keys in the node, SWAPDB exchanges all of them before it replies. That takes a few milliseconds.
+pub const SWAP_AT_ONCE_KEYS: usize = 5_000;
+
 /// How often a request that waits for such a script looks again.
 pub const SCRIPT_POLL: Duration = Duration::from_millis(10);
 

@@ -20,6 +20,7 @@ use node_core::{
     database::Database,
     keyspace::Keyspace,
     resp::{Args, ArgsBuf, Reply},
+    slot::Slot,
 };
 
 use crate::{
@@ -274,6 +275,10 @@ pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
         Some(keys) => _ = call.keyspace.hold(keys.into_iter()),
         None => call.keyspace.hold_all(),
     }
+    let swap = &call.worker.server.swap;
+    if swap.is_running() {
+        transaction.watched.iter().try_for_each(|watched| swap.exchange(Slot::of(&watched.key), call.keyspace))?;
+    }
     if transaction.watched.iter().any(|watched| has_changed(call.keyspace, watched)) {
         call.reply.null_array();
         return Ok(());
@@ -299,6 +304,9 @@ fn run(
     keyspace: &mut Keyspace<'_>,
     reply: &mut Reply<'_>,
 ) {
+    if let Err(error) = worker.server.swap.prepare(command, args, keyspace) {
+        return reply.error(error);
+    }
     if session.tracking.is_some() {
         tracking::note_reads(&worker.server, session, command, args, keyspace);
     }

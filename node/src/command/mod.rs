@@ -17,6 +17,7 @@ mod script;
 mod server;
 mod slowlog;
 mod subscribe;
+mod swapdb;
 mod tracking;
 mod waiting;
 mod words;
@@ -135,6 +136,7 @@ fn execute_here(id: CommandId, call: Context<'_, '_, '_>) -> Done {
         C::Ping => connection::ping(call),
         C::Echo => connection::echo(call),
         C::Select => connection::select(call),
+        C::Swapdb => swapdb::swapdb(call),
         C::Auth => connection::auth(call),
         C::Hello => connection::hello(call),
         C::Reset => connection::reset(call),
@@ -347,7 +349,6 @@ fn execute_here(id: CommandId, call: Context<'_, '_, '_>) -> Done {
         | C::Setrange
         | C::Strlen
         | C::Substr
-        | C::Swapdb
         | C::Touch
         | C::Ttl
         | C::Type

@@ -5,7 +5,7 @@
 //! [`Requests`] for one request. Before that runs, all stripes are [reserved](crate::scripts::Scripts::reserve): other
 //! workers let requests for them wait, instead of blocking.
 //!
-//! [`crate::scripts`] says which scripts run here.
+//! [`crate::scripts`] says which scripts run here. Between them, this worker carries out a large SWAPDB.
 
 use std::{
     io,
@@ -14,6 +14,7 @@ use std::{
     thread,
 };
 
+use node_core::keyspace::Keyspace;
 use tokio::{
     runtime::{Builder, LocalOptions},
     sync::{mpsc, oneshot},
@@ -25,7 +26,10 @@ use super::{
     requests::{Next, Requests},
     worker::Worker,
 };
-use crate::limits::{SCRIPT_POLL, SCRIPT_TEND_INTERVAL};
+use crate::{
+    limits::{SCRIPT_POLL, SCRIPT_TEND_INTERVAL},
+    tracking,
+};
 
 /// The way to the worker. It ends when all of these are dropped.
 #[derive(Clone)]
@@ -66,6 +70,9 @@ impl Jobs {
         let worker = Worker::for_long_scripts(server, index);
         Builder::new_current_thread().enable_time().build_local(LocalOptions::default())?.block_on(async {
             loop {
+                while worker.server.swap.is_running() && self.0.is_empty() {
+                    worker.swap_some();
+                }
                 match timeout(SCRIPT_TEND_INTERVAL, self.0.recv()).await {
                     Ok(Some(job)) => worker.do_job(job).await,
                     Ok(None) => return Ok(()),
@@ -94,6 +101,13 @@ impl Worker {
             if let Some(requests) = self.server.scripts.has_long_run().then(|| lent.take()).flatten() {
                 return Ok((requests, Vec::new(), Next::Execute));
             }
+        }
+    }
+
+    fn swap_some(&self) {
+        let (server, _changes) = (&self.server, tracking::Batch::begin(&self.server));
+        if let Err(error) = server.swap.step(&mut Keyspace::new(&server.store, server.clock.now())) {
+            tracing::error!(%error, "SWAPDB left some keys in their database");
         }
     }
 

@@ -24,6 +24,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::Now;
 use node_core::{
+    command::is_of_whole_keyspace,
     command_table::{self, Command, CommandId, Flags, Group},
     keyspace::{Keyspace, KnownKey},
     resp::{Args, ArgsBuf, Reply, request::is_http},
@@ -316,6 +317,11 @@ impl Worker {
         {
             return obstacle;
         }
+        if self.server.swap.is_running()
+            && let Some(obstacle) = self.beside_swap(session, command, args, turn.now)
+        {
+            return obstacle;
+        }
         if is(Flags::DENYOOM) && self.server.store.make_room(turn.now.wall).is_err() {
             return Admission::No(Failure::text("OOM command not allowed when used memory > 'maxmemory'."));
         }
@@ -396,6 +402,21 @@ impl Worker {
             Obstacle::Wait => delayed(session, Delay::Script),
             Obstacle::Busy(failure) => Admission::No(failure),
         })
+    }
+
+    /// Prepares the keys of a request while SWAPDB is carried out. A request that needs all keys waits for the end.
+    #[cold]
+    fn beside_swap(&self, session: &mut Session, command: &Command, args: Args<'_>, now: Now) -> Option<Admission> {
+        if transaction::queues(session, command) {
+            return None;
+        }
+        let needs_all = |command: &Command| is_of_whole_keyspace(command.id) || command.group == Group::Region;
+        let is_exec = command.id == CommandId::Exec;
+        if needs_all(command) || is_exec && transaction::queued(session).any(|(command, _)| needs_all(command)) {
+            return Some(delayed(session, Delay::Script));
+        }
+        let prepared = self.server.swap.prepare(command, args, &mut Keyspace::new(&self.server.store, now));
+        prepared.err().map(|error| Admission::No(error.into()))
     }
 
     /// Returns whether WAIT, or a similar command, still has something to wait for.

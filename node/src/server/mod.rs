@@ -35,6 +35,7 @@ use std::{
 use clock::{Now, OsClock};
 use config::{NodeConfig, Secret};
 use node_core::{
+    command::swap::Swap,
     store::Store,
     turns::{PendingTurns, Turns},
 };
@@ -90,6 +91,8 @@ pub struct Server {
     /// The state of CLIENT PAUSE.
     pub pause: Pause,
     pub(crate) scripts: Scripts,
+    /// The exchange of two databases that is under way.
+    pub(crate) swap: Swap,
     /// The libraries of functions.
     pub functions: Functions,
     /// The clients that track keys.
@@ -178,6 +181,7 @@ impl Server {
             latency: LatencyMonitor::default(),
             pause: Pause::default(),
             scripts: Scripts::default(),
+            swap: Swap::default(),
             functions: Functions::default(),
             rates: Rates::default(),
             peak_bytes: AtomicU64::new(0),

@@ -49,7 +49,7 @@ pub(crate) enum Delay {
     Node,
     /// Clients are paused.
     Pause,
-    /// A script holds its stripes.
+    /// A script holds its stripes, or it needs all keys while SWAPDB is carried out.
     Script,
     /// It has to be executed [aside](super::aside).
     Aside,

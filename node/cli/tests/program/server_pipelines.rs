@@ -95,3 +95,20 @@ fn a_client_that_is_still_sending_gets_its_protocol_error() {
     client.send(&set("k", &vec![b'x'; 40 * MIB]));
     client.expect(b"-ERR Protocol error: invalid bulk length\r\n");
 }
+
+#[test]
+fn an_exchange_of_large_databases_is_seen_whole_from_its_reply_on() {
+    const KEYS: usize = 20_000;
+    let server = Server::start(options());
+    let (mut swapper, mut reader) = (sender(&server), sender(&server));
+    swapper.send(&(0..KEYS).flat_map(|key| set(&format!("k{key}"), b"old")).collect::<Vec<u8>>());
+    swapper.expect(&b"+OK\r\n".repeat(KEYS));
+    swapper.send(b"SWAPDB 0 1\r\n");
+    swapper.expect(b"+OK\r\n");
+    for key in (0..KEYS).step_by(100) {
+        reader.send(format!("SELECT 0\r\nGET k{key}\r\nSET k{key} new\r\nSELECT 1\r\nGET k{key}\r\n").as_bytes());
+        reader.expect(b"+OK\r\n$-1\r\n+OK\r\n+OK\r\n$3\r\nold\r\n");
+    }
+    swapper.send(b"SWAPDB 1 2\r\nDBSIZE\r\nSELECT 1\r\nDBSIZE\r\nSELECT 2\r\nDBSIZE\r\n");
+    swapper.expect(format!("+OK\r\n:{}\r\n+OK\r\n:0\r\n+OK\r\n:{KEYS}\r\n", KEYS / 100).as_bytes());
+}

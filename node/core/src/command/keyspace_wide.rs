@@ -1,11 +1,10 @@
-//! Commands on the whole keyspace: DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL, SWAPDB. (SCAN and KEYS have their own file.)
+//! Commands on the whole keyspace: DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL. (SCAN and KEYS have their own file.)
 //!
 //! ```text
 //! DBSIZE                          number of values, including expired ones that were not found yet
 //! RANDOMKEY                       a key, or null
 //! FLUSHDB [ASYNC | SYNC]          drops everything in this database, here and in every region
 //! FLUSHALL [ASYNC | SYNC]         drops everything in all databases
-//! SWAPDB index1 index2            exchanges the keys of two databases
 //! ```
 //!
 //! A flush has one stamp. It takes effect on every write under that stamp, including writes that are still in transit
@@ -17,15 +16,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Call, CommandError, Done, rename::parse_database};
-use crate::{
-    database::Database,
-    keyspace::Keyspace,
-    limits::LARGEST_KEYS_MAX,
-    resp::Reply,
-    slot::{Slot, SlotRange},
-    store::Expiry,
-};
+use super::{Call, CommandError, Done};
+use crate::{database::Database, limits::LARGEST_KEYS_MAX, resp::Reply, slot::Slot};
 
 /// `DBSIZE`
 ///
@@ -92,27 +84,6 @@ pub fn flushdb(call: &mut Call<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-/// `SWAPDB index1 index2`
-///
-/// # Errors
-/// A database that does not exist; nothing changed. [`CommandError::HeapFull`]; some keys are exchanged.
-pub fn swapdb(call: &mut Call<'_, '_, '_>) -> Done {
-    let parse = |index: usize, invalid| match parse_database(&call.args[index]) {
-        Err(CommandError::Other(text)) if text.starts_with("DB") => Err(CommandError::Other(text)),
-        parsed => parsed.map_err(|_| CommandError::Other(invalid)),
-    };
-    let databases = [parse(1, "invalid first DB index")?, parse(2, "invalid second DB index")?];
-    call.keyspace.hold_all();
-    if databases[0] != databases[1] {
-        let mut names = names_in(call.keyspace, &databases);
-        names.sort_unstable();
-        names.dedup();
-        names.iter().try_for_each(|name| swap(call.keyspace, name, databases))?;
-    }
-    call.reply.ok();
-    Ok(())
-}
-
 /// `CACHE LARGEST [count]`: the keys of this node that take most memory, among those over 2 KiB.
 ///
 /// # Errors
@@ -155,34 +126,6 @@ pub fn write_key_figure(key: &[u8], figure: &str, value: usize, reply: &mut Repl
     reply.count(value);
 }
 
-/// Exchanges the values that a name has in two databases.
-fn swap(keyspace: &mut Keyspace<'_>, name: &[u8], databases: [Database; 2]) -> Done {
-    let now = keyspace.now().wall;
-    let keys = databases.map(|database| database.stored(name));
-    let taken: [Option<(Vec<u8>, Option<Expiry>)>; 2] = [&keys[1], &keys[0]].map(|key| {
-        keyspace.on(key, |stripe, at| stripe.peek(at, key, now).map(|found| (found.value.to_vec(), found.expiry)))
-    });
-    for (key, taken) in keys.iter().zip(taken) {
-        keyspace.on(key, |stripe, at| match taken {
-            Some((value, expiry)) => stripe.write(at, key, &value, expiry, now).map(drop),
-            None => stripe.delete(at, key, now).map(drop),
-        })?;
-    }
-    Ok(())
-}
-
-/// Returns the names of all keys in these databases.
-fn names_in(keyspace: &mut Keyspace<'_>, databases: &[Database]) -> Vec<Vec<u8>> {
-    let mut names = Vec::new();
-    for slot in SlotRange::ALL.iter() {
-        keyspace.on_stripe(keyspace.store().stripe_of(slot), |stripe| {
-            let keys = stripe.keys_with_values(slot).map(Database::split);
-            names.extend(keys.filter(|(database, _)| databases.contains(database)).map(|(_, name)| name.to_vec()));
-        });
-    }
-    names
-}
-
 /// Checks the only option of a flush.
 fn check_mode(call: &Call<'_, '_, '_>) -> Done {
     let options = call.args.from(1);
@@ -221,27 +164,6 @@ mod tests {
         server.gives(&[("MGET a b", "['1', '3']"), ("FLUSHDB", "OK"), ("DBSIZE", "0"), ("RANDOMKEY", "nil")]);
         server.database = one;
         server.gives(&[("GET c", "'1'"), ("FLUSHALL", "OK"), ("DBSIZE", "0")]);
-    }
-
-    #[test]
-    fn databases_are_exchanged_with_their_expiries() {
-        let mut server = Server::new();
-        server.gives(&[("SET both 1 EX 10", "OK"), ("MOVE both 1", "1"), ("MSET both 2 one 3", "OK")]);
-        server.gives(&[("SWAPDB 0 1", "OK"), ("MGET both one", "['1', nil]"), ("TTL both", "10"), ("DBSIZE", "1")]);
-        server.gives(&[
-            ("SWAPDB 1 1", "OK"),
-            ("SWAPDB 1 0", "OK"),
-            ("MGET both one", "['2', '3']"),
-            ("TTL both", "-1"),
-        ]);
-        for (request, error) in [
-            ("SWAPDB x 0", "-ERR invalid first DB index"),
-            ("SWAPDB 0 99999999999", "-ERR invalid second DB index"),
-            ("SWAPDB -1 0", "-ERR DB index is out of range"),
-            ("SWAPDB 0 16", "-ERR DB index is out of range"),
-        ] {
-            server.gives(&[(request, error)]);
-        }
     }
 
     #[test]

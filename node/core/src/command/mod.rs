@@ -37,6 +37,7 @@ pub mod rename;
 pub mod scan;
 pub mod set;
 pub mod substring;
+pub mod swap;
 #[cfg(test)]
 mod testing;
 pub mod ttl;
@@ -133,7 +134,6 @@ fn execute_rare(id: CommandId, call: &mut Call<'_, '_, '_>) -> Option<Done> {
         CommandId::Dbsize => keyspace_wide::dbsize(call),
         CommandId::Flushall => keyspace_wide::flushall(call),
         CommandId::Flushdb => keyspace_wide::flushdb(call),
-        CommandId::Swapdb => keyspace_wide::swapdb(call),
         CommandId::Move => rename::move_to(call),
         CommandId::ObjectEncoding => object::encoding(call),
         CommandId::ObjectFreq => object::freq(call),

@@ -213,6 +213,7 @@ impl<'h, 's> Host<'h, 's> {
             self.has_written = true;
         }
         let (worker, began) = (self.worker, self.worker.ticks.raw());
+        worker.server.swap.prepare(command, args, self.keyspace)?;
         if self.session.tracking.is_some() {
             tracking::note_reads(&worker.server, self.session, command, args, self.keyspace);
         }
