@@ -7,8 +7,8 @@ use std::io::{self, IsTerminal, Write};
 
 use super::paint::{self, Line};
 
-/// The width of lines that are written to a file or a pipe.
-const WIDTH_OF_NO_TERMINAL: usize = usize::MAX;
+/// The width of lines that are not cut.
+const WHOLE: usize = usize::MAX;
 
 /// Standard output.
 #[derive(Debug)]
@@ -31,23 +31,20 @@ impl Screen {
         self.is_terminal && lines < height
     }
 
-    /// Prints permanent lines, and removes the block.
+    /// Prints permanent lines, and removes the block. They are not cut: the terminal wraps them.
     ///
     /// # Errors
     /// Any error of standard output.
     pub fn say(&mut self, lines: &[Line]) -> io::Result<()> {
-        let mut text = self.erase();
-        self.append(&mut text, lines);
-        write(&text)
+        write(&self.in_place_of_block(lines, WHOLE))
     }
 
-    /// Redraws the block in place.
+    /// Redraws the block in place. Its lines are cut, so that each takes one row.
     ///
     /// # Errors
     /// Any error of standard output.
     pub fn draw(&mut self, block: &[Line]) -> io::Result<()> {
-        let mut text = self.erase();
-        self.append(&mut text, block);
+        let text = self.in_place_of_block(block, self.size().0);
         self.drawn = block.len();
         write(&text)
     }
@@ -60,18 +57,19 @@ impl Screen {
         }
     }
 
-    fn append(&self, text: &mut String, lines: &[Line]) {
-        let (width, _) = self.size();
+    fn in_place_of_block(&mut self, lines: &[Line], width: usize) -> String {
+        let mut text = self.erase();
         for line in lines {
             text.push_str(&line.print(width, self.colour));
             text.push('\n');
         }
+        text
     }
 
     /// Returns the number of columns and rows; 80 and 24 if the terminal does not report them.
     fn size(&self) -> (usize, usize) {
         if !self.is_terminal {
-            return (WIDTH_OF_NO_TERMINAL, 0);
+            return (WHOLE, 0);
         }
         let size = terminal_size::terminal_size();
         size.map_or((80, 24), |(columns, rows)| (usize::from(columns.0), usize::from(rows.0)))
