@@ -13,6 +13,7 @@ use std::{
 
 use clock::Stamp;
 use config::PeerAddress;
+use futures_util::future::join_all;
 use node_core::{
     resp::Value,
     slot::{Slot, SlotRange},
@@ -292,18 +293,26 @@ impl Region {
 /// # Errors
 /// [`AskError`]
 pub(super) async fn meet(dialler: &Dialler, nodes: &[PeerAddress]) -> anyhow::Result<Vec<Region>> {
-    let mut regions: Vec<Region> = Vec::new();
-    for address in nodes {
-        let met = meet_one(dialler, address).await?;
-        match regions.iter_mut().find(|region| region.identity == met.identity) {
-            Some(region) => region.join(met),
-            None => regions.push(met),
+    let (regions, failures) = meet_some(dialler, nodes).await;
+    failures.into_iter().next().map_or(Ok(regions), Err)
+}
+
+/// Like [`meet`], but goes on without the nodes that cannot be asked. Also returns what went wrong with each of those.
+pub(super) async fn meet_some(dialler: &Dialler, nodes: &[PeerAddress]) -> (Vec<Region>, Vec<anyhow::Error>) {
+    let (mut regions, mut failures) = (Vec::<Region>::new(), Vec::new());
+    for met in join_all(nodes.iter().map(|address| meet_one(dialler, address))).await {
+        match met {
+            Ok(met) => match regions.iter_mut().find(|region| region.identity == met.identity) {
+                Some(region) => region.join(met),
+                None => regions.push(met),
+            },
+            Err(error) => failures.push(error),
         }
     }
     for region in &mut regions {
-        region.read_map().await?;
+        failures.extend(region.read_map().await.err().map(anyhow::Error::from));
     }
-    Ok(regions)
+    (regions, failures)
 }
 
 /// Finds the region of a node, given any port of the node.

@@ -1,9 +1,9 @@
 //! `meridian region status`: shows the links between regions, as the primaries of each region see them.
 //!
 //! A region is as good as the worst of its primaries: a link is up if every primary has its part of it, and the lag is
-//! that of the primary that is furthest behind.
+//! that of the primary that is furthest behind. Nodes that cannot be asked are named at the end, and hide nothing else.
 
-use std::process::ExitCode;
+use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::Args;
 use config::{PeerAddress, Size};
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 
 use super::{
     connection::ConnectionArgs,
-    contact::{meet, now},
+    contact::{meet_some, now},
 };
 use crate::{
-    cluster::output::Output,
+    cluster::{UsageError, output::Output},
     terminal::{Line, Style},
 };
 
@@ -22,7 +22,9 @@ use crate::{
 const BEHIND_SECONDS: f64 = 1.0;
 const BEHIND_RECORDS: u64 = 1_000;
 
-/// Show the links between regions: state, lag, and the progress of a clone
+/// Show the links between regions: state, lag, last error, and the progress of a clone
+///
+/// If some nodes cannot be asked, it shows what the others know, and the exit code is 1.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     /// Any node of each region to show, by its address for clients
@@ -39,24 +41,36 @@ pub struct StatusArgs {
 
 pub(super) async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     let (mut lines, mut all) = (Vec::new(), Vec::new());
-    for mut region in meet(&args.connection.dialler()?, &args.nodes).await? {
+    let (regions, mut failures) = meet_some(&args.connection.dialler()?, &args.nodes).await;
+    if let Some(usage) = failures.iter().position(anyhow::Error::is::<UsageError>) {
+        return Err(failures.swap_remove(usage));
+    }
+    for mut region in regions {
         let mut nodes = Vec::new();
         for primary in region.primaries() {
-            nodes.push(region.status(&primary).await?);
+            match region.status(&primary).await {
+                Ok(status) => nodes.push(status),
+                Err(error) => failures.push(error.into()),
+            }
         }
         let peers: Vec<Peer> = names(&nodes).into_iter().map(|name| Peer::of(&name, &nodes)).collect();
-        let complete = nodes.iter().all(|node| node["complete"] == true);
+        let complete = nodes.len() == region.primaries().len() && nodes.iter().all(|node| node["complete"] == true);
         let identity = &region.identity;
         if !lines.is_empty() {
             lines.push(Line::default());
         }
-        lines.push(head(&format!("{} (id {})", identity.name, identity.id), complete, peers.len()));
-        lines.extend(peers.iter().map(Peer::line));
+        lines.push(head(&format!("{} (id {})", identity.name, identity.id), &nodes, complete, peers.len()));
+        lines.extend(peers.iter().flat_map(|peer| [peer.line()].into_iter().chain(peer.error_lines())));
         let peers: Vec<_> = peers.iter().map(Peer::json).collect();
         all.push(json!({ "name": identity.name, "id": identity.id, "complete": complete, "peers": peers }));
     }
-    Output::new(args.json).table(&lines, &json!({ "regions": all }))?;
-    Ok(ExitCode::SUCCESS)
+    let failures: BTreeSet<_> = failures.iter().map(ToString::to_string).collect();
+    if !lines.is_empty() && !failures.is_empty() {
+        lines.push(Line::default());
+    }
+    lines.extend(failures.iter().map(|failure| Line::default().with(Style::Bad, failure)));
+    Output::new(args.json).table(&lines, &json!({ "regions": all, "errors": failures }))?;
+    Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the other regions that a node knows, from its status.
@@ -103,6 +117,8 @@ struct Peer {
     limit: Option<u64>,
     /// Whether it has other rules about what leaves a region.
     prefixes_differ: bool,
+    /// Why the link to it, and the link from it, ended or could not begin, at any primary.
+    errors: [BTreeSet<String>; 2],
 }
 
 impl Peer {
@@ -131,6 +147,8 @@ impl Peer {
                 Some((paused["since"].as_f64()?, paused["by"].as_str()?.to_owned()))
             }),
             prefixes_differ: of("in", "from").any(|link| link["prefixes_differ"] == true),
+            errors: [of("out", "to"), of("in", "from")]
+                .map(|links| links.filter_map(|link| link["last_error"].as_str()).map(str::to_owned).collect()),
             limit: of("out", "to").find_map(|link| link["limit_bytes_per_second"].as_u64()),
         }
     }
@@ -170,20 +188,29 @@ impl Peer {
         }
     }
 
+    fn error_lines(&self) -> impl Iterator<Item = Line> {
+        ["sending", "receiving"].into_iter().zip(&self.errors).flat_map(|(way, errors)| {
+            errors.iter().map(move |error| Line::default().with(Style::Warn, format!("    last error {way}: {error}")))
+        })
+    }
+
     fn json(&self) -> Value {
         let clone = self.clone.map(|(slots, of)| json!({ "slots": slots, "of": of }));
         json!({
             "name": self.name, "up": self.up, "states": self.states, "lag_seconds": self.lag_seconds,
             "rtt_seconds": self.rtt_seconds, "clone": clone, "limit_bytes_per_second": self.limit,
             "prefixes_differ": self.prefixes_differ, "records_to_go": self.records_to_go,
-            "delay_seconds": self.delay_seconds,
+            "delay_seconds": self.delay_seconds, "last_errors": { "out": self.errors[0], "in": self.errors[1] },
             "paused": self.paused.as_ref().map(|(since, by)| json!({ "since": since, "by": by })),
         })
     }
 }
 
-fn head(region: &str, complete: bool, peers: usize) -> Line {
+fn head(region: &str, primaries: &[Value], complete: bool, peers: usize) -> Line {
     let line = Line::default().left(Style::Bold, 24, region);
+    if primaries.is_empty() {
+        return line.with(Style::Bad, "no primary answers");
+    }
     if peers == 0 {
         return line.with(Style::Dim, "alone");
     }
