@@ -73,7 +73,8 @@ impl Cluster {
         let nodes = asked.into_iter().collect::<Result<Vec<_>, _>>()?;
         // If any node knows the cluster, the others will learn of it.
         if !nodes.iter().any(|node| node.is_founded) {
-            let founding = Founding::plan(&self.caller, &self.addresses, self.replicas, &[]).await?;
+            let shards = self.addresses.len() / (self.replicas + 1);
+            let founding = Founding::plan(&self.caller, &self.addresses, shards, &[]).await?;
             founding.carry_out(&self.caller, |_, _| ()).await?;
         }
         self.is_founded = true;

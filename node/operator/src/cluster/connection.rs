@@ -24,7 +24,7 @@ use crate::ports;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(super) struct CredentialArgs {
-    /// The configuration file of any node of the region: provides the certificates and, without --node, the node to ask
+    /// The configuration file of any node of the region: gives the certificates and, without --node, the nodes to ask
     #[arg(long, value_name = "FILE", env = "MERIDIAN_CONFIG", conflicts_with_all = ["cert", "key", "ca", "region"])]
     config: Option<PathBuf>,
 
@@ -76,30 +76,27 @@ pub(super) struct NodeArgs {
 }
 
 impl NodeArgs {
-    /// Returns a caller, and the address of the node to ask first.
+    /// Returns a caller, and the bus address of a node that answers. Any port of the node works, not only its bus.
+    ///
+    /// The node of a configuration file may be down, or not have joined yet. Then one of its seeds takes its place.
     ///
     /// # Errors
-    /// [`UsageError`] if no node is named; otherwise those of [`CredentialArgs::caller`].
-    pub(super) fn caller(&self) -> anyhow::Result<(Caller, String)> {
-        let (caller, config) = self.credentials.caller()?;
-        let from_file = || config.as_ref()?.cluster.bus_address();
-        let node = self.node.clone().or_else(from_file).map(|address| address.to_string());
-        let node = node.ok_or_else(|| {
-            UsageError::new("name a node of the cluster: --node HOST:PORT of its bus, or --config FILE of a node")
-        });
-        Ok((caller, node?))
-    }
-}
-
-impl NodeArgs {
-    /// Returns the same as [`caller`](Self::caller), after the node has answered. Any port of the node works, not only
-    /// its bus.
-    ///
-    /// # Errors
-    /// Those of [`caller`](Self::caller), and an error if no node answers there.
+    /// [`UsageError`] if no node is named, those of [`CredentialArgs::caller`], and an error if no node answers.
     pub(super) async fn reach(&self) -> anyhow::Result<(Caller, String)> {
-        let (caller, node) = self.caller()?;
-        let node = caller.reach(&node).await?;
+        let (caller, config) = self.credentials.caller()?;
+        let config = config.filter(|_| self.node.is_none());
+        let node = self.node.clone().or_else(|| config.as_ref()?.cluster.bus_address()).ok_or_else(|| {
+            UsageError::new("name a node of the cluster: --node HOST:PORT of its bus, or --config FILE of a node")
+        })?;
+        if let Some(config) = &config {
+            for address in [&node].into_iter().chain(&config.cluster.seeds).map(ToString::to_string) {
+                let answer = caller.introduction(&address).await;
+                if answer.is_ok_and(|answer| answer.is_founded && answer.region_id == config.region.id.number()) {
+                    return Ok((caller, address));
+                }
+            }
+        }
+        let node = caller.reach(&node.to_string()).await?;
         Ok((caller, node))
     }
 }

@@ -11,6 +11,7 @@ use super::{
     UsageError,
     connection::{Caller, CredentialArgs},
     founding::{Founding, FoundingError},
+    layout,
     output::{ChangeArgs, Consent, Output, Plan},
     survival, table,
 };
@@ -30,6 +31,10 @@ pub struct CreateArgs {
     /// The number of replicas of each primary
     #[arg(long, value_name = "N", default_value = "0", value_parser = value_parser!(u16).range(0..NODES_MAX as i64))]
     replicas: u16,
+
+    /// The number of shards, in place of --replicas: all other nodes become replicas
+    #[arg(long, value_name = "N", conflicts_with = "replicas")]
+    shards: Option<u16>,
 
     /// The weight of each shard, in percent of an ordinary shard's, in the order of the shards
     #[arg(
@@ -65,7 +70,11 @@ pub(super) async fn create(
     for node in &args.nodes {
         addresses.push(caller.reach(&node.to_string()).await?);
     }
-    let planned = Founding::plan(caller, &addresses, usize::from(args.replicas), &args.weights).await;
+    let shards = match args.shards {
+        Some(shards) => shards.into(),
+        None => layout::count(addresses.len(), args.replicas.into()).map_err(UsageError::new)?,
+    };
+    let planned = Founding::plan(caller, &addresses, shards, &args.weights).await;
     let founding = planned.map_err(|error| match error {
         FoundingError::Layout(error) => UsageError::new(error).into(),
         error => anyhow::Error::from(error),
@@ -75,7 +84,8 @@ pub(super) async fn create(
     }
     let told = |known, of| _ = output.progress("nodes that know of the cluster", known, of);
     founding.carry_out(caller, told).await?;
-    let text = format!("The cluster is founded: {} shards, {} nodes.", founding.shards.len(), addresses.len());
+    let [shards, nodes] = [table::count(shards, "shard", "shards"), table::count(addresses.len(), "node", "nodes")];
+    let text = format!("The cluster is founded: {shards}, {nodes}.");
     Ok(output.result(&text, json!({ "shards": founding.shards.len(), "nodes": addresses.len() }))?)
 }
 
@@ -92,8 +102,7 @@ fn plan(founding: &Founding) -> Plan {
         }
     }
     lines.push(Line::default());
-    let nodes = founding.shards.iter().map(|shard| shard.nodes.len()).sum();
-    lines.push(Line::default().with(if nodes > 2 { Style::Dim } else { Style::Warn }, survival::outlook(nodes)));
+    lines.push(survival::outlook(&founding.shards.iter().map(|shard| shard.nodes.len()).collect::<Vec<_>>()));
     let shards = founding.shards.iter().enumerate().map(|(index, shard)| {
         json!({
             "shard": index,

@@ -74,14 +74,14 @@ pub enum FoundingError {
 }
 
 impl Founding {
-    /// Asks the nodes at these addresses, and computes the layout: each primary gets `replicas` replicas.
+    /// Asks the nodes at these addresses, and groups them into this many `shards`.
     ///
     /// # Errors
     /// [`FoundingError`]; nothing has been changed then.
     pub async fn plan(
         caller: &Caller,
         addresses: &[String],
-        replicas: usize,
+        shards: usize,
         weights: &[u16],
     ) -> Result<Self, FoundingError> {
         let introductions = join_all(addresses.iter().map(|address| caller.introduction(address))).await;
@@ -90,7 +90,7 @@ impl Founding {
         let first = addresses.iter().zip(&nodes).min_by_key(|(_, node)| node.node.id);
         let first = first.map(|(address, _)| address.clone()).unwrap_or_default();
         let founders: Vec<Founder> = nodes.into_iter().map(|introduction| introduction.node).collect();
-        let shards = layout::shards(founders, replicas, weights, new_label)?;
+        let shards = layout::shards(founders, shards, weights, new_label)?;
         Ok(Self { addresses: addresses.to_vec(), first, region, region_name, shards })
     }
 

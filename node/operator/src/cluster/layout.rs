@@ -36,6 +36,14 @@ pub enum LayoutError {
         /// The number of nodes in a shard.
         size: usize,
     },
+    /// Some shard would have no node.
+    #[error("{nodes} nodes cannot make {shards} shards")]
+    Shards {
+        /// The number of nodes.
+        nodes: usize,
+        /// The number of shards.
+        shards: usize,
+    },
     /// The number of weights differs from the number of shards.
     #[error("{weights} weights are given for {shards} shards; give one for each, or none")]
     Weights {
@@ -60,21 +68,28 @@ fn nearest(nodes: usize, size: usize) -> String {
     if fewer == 0 { more.to_string() } else { format!("{fewer} or {more}") }
 }
 
-/// Groups these nodes into shards, each with a primary and `replicas` replicas, and assigns the slots.
+/// Returns how many shards `nodes` nodes make if each primary has `replicas` replicas.
+///
+/// # Errors
+/// [`LayoutError::Uneven`]
+pub(crate) fn count(nodes: usize, replicas: usize) -> Result<usize, LayoutError> {
+    let size = replicas.saturating_add(1);
+    if nodes == 0 || !nodes.is_multiple_of(size) { Err(LayoutError::Uneven { nodes, size }) } else { Ok(nodes / size) }
+}
+
+/// Groups these nodes into `count` shards, whose sizes differ by one at most, and assigns the slots.
 ///
 /// # Errors
 /// [`LayoutError`]
 pub(crate) fn shards(
     nodes: Vec<Founder>,
-    replicas: usize,
+    count: usize,
     weights: &[u16],
     mut label: impl FnMut() -> Id,
 ) -> Result<Vec<FoundShard>, LayoutError> {
-    let size = replicas.saturating_add(1);
-    if nodes.is_empty() || !nodes.len().is_multiple_of(size) {
-        return Err(LayoutError::Uneven { nodes: nodes.len(), size });
+    if !(1..=nodes.len()).contains(&count) {
+        return Err(LayoutError::Shards { nodes: nodes.len(), shards: count });
     }
-    let count = nodes.len() / size;
     if !weights.is_empty() && weights.len() != count {
         return Err(LayoutError::Weights { weights: weights.len(), shards: count });
     }
@@ -132,7 +147,7 @@ mod tests {
     use node_core::cluster::{ClusterMap, FoundShard, Founder, Id, MapCommand};
     use proptest::prelude::{Just, Strategy, prop_assert, prop_assert_eq, proptest};
 
-    use super::{LayoutError, shards};
+    use super::{LayoutError, count, shards};
     use crate::cluster::testing::founder;
 
     /// Generates nodes on several hosts, and the number of replicas of each primary.
@@ -147,7 +162,7 @@ mod tests {
     }
 
     fn laid_out(nodes: &[Founder], replicas: usize) -> Vec<FoundShard> {
-        shards(nodes.to_vec(), replicas, &[], || Id::from_bytes([7; 20])).unwrap()
+        shards(nodes.to_vec(), count(nodes.len(), replicas).unwrap(), &[], || Id::from_bytes([7; 20])).unwrap()
     }
 
     proptest! {
@@ -196,19 +211,27 @@ mod tests {
     #[test]
     fn slots_are_divided_by_weight() {
         let nodes = vec![founder(0, "a"), founder(1, "b")];
-        let shards = shards(nodes, 0, &[100, 300], || Id::from_bytes([7; 20])).unwrap();
+        let shards = shards(nodes, 2, &[100, 300], || Id::from_bytes([7; 20])).unwrap();
         assert_eq!(shards.iter().map(|shard| shard.slots.len()).collect::<Vec<_>>(), [4_096, 12_288]);
     }
 
     #[test]
     fn impossible_layouts_are_refused_with_a_suggestion() {
         let nodes: Vec<_> = (0..5).map(|index| founder(index, "here")).collect();
-        let of = |replicas, weights: &[u16]| shards(nodes.clone(), replicas, weights, || Id::from_bytes([7; 20]));
-        let error = of(1, &[]).unwrap_err();
+        let of = |count, weights: &[u16]| shards(nodes.clone(), count, weights, || Id::from_bytes([7; 20]));
+        let error = count(5, 1).unwrap_err();
         let words = "5 nodes cannot be divided into shards of 2 (a primary and 1 replica); name 4 or 6";
         assert_eq!(error.to_string(), words);
-        assert_eq!(of(0, &[1, 2]).unwrap_err(), LayoutError::Weights { weights: 2, shards: 5 });
-        assert_eq!(of(4, &[0]).unwrap_err(), LayoutError::Weight);
-        assert!(of(usize::MAX, &[]).is_err() && shards(Vec::new(), 0, &[], || Id::from_bytes([7; 20])).is_err());
+        assert_eq!(of(5, &[1, 2]).unwrap_err(), LayoutError::Weights { weights: 2, shards: 5 });
+        assert_eq!(of(1, &[0]).unwrap_err(), LayoutError::Weight);
+        assert!(count(5, usize::MAX).is_err() && count(0, 0).is_err());
+        assert!(of(0, &[]).is_err() && of(6, &[]).is_err());
+    }
+
+    #[test]
+    fn nodes_that_are_left_over_become_further_replicas() {
+        let nodes = (0..7).map(|index| founder(index, &format!("h{index}"))).collect();
+        let shards = shards(nodes, 3, &[], || Id::from_bytes([7; 20])).unwrap();
+        assert_eq!(shards.iter().map(|shard| shard.nodes.len()).collect::<Vec<_>>(), [3, 2, 2]);
     }
 }

@@ -23,6 +23,14 @@ pub(super) const ELECTION_MAX: Duration = Duration::from_secs(6);
 /// How long replicas may take to replace lost primaries. Policy: the command ends and names what is left to do.
 pub(super) const REPLACED_MAX: Duration = Duration::from_secs(20);
 
+/// How long a new node may take to copy the keys of a node that it replaces. Policy: the command fails, and can be
+/// repeated; the old node stays.
+pub(super) const COPY_MAX: Duration = Duration::from_secs(600);
+
+/// How long a dead node may take to be replaced. A shard without data waits 30 s for its failed nodes. Policy: as for
+/// [`COPY_MAX`].
+pub(super) const TAKE_OVER_MAX: Duration = Duration::from_secs(90);
+
 /// How long a failover is retried while the replica is not ready. Policy: the command fails with the reason.
 pub(super) const FAILOVER_MAX: Duration = Duration::from_secs(15);
 

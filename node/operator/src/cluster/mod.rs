@@ -10,7 +10,7 @@
 //! layout      groups nodes into shards (pure)               moves      moves slots (`Mover` is pure)
 //! founding    makes a cluster of empty nodes; for the lab   output     plans, consent, progress, results
 //! survival    how many nodes may fail (pure)
-//! create, status, add_node, remove_node, rebalance, failover, recover: one subcommand each
+//! create, status, add_node, remove_node, replace_node, rebalance, failover, recover: one subcommand each
 //! ```
 //!
 //! Not included: anything that needs a node's disk or process. Nodes are started and stopped by a service manager.
@@ -28,6 +28,7 @@ pub(crate) mod output;
 mod rebalance;
 mod recover;
 mod remove_node;
+mod replace_node;
 mod status;
 mod survival;
 mod table;
@@ -54,6 +55,7 @@ pub enum ClusterCommand {
     Status(status::StatusArgs),
     AddNode(add_node::AddNodeArgs),
     RemoveNode(remove_node::RemoveNodeArgs),
+    ReplaceNode(replace_node::ReplaceNodeArgs),
     Rebalance(rebalance::RebalanceArgs),
     Failover(failover::FailoverArgs),
     Recover(recover::RecoverArgs),
@@ -81,6 +83,7 @@ pub fn run(command: ClusterCommand) -> anyhow::Result<ExitCode> {
             ClusterCommand::Status(args) => status::run(args).await,
             ClusterCommand::AddNode(args) => add_node::run(args).await,
             ClusterCommand::RemoveNode(args) => remove_node::run(args).await,
+            ClusterCommand::ReplaceNode(args) => replace_node::run(args).await,
             ClusterCommand::Rebalance(args) => rebalance::run(args).await,
             ClusterCommand::Failover(args) => failover::run(args).await,
             ClusterCommand::Recover(args) => recover::run(args).await,

@@ -73,7 +73,10 @@ pub(super) enum PlanError {
     #[error("there is no shard {0}: see `meridian cluster status`")]
     UnknownShard(ShardId),
     /// The primary of a shard that takes part has failed.
-    #[error("slots would move from or to shard {shard}, but its primary {primary} has failed: wait for its failover")]
+    #[error(
+        "slots would move from or to shard {shard}, but its primary {primary} has failed: wait for its failover, or, \
+         if it has no replica, see `meridian cluster replace-node`"
+    )]
     Failed {
         /// The shard.
         shard: ShardId,

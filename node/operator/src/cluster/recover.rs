@@ -72,7 +72,7 @@ async fn recover(operator: &mut Operator, output: &mut Output, consent: Consent)
     } else {
         format!(
             "The cluster goes on with {}. These primaries are lost with all their replicas, and so are their keys: {}. \
-             Give each a new node with `meridian cluster add-node --replica-of`, then remove the lost one.",
+             Put a new node in the place of each with `meridian cluster replace-node`.",
             table::count(left.len(), "node", "nodes"),
             kept.iter().map(|id| table::name(operator.map(), *id)).collect::<Vec<_>>().join(", "),
         )

@@ -9,18 +9,24 @@ use std::{collections::BTreeMap, process::ExitCode};
 use clap::Args;
 use futures_util::future::join_all;
 use node_core::{
-    cluster::{ClusterMap, Health, NodeId, Role, ShardId, control::Introduction},
+    cluster::{ClusterMap, Health, NodeId, Role, ShardId},
     slot::Slot,
 };
 use serde_json::{Value, json};
 
-use super::{connection::NodeArgs, operator::Operator, output::Output, survival::Survival, table};
+use super::{
+    connection::NodeArgs,
+    operator::Operator,
+    output::Output,
+    survival::{self, Answers, Survival},
+    table,
+};
 use crate::terminal::{Line, Style, grouped};
 
 /// Show the nodes, their slots and their health
 ///
 /// Shows the shards with their nodes, slots, keys and health, the moves that are under way, the epoch of the cluster
-/// map, and how many failures the cluster survives.
+/// map, and how many failures the cluster survives. The exit code is 1 if any slots are down.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
     /// Print the status as one line of JSON
@@ -36,19 +42,40 @@ pub(super) async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     let operator = Operator::join(caller, node).await?;
     let outcome = status(&operator, &mut Output::new(args.json)).await;
     operator.hang_up().await;
-    outcome.map(|()| ExitCode::SUCCESS)
+    outcome
 }
 
-/// The answer of each node; `None` if it does not answer.
-type Answers = BTreeMap<NodeId, Option<Introduction>>;
-
-pub(super) async fn status(operator: &Operator, output: &mut Output) -> anyhow::Result<()> {
+pub(super) async fn status(operator: &Operator, output: &mut Output) -> anyhow::Result<ExitCode> {
     let map = operator.map();
-    let asked = map
-        .nodes()
-        .map(|(id, node)| async move { (id, operator.caller().introduction(&node.addresses.bus()).await.ok()) });
+    let asked = map.nodes().map(|(id, node)| async move {
+        // A new node may have taken the address.
+        (id, operator.caller().introduction(&node.addresses.bus()).await.ok().filter(|answer| answer.node.id == id))
+    });
     let answers: Answers = join_all(asked).await.into_iter().collect();
-    Ok(output.table(&lines(map, &answers), &json(map, &answers))?)
+    output.table(&lines(map, &answers), &json(map, &answers))?;
+    Ok(if slots_down(map, &answers) == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Counts the slots that take no writes. Without a leader no primary has a lease.
+fn slots_down(map: &ClusterMap, answers: &Answers) -> usize {
+    let is_led = Survival::of(map, answers).is_none_or(|survival| survival.is_led);
+    let down = map.shards().filter(|(_, shard)| !is_led || !survival::works(map, answers, shard.primary));
+    down.map(|(id, _)| map.slots(id).len()).sum()
+}
+
+/// Describes a shard that is down, or would be after one failure. `working` of its nodes work.
+fn shard_line(map: &ClusterMap, answers: &Answers, id: ShardId, working: usize) -> Option<Line> {
+    let slots = grouped(map.slots(id).len() as u64);
+    let (style, text) = match (survival::works(map, answers, map.shard(id)?.primary), working) {
+        (true, 1) => (Style::Warn, format!("Shard {id} has no replica that works: it is down if its primary fails.")),
+        (true, _) => return None,
+        (false, 0) => {
+            let remedy = "Start one again, or see `meridian cluster replace-node`.";
+            (Style::Bad, format!("{slots} slots are down: no node of shard {id} works. {remedy}"))
+        }
+        (false, _) => (Style::Bad, format!("{slots} slots are down until a replica of shard {id} takes over.")),
+    };
+    Some(Line::default().with(style, text))
 }
 
 /// Returns the nodes of a shard, its primary first.
@@ -78,6 +105,8 @@ fn lines(map: &ClusterMap, answers: &Answers) -> Vec<Line> {
         let text = format!("Slots moving from shard {from} to shard {to}: {}.", grouped(*count as u64));
         Line::default().with(Style::Warn, text)
     }));
+    let shards = survival::working(map, answers).into_iter();
+    lines.extend(shards.filter_map(|(shard, working)| shard_line(map, answers, shard, working)));
     lines.extend(Survival::of(map, answers).map(|survival| survival.line(map)));
     lines
 }
@@ -187,6 +216,7 @@ fn json(map: &ClusterMap, answers: &Answers) -> Value {
         "epoch": map.epoch().0,
         "region": region.map(|answer| json!({ "name": answer.region, "id": answer.region_id })),
         "is_covered": Slot::all().all(|slot| map.owner(slot).is_some()),
+        "slots_down": slots_down(map, answers),
         "shards": shards.collect::<Vec<_>>(),
         "moves": moves.collect::<Vec<_>>(),
         "gateways": gateways(answers).into_iter().map(|(name, gateway)| json!({
@@ -229,6 +259,8 @@ mod tests {
                 "        replica  aaaa0303  127.0.0.1:7003                             -   failed",
                 "",
                 "Slots moving from shard 0 to shard 1: 3.",
+                "Shard 0 has no replica that works: it is down if its primary fails.",
+                "Shard 1 has no replica that works: it is down if its primary fails.",
             ]
         );
     }

@@ -1,10 +1,10 @@
-//! How many failures a region survives: the number of voters that may fail before it accepts no writes.
+//! How many failures a region survives. It needs a majority of its voters, and a node of every shard that has slots.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use node_core::{
     cluster::{
-        ClusterMap, NodeId,
+        ClusterMap, Health, NodeId, ShardId,
         control::{GroupStatus, Introduction},
     },
     limits::VOTERS_MAX,
@@ -14,18 +14,41 @@ use serde_json::{Value, json};
 use super::table;
 use crate::terminal::{Line, Style};
 
-/// Describes which failures a cluster of `nodes` nodes will survive.
-pub(super) fn outlook(nodes: usize) -> String {
-    match nodes {
-        0 | 1 => "It stops when its only node fails.".to_owned(),
-        2 => "It survives the failure of either node while a gateway runs and votes with them (`meridian \
-              gateway`). Without a gateway one node decides alone, and the cluster stops if that node fails."
-            .to_owned(),
-        _ => format!(
-            "It survives the failure of {}.",
-            table::count(spare(nodes.min(VOTERS_MAX)), "node", "nodes at once")
-        ),
-    }
+/// Describes which failures a cluster will survive whose shards have these numbers of nodes.
+pub(super) fn outlook(shards: &[usize]) -> Line {
+    let (nodes, replicas) = (shards.iter().sum::<usize>(), shards.iter().min().map_or(0, |size| size - 1));
+    let (style, text) = match (nodes, replicas) {
+        (0 | 1, _) => (Style::Warn, "It stops when its only node fails.".to_owned()),
+        (_, 0) => {
+            let text =
+                "It survives no failure: a primary without a replica takes its slots down with it. See --replicas.";
+            (Style::Warn, text.to_owned())
+        }
+        (2, _) => {
+            let text = "It survives the failure of either node while a gateway runs and votes with them (`meridian \
+                        gateway`). Without a gateway one node decides alone, and the cluster stops if that node fails.";
+            (Style::Warn, text.to_owned())
+        }
+        _ => {
+            let spare = table::count(spare(nodes.min(VOTERS_MAX)).min(replicas), "node", "nodes at once");
+            (Style::Dim, format!("It survives the failure of {spare}."))
+        }
+    };
+    Line::default().with(style, text)
+}
+
+/// The answer of each node; `None` if it does not answer.
+pub(super) type Answers = BTreeMap<NodeId, Option<Introduction>>;
+
+/// Returns whether a node is up according to the map, and answers.
+pub(super) fn works(map: &ClusterMap, answers: &Answers, id: NodeId) -> bool {
+    map.node(id).is_some_and(|node| node.health == Health::Up) && answers.get(&id).is_some_and(Option::is_some)
+}
+
+/// Returns the shards that have slots, each with the number of its nodes that work.
+pub(super) fn working(map: &ClusterMap, answers: &Answers) -> BTreeMap<ShardId, usize> {
+    let nodes = |shard| map.nodes().filter(|(id, node)| node.shard == shard && works(map, answers, *id)).count();
+    map.owners().filter_map(|(_, owner)| owner).map(|shard| (shard, nodes(shard))).collect()
 }
 
 /// The voters of a cluster, and which of them answer.
@@ -35,33 +58,37 @@ pub(super) struct Survival {
     nodes: BTreeMap<NodeId, bool>,
     /// The gateways that vote.
     gateways: BTreeSet<NodeId>,
-    is_led: bool,
+    /// How many nodes may fail in the shard that has the fewest.
+    replicas: usize,
+    pub(super) is_led: bool,
     is_changing: bool,
 }
 
 impl Survival {
     /// Derives it from the answers of the nodes in a map. Returns `None` if no answer names the voters.
-    pub(super) fn of(map: &ClusterMap, answers: &BTreeMap<NodeId, Option<Introduction>>) -> Option<Self> {
+    pub(super) fn of(map: &ClusterMap, answers: &Answers) -> Option<Self> {
         let groups = answers.values().flatten().filter_map(|answer| answer.group.as_ref());
         let is_led = groups.clone().any(|group| group.is_led);
         let GroupStatus { voters, is_changing, .. } = groups.max_by_key(|group| (group.is_led, group.last_entry))?;
         let (nodes, gateways): (BTreeSet<_>, _) = voters.iter().copied().partition(|id| map.node(*id).is_some());
+        let replicas = working(map, answers).into_values().min().unwrap_or(0).saturating_sub(1);
         let answers = |id| answers.get(&id).is_some_and(Option::is_some);
         Some(Self {
             nodes: nodes.into_iter().map(|id| (id, answers(id))).collect(),
             gateways,
+            replicas,
             is_led,
             is_changing: *is_changing,
         })
     }
 
-    /// Returns how many more voters may fail.
+    /// Returns how many more voters may fail while all slots stay in service.
     fn spare(&self) -> usize {
         if self.is_changing {
             return 0;
         }
         let silent = self.nodes.values().filter(|answers| !**answers).count();
-        spare(self.nodes.len() + self.gateways.len()).saturating_sub(silent)
+        spare(self.nodes.len() + self.gateways.len()).saturating_sub(silent).min(self.replicas)
     }
 
     /// Describes it for a person.
@@ -151,9 +178,32 @@ mod tests {
     }
 
     #[test]
-    fn the_outlook_depends_on_the_number_of_future_voters() {
-        for (nodes, text) in [(1, "its only node"), (2, "either node"), (3, "1 node."), (6, "2 nodes at once.")] {
-            assert!(outlook(nodes).contains(text), "{nodes}: {}", outlook(nodes));
+    fn voters_of_shards_without_replicas_may_not_fail() {
+        let map = cluster(3, 0);
+        let voters = map.nodes().map(|(id, _)| id).collect();
+        let group = Some(GroupStatus { voters, last_entry: (1, 2), is_led: true, is_changing: false });
+        let answer =
+            |index| node_core::cluster::control::Introduction { group: group.clone(), ..introduction(index, 0) };
+        let answers = (0..3).map(answer).map(|answer| (answer.node.id, Some(answer))).collect();
+        let survival = Survival::of(&map, &answers).unwrap();
+        assert_eq!(survival.json()["may_fail"], 0);
+        assert!(survival.line(&map).print(200, false).contains("none of them"));
+    }
+
+    #[test]
+    fn the_outlook_counts_voters_and_the_smallest_shard() {
+        for (shards, text) in [
+            (&[1][..], "its only node"),
+            (&[2], "either node"),
+            (&[1, 1], "no failure"),
+            (&[1, 1, 1], "no failure"),
+            (&[2, 1], "no failure"),
+            (&[3], "of 1 node."),
+            (&[2, 2, 2], "of 1 node."),
+            (&[3, 3], "of 2 nodes at once."),
+        ] {
+            let said = outlook(shards).print(usize::MAX, false);
+            assert!(said.contains(text), "{shards:?}: {said}");
         }
     }
 }

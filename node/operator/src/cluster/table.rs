@@ -60,10 +60,15 @@ pub(super) enum FindError {
 
 /// Finds a node by its id, the first digits of its id, or one of its addresses.
 pub(super) fn find(map: &ClusterMap, text: &str) -> Result<NodeId, FindError> {
+    find_among(map, text, |_| true)
+}
+
+/// Finds a node like [`find`], among those for which `counts` holds.
+pub(super) fn find_among(map: &ClusterMap, text: &str, counts: impl Fn(NodeId) -> bool) -> Result<NodeId, FindError> {
     let begins = |id: &NodeId| text.len() >= limits::ID_DIGITS_MIN && id.to_string().starts_with(&text.to_lowercase());
     let is_at = |addresses: &Addresses| addresses.redis() == text || addresses.bus() == text;
     let found = map.nodes().filter(|(id, node)| begins(id) || is_at(&node.addresses)).map(|(id, _)| id);
-    match found.collect::<Vec<_>>()[..] {
+    match found.filter(|id| counts(*id)).collect::<Vec<_>>()[..] {
         [node] => Ok(node),
         [] => Err(FindError::NoMatch(text.to_owned())),
         ref several => Err(FindError::Several(text.to_owned(), several.len())),

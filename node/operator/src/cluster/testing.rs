@@ -51,7 +51,8 @@ pub(super) fn introduction(index: u8, keys: u64) -> Introduction {
 /// If they cannot be divided into shards.
 #[must_use]
 pub fn founded(region: u8, nodes: Vec<Founder>, replicas: usize) -> ClusterMap {
-    let shards = layout::shards(nodes, replicas, &[], || Id::from_bytes([7; 20])).unwrap();
+    let count = layout::count(nodes.len(), replicas).unwrap();
+    let shards = layout::shards(nodes, count, &[], || Id::from_bytes([7; 20])).unwrap();
     let mut map = ClusterMap::new();
     let region = RegionId::new(region).unwrap();
     map.apply(&MapCommand::Found { region, shards, at: Time::from_unix_ms(1) }).unwrap();

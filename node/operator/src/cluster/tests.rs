@@ -181,12 +181,11 @@ async fn an_operator_shows_a_certificate_of_the_region() {
     let by_file = ["status", "--config", file];
     let by_flags = ["status", "--node", address, "--cert", cert, "--key", key, "--ca", ca, "--region", "us-east"];
     for words in [&by_file[..], &by_flags[..]] {
-        let (caller, node) = subcommand!(Status, words).node.caller().unwrap();
+        let (caller, node) = subcommand!(Status, words).node.reach().await.unwrap();
         assert_eq!((&node, caller.introduction(&node).await.unwrap().region), (address, "us-east".to_owned()));
         caller.hang_up().await;
     }
-    let (caller, node) = subcommand!(Status, &["status", "--node", address]).node.caller().unwrap();
-    let refused = caller.introduction(&node).await.unwrap_err();
+    let refused = Caller::new(None).introduction(address).await.unwrap_err();
     assert!(matches!(refused, OperateError::Unreachable { .. }), "{refused}");
     region.stop().await;
 }
