@@ -134,7 +134,9 @@ pub fn run(config: &GatewayConfig, load: &dyn Fn() -> Result<GatewayConfig, Repo
         let (mut service, mut looks) = (Service::default(), interval(SERVICE_CHECK_INTERVAL));
         loop {
             tokio::select! {
-                _ = looks.tick(), if !service.is_ready() => service.tell(gateway.looks.readiness().map(drop), false),
+                _ = looks.tick(), if !service.is_ready() => {
+                    service.tell(gateway.looks.readiness().map(drop), gateway.looks.has_tried_all_nodes());
+                }
                 _ = reloads.recv() => if let Some(loaded) = reload::usable(load()) {
                     gateway.reload(&loaded);
                     reload::report(config, &loaded, TAKEN);

@@ -91,6 +91,12 @@ impl Looks {
         }
     }
 
+    /// Returns whether every node has answered or failed to. A gateway that is not ready then can only wait.
+    pub(super) fn has_tried_all_nodes(&self) -> bool {
+        let nodes = self.view.nodes();
+        !nodes.is_empty() && nodes.iter().all(|(_, called)| called.is_attached() || called.error.is_some())
+    }
+
     /// Collects the present state.
     pub(super) fn look(&self) -> GatewayStatus {
         let node = |(addr, called): (Arc<str>, super::attaching::Called)| NodeStatus {
