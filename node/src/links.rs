@@ -3,13 +3,13 @@
 //! - The node of a single-node region has an embedded gateway.
 //! - A cluster node has the ends of its streams. Replication opens and closes them as the node becomes primary of slots
 //!   or loses them. Gateways are separate processes.
-//! - A node without a cluster and without a gateway address has no links.
+//! - A node without a cluster and without a gateway address has no links, until a reload gives it one.
 //! - A region without peers has nothing to wait for: it is complete.
 
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -34,6 +34,8 @@ use crate::{
 pub struct Links {
     was_complete: AtomicBool,
     ends: RwLock<Option<Ends>>,
+    /// The settings of an embedded gateway that was opened after the start.
+    opened: OnceLock<config::Gateway>,
     refilling: Mutex<Refilling>,
     rejoin: Mutex<Rejoin>,
     /// Notified when a peer refuses this node's life.
@@ -55,14 +57,38 @@ impl Links {
     /// # Errors
     /// Any error that prevents the start: the address, the certificates, the thread.
     pub fn start(server: &Arc<Server>) -> anyhow::Result<Option<SocketAddr>> {
+        Self::start_with(server, Self::settings(server))
+    }
+
+    /// Starts the embedded gateway of a lone node that has run without one. Returns the address on which it listens.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start); then the node goes on without a gateway.
+    pub fn open(server: &Arc<Server>, settings: &config::Gateway) -> anyhow::Result<Option<SocketAddr>> {
+        let address = Self::start_with(server, settings)?;
+        server.links.opened.get_or_init(|| settings.clone());
+        Ok(address)
+    }
+
+    /// Returns whether this node is in a cluster or has an embedded gateway.
+    pub fn are_possible(server: &Server) -> bool {
+        server.cluster.is_enabled || Self::settings(server).listen.is_on()
+    }
+
+    /// Returns the settings of links that are in effect.
+    pub fn settings(server: &Server) -> &config::Gateway {
+        server.links.opened.get().unwrap_or(&server.config.gateway)
+    }
+
+    fn start_with(server: &Arc<Server>, settings: &config::Gateway) -> anyhow::Result<Option<SocketAddr>> {
         let (config, process) = (&server.config, Process(Arc::downgrade(server)));
         let (ends, address) = if server.cluster.is_enabled {
             let (region, peers) = (config.region.name.as_str(), server.regions.all());
             let (store, clock) = (server.store.clone(), server.clock.clone());
-            let streams = Streams::new(region, &peers, link_options(config), store, clock, process);
+            let streams = Streams::new(region, &peers, link_options(config, settings), store, clock, process);
             (Ends { streams: Arc::new(streams), gateway: None }, None)
         } else {
-            let Some(options) = options(server)? else { return Ok(None) };
+            let Some(options) = options(server, settings)? else { return Ok(None) };
             let gateway = Gateway::start(&options, server.store.clone(), server.clock.clone(), process)?;
             let address = gateway.local_addr();
             (Ends { streams: gateway.streams().clone(), gateway: Some(gateway) }, Some(address))
@@ -145,7 +171,7 @@ impl Links {
     }
 
     fn note_traffic(&self, server: &Server, now: Now, traffic: Traffic) {
-        let (contact, redial) = (REFILL_CONTACT_MAX, server.config.gateway.reconnect_max);
+        let (contact, redial) = (REFILL_CONTACT_MAX, Self::settings(server).reconnect_max);
         self.refilling().handle_traffic(now.monotonic, traffic, RefillingOptions { contact, redial, most: REFILL_MAX });
     }
 
@@ -228,12 +254,18 @@ fn heard(server: &Server, event: GatewayEvent) {
 }
 
 /// Returns the options of the embedded gateway; `None` if the node has none.
-fn options(server: &Server) -> anyhow::Result<Option<GatewayOptions>> {
+fn options(server: &Server, gateway: &config::Gateway) -> anyhow::Result<Option<GatewayOptions>> {
     let config = &server.config;
-    let (Listen::At(listen), Some(files)) = (config.gateway.listen, config.gateway.files()) else { return Ok(None) };
+    let (Listen::At(listen), Some(files)) = (gateway.listen, gateway.files()) else { return Ok(None) };
     let name = config.region.name.to_string();
     let tls = crate::credentials::material(&name, files)?;
-    Ok(Some(GatewayOptions { name, listen, peers: server.regions.all().to_vec(), tls, links: link_options(config) }))
+    Ok(Some(GatewayOptions {
+        name,
+        listen,
+        peers: server.regions.all().to_vec(),
+        tls,
+        links: link_options(config, gateway),
+    }))
 }
 
 /// Returns the peers of a configuration file.
@@ -245,8 +277,7 @@ pub fn peers(configured: &[config::Peer]) -> Vec<Peer> {
     configured.iter().map(peer).collect()
 }
 
-fn link_options(config: &NodeConfig) -> LinkOptions {
-    let gateway = &config.gateway;
+fn link_options(config: &NodeConfig, gateway: &config::Gateway) -> LinkOptions {
     LinkOptions {
         // The peer ends a link that is silent for the timeout.
         heartbeat: gateway.heartbeat.min(LinkOptions::default().timeout / 2),
@@ -273,7 +304,7 @@ mod tests {
         for (configured, used) in [(50, 50), (2_500, 2_500), (60_000, 2_500)] {
             let mut config = NodeConfig::default();
             config.gateway.heartbeat = Duration::from_millis(configured);
-            assert_eq!(link_options(&config).heartbeat, Duration::from_millis(used));
+            assert_eq!(link_options(&config, &config.gateway).heartbeat, Duration::from_millis(used));
         }
     }
 }

@@ -15,7 +15,8 @@
 //!
 //! A script that has written is never stopped. If it outlasts `STOP_MAX`, the process exits while it holds its stripes.
 //!
-//! SIGHUP stops nothing: the node reads its configuration again, see `reload`.
+//! SIGHUP stops nothing: the node reads its configuration again, see `reload`. A lone node without a gateway
+//! opens one then, because a restart would empty the only copy of its data.
 
 use std::{
     fmt, io,
@@ -64,7 +65,7 @@ use crate::{
     certificates::Certificates,
     cluster::start,
     housekeeping::Housekeeping,
-    limits::{ACCEPT_QUEUE, LEAVE_MAX, SERVICE_CHECK_INTERVAL, STOP_MAX},
+    limits::{ACCEPT_QUEUE, CERTIFICATES_INTERVAL, LEAVE_MAX, SERVICE_CHECK_INTERVAL, STOP_MAX},
     reload::Reloading,
     service::{self, Service},
     state::StateDir,
@@ -128,13 +129,20 @@ pub fn run(
         let node = Node::start(config, config_file)?;
         let server = node.server.clone();
         let (mut reloading, mut service) = (Reloading::new(server.clone()), Service::default());
-        let mut looks = interval(SERVICE_CHECK_INTERVAL);
+        let (mut looks, mut renewals) = (interval(SERVICE_CHECK_INTERVAL), interval(CERTIFICATES_INTERVAL));
+        // The certificates of a gateway that a reload has opened. Housekeeping watches those of the start.
+        let mut opened: Option<Certificates> = None;
         loop {
             tokio::select! {
                 _ = looks.tick(), if !service.is_ready() => {
                     service.tell(server.readiness(server.clock.now()), server.cluster.awaits_operator());
                 }
-                _ = reloads.recv() => reloading.reload(load()),
+                _ = reloads.recv() => {
+                    let loaded = load();
+                    opened = opened.or_else(|| open_gateway(&server, loaded.as_ref().ok()?));
+                    reloading.reload(loaded);
+                }
+                _ = renewals.tick(), if opened.is_some() => opened.iter_mut().for_each(Certificates::look),
                 () = signals.next() => break,
                 // The command SHUTDOWN.
                 () = server.ending.cancelled() => break,
@@ -150,6 +158,24 @@ pub fn run(
         }
         stop_in_time(node).await
     })
+}
+
+/// Opens the gateway of a reloaded configuration, if the node has none yet. Returns its certificates.
+fn open_gateway(server: &Arc<Server>, loaded: &NodeConfig) -> Option<Certificates> {
+    if Links::are_possible(server) || !loaded.gateway.listen.is_on() {
+        return None;
+    }
+    let dir = server.config.node.dir.as_ref().context("this node was started without a state directory");
+    match dir.and_then(|_| Links::open(server, &loaded.gateway)) {
+        Ok(address) => tracing::info!(address = address.map(tracing::field::display), "the gateway is open"),
+        Err(error) => {
+            tracing::error!(error = format!("{error:#}"), "cannot open the gateway");
+            return None;
+        }
+    }
+    let mut certificates = Certificates::default();
+    watch_links(server, &mut certificates);
+    Some(certificates)
 }
 
 /// Stops a node, unless that takes too long.
@@ -347,15 +373,7 @@ fn certificates(
     clients: Option<Arc<tls::Handshakes>>,
 ) -> Certificates {
     let (mut certificates, config) = (Certificates::default(), &server.config);
-    if let (Some(files), false) = (config.gateway.files(), config.cluster.listen.is_on()) {
-        let server = Arc::downgrade(server);
-        certificates.watch("links", files, move |files| {
-            let Some(server) = server.upgrade() else { return Ok(()) };
-            Ok(server
-                .links
-                .reload_tls(&meridian_node::credentials::renewed(server.config.region.name.as_str(), files)?)?)
-        });
-    }
+    watch_links(server, &mut certificates);
     if let (Some(files), Some(credentials)) = (config.cluster.files(), bus) {
         certificates.watch("bus", files, move |files| {
             Ok(credentials.reload(&meridian_node::credentials::renewed(credentials.region(), files)?)?)
@@ -365,6 +383,19 @@ fn certificates(
         certificates.watch("clients", files, move |files| Ok(clients.reload(files)?));
     }
     certificates
+}
+
+/// Watches the certificates of the embedded gateway, if there is one.
+fn watch_links(server: &Arc<Server>, certificates: &mut Certificates) {
+    if let (Some(files), false) = (Links::settings(server).files(), server.cluster.is_enabled) {
+        let server = Arc::downgrade(server);
+        certificates.watch("links", files, move |files| {
+            let Some(server) = server.upgrade() else { return Ok(()) };
+            Ok(server
+                .links
+                .reload_tls(&meridian_node::credentials::renewed(server.config.region.name.as_str(), files)?)?)
+        });
+    }
 }
 
 fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluster {

@@ -1,9 +1,9 @@
 //! Reloading: applies changes of the configuration to a running process after SIGHUP.
 //!
 //! The configuration is read again, from the same file, flags and environment. These settings are applied:
-//! certificates, the password, protected mode, whether clients may write, the log level, the other regions, and the
-//! rules for key prefixes. The log names all other changed settings, which wait for a restart. If the configuration has
-//! errors, nothing changes.
+//! certificates, the password, protected mode, whether clients may write, the log level, the other regions, the
+//! rules for key prefixes, and a first gateway. The log names all other changed settings, which wait for a restart. If
+//! the configuration has errors, nothing changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,7 +64,8 @@ impl Reloading {
             self.server.set_peers(&peers);
         }
         self.server.renew_certificates.store(true, Relaxed);
-        report(&self.server.config, &config, TAKEN_BY_NODE);
+        let gateway = links::Links::settings(&self.server).clone();
+        report(&NodeConfig { gateway, ..self.server.config.clone() }, &config, TAKEN_BY_NODE);
     }
 }
 

@@ -11,6 +11,7 @@ use node_core::{
 use crate::{
     command::{Context, Done, Failure, words::utf8},
     limits::LINK_RATE_MIN,
+    links::Links,
     regions::OperatorRequest,
     server::Server,
 };
@@ -97,11 +98,10 @@ pub(super) fn want(call: Context<'_, '_, '_>, wish: OperatorRequest) -> Done {
 
 /// Checks that this node can have links, and a directory in which to persist the change.
 pub(super) fn can_change(server: &Server) -> Result<(), Failure> {
-    let config = &server.config;
-    if !config.gateway.listen.is_on() && !server.cluster.is_enabled {
-        return Err(Failure::text("ERR this node has no gateway, see [gateway] in its file"));
+    if !Links::are_possible(server) {
+        return Err(Failure::text("ERR this node has no gateway, add [gateway] to its file and reload it"));
     }
-    if config.node.dir.is_none() {
+    if server.config.node.dir.is_none() {
         return Err(Failure::text(
             "ERR this node has no state directory in which to save other regions, see dir in its file",
         ));

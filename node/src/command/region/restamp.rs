@@ -131,8 +131,8 @@ mod tests {
         let worker = lone_worker();
         Client::of(&worker).gives(&[
             ("REGION RESTAMP SOON", "-ERR syntax error"),
-            ("REGION RESTAMP DRYRUN", "-ERR this node has no gateway, see [gateway] in its file"),
-            ("REGION RESTAMP", "-ERR this node has no gateway, see [gateway] in its file"),
+            ("REGION RESTAMP DRYRUN", "-ERR this node has no gateway, add [gateway] to its file and reload it"),
+            ("REGION RESTAMP", "-ERR this node has no gateway, add [gateway] to its file and reload it"),
         ]);
     }
 }
