@@ -88,6 +88,8 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, region);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        // RFC 5280 asks for the identifiers of both keys, and strict verifiers insist.
+        (params.is_ca, params.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
         set_validity(&mut params, CERTIFICATE_DAYS);
         let cert = params.signed_by(&key, &self.issuer)?;
         write(cert_file, &cert.pem())?;

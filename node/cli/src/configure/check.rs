@@ -3,11 +3,12 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-use config::Kind;
+use config::{Kind, Problems, Process};
 use daemon::check;
 use scenario::Scenario;
 use sim_wan::topology::Topology;
 
+use super::trust::Trust;
 use crate::{USAGE, wan};
 
 /// Check files without starting anything
@@ -44,7 +45,12 @@ const SCENARIO: Kind = Kind {
 
 pub(super) fn run(args: &CheckArgs) -> anyhow::Result<ExitCode> {
     let mut code = ExitCode::SUCCESS;
-    for result in config::check(&args.files, &[WAN, SCENARIO], check::credentials) {
+    let trust = Trust::default();
+    let look = |process: &Process, problems: &mut Problems| {
+        check::credentials(process, problems);
+        trust.check(process, problems);
+    };
+    for result in config::check(&args.files, &[WAN, SCENARIO], look) {
         match result {
             Ok(checked) => {
                 println!("{}: {}: {}", checked.path.display(), checked.kind, checked.about);

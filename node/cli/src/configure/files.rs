@@ -41,8 +41,8 @@ admin = \"{}\"
 dir = \"state\"
 
 [memory]
-# The memory limit of the process. Set it to what the machine or the container can spare, or to a percentage of it.
-#maxmemory = \"4GiB\"
+# The memory limit of the process: a share of its machine or container, or a size such as \"4GiB\".
+maxmemory = \"{}%\"
 maxmemory_policy = \"allkeys-s3fifo\"
 
 [auth]
@@ -51,6 +51,7 @@ protected_mode = true
 ",
         listen(node),
         listen(&admin(node)),
+        fleet.memory_percent(node),
     );
     if region.is_cluster() {
         let others = region.nodes.iter().filter(|other| *other != node).map(|other| quoted(&bus(other)));
@@ -64,11 +65,11 @@ protected_mode = true
             ],
             BUS,
         );
-    } else if let (Some(address), false) = (region.gateways.first(), fleet.regions.len() == 1) {
-        let keys = [("listen", format!("\"{}\"", listen(address))), ("idle_heartbeat", "\"500ms\"".to_owned())];
-        section(&mut text, "gateway", &keys, LINKS);
+    } else {
+        // Also without other regions, so that one can be added while this node runs.
+        gateway_inside(&mut text, region);
     }
-    peers(&mut text, fleet, region, !region.is_cluster());
+    peers(&mut text, fleet.others(region), !region.is_cluster());
     NodeConfig::parse(NODE, &text)?;
     Ok(text)
 }
@@ -101,14 +102,36 @@ id = {id}
     ];
     section(&mut text, "cluster", &own, BUS);
     let _ = write!(text, "\n[admin]\nlisten = \"{}\"\n", listen(&admin(gateway)));
-    peers(&mut text, fleet, region, true);
+    peers(&mut text, fleet.others(region), true);
     GatewayConfig::parse(GATEWAY, &text)?;
     Ok(text)
 }
 
+/// Returns the text of an existing file of `region`, followed by what it lacks for links with the `new` regions.
+///
+/// # Errors
+/// If the file is not TOML, before or after.
+pub(super) fn linked(text: &str, region: &Region, new: &[Region]) -> Result<String, toml::de::Error> {
+    let (table, mut text) = (toml::from_str::<toml::Table>(text)?, text.to_owned());
+    if !region.is_cluster() && !has_gateway(&text) {
+        gateway_inside(&mut text, region);
+    }
+    let known = table.get("peer").and_then(toml::Value::as_array).into_iter().flatten();
+    let known: Vec<_> = known.filter_map(|peer| peer.get("region")?.as_str()).collect();
+    let dials = has_gateway(&text);
+    peers(&mut text, new.iter().filter(|other| !known.contains(&other.name.as_str())), dials);
+    toml::from_str::<toml::Table>(&text)?;
+    Ok(text)
+}
+
+/// Returns whether a file is that of a gateway, or of a node with one inside.
+pub(super) fn has_gateway(text: &str) -> bool {
+    toml::from_str::<toml::Table>(text).is_ok_and(|table| table.contains_key("gateway"))
+}
+
 /// Returns the list of processes that Prometheus scrapes, for its file-based discovery.
 pub(super) fn targets(fleet: &Fleet) -> String {
-    let mut text = "# Written by `meridian config new`, which rewrites it each time a region is added.\n".to_owned();
+    let mut text = "# Written by `meridian config`, which rewrites it each time regions or nodes change.\n".to_owned();
     for region in &fleet.regions {
         let gateways = region.gateways.iter().filter(|_| region.is_cluster());
         let targets = list(region.nodes.iter().chain(gateways).map(|process| quoted(&admin(process))));
@@ -142,9 +165,16 @@ fn section(text: &mut String, name: &str, keys: &[(&str, String)], [cert, key, c
     let _ = write!(text, "cert = \"{cert}\"\nkey = \"{key}\"\nca = \"{ca}\"\n");
 }
 
+/// Adds the gateway of a single node.
+fn gateway_inside(text: &mut String, region: &Region) {
+    let Some(address) = region.gateways.first() else { return };
+    let keys = [("listen", format!("\"{}\"", listen(address))), ("idle_heartbeat", "\"500ms\"".to_owned())];
+    section(text, "gateway", &keys, LINKS);
+}
+
 /// Adds the other regions, with the addresses of their gateways if this process dials them.
-fn peers(text: &mut String, fleet: &Fleet, region: &Region, dials: bool) {
-    for other in fleet.others(region) {
+fn peers<'a>(text: &mut String, others: impl Iterator<Item = &'a Region>, dials: bool) {
+    for other in others {
         // Writing to a string cannot fail.
         let _ = write!(text, "\n[[peer]]\nregion = \"{}\"\nid = {}\n", other.name, other.id);
         if dials {
@@ -153,7 +183,8 @@ fn peers(text: &mut String, fleet: &Fleet, region: &Region, dials: bool) {
     }
 }
 
-fn quoted(address: &PeerAddress) -> String {
+/// Returns an address as the files have it.
+pub(super) fn quoted(address: &PeerAddress) -> String {
     format!("\"{address}\"")
 }
 
@@ -192,10 +223,12 @@ mod tests {
     }
 
     #[test]
-    fn a_single_region_has_no_gateway() {
-        let fleet = fleet(&["us-east=10.0.1.1"]);
-        let config =
-            NodeConfig::parse(NODE, &node(&fleet, &fleet.regions[0], &fleet.regions[0].nodes[0]).unwrap()).unwrap();
-        assert!(!config.gateway.listen.is_on() && config.peers.is_empty());
+    fn the_nodes_of_a_machine_share_three_quarters_of_its_memory() {
+        let fleet = fleet(&["us-east=a", "eu-west=b,b:6389,b:6399", "ap-south=127.0.0.1,127.0.0.2"]);
+        let limits = fleet.regions.iter().map(|region| {
+            let config = NodeConfig::parse(NODE, &node(&fleet, region, &region.nodes[0]).unwrap()).unwrap();
+            config.memory.maxmemory.to_string()
+        });
+        assert_eq!(limits.collect::<Vec<_>>(), ["75%", "25%", "37%"]);
     }
 }

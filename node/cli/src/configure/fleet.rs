@@ -18,6 +18,10 @@ const ADMIN: u16 = config::Node::ADMIN_PORT - config::Node::PORT;
 /// on the same host.
 const LINKS: u16 = 1_000;
 
+/// The share of a machine's memory that its nodes get together. A node may exceed its limit by a tenth, and a gateway
+/// and the system need the rest.
+const MEMORY_PERCENT: usize = 75;
+
 /// All regions, as saved in a file for the next run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -37,6 +41,19 @@ pub(super) struct Region {
     pub(super) nodes: Vec<PeerAddress>,
     /// The addresses where links arrive.
     pub(super) gateways: Vec<PeerAddress>,
+    /// The numbers of nodes that were replaced. No other node gets them, or their folders.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replaced: Vec<usize>,
+}
+
+/// What the replacement of a node has changed. The new node is the last of its region.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Replacement {
+    /// The region afterwards.
+    pub(super) region: Region,
+    pub(super) old: PeerAddress,
+    /// The index and the former address of a gateway that has moved with the node.
+    pub(super) gateway: Option<(usize, PeerAddress)>,
 }
 
 /// A region as given on the command line: `NAME=HOST[:PORT],...`.
@@ -61,6 +78,12 @@ pub(super) enum FleetError {
     Unknown(RegionName),
     #[error("{0} is a single node with its gateway inside: only a cluster has separate gateways")]
     GatewayInside(RegionName),
+    #[error("there are no files of region {0}: see --dir")]
+    NoRegion(RegionName),
+    #[error("there are no files of a node at {0}: see --dir")]
+    NoNode(PeerAddress),
+    #[error("{0} is a single node, which cannot become a cluster: add a cluster as a new region, then remove this one")]
+    NoCluster(RegionName),
     #[error("two processes would listen at {0}: give them other ports, such as {1}")]
     Taken(PeerAddress, String),
     #[error("the port of {0} is too high: its other ports are up to {BUS} above it")]
@@ -81,22 +104,26 @@ impl FromStr for Wanted {
 impl Wanted {
     /// Returns the addresses of the processes on its hosts. Those without a port get `port`.
     fn places(&self, port: u16) -> Result<Vec<PeerAddress>, FleetError> {
-        let place = |host: &String| {
-            let with_port = if host.parse::<std::net::Ipv6Addr>().is_ok() {
-                format!("[{host}]:{port}")
-            } else {
-                format!("{host}:{port}")
-            };
-            host.parse().or_else(|_| with_port.parse()).map_err(|_| FleetError::Host(host.clone()))
-        };
-        self.hosts.iter().map(place).collect()
+        self.hosts.iter().map(|host| place(host, port)).collect()
     }
+}
+
+/// Returns the address of a process on a host, with `port` unless the text has one.
+fn place(host: &str, port: u16) -> Result<PeerAddress, FleetError> {
+    let is_ipv6 = host.parse::<std::net::Ipv6Addr>().is_ok();
+    let with_port = if is_ipv6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    host.parse().or_else(|_| with_port.parse()).map_err(|_| FleetError::Host(host.to_owned()))
 }
 
 impl Region {
     /// Returns whether its nodes are a cluster. Otherwise it is a single node with its gateway inside.
     pub(super) const fn is_cluster(&self) -> bool {
         self.nodes.len() > 1
+    }
+
+    /// Returns the numbers of its nodes, in their order.
+    pub(super) fn numbers(&self) -> impl Iterator<Item = usize> {
+        (1..).filter(|number| !self.replaced.contains(number)).take(self.nodes.len())
     }
 }
 
@@ -126,11 +153,78 @@ impl Fleet {
                 Some(own) => own.places(config::Node::PORT + LINKS)?,
                 None => nodes.iter().take(2).map(|node| above(node, LINKS)).collect::<Result<_, _>>()?,
             };
-            next.regions.push(Region { name: region.name.clone(), id, nodes, gateways });
+            next.regions.push(Region { name: region.name.clone(), id, nodes, gateways, replaced: Vec::new() });
         }
         next.check()?;
         *self = next;
         Ok(before)
+    }
+
+    /// Adds nodes at the end of a cluster. Returns the region afterwards.
+    ///
+    /// # Errors
+    /// [`FleetError`]; nothing has changed then.
+    pub(super) fn add_nodes(&mut self, wanted: &Wanted) -> Result<Region, FleetError> {
+        let mut region = self.region(&wanted.name)?.clone();
+        if !region.is_cluster() {
+            return Err(FleetError::NoCluster(region.name));
+        }
+        region.nodes.extend(wanted.places(config::Node::PORT)?);
+        self.update(&region)?;
+        Ok(region)
+    }
+
+    /// Replaces the node at one host with a node at another. A gateway moves along if no node stays on its host.
+    ///
+    /// # Errors
+    /// [`FleetError`]; nothing has changed then.
+    pub(super) fn replace_node(&mut self, old: &str, new: &str) -> Result<Replacement, FleetError> {
+        let (old, new) = (place(old, config::Node::PORT)?, place(new, config::Node::PORT)?);
+        let found = self.regions.iter().find_map(|region| {
+            let (index, number) = region.numbers().enumerate().find(|(index, _)| region.nodes[*index] == old)?;
+            Some((region.clone(), index, number))
+        });
+        let (mut region, index, number) = found.ok_or_else(|| FleetError::NoNode(old.clone()))?;
+        let beside = above(&new, LINKS)?;
+        region.replaced.push(number);
+        region.nodes.remove(index);
+        region.nodes.push(new);
+        let is_given_up = !region.is_cluster() || region.nodes.iter().all(|node| node.host() != old.host());
+        let moves = |gateway: &PeerAddress| is_given_up && gateway.host() == old.host() && *gateway != beside;
+        let gateway = region.gateways.iter().position(moves);
+        let gateway = gateway.map(|index| (index, std::mem::replace(&mut region.gateways[index], beside)));
+        self.update(&region)?;
+        Ok(Replacement { region, old, gateway })
+    }
+
+    /// Returns the region of this name.
+    ///
+    /// # Errors
+    /// [`FleetError::NoRegion`]
+    pub(super) fn region(&self, name: &RegionName) -> Result<&Region, FleetError> {
+        self.regions.iter().find(|region| region.name == *name).ok_or_else(|| FleetError::NoRegion(name.clone()))
+    }
+
+    /// Returns the nodes of all regions on the machine of this one, which is among them.
+    pub(super) fn on_machine_of<'a>(&'a self, node: &'a PeerAddress) -> impl Iterator<Item = &'a PeerAddress> {
+        let is_local =
+            |host: &str| host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        let nodes = self.regions.iter().flat_map(|region| &region.nodes);
+        nodes.filter(move |other| other.host() == node.host() || is_local(other.host()) && is_local(node.host()))
+    }
+
+    /// Returns the percentage of its machine's memory that a node gets.
+    pub(super) fn memory_percent(&self, node: &PeerAddress) -> usize {
+        (MEMORY_PERCENT / self.on_machine_of(node).count().max(1)).max(1)
+    }
+
+    /// Takes a changed region, unless processes would then share an address.
+    fn update(&mut self, changed: &Region) -> Result<(), FleetError> {
+        let regions = self.regions.iter().map(|region| if region.name == changed.name { changed } else { region });
+        let next = Self { regions: regions.cloned().collect() };
+        next.check()?;
+        *self = next;
+        Ok(())
     }
 
     /// Checks that no two processes share an address.
@@ -235,6 +329,27 @@ mod tests {
             assert_eq!(add(&mut fleet, regions, gateways), Err(error));
             assert_eq!(fleet, before);
         }
+    }
+
+    #[test]
+    fn a_new_node_gets_a_new_number_and_the_gateway_of_a_host_that_is_given_up() {
+        let mut fleet = Fleet::default();
+        add(&mut fleet, &["eu-west=a,b,c", "us-east=u"], &[]).unwrap();
+        let moved = fleet.replace_node("a", "d").unwrap();
+        assert_eq!(moved.gateway, Some((0, "a:7379".parse().unwrap())));
+        assert_eq!(texts(&moved.region.gateways), ["d:7379", "b:7379"]);
+        assert_eq!(fleet.replace_node("b", "b").unwrap().gateway, None);
+        let region = fleet.add_nodes(&"eu-west=e".parse().unwrap()).unwrap();
+        assert_eq!(texts(&region.nodes), ["c:6379", "d:6379", "b:6379", "e:6379"]);
+        assert_eq!(region.numbers().collect::<Vec<_>>(), [3, 4, 5, 6]);
+        assert_eq!(texts(&fleet.replace_node("u", "u:6389").unwrap().region.gateways), ["u:7389"]);
+
+        let before = fleet.clone();
+        assert!(matches!(fleet.replace_node("a", "f"), Err(FleetError::NoNode(_))));
+        assert!(matches!(fleet.replace_node("c", "d"), Err(FleetError::Taken(..))));
+        assert!(matches!(fleet.add_nodes(&"us-east=v".parse().unwrap()), Err(FleetError::NoCluster(_))));
+        assert!(matches!(fleet.add_nodes(&"ap-south=v".parse().unwrap()), Err(FleetError::NoRegion(_))));
+        assert_eq!(fleet, before);
     }
 
     #[test]

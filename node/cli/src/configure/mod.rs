@@ -1,18 +1,25 @@
 //! `meridian config`: writes and checks configuration files, and the certificates that go with them.
 //!
 //! ```text
-//! check   finds mistakes in files                fleet   regions, hosts and ports (pure)
-//! new     writes the files of new regions        files   the content of each file (pure)
-//! renew   replaces certificates before they expire
+//! check   finds mistakes in files                    fleet          regions, hosts and ports (pure)
+//! new     writes the files of new regions            files          the content of each file (pure)
+//! nodes   writes the files of new nodes              steps          the commands to run next (pure)
+//! renew   replaces certificates before they expire   folder         where the files are
+//! trust   finds certificates that others refuse      certificates   authorities, and who gets which certificate
 //! ```
 
+mod certificates;
 mod check;
 mod files;
 mod fleet;
+mod folder;
 mod new;
+mod nodes;
 mod renew;
+mod steps;
+mod trust;
 
-use std::process::ExitCode;
+use std::{fmt::Display, process::ExitCode};
 
 use clap::Subcommand;
 
@@ -23,6 +30,8 @@ use crate::USAGE;
 pub(super) enum ConfigCommand {
     // The documentation of the arguments describes each subcommand, in `--help` too.
     New(new::NewArgs),
+    AddNode(nodes::AddNodeArgs),
+    ReplaceNode(nodes::ReplaceNodeArgs),
     Check(check::CheckArgs),
     Renew(renew::RenewArgs),
 }
@@ -30,7 +39,15 @@ pub(super) enum ConfigCommand {
 pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
     match command {
         ConfigCommand::New(args) => new::run(args),
+        ConfigCommand::AddNode(args) => nodes::add(args),
+        ConfigCommand::ReplaceNode(args) => nodes::replace(args),
         ConfigCommand::Check(args) => check::run(args),
         ConfigCommand::Renew(args) => renew::run(args),
     }
+}
+
+/// Ends a command that has changed nothing, as wrong usage.
+fn refuse(reason: impl Display) -> anyhow::Result<ExitCode> {
+    eprintln!("error: {reason}");
+    Ok(ExitCode::from(USAGE))
 }

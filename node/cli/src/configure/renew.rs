@@ -7,14 +7,15 @@ use config::RegionName;
 use daemon::authority::CERTIFICATE_DAYS;
 
 use super::{
-    USAGE,
-    new::{certify, folders, read_fleet},
+    certificates::{certify, check_authorities},
+    folder::{folders, read_fleet},
+    refuse,
 };
 
 /// Replace the certificates of regions before they expire
 ///
 /// Works on the folders that `meridian config new` has written. Copy the new files over the old ones on each host:
-/// processes load them within seconds, and no connection breaks.
+/// processes load them within seconds, and no connection breaks. It needs the folder `authorities`.
 #[derive(Debug, Args)]
 pub(crate) struct RenewArgs {
     /// The regions; all of them if none is named
@@ -28,12 +29,18 @@ pub(crate) struct RenewArgs {
 
 pub(super) fn run(args: &RenewArgs) -> anyhow::Result<ExitCode> {
     let fleet = read_fleet(&args.dir)?;
-    let unknown = args.regions.iter().find(|name| !fleet.regions.iter().any(|region| region.name == **name));
-    if let Some(unknown) = unknown {
-        eprintln!("error: there are no files of region {unknown} in {}", args.dir.display());
-        return Ok(ExitCode::from(USAGE));
+    if fleet.regions.is_empty() {
+        return refuse(format!("there are no files of regions in {}: see --dir", args.dir.display()));
     }
-    for region in fleet.regions.iter().filter(|region| args.regions.is_empty() || args.regions.contains(&region.name)) {
+    if let Some(error) = args.regions.iter().find_map(|name| fleet.region(name).err()) {
+        return refuse(error);
+    }
+    let renewed = fleet.regions.iter().filter(|region| args.regions.is_empty() || args.regions.contains(&region.name));
+    let renewed: Vec<_> = renewed.collect();
+    if let Err(error) = check_authorities(&args.dir, &fleet.regions, &renewed) {
+        return refuse(error);
+    }
+    for region in renewed {
         certify(&args.dir, region)?;
         let (nodes, gateways) = folders(&args.dir, region);
         let count = nodes.len() + gateways.len();

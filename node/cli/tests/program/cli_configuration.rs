@@ -142,3 +142,104 @@ fn check_finds_errors_that_would_prevent_links() {
     assert_eq!(again.code, Some(2), "{}", again.stdout);
     assert!(again.stderr.contains("there is a region us-east already"), "{}", again.stderr);
 }
+
+#[test]
+fn no_certificate_is_made_without_the_authorities_that_processes_trust() {
+    let (ours, theirs) = (Deployment::new(), Deployment::new());
+    let (safe, certificate) = (ours.0.path().join("safe"), ours.read("us-east/node-1/links.pem"));
+    let refuses = |words: &[&str], reason: &str| {
+        let Said { code, stderr, .. } = ours.config(words);
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(stderr.contains(reason), "{stderr}");
+        assert!(ours.read("us-east/node-1/links.pem") == certificate && !ours.path("ap-south").exists());
+    };
+    fs::rename(ours.path("authorities"), &safe).unwrap();
+    refuses(&["renew"], "regions.pem is missing");
+    refuses(&["new", "ap-south=10.0.3.1"], "regions.pem is missing");
+    assert!(!ours.path("authorities").exists());
+    fs::rename(theirs.path("authorities"), ours.path("authorities")).unwrap();
+    refuses(&["renew"], "no process trusts");
+    fs::remove_dir_all(ours.path("authorities")).unwrap();
+    fs::rename(&safe, ours.path("authorities")).unwrap();
+    fs::remove_file(ours.path("authorities/eu-west-nodes.key")).unwrap();
+    refuses(&["renew"], "eu-west-nodes.key is missing");
+    assert_eq!(ours.config(&["renew", "us-east"]).code, Some(0));
+}
+
+#[test]
+fn check_finds_processes_that_do_not_trust_each_other() {
+    let (ours, theirs) = (Deployment::new(), Deployment::new());
+    for (one, other, expected) in [
+        ("us-east/node-1/node.toml", "eu-west/gateway-1/gateway.toml", "us-east and eu-west do not trust each other"),
+        ("eu-west/node-1/node.toml", "eu-west/node-2/node.toml", "processes of eu-west do not trust each other"),
+    ] {
+        assert_eq!(meridian(&["config", "check"], &[&ours.path(one), &ours.path(other)]).code, Some(0));
+        let Said { code, stderr, .. } = meridian(&["config", "check"], &[&ours.path(one), &theirs.path(other)]);
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(stderr.contains(expected), "{stderr}");
+    }
+    // Trust in one direction is not enough, in either order of the files.
+    let both = ours.read("us-east/node-1/regions.pem") + &theirs.read("us-east/node-1/regions.pem");
+    fs::write(ours.path("us-east/node-1/regions.pem"), both).unwrap();
+    let (one, other) = (ours.path("us-east/node-1/node.toml"), theirs.path("eu-west/gateway-1/gateway.toml"));
+    assert_eq!(meridian(&["config", "check"], &[&one, &other]).code, Some(2));
+    assert_eq!(meridian(&["config", "check"], &[&other, &one]).code, Some(2));
+}
+
+#[test]
+fn new_and_renewed_certificates_pass_the_strict_check_of_openssl() {
+    if Command::new("openssl").arg("version").output().is_err() {
+        return eprintln!("SKIPPED: the strict check of certificates needs openssl");
+    }
+    let deployment = Deployment::new();
+    assert_eq!(deployment.config(&["renew", "eu-west"]).code, Some(0));
+    for (folder, cert, ca) in [
+        ("us-east/node-1", "links.pem", "regions.pem"),
+        ("eu-west/gateway-1", "links.pem", "regions.pem"),
+        ("eu-west/node-1", "bus.pem", "nodes.pem"),
+    ] {
+        let mut openssl = Command::new("openssl");
+        openssl.current_dir(deployment.path(folder)).args(["verify", "-x509_strict", "-CAfile", ca, cert]);
+        let output = openssl.output().unwrap();
+        assert!(output.status.success(), "{folder}/{cert}: {output:?}");
+    }
+}
+
+#[test]
+fn added_and_replacing_nodes_are_scraped_and_renewed() {
+    let deployment = Deployment::new();
+    assert_eq!(deployment.config(&["add-node", "eu-west=10.0.2.4"]).code, Some(0));
+    assert_eq!(deployment.config(&["replace-node", "10.0.2.1", "10.0.2.5"]).code, Some(0));
+    let targets = deployment.read("prometheus/targets.yml");
+    assert!(["10.0.2.4:9379", "10.0.2.5:9379", "10.0.2.5:10379"].iter().all(|new| targets.contains(new)), "{targets}");
+    for file in ["prometheus/targets.yml", "us-east/node-1/node.toml", "eu-west/node-2/node.toml"] {
+        assert!(!deployment.read(file).contains("10.0.2.1:"), "{file} names the old host");
+    }
+    let before = deployment.read("eu-west/node-2/bus.pem");
+    assert_eq!(deployment.config(&["renew"]).code, Some(0));
+    let after = [2, 4, 5].map(|number| deployment.read(&format!("eu-west/node-{number}/bus.pem")));
+    assert!(after.iter().all(|certificate| *certificate == after[0] && *certificate != before));
+}
+
+/// The files of a single node in us-east and of three nodes in eu-west.
+struct Deployment(TempDir);
+
+impl Deployment {
+    fn new() -> Self {
+        let deployment = Self(TempDir::new().unwrap());
+        assert_eq!(deployment.config(&["new", "us-east=10.0.1.1", "eu-west=10.0.2.1,10.0.2.2,10.0.2.3"]).code, Some(0));
+        deployment
+    }
+
+    fn config(&self, words: &[&str]) -> Said {
+        meridian(&[&["config"], words, &["--dir"]].concat(), &[self.0.path()])
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.0.path().join(file)
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.path(file)).unwrap()
+    }
+}
