@@ -1,9 +1,9 @@
 //! Runs the commands of the README and checks that they do what it says.
 //!
 //! The blocks marked `console` are run from top to bottom: a line that starts with `$ ` is a command, and the lines
-//! after it are its output. Writes take a while to reach another region, so commands that only read are repeated until
-//! their output matches. The README's lab has fixed ports; the lab of this test has free ports, which replace those in
-//! the commands. `cargo run --release --` becomes the program under test. Blocks marked `sh` are about a region of
+//! after it are its output. Writes take a while to reach another region, so a `get` is repeated until its output
+//! matches. The README's lab has fixed ports; the lab of this test has free ports, which replace those in the
+//! commands. `cargo run --release --` becomes the program under test. Blocks marked `sh` are about a region of
 //! several nodes, and run in a lab of one region; `DIR` stands for its folder.
 
 use std::{fs, net::TcpListener, path::Path, process::Command};
@@ -61,6 +61,31 @@ fn the_region_of_several_nodes_does_what_the_readme_says() {
     });
 }
 
+#[test]
+fn the_hints_of_the_lab_are_whole_on_a_narrow_terminal() -> Result<()> {
+    if Command::new("script").arg("--version").output().is_err() {
+        note("SKIPPED: a terminal for the lab needs script");
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    let (dir, screen) = (folder.path().join("long".repeat(20)), folder.path().join("screen"));
+    let lab = format!(
+        "stty cols 80 rows 24; exec '{}' --until-stdin-closes lab --primaries=1 --replicas=0 --dir '{}'",
+        meridian()?.display(),
+        dir.display()
+    );
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--flush", "--command", &lab, "/dev/null"]).stdout(fs::File::create(&screen)?);
+    let _lab = ChildProcess::start(&mut script, &folder.path().join("log"))?;
+    let shown = until("the lab has introduced itself", || {
+        let shown = fs::read_to_string(&screen)?;
+        ensure!(shown.contains("files and logs are in"), "{shown}");
+        Ok(Some(shown))
+    })?;
+    ensure!(shown.contains(&format!("sh {}/us-east.cmd", dir.display())), "{shown}");
+    Ok(())
+}
+
 /// Returns the command with the nodes and the folder of this lab, and with the program under test.
 fn in_place_of_cluster(lab: &Lab, command: &str) -> Result<String> {
     let meridian = meridian()?.to_str().context("the program's path is not valid UTF-8")?;
@@ -101,19 +126,20 @@ fn run(lab: &Lab, step: &Step) -> Result<()> {
 
 fn run_in_shell(lab: &Lab, command: &str, prints: &[String]) -> Result<()> {
     let line = in_place(lab, command)?;
-    let only_looks = [" get ", " exists "].iter().any(|word| command.contains(word));
-    until(command, || {
+    let only_looks = command.contains(" get ");
+    let wrong = until(command, || {
         let output = Command::new("sh").args(["-c", &line]).current_dir(root()).output()?;
         let printed = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect::<Vec<_>>();
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{}: {printed:?} {errors}", output.status);
-        ensure!(!printed.iter().any(|line| line.contains("\"error\"")), "{printed:?}");
+        ensure!(!printed.iter().any(|line| line.contains("\"error\"") || line.starts_with("(error)")), "{printed:?}");
         match prints.is_empty() || printed == prints {
-            true => Ok(Some(())),
+            true => Ok(Some(None)),
             false if only_looks => Ok(None),
-            false => bail!("the command prints {printed:?} instead of {prints:?}"),
+            false => Ok(Some(Some(printed))),
         }
-    })
+    })?;
+    wrong.map_or(Ok(()), |printed| bail!("the command prints {printed:?} instead of {prints:?}"))
 }
 
 /// Returns the command with the ports of this lab and the program under test.
