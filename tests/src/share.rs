@@ -20,8 +20,13 @@ pub(crate) struct Share(usize);
 impl Share {
     /// Waits until there is room for a lab with these arguments. A lab that is too large for the machine runs alone.
     pub(crate) fn wait_for(arguments: &[&str]) -> Self {
+        Self::of(processes(arguments))
+    }
+
+    /// Waits until there is room for this many processes.
+    pub(crate) fn of(processes: usize) -> Self {
         let most = thread::available_parallelism().map_or(1, usize::from) * PROCESSES_PER_CPU;
-        let (processes, (running, ended)) = (processes(arguments), &RUNNING);
+        let (running, ended) = &RUNNING;
         let running = running.lock().unwrap_or_else(PoisonError::into_inner);
         let has_no_room = |running: &mut usize| *running > 0 && *running + processes > most;
         *ended.wait_while(running, has_no_room).unwrap_or_else(PoisonError::into_inner) += processes;

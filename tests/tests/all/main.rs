@@ -9,6 +9,7 @@ mod clock_drift;
 mod convergence;
 mod cut;
 mod decoders;
+mod deployment_guide;
 mod disks;
 mod expiry;
 mod failover;
