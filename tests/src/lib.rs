@@ -66,6 +66,16 @@ pub use verified::{Differing, Said, Verified, verify};
 pub use wait::{DEADLINE, meanwhile, until};
 pub use wan::Wan;
 
+/// Returns whether a program is on the search path. If not, prints that what needs it is skipped.
+pub fn is_installed(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_found = std::env::split_paths(&path).any(|folder| folder.join(program).exists());
+    if !is_found {
+        note(&format!("SKIPPED: {program} is not installed"));
+    }
+    is_found
+}
+
 /// Prints a message that is worth reading even when the test passes.
 pub fn note(text: &str) {
     use std::io::Write;

@@ -3,8 +3,10 @@
 //! The test unpacks its files into a folder, which becomes the root file system of everything that runs here. It starts
 //! the node with the command line of its systemd unit, and the node reports its readiness as it would to systemd.
 
+mod scripts;
+
 use std::{
-    fs,
+    env, fs,
     io::{BufRead, BufReader},
     os::unix::net::UnixDatagram,
     path::{Path, PathBuf},
@@ -13,15 +15,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{ChildProcess, DEADLINE, has_namespaces, meridian, note, terminate, until};
+use meridian_tests::{ChildProcess, DEADLINE, has_namespaces, is_installed, meridian, terminate, until};
 use serde_json::Value;
 
 #[test]
 fn package_runs_a_node_and_a_lab_where_nothing_else_is_installed() {
-    if Command::new("dpkg-deb").arg("--version").output().is_err() {
-        return note("SKIPPED: the package is not tested without dpkg-deb");
-    }
-    if !has_namespaces("the test of the package").unwrap_or_else(|error| panic!("{error:#}")) {
+    if !is_installed("dpkg-deb")
+        || !has_namespaces("the test of the package").unwrap_or_else(|error| panic!("{error:#}"))
+    {
         return;
     }
     let root = Root::install().unwrap_or_else(|error| panic!("cannot install the package: {error:#}"));
@@ -36,8 +37,19 @@ impl Root {
         let (root, out) = (Self(tempfile::tempdir()?), tempfile::tempdir()?);
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut build = Command::new(repository.join("config/deploy/package/build"));
-        let packages = succeed(build.arg(out.path()).env("MERIDIAN_BINARY", meridian()?))?;
+        // The default compression would take most of the test's time.
+        build.envs([("DPKG_DEB_COMPRESSOR_TYPE", "gzip"), ("DPKG_DEB_COMPRESSOR_LEVEL", "1")]);
+        // Cargo is replaced by a script that provides the program under test, for the profile `dist` only.
+        let cargo = r#"[ "$3" = dist ] && cd "$CARGO_TARGET_DIR" && mkdir dist && ln -s "$PROGRAM" dist/meridian"#;
+        mock(out.path(), "cargo", cargo)?;
+        build.env("PATH", path_with(out.path())?).env("CARGO_TARGET_DIR", out.path()).env("PROGRAM", meridian()?);
+        let packages = succeed(build.arg(out.path()).env_remove("MERIDIAN_BINARY"))?;
         let debian = packages.lines().find(|line| line.ends_with(".deb")).context("no package for Debian")?;
+        if is_installed("lintian") {
+            succeed(Command::new("lintian").args(["--fail-on=error,warning", debian]))?;
+        }
+        let scripts = succeed(Command::new("dpkg-deb").args(["--info", debian, "postinst", "prerm", "postrm"]))?;
+        ensure!(scripts.matches("#!/bin/sh").count() == 3, "{scripts}");
         succeed(Command::new("dpkg-deb").args(["--extract", debian]).arg(root.0.path()))?;
         let archive = packages.lines().find(|line| line.ends_with(".tar.gz")).context("no archive")?;
         let list = succeed(Command::new("tar").args(["tzf", archive]))?;
@@ -130,6 +142,18 @@ impl Root {
         )?;
         Ok(())
     }
+}
+
+/// Writes a shell script that stands in for a program.
+fn mock(folder: &Path, name: &str, script: &str) -> Result<()> {
+    // Written by another process: a file that a child of this one has inherited open cannot be executed.
+    let write = r#"printf '#!/bin/sh\n%s\n' "$1" >"$0" && chmod +x "$0""#;
+    succeed(Command::new("sh").args(["-c", write]).arg(folder.join(name)).arg(script)).map(drop)
+}
+
+/// Returns a search path in which the programs of this folder come first.
+fn path_with(folder: &Path) -> Result<String> {
+    Ok(format!("{}:{}", folder.display(), env::var("PATH")?))
 }
 
 /// Runs a command to its end, and returns its output.
