@@ -24,6 +24,7 @@ mod prefix;
 mod process;
 mod redact;
 mod report;
+pub mod text;
 mod validate;
 pub mod values;
 

@@ -11,7 +11,7 @@
 //! whole.
 
 use std::{
-    fmt, fs, io,
+    fmt, io,
     net::{Ipv4Addr, SocketAddr},
     num::{NonZero, NonZeroU16},
     path::{Path, PathBuf},
@@ -322,14 +322,14 @@ pub struct Auth {
 }
 
 impl Auth {
-    /// Returns the password from either setting. A line break at the end of the file is not part of it, since editors
-    /// add one.
+    /// Returns the password from either setting. A byte order mark and a line break at the end of the file are not
+    /// part of it, since editors add them.
     ///
     /// # Errors
     /// Those of reading the file, and [`io::ErrorKind::InvalidData`] if it is empty.
     pub fn password(&self) -> io::Result<Option<Secret>> {
         let Some(file) = &self.requirepass_file else { return Ok(self.requirepass.clone()) };
-        let text = fs::read_to_string(file)?;
+        let text = crate::text::read_to_string(file)?;
         match text.trim_end_matches(['\r', '\n']) {
             "" => Err(io::Error::new(io::ErrorKind::InvalidData, "the password file is empty")),
             password => Ok(Some(Secret::new(password))),
@@ -680,13 +680,17 @@ mod tests {
     }
 
     #[test]
-    fn password_file_may_end_with_a_line_break() {
+    fn password_file_may_have_a_byte_order_mark_and_a_line_break() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("pass");
         fs::write(&file, "hunter2\n").unwrap();
         let auth = Auth { requirepass_file: Some(file.clone()), ..Auth::default() };
         assert_eq!(auth.password().unwrap().unwrap().expose(), "hunter2");
-        fs::write(&file, "\n").unwrap();
-        assert!(auth.password().is_err());
+        fs::write(&file, "\u{feff}hunter2\r\n").unwrap();
+        assert_eq!(auth.password().unwrap().unwrap().expose(), "hunter2");
+        for unusable in [&b"\n"[..], "\u{feff}".as_bytes(), b"\xff\xfeh\0"] {
+            fs::write(&file, unusable).unwrap();
+            assert!(auth.password().is_err(), "{unusable:?}");
+        }
     }
 }

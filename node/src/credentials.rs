@@ -3,7 +3,7 @@
 use std::{fs, path::Path, sync::Arc};
 
 use anyhow::Context as _;
-use config::{NodeConfig, TlsFiles};
+use config::{NodeConfig, TlsFiles, text};
 use geo_link::{
     TlsError, TlsMaterial,
     tls::{self, Credentials, Part},
@@ -84,7 +84,7 @@ fn named(files: TlsFiles<'_>, error: TlsError) -> anyhow::Error {
 }
 
 fn read(files: TlsFiles<'_>) -> anyhow::Result<TlsMaterial> {
-    let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+    let read = |path: &Path| text::read(path).with_context(|| format!("cannot read {}", path.display()));
     let ca = files.ca.context("no file with the authorities of the other side's certificate is configured")?;
     Ok(TlsMaterial { cert_pem: read(files.cert)?, key_pem: read(files.key)?, ca_pem: read(ca)? })
 }

@@ -67,7 +67,8 @@ impl Authority {
     /// # Errors
     /// If a file cannot be read or has the wrong content.
     pub fn open(name: &str, file: &Path, key_file: &Path) -> anyhow::Result<Self> {
-        let read = |file: &Path| fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
+        let read =
+            |file: &Path| config::text::read_to_string(file).with_context(|| format!("cannot read {}", file.display()));
         let (certificate, key) = (read(file)?, read(key_file)?);
         let key = KeyPair::from_pem(&key).with_context(|| format!("{} holds no private key", key_file.display()))?;
         Ok(Self { issuer: Issuer::new(params_of(name)?, key), certificate })

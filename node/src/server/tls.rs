@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use config::TlsFiles;
+use config::{TlsFiles, text};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     pki_types::{
@@ -138,7 +138,11 @@ pub fn connector(ca: &Path, own: Option<(&Path, &Path)>) -> Result<TlsConnector,
 /// Reads a certificate chain and its key.
 fn identity(cert: &Path, key: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
     let file = |error| TlsError::File { path: key.to_owned(), error };
-    Ok((certificates(cert)?, PrivateKeyDer::from_pem_file(key).map_err(file)?))
+    Ok((certificates(cert)?, PrivateKeyDer::from_pem_slice(&read(key)?).map_err(file)?))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+    text::read(path).map_err(|error| TlsError::File { path: path.to_owned(), error: pem::Error::Io(error) })
 }
 
 fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
@@ -149,6 +153,6 @@ fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let failed = |error| TlsError::File { path: path.to_owned(), error };
-    let all: Vec<_> = CertificateDer::pem_file_iter(path).map_err(failed)?.collect::<Result<_, _>>().map_err(failed)?;
+    let all: Vec<_> = CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<_, _>>().map_err(failed)?;
     if all.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(all) }
 }
