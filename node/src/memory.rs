@@ -15,12 +15,15 @@
 //! - It makes the allocator return freed memory (`give_back`).
 
 use std::{
-    sync::{Once, atomic::Ordering::Relaxed},
+    sync::{
+        LazyLock, Once,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
 use clock::Time;
-use config::{Allowance, Memory, NodeConfig};
+use config::{Allowance, Memory};
 use node_core::{keyspace::Keyspace, limits::MOVED_PER_HOLD, store::Stripe};
 
 use crate::{
@@ -32,6 +35,13 @@ use crate::{
 /// The memory of an empty process: program, runtimes, tables of 16,384 slots and stacks, with some room for variation.
 /// The configuration reference states it.
 const PROCESS_BYTES: usize = 64 * 1024 * 1024;
+
+/// The least [`room`] in which `maxmemory` may be a percentage. Policy: it is refused with [`NO_ROOM`].
+const SHARE_ROOM_MIN: usize = 16 * 1024 * 1024;
+
+const NO_ROOM: &str = "a percentage needs a container of at least 82MiB, since the process itself may take 64MiB";
+const NO_CAPACITY: &str =
+    "a percentage needs /proc/meminfo or the limit of a container, and neither can be read: set a size instead";
 
 /// Entries begin to give way when this much of that room is left, because other memory use grows faster than memory can
 /// be returned.
@@ -74,6 +84,9 @@ const CLIENT_BUFFERS_MIN: usize = 16 * 1024 * 1024;
 
 /// How long housekeeping works on the heap without a rest.
 const WORK_MAX: Duration = Duration::from_micros(250);
+
+/// The resident set of the process when it had started: program, runtimes and empty tables.
+static START_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// Divides work on the heap into short pieces.
 struct Rests {
@@ -170,17 +183,55 @@ impl MemoryLimiter {
 }
 
 /// Sets up the memory of the process. Call it before the store is built and threads start, since each of them would
-/// take huge pages.
-pub fn prepare(config: &NodeConfig) {
+/// take huge pages. Returns the [`limit`].
+///
+/// # Errors
+/// As [`limit`].
+pub fn prepare(config: &Memory) -> anyhow::Result<usize> {
     allocator::configure();
-    if container::memory_limit(config.memory.maxmemory) != 0 {
+    let maxmemory = config.maxmemory;
+    let limit = limit(maxmemory).map_err(|why| anyhow::anyhow!("memory.maxmemory is {maxmemory}, but {why}"))?;
+    if limit != 0 {
         use_small_pages();
     }
+    if let Some(fitting_bytes) = container::capacity_bytes().map(room).filter(|room| limit > *room) {
+        tracing::warn!(%maxmemory, fitting_bytes, "maxmemory does not fit into the container or machine");
+    }
+    Ok(limit)
+}
+
+/// Notes that the process has started. What it holds now does not count as fragmentation.
+pub fn note_start() {
+    START_BYTES.store(process::resident_bytes() as usize, Relaxed);
+}
+
+/// Returns the bytes that a value of `maxmemory` stands for; 0 is no limit. A percentage is a share of the
+/// [capacity](container::capacity_bytes), but no more than lets the whole process fit into it.
+///
+/// # Errors
+/// The reason why a percentage cannot be used: the capacity is unknown or too small.
+pub fn limit(maxmemory: Allowance) -> Result<usize, &'static str> {
+    match maxmemory {
+        Allowance::Bytes(size) => Ok(size.as_usize()),
+        Allowance::Percent(0) => Ok(0),
+        Allowance::Percent(percent) => share(percent, container::capacity_bytes().ok_or(NO_CAPACITY)?),
+    }
+}
+
+fn share(percent: u8, capacity: usize) -> Result<usize, &'static str> {
+    let room = room(capacity);
+    if room < SHARE_ROOM_MIN { Err(NO_ROOM) } else { Ok(room.min(capacity / 100 * usize::from(percent))) }
+}
+
+/// Returns the greatest limit under which the resident set stays within `capacity`.
+const fn room(capacity: usize) -> usize {
+    capacity.saturating_sub(PROCESS_BYTES) / 11 * 10
 }
 
 /// Returns the length of the log: as configured, but the default is shortened for a small limit.
 pub fn log_records(config: &Memory) -> u64 {
-    let limit = container::memory_limit(config.maxmemory);
+    // A process whose limit is refused does not start.
+    let limit = limit(config.maxmemory).unwrap_or_default();
     if limit == 0 || config.log_records != Memory::default().log_records {
         return config.log_records;
     }
@@ -265,15 +316,16 @@ fn entries_max(limit: usize, resident: usize, buffers: usize) -> usize {
 
 /// Returns the limit for the buffers of all clients together, in bytes.
 fn client_buffers_max(allowance: Allowance, limit: usize) -> usize {
+    // Read once, since housekeeping asks in every round.
+    static CAPACITY: LazyLock<Option<usize>> = LazyLock::new(container::capacity_bytes);
     let percent = match allowance {
         Allowance::Percent(0) => return usize::MAX,
         Allowance::Bytes(size) if size.as_u64() == 0 => return usize::MAX,
         Allowance::Bytes(size) => return size.as_usize(),
         Allowance::Percent(percent) => usize::from(percent),
     };
-    let whole = if limit == 0 { process::machine_bytes() as usize } else { limit };
-    // Without a known memory size of the machine, there is no limit.
-    if whole == 0 { usize::MAX } else { (whole / 100 * percent).max(CLIENT_BUFFERS_MIN) }
+    let whole = if limit == 0 { *CAPACITY } else { Some(limit) };
+    whole.map_or(usize::MAX, |whole| (whole / 100 * percent).max(CLIENT_BUFFERS_MIN))
 }
 
 /// The use of memory, in bytes.
@@ -301,6 +353,12 @@ impl Usage {
         self.entries + self.overhead()
     }
 
+    /// Returns by which factor, and by how many bytes, a resident set exceeds this use and the empty process together.
+    pub(crate) fn fragmentation(&self, resident: usize) -> (f64, usize) {
+        let needed = self.total() + START_BYTES.load(Relaxed);
+        (resident as f64 / needed.max(1) as f64, resident.saturating_sub(needed))
+    }
+
     /// Returns the highest memory use so far, including this one.
     pub(crate) fn peak(&self, server: &Server) -> usize {
         let total = self.total();
@@ -314,7 +372,8 @@ mod tests {
     use proptest::prelude::{prop_assert, proptest};
 
     use super::{
-        CLIENT_BUFFERS_MIN, MemoryLimiter, PROCESS_BYTES, YIELD_MARGIN, client_buffers_max, entries_max, log_records,
+        CLIENT_BUFFERS_MIN, MemoryLimiter, NO_ROOM, PROCESS_BYTES, YIELD_MARGIN, client_buffers_max, entries_max,
+        log_records, share,
     };
 
     const MIB: usize = 1024 * 1024;
@@ -336,6 +395,15 @@ mod tests {
         let lengths = [0, 1, 80, 512, 9_000].map(|mib| log_records(&with(mib)));
         assert_eq!(lengths, [1 << 20, 1 << 16, 1 << 17, 1 << 20, 1 << 20]);
         assert_eq!(log_records(&Memory { log_records: 500_000, ..with(1) }), 500_000);
+    }
+
+    #[test]
+    fn percentage_is_lowered_only_where_the_process_would_not_fit() {
+        assert_eq!(share(75, 4_000 * MIB), Ok(3_000 * MIB));
+        assert_eq!(share(75, 130 * MIB), Ok(60 * MIB));
+        assert_eq!(share(100, 1_164 * MIB), Ok(1_000 * MIB));
+        assert!(share(75, 82 * MIB).is_ok() && NO_ROOM.contains("82MiB"));
+        assert_eq!(share(75, 81 * MIB), Err(NO_ROOM));
     }
 
     proptest! {

@@ -242,7 +242,7 @@ impl Node {
     /// # Errors
     /// Any error that prevents the start: the state directory, an address in use, certificates, threads.
     pub fn start(config: NodeConfig, config_file: Option<String>) -> anyhow::Result<Self> {
-        memory::prepare(&config);
+        let max_memory = memory::prepare(&config.memory)?;
         let clock = Arc::new(OsClock::with_offset(Offset::from_nanos(config.clock.offset.as_nanos())));
         let dir = config.node.dir.as_deref().map(|dir| StateDir::open(dir, config.node.disk_delay)).transpose()?;
         // In a cluster, the cluster map has the changes that operators made to the other regions.
@@ -251,7 +251,7 @@ impl Node {
             _ => Regions::new(),
         };
         let regions = OtherRegions::new(links::peers(&config.peers), &said);
-        let store = Arc::new(build_store(&config, &regions, dir.as_ref(), clock.now().wall));
+        let store = Arc::new(build_store(&config, max_memory, &regions, dir.as_ref(), clock.now().wall));
         let membership = Membership::of(&config, dir.as_ref())?;
         let recorder = admin::install_recorder()?;
         let (listening, mut addresses) = bind_client_sockets(&config)?;
@@ -291,6 +291,7 @@ impl Node {
                  protected_mode in [auth]"
             );
         }
+        memory::note_start();
         server.ready.store(true, Relaxed);
         let region = &server.config.region;
         tracing::info!(
@@ -408,7 +409,13 @@ fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluste
 }
 
 /// Creates the store of a new life.
-fn build_store(config: &NodeConfig, regions: &OtherRegions, dir: Option<&StateDir>, now: Time) -> Store {
+fn build_store(
+    config: &NodeConfig,
+    max_memory: usize,
+    regions: &OtherRegions,
+    dir: Option<&StateDir>,
+    now: Time,
+) -> Store {
     let life = Life::of_lone_node(config.region.id, dir.map_or(State::FIRST, StateDir::state), now);
     // With a Raft group, the map decides which nodes stamp writes, and under which incarnation.
     let unborn = Origin::new(config.region.id, Incarnation::UNBORN);
@@ -421,7 +428,7 @@ fn build_store(config: &NodeConfig, regions: &OtherRegions, dir: Option<&StateDi
         hash_seed: rand::random(),
     });
     let (settings, memory) = (store.settings(), &config.memory);
-    settings.set_max_memory(meridian_node::container::memory_limit(memory.maxmemory));
+    settings.set_max_memory(max_memory);
     settings.set_compress_from(memory.compress_from.as_usize());
     settings.set_policy(policy(memory.maxmemory_policy));
     settings.set_samples(memory.maxmemory_samples as usize);

@@ -21,7 +21,7 @@ use super::{
     Context, Done, Failure,
     words::{is_yes, utf8},
 };
-use crate::server::Server;
+use crate::{memory, server::Server};
 
 /// One parameter.
 struct Parameter {
@@ -53,10 +53,10 @@ const PARAMETERS: &[Parameter] = &[
         name: "maxmemory",
         read: |server| server.store.settings().max_memory().to_string(),
         change: Text(
-            |text| text.parse::<Allowance>().map(drop).map_err(|_| "argument must be a memory value"),
+            |text| text.parse().map_or(Err("argument must be a memory value"), memory::limit).map(drop),
             |server, text| {
-                if let Ok(allowance) = text.parse() {
-                    server.store.settings().set_max_memory(crate::container::memory_limit(allowance));
+                if let Ok(Ok(limit)) = text.parse().map(memory::limit) {
+                    server.store.settings().set_max_memory(limit);
                 }
             },
         ),

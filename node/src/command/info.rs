@@ -192,7 +192,7 @@ fn memory(text: &mut Text<'_>) {
     let (used, limit, machine) = (usage.total() as u64, settings.max_memory() as u64, process::machine_bytes());
     let peak = usage.peak(server) as u64;
     let policy = settings.policy().name();
-    let ratio = |bytes: u64| bytes as f64 / used.max(1) as f64;
+    let (ratio, fragmented) = usage.fragmentation(resident as usize);
     text.lines(&[
         ("used_memory", &used),
         ("used_memory_human", &human(used)),
@@ -215,8 +215,8 @@ fn memory(text: &mut Text<'_>) {
         ("maxmemory", &limit),
         ("maxmemory_human", &human(limit)),
         ("maxmemory_policy", &policy),
-        ("mem_fragmentation_ratio", &format_args!("{:.2}", ratio(resident))),
-        ("mem_fragmentation_bytes", &resident.saturating_sub(used)),
+        ("mem_fragmentation_ratio", &format_args!("{ratio:.2}")),
+        ("mem_fragmentation_bytes", &fragmented),
         ("mem_not_counted_for_evict", &0),
         ("mem_clients_normal", &usage.clients),
         ("mem_clients_slaves", &0),

@@ -60,7 +60,7 @@ pub(super) fn stats(call: Context<'_, '_, '_>) -> Done {
         reply.integer(value as i64);
     }
     reply.text("fragmentation");
-    reply.double(resident as f64 / total.max(1) as f64);
+    reply.double(usage.fragmentation(resident).0);
     Ok(())
 }
 

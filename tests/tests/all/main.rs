@@ -6,6 +6,7 @@ mod around_a_cut;
 mod capacity;
 mod certificates;
 mod clock_drift;
+mod container;
 mod convergence;
 mod cut;
 mod decoders;
