@@ -213,7 +213,7 @@ impl<C> Source for Link<'_, C> {
         let relayed = feed.relayed().clone();
         fill(feed, sender, &self.region.store, now);
         if *feed.relayed() != relayed {
-            let regions = feed.relayed();
+            let regions: Vec<_> = feed.relayed().iter().map(|region| region.number()).collect();
             tracing::info!(parent: &self.span, ?regions, "relaying the writes of regions that do not reach the peer");
         }
     }

@@ -170,7 +170,9 @@ impl Lab {
         let run = if node.restarted.is_some() { ".restarted" } else { "" };
         let log = self.dir.path().join(format!("{}{run}.log", node.name));
         let log = fs::read_to_string(&log).with_context(|| format!("cannot read {}", log.display()))?;
-        let port = log.split_once("proxy: Some(").and_then(|(_, rest)| rest.split_once(')'));
+        // The second form is that of versions before 0.3.0.
+        let field = log.split_once(" proxy=").or_else(|| log.split_once("proxy: Some("));
+        let port = field.and_then(|(_, rest)| rest.split_once([' ', '\n', ')']));
         Ok(port.context("the node's log names no proxy port")?.0.to_owned())
     }
 

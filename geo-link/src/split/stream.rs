@@ -272,16 +272,16 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
                 }
             }
             Err(error) => {
-                let address = self.split.branch(branch).map(|branch| &branch.owner().address);
-                tracing::debug!(parent: &self.span, ?address, error, "a slot owner cannot be reached");
+                let address = self.split.branch(branch).map(|branch| &*branch.owner().address);
+                tracing::debug!(parent: &self.span, address, error, "a slot owner cannot be reached");
                 self.split.handle_branch_lost(now, branch, entropy());
             }
         }
     }
 
     fn lose_branch(&mut self, now: Now, branch: BranchId, error: &dyn std::fmt::Display) {
-        let address = self.split.branch(branch).map(|branch| &branch.owner().address);
-        tracing::info!(parent: &self.span, ?address, %error, "lost the connection to a slot owner");
+        let address = self.split.branch(branch).map(|branch| &*branch.owner().address);
+        tracing::info!(parent: &self.span, address, %error, "lost the connection to a slot owner");
         self.pipes.0.remove(&branch);
         self.split.handle_branch_lost(now, branch, entropy());
         self.show();

@@ -107,7 +107,7 @@ enum Refused {
     Region(Vec<String>),
     #[error("it does not speak the protocol of nodes")]
     Garbage,
-    #[error("{0:?}")]
+    #[error("{0}")]
     GreetingReply(GreetingReply),
     #[error("it sent unreadable data: {0}")]
     Malformed(#[from] io::Error),

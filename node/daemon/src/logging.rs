@@ -6,6 +6,10 @@
 //! openraft is silent unless `RUST_LOG` enables it, because it logs an error for each attempt to reach an absent
 //! member, many times a second. This crate itself logs what operators need to know about the control plane: the leader,
 //! unreachable members, and a failed disk.
+//!
+//! A field shows a value and no types: an absent one is left out, and `words` describes those of the cluster.
+
+pub(crate) mod words;
 
 use std::{
     io::{self, IsTerminal},

@@ -118,7 +118,7 @@ pub fn run(
         tracing::warn!(
             maxclients,
             wanted,
-            ?files,
+            files,
             "maxclients is lowered to fit the number of files that this process may open"
         );
     }
@@ -297,8 +297,12 @@ impl Node {
         tracing::info!(
             region = %region.name,
             id = %region.id,
-            origin = ?server.store.origin(),
-            ?addresses,
+            origin = %server.store.origin(),
+            redis = addresses.redis.map(tracing::field::display),
+            tls = addresses.tls.map(tracing::field::display),
+            proxy = addresses.proxy.map(tracing::field::display),
+            admin = addresses.admin.map(tracing::field::display),
+            gateway = addresses.gateway.map(tracing::field::display),
             "node is up"
         );
         Ok(Self { server, addresses, acceptor, workers, housekeeping, sweeper, cluster, admin })

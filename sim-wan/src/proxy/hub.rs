@@ -140,7 +140,20 @@ impl Hub {
     /// Changes the network at once.
     pub(crate) fn change(&self, change: &Change) -> Result<(), InvalidChange> {
         self.lock().network.change(change)?;
-        tracing::info!(?change, "network changed");
+        match change {
+            Change::Line { from, to, change } => tracing::info!(
+                from,
+                to,
+                delay_ms = change.delay.map(f64::from),
+                jitter_ms = change.jitter.map(f64::from),
+                rate_mbit = change.rate.map(|rate| rate.map_or(f64::INFINITY, f64::from)),
+                loss = change.loss.map(f64::from),
+                state = change.state.map(tracing::field::debug),
+                "network changed"
+            ),
+            Change::Partition(regions) => tracing::info!(?regions, "network partitioned"),
+            Change::Heal => tracing::info!("network healed"),
+        }
         // The change may have closed connections, and the pacer reports that to their ends.
         self.alarm.wake_at(Duration::ZERO);
         Ok(())

@@ -199,7 +199,9 @@ async fn serve(hub: Arc<Hub>, control: TcpListener, routes: Vec<Route>, stop: Ca
     }
     tokio::select! {
         () = stop.cancelled() => {}
-        ended = axum::serve(control, control::router(hub)) => tracing::error!(?ended, "control api ended"),
+        ended = axum::serve(control, control::router(hub)) => {
+            tracing::error!(error = ended.err().map(tracing::field::display), "control api ended");
+        }
     }
     while tasks.join_next().await.is_some() {}
 }

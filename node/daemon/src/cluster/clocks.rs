@@ -118,7 +118,7 @@ impl NodeAgent {
         match (cluster.is_outvoted(), is_outvoted) {
             (false, true) => tracing::warn!(
                 ?max_drift,
-                offsets = ?offsets,
+                offsets = ?offsets.iter().map(|(node, seconds)| format!("{node}: {seconds:.3}s")).collect::<Vec<_>>(),
                 "this clock disagrees with most of the region: this node takes no writes"
             ),
             (true, false) => tracing::info!("this clock agrees with the region again: this node takes writes"),

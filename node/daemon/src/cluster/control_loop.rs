@@ -138,7 +138,9 @@ impl ControlLoop {
 
     fn proposed(&mut self, term: Term, outcome: Proposed) {
         match outcome {
-            Proposed::Applied(event) => tracing::info!(?event, "the cluster map has changed"),
+            Proposed::Applied(event) => {
+                tracing::info!(event = crate::logging::words::event(&event), "the cluster map has changed")
+            }
             Proposed::Refused(refused) => tracing::info!(%refused, "a change to the cluster map was refused"),
             Proposed::Never => {}
             // The command may still be applied, so it stays pending until the term is over.

@@ -32,7 +32,9 @@ impl NodeAgent {
             }
             match self.fail_over(self.me()).await {
                 Response::Done => tracing::info!("the primary has handed over"),
-                other => tracing::warn!(answer = ?other, "the primary does not hand over"),
+                other => {
+                    tracing::warn!(answer = crate::logging::words::refusal(&other), "the primary does not hand over")
+                }
             }
         }
     }

@@ -35,8 +35,10 @@ impl NodeAgent {
 
     async fn change_region(&self, change: RegionChange) {
         match self.propose_change(&MapCommand::SetRegion(change.clone()), CHANGE_MAX).await {
-            Ok(()) => tracing::info!(?change, "the other regions were changed"),
-            Err(error) => tracing::warn!(%error, ?change, "cannot change the other regions"),
+            Ok(()) => tracing::info!(change = crate::logging::words::change(&change), "the other regions were changed"),
+            Err(error) => {
+                tracing::warn!(%error, change = crate::logging::words::change(&change), "cannot change the other regions")
+            }
         }
     }
 

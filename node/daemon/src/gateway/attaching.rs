@@ -169,7 +169,9 @@ impl Attaching {
         let outcome = match outcome {
             Ok(Response::Attached(map)) => Ok(map.is_none_or(|map| self.follow(*map))),
             Ok(Response::Failed(reason)) => Err((true, reason)),
-            Ok(other) => Err((true, format!("it does not support gateways: {other:?}"))),
+            Ok(other) => {
+                Err((true, format!("it does not support gateways: {}", crate::logging::words::refusal(&other))))
+            }
             Err(error) => Err((false, error.to_string())),
         };
         let mut nodes = lock(&self.nodes);
@@ -200,7 +202,10 @@ impl Attaching {
     /// gateway has that map afterwards.
     fn follow(&self, map: ClusterMap) -> bool {
         if map.region() != Some(self.attachment.region) {
-            tracing::warn!(region = ?map.region(), "a node has the cluster map of another region");
+            tracing::warn!(
+                region = map.region().map(tracing::field::display),
+                "a node has the cluster map of another region"
+            );
             return false;
         }
         let agrees = |called: &Called| called.agreed.is_some_and(|at| at.elapsed() < OLDER_MAP_AFTER);

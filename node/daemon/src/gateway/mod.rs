@@ -130,7 +130,9 @@ pub fn run(config: &GatewayConfig, load: &dyn Fn() -> Result<GatewayConfig, Repo
         let (mut signals, mut reloads) = (StopSignals::install()?, signal(SignalKind::hangup())?);
         let gateway = Gateway::start(config).await?;
         let (region, name) = (&config.region.name, &config.gateway.name);
-        tracing::info!(%region, %name, addresses = ?gateway.addresses(), "gateway is up");
+        let Addresses { bus, links, admin } = gateway.addresses();
+        let [links, admin] = [links, admin].map(|address| address.map(tracing::field::display));
+        tracing::info!(%region, %name, %bus, links, admin, "gateway is up");
         let (mut service, mut looks) = (Service::default(), interval(SERVICE_CHECK_INTERVAL));
         loop {
             tokio::select! {

@@ -25,7 +25,7 @@ use bus::{Arrival, Bus, BusStream};
 use clock::{Now, OsClock, Time};
 use node_core::{
     cluster::{
-        Assignment, Held, InboundStream, Member, NodeId, Opening, Transfers,
+        Assignment, Held, InboundStream, Member, NodeId, Opening, Purpose, Transfers,
         feeds::{Change, FeedHost, Inflow, Target},
     },
     store::{Ahead, Store},
@@ -304,7 +304,7 @@ impl Replication {
             }
         };
         let Some(expected) = Inflow::accept(&self.current, dialled_by, purpose.clone()) else {
-            tracing::debug!(from = %dialled_by, ?purpose, "this node does not expect this feed now");
+            tracing::debug!(from = %dialled_by, purpose = purpose_name(&purpose), "this node does not expect this feed now");
             return;
         };
         let (shared, ending) = (self.shared.clone(), self.ending.clone());
@@ -337,5 +337,14 @@ impl Replication {
 fn note_end(ended: Result<(Id, ()), tokio::task::JoinError>) {
     if let Err(error) = ended {
         tracing::error!(%error, "a connection between nodes panicked");
+    }
+}
+
+/// Returns the purpose of a feed, for the log.
+const fn purpose_name(purpose: &Purpose) -> &'static str {
+    match purpose {
+        Purpose::Follow => "follow",
+        Purpose::Return => "return",
+        Purpose::Move(_) => "move",
     }
 }

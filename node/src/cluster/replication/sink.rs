@@ -64,11 +64,11 @@ impl Listener for Feeding<'_> {
     }
 
     fn lost(&mut self, lost: &Disconnect) {
-        let purpose = &self.inflow.purpose;
+        let purpose = super::purpose_name(&self.inflow.purpose);
         if lost.is_in_order() || matches!(lost, Disconnect::End(StreamEnd::Bye)) {
-            tracing::debug!(?purpose, "feed has ended");
+            tracing::debug!(purpose, "feed has ended");
         } else {
-            tracing::info!(error = %lost, ?purpose, "feed has ended");
+            tracing::info!(error = %lost, purpose, "feed has ended");
         }
     }
 }

@@ -143,7 +143,7 @@ impl Dialler for Feeding<'_> {
             }
             // A node that restarts is away for a moment, so only the first failure is logged as information.
             lost if self.is_repeated => tracing::debug!(error = %lost, %address, "still not connected"),
-            lost => tracing::info!(error = %lost, %address, ?purpose, "not connected"),
+            lost => tracing::info!(error = %lost, %address, purpose = super::purpose_name(purpose), "not connected"),
         }
         self.is_repeated = true;
     }
@@ -160,7 +160,7 @@ impl Source for Feeding<'_> {
         let feed = self.outflow.begin_feed(store, consumer, is_clone, seen);
         let Target { address, purpose, .. } = &self.outflow.target;
         let (slots, records) = (feed.slots_waiting(), feed.backlog(store));
-        tracing::info!(%address, ?purpose, slots, records, "sending missing records");
+        tracing::info!(%address, purpose = super::purpose_name(purpose), slots, records, "sending missing records");
         Some(feed)
     }
 

@@ -118,8 +118,9 @@ impl Newcomer {
     }
 
     async fn rejoin(&self) {
+        let former: Vec<_> = self.former.iter().map(NodeId::to_string).collect();
         tracing::warn!(
-            node = %self.founder.id, former = ?self.former, file = %self.dir.join(raft::FILE).display(),
+            node = %self.founder.id, former = former.join(","), file = %self.dir.join(raft::FILE).display(),
             "this node has lost its votes: it will join its cluster as a new node"
         );
         let mut told = String::new();
