@@ -34,11 +34,10 @@ impl NodeAgent {
     }
 
     async fn change_region(&self, change: RegionChange) {
-        match self.propose_change(&MapCommand::SetRegion(change.clone()), CHANGE_MAX).await {
-            Ok(()) => tracing::info!(change = crate::logging::words::change(&change), "the other regions were changed"),
-            Err(error) => {
-                tracing::warn!(%error, change = crate::logging::words::change(&change), "cannot change the other regions")
-            }
+        let (change, command) = (crate::logging::words::change(&change), MapCommand::SetRegion(change));
+        match self.propose_change(&command, CHANGE_MAX).await {
+            Ok(()) => tracing::info!(change, "the other regions were changed"),
+            Err(error) => tracing::warn!(%error, change, "cannot change the other regions"),
         }
     }
 

@@ -44,7 +44,8 @@ impl Lone {
         let Some(disk) = &self.disk else { return };
         let mut next = self.server.regions.changes();
         if let Err(refused) = next.apply(self.server.config.region.id, change) {
-            tracing::warn!(%refused, change = crate::logging::words::change(change), "the other regions stay as they are");
+            let change = crate::logging::words::change(change);
+            tracing::warn!(%refused, change, "the other regions stay as they are");
             return;
         }
         if let Err(error) = disk.lock().dir.write_regions(&next) {

@@ -304,7 +304,8 @@ impl Replication {
             }
         };
         let Some(expected) = Inflow::accept(&self.current, dialled_by, purpose.clone()) else {
-            tracing::debug!(from = %dialled_by, purpose = purpose_name(&purpose), "this node does not expect this feed now");
+            let purpose = purpose_name(&purpose);
+            tracing::debug!(from = %dialled_by, purpose, "this node does not expect this feed now");
             return;
         };
         let (shared, ending) = (self.shared.clone(), self.ending.clone());
