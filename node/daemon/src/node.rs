@@ -281,6 +281,7 @@ impl Node {
         addresses.gateway = Links::start(&server)?;
         let cluster =
             membership.zip(path).map(|(own, path)| own.start(&server, &path, credentials, &addresses)).transpose()?;
+        memory::note_start();
         let acceptor = start_acceptor(&server, listening, queues)?;
 
         if let Some((key, address)) = server.config.open_to_all() {
@@ -291,7 +292,6 @@ impl Node {
                  protected_mode in [auth]"
             );
         }
-        memory::note_start();
         server.ready.store(true, Relaxed);
         let region = &server.config.region;
         tracing::info!(
