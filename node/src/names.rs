@@ -8,6 +8,8 @@ pub const BUILD_INFO: &str = "meridian_build_info";
 pub const CERTIFICATE_END_TIMESTAMP_SECONDS: &str = "meridian_certificate_end_timestamp_seconds";
 /// By `purpose`.
 pub const CERTIFICATE_REFUSALS_TOTAL: &str = "meridian_certificate_refusals_total";
+/// By `purpose`.
+pub const CERTIFICATE_REFUSED: &str = "meridian_certificate_refused";
 pub const CLIENTS: &str = "meridian_clients";
 /// By `direction`: `in` from clients, `out` to them.
 pub const CLIENT_BYTES_TOTAL: &str = "meridian_client_bytes_total";
@@ -22,9 +24,12 @@ pub const CLUSTER_GATEWAYS_LOST: &str = "meridian_cluster_gateways_lost";
 pub const CLUSTER_LEASE_SECONDS: &str = "meridian_cluster_lease_seconds";
 pub const CLUSTER_PRIMARY: &str = "meridian_cluster_primary";
 pub const CLUSTER_SLOTS: &str = "meridian_cluster_slots";
+pub const CLUSTER_SLOTS_WITHOUT_PRIMARY: &str = "meridian_cluster_slots_without_primary";
 pub const CLUSTER_SUSPECTED: &str = "meridian_cluster_suspected";
 pub const CLUSTER_SYNCED: &str = "meridian_cluster_synced";
 pub const COMMANDS_TOTAL: &str = "meridian_commands_total";
+/// By `command`.
+pub const COMMAND_DURATION_SECONDS: &str = "meridian_command_duration_seconds";
 pub const COMPLETE: &str = "meridian_complete";
 pub const CONFLICTS_TOTAL: &str = "meridian_conflicts_total";
 pub const CONNECTIONS_REFUSED_TOTAL: &str = "meridian_connections_refused_total";
@@ -45,7 +50,10 @@ pub const HITS_TOTAL: &str = "meridian_hits_total";
 pub const HOT_KEYS: &str = "meridian_hot_keys";
 pub const HOTTEST_KEY_REQUESTS_PER_SECOND: &str = "meridian_hottest_key_requests_per_second";
 pub const KEYS: &str = "meridian_keys";
+pub const MEMORY_CAPACITY_BYTES: &str = "meridian_memory_capacity_bytes";
+pub const MEMORY_EVICTS: &str = "meridian_memory_evicts";
 pub const MEMORY_MAX_BYTES: &str = "meridian_memory_max_bytes";
+pub const MEMORY_REFUSALS_TOTAL: &str = "meridian_memory_refusals_total";
 pub const MEMORY_RESIDENT_BYTES: &str = "meridian_memory_resident_bytes";
 pub const MEMORY_USED_BYTES: &str = "meridian_memory_used_bytes";
 pub const MISSES_TOTAL: &str = "meridian_misses_total";

@@ -8,6 +8,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -245,6 +246,38 @@ impl Totals {
     pub fn calls(&self) -> u64 {
         self.commands.iter().map(|command| command.calls).sum()
     }
+
+    /// Returns the durations of each command that was called.
+    pub fn durations(&self) -> impl Iterator<Item = Durations> {
+        let called = TABLE.iter().map(|command| (command.name, &self.commands[command.id as usize]));
+        called.filter(|(_, totals)| totals.calls > 0).map(|(command, totals)| {
+            let within = |index: usize| totals.buckets[..=index].iter().sum();
+            let bound = |index: usize| Duration::from_nanos(SHORT_NANOS_MAX << index);
+            Durations {
+                command,
+                within: EXPORTED_BUCKETS.step_by(2).map(|index| (bound(index), within(index))).collect(),
+                // Not `calls`: a worker may have counted a call there and not yet in its bucket.
+                calls: within(BUCKETS - 1),
+                sum: Duration::from_nanos(totals.nanos),
+            }
+        })
+    }
+}
+
+/// The buckets of which every second one is exported: twelve series for a command, from a microsecond to 4.3 s.
+const EXPORTED_BUCKETS: Range<usize> = 0..23;
+
+/// How long the calls of one command took.
+#[derive(Debug)]
+pub struct Durations {
+    /// The name of the command.
+    pub command: &'static str,
+    /// Ascending bounds, each with the number of calls that took no longer.
+    pub within: Vec<(Duration, u64)>,
+    /// The number of all calls.
+    pub calls: u64,
+    /// The time of all calls together.
+    pub sum: Duration,
 }
 
 /// The numbers of all workers, and numbers that change too rarely to be kept per worker.
@@ -255,6 +288,8 @@ pub struct Stats {
     base: Mutex<(Totals, Counters)>,
     /// Error replies by their first word.
     errors: Mutex<BTreeMap<String, u64>>,
+    /// Replies `OOM`. Unlike `errors`, never reset.
+    memory_refusals: AtomicU64,
     panics: AtomicU64,
 }
 
@@ -264,6 +299,7 @@ impl Stats {
             workers: (0..workers).map(|_| Arc::new(WorkerStats::new())).collect(),
             base: Mutex::new((Totals::zero(), Counters::default())),
             errors: Mutex::default(),
+            memory_refusals: AtomicU64::new(0),
             panics: AtomicU64::new(0),
         }
     }
@@ -330,6 +366,9 @@ impl Stats {
         let line = reply.strip_prefix(b"-").unwrap_or(reply);
         let word = line.split(|byte| matches!(byte, b' ' | b'\r')).next().unwrap_or_default();
         let word = str::from_utf8(word).unwrap_or("ERR");
+        if word == "OOM" {
+            self.memory_refusals.fetch_add(1, Relaxed);
+        }
         let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count) = errors.get_mut(word) {
             *count += 1;
@@ -342,6 +381,11 @@ impl Stats {
     /// Returns the number of error replies by their first word.
     pub(crate) fn errors(&self) -> BTreeMap<String, u64> {
         self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns how many commands were refused for lack of memory since the start.
+    pub fn memory_refusals(&self) -> u64 {
+        self.memory_refusals.load(Relaxed)
     }
 
     /// Counts a command that panicked.
@@ -405,6 +449,21 @@ mod tests {
         assert_eq!(stats.totals().commands[set as usize].calls, 0);
         drop(run);
         assert_eq!(stats.totals().commands[set as usize].calls, 1);
+    }
+
+    #[test]
+    fn exported_durations_are_cumulative_and_add_up_all_workers() {
+        let stats = Stats::new(2);
+        stats.of_worker(0).note_short_calls(CommandId::Get, 3, 900);
+        for nanos in [1_025, 4_096, 4_097, 9_000_000_000] {
+            stats.of_worker(1).note_call(CommandId::Get, nanos, false);
+        }
+        let all: Vec<_> = stats.since_start().durations().collect();
+        let [get] = &all[..] else { panic!("{all:?}") };
+        assert_eq!((get.command, get.calls, get.sum.as_nanos()), ("get", 7, 9_000_010_118));
+        let within: Vec<_> = get.within.iter().map(|(bound, calls)| (bound.as_nanos(), *calls)).collect();
+        assert_eq!(within[..3], [(1_024, 3), (4_096, 5), (16_384, 6)]);
+        assert_eq!(within[11..], [(1 << 32, 6)]);
     }
 
     #[test]

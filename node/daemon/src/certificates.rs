@@ -2,21 +2,19 @@
 //!
 //! The files are read at intervals. If their contents have changed, future connections use them. Existing connections
 //! stay open, so a renewal causes no reconnects. An operator who replaces several files does so one after the other. If
-//! the files do not fit together, that is logged once, and they are tried again when they change again. Until then the
-//! previous certificates stay in use.
+//! the files cannot be read or do not fit together, that is logged once, and they are tried again when they change
+//! again. Until then the previous certificates stay in use, but the next start of the process would fail.
 //!
 //! The expiry of each certificate is a metric, since an expired certificate cuts a region off at its next reconnect.
-//! Another metric counts how often new files could not be used.
+//! Other metrics show whether the present files are unusable, and how often new ones were.
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
 
-use anyhow::Context as _;
-use config::TlsFiles;
+use config::{TlsFiles, text};
 use geo_link::tls;
 use meridian_node::names;
 use metrics::{counter, gauge};
@@ -24,14 +22,24 @@ use metrics::{counter, gauge};
 /// Applies renewed certificates. It reads the files itself; if they change in between, the next check notices that.
 type Take = Box<dyn Fn(TlsFiles<'_>) -> anyhow::Result<()> + Send>;
 
-/// When the certificates of this process expire, in seconds since 1970, by purpose. Global, like the recorder of the
-/// metrics.
-static ENDS: Mutex<BTreeMap<&'static str, u64>> = Mutex::new(BTreeMap::new());
+/// The state of this process's certificates, by purpose. Global, like the recorder of the metrics.
+static STATES: Mutex<BTreeMap<&'static str, State>> = Mutex::new(BTreeMap::new());
 
-/// Publishes when the certificates of this process expire.
-pub(crate) fn publish_ends() {
-    for (purpose, end) in &*ENDS.lock().unwrap_or_else(PoisonError::into_inner) {
-        gauge!(names::CERTIFICATE_END_TIMESTAMP_SECONDS, "purpose" => *purpose).set(*end as f64);
+#[derive(Default)]
+struct State {
+    /// When the certificate in use expires, in seconds since 1970.
+    end: Option<u64>,
+    /// Whether the present files were refused.
+    is_refused: bool,
+}
+
+/// Publishes the state of this process's certificates.
+pub(crate) fn publish() {
+    for (purpose, state) in &*STATES.lock().unwrap_or_else(PoisonError::into_inner) {
+        gauge!(names::CERTIFICATE_REFUSED, "purpose" => *purpose).set(u8::from(state.is_refused));
+        if let Some(end) = state.end {
+            gauge!(names::CERTIFICATE_END_TIMESTAMP_SECONDS, "purpose" => *purpose).set(end as f64);
+        }
     }
 }
 
@@ -45,8 +53,8 @@ struct Watched {
     cert: PathBuf,
     key: PathBuf,
     ca: Option<PathBuf>,
-    /// The contents that were read last; `None` if that failed.
-    read: Option<Contents>,
+    /// The contents that were read last, or why that failed.
+    read: Result<Contents, String>,
     take: Take,
 }
 
@@ -69,9 +77,8 @@ impl Certificates {
     ) {
         let [cert, key] = [files.cert, files.key].map(Path::to_owned);
         let ca = files.ca.map(Path::to_owned);
-        let mut watched = Watched { purpose, cert, key, ca, read: None, take: Box::new(take) };
-        watched.read = watched.contents();
-        watched.show_end();
+        let watched = Watched { purpose, cert, key, ca, read: Contents::of(files), take: Box::new(take) };
+        watched.show(watched.read.as_ref().ok());
         // The counter has to exist before its first increment, or Prometheus would miss that increment.
         counter!(names::CERTIFICATE_REFUSALS_TOTAL, "purpose" => purpose).absolute(0);
         self.0.push(watched);
@@ -85,53 +92,46 @@ impl Certificates {
 
 impl Watched {
     fn look(&mut self) {
-        let now = self.contents();
+        let now = Contents::of(self.files());
         if now == self.read {
             return;
         }
         self.read = now;
-        if self.read.is_none() {
-            return;
-        }
-        match (self.take)(self.files()) {
-            Ok(()) => {
-                tracing::info!(purpose = self.purpose, "certificates renewed");
-                self.show_end();
-            }
+        let taken = match &self.read {
+            Ok(contents) => (self.take)(self.files()).map(|()| contents).map_err(|error| format!("{error:#}")),
+            Err(error) => Err(error.clone()),
+        };
+        let purpose = self.purpose;
+        match &taken {
+            Ok(_) => tracing::info!(purpose, "certificates renewed"),
             Err(error) => {
-                let purpose = self.purpose;
-                counter!(names::CERTIFICATE_REFUSALS_TOTAL, "purpose" => purpose).increment(1);
                 tracing::error!(
                     purpose,
-                    error = format!("{error:#}"),
+                    error,
                     "the new certificate files cannot be used: the previous certificates stay in use"
                 );
+                counter!(names::CERTIFICATE_REFUSALS_TOTAL, "purpose" => purpose).increment(1);
             }
         }
+        self.show(taken.ok());
     }
 
     fn files(&self) -> TlsFiles<'_> {
         TlsFiles { cert: &self.cert, key: &self.key, ca: self.ca.as_deref() }
     }
 
-    fn contents(&self) -> Option<Contents> {
-        let purpose = self.purpose;
-        Contents::of(self.files())
-            .inspect_err(|error| tracing::debug!(purpose, error = format!("{error:#}"), "certificates cannot be read"))
-            .ok()
-    }
-
-    fn show_end(&self) {
-        let end = self.read.as_ref().and_then(|contents| tls::valid_until(&contents.cert).ok());
-        if let Some(end) = end {
-            ENDS.lock().unwrap_or_else(PoisonError::into_inner).insert(self.purpose, end);
-        }
+    /// Notes for the metrics that these contents are in use now, or with `None` that the files were refused.
+    fn show(&self, taken: Option<&Contents>) {
+        let mut states = STATES.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = states.entry(self.purpose).or_default();
+        state.is_refused = taken.is_none();
+        state.end = taken.and_then(|contents| tls::valid_until(&contents.cert).ok()).or(state.end);
     }
 }
 
 impl Contents {
-    fn of(files: TlsFiles<'_>) -> anyhow::Result<Self> {
-        let read = |path: &Path| fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+    fn of(files: TlsFiles<'_>) -> Result<Self, String> {
+        let read = |path: &Path| text::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
         Ok(Self { cert: read(files.cert)?, key: read(files.key)?, ca: files.ca.map(read).transpose()? })
     }
 }

@@ -6,7 +6,10 @@
 
 use clock::{Now, Time};
 use metrics::gauge;
-use node_core::cluster::Role;
+use node_core::{
+    cluster::{ClusterMap, Health, Role},
+    slot::Slot,
+};
 use serde::Serialize;
 
 use crate::{
@@ -29,6 +32,8 @@ pub struct ClusterStatus {
     shard: Option<u16>,
     /// The number of slots of the node's shard.
     slots: usize,
+    /// The slots of the region whose primary has failed or does not respond; `None` while the node is in no cluster.
+    slots_without_primary: Option<usize>,
     /// How long the node may still accept writes without contact to the leader; zero if it may not.
     lease_seconds: f64,
     /// For a replica, whether it has all data that its primary had when it began to follow; for a primary, whether it
@@ -83,6 +88,7 @@ impl ClusterStatus {
             },
             shard: shard.map(|shard| shard.0),
             slots: shard.map_or(0, |shard| map.slots(shard).len()),
+            slots_without_primary: map.node(cluster.me).map(|_| slots_without_primary(cluster, &map)),
             lease_seconds: cluster.lease_left(now.monotonic).as_secs_f64(),
             synced: cluster.replication().is_some_and(|shared| shared.progress.holds()),
             replicas: replicas(cluster, now),
@@ -101,6 +107,9 @@ impl ClusterStatus {
         gauge!(names::CLUSTER_PRIMARY).set(is(self.role == "primary"));
         gauge!(names::CLUSTER_SYNCED).set(is(self.synced));
         gauge!(names::CLUSTER_SLOTS).set(self.slots as f64);
+        if let Some(slots) = self.slots_without_primary {
+            gauge!(names::CLUSTER_SLOTS_WITHOUT_PRIMARY).set(slots as f64);
+        }
         gauge!(names::CLUSTER_LEASE_SECONDS).set(self.lease_seconds);
         gauge!(names::CLUSTER_SUSPECTED).set(self.suspected.len() as f64);
         gauge!(names::CLUSTER_GATEWAYS).set(self.gateways.len() as f64);
@@ -113,6 +122,12 @@ impl ClusterStatus {
             }
         }
     }
+}
+
+fn slots_without_primary(cluster: &Cluster, map: &ClusterMap) -> usize {
+    let responds = |id| map.node(id).is_some_and(|node| node.health == Health::Up) && !cluster.observed(id).suspected;
+    let served = map.shards().filter(|(_, shard)| responds(shard.primary)).map(|(id, _)| map.slots(id).len());
+    Slot::all().len() - served.sum::<usize>()
 }
 
 fn clock_offsets(cluster: &Cluster) -> Vec<ClockOffset> {

@@ -174,6 +174,24 @@ fn health_status_and_metrics_are_served() {
 }
 
 #[test]
+fn durations_of_commands_are_a_histogram_that_no_reset_lowers() {
+    let server = Server::start(options());
+    let mut client = server.connect();
+    (0..3).for_each(|_| client.ask("GET k", &[], b"$-1\r\n"));
+    client.ask("CONFIG RESETSTAT", &[], b"+OK\r\n");
+    let (_, metrics) = server.admin_get("/metrics");
+    for line in [
+        "# TYPE meridian_command_duration_seconds histogram",
+        "meridian_command_duration_seconds_bucket{command=\"get\",le=\"0.000001024\"} ",
+        "meridian_command_duration_seconds_bucket{command=\"get\",le=\"+Inf\"} 3\n",
+        "meridian_command_duration_seconds_count{command=\"get\"} 3\n",
+    ] {
+        assert!(metrics.contains(line), "{line} in {metrics}");
+    }
+    assert!(!metrics.contains("command=\"set\""), "a command that was never called has series");
+}
+
+#[test]
 fn a_reset_of_statistics_leaves_the_counters_of_prometheus_alone() {
     let server = Server::start(options());
     let mut client = server.connect();

@@ -8,15 +8,17 @@
 //! replica or region remains.
 
 use std::{
+    fmt::{self, Write as _},
     sync::{Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
 use clock::Now;
-use meridian_node::{names, process, server::Server, status::ClusterStatus};
+use meridian_node::{container, names, process, server::Server, status::ClusterStatus};
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
+use node_core::store::EvictionPolicy;
 
 use super::Subject;
 use crate::certificates;
@@ -57,7 +59,26 @@ pub(super) fn render(subject: &impl Subject, recorder: &PrometheusHandle) -> Str
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     subject.publish();
-    recorder.render()
+    let mut text = recorder.render();
+    subject.append_metrics(&mut text);
+    text
+}
+
+/// Writes the histogram of the durations of commands. Workers count in buckets, and the recorder takes only samples.
+pub(super) fn write_durations(server: &Server, text: &mut String) -> fmt::Result {
+    let name = names::COMMAND_DURATION_SECONDS;
+    writeln!(text, "# HELP {name} how long the execution of a command took, without the network")?;
+    writeln!(text, "# TYPE {name} histogram")?;
+    for durations in server.stats.since_start().durations() {
+        let label = format!("command=\"{}\"", durations.command);
+        for (bound, calls) in durations.within {
+            writeln!(text, "{name}_bucket{{{label},le=\"{}\"}} {calls}", bound.as_nanos() as f64 / 1e9)?;
+        }
+        writeln!(text, "{name}_bucket{{{label},le=\"+Inf\"}} {}", durations.calls)?;
+        writeln!(text, "{name}_sum{{{label}}} {}", durations.sum.as_secs_f64())?;
+        writeln!(text, "{name}_count{{{label}}} {}", durations.calls)?;
+    }
+    Ok(())
 }
 
 /// Updates the gauges of a node.
@@ -88,6 +109,8 @@ fn publish_own(server: &Server, now: Now) {
     gauge!(names::TOMBSTONE_BYTES).set(settings.tombstone_bytes() as f64);
     gauge!(names::MEMORY_USED_BYTES).set(settings.used_bytes() as f64);
     gauge!(names::MEMORY_MAX_BYTES).set(settings.max_memory() as f64);
+    gauge!(names::MEMORY_EVICTS).set(u8::from(settings.policy() != EvictionPolicy::NoEviction));
+    counter!(names::MEMORY_REFUSALS_TOTAL).absolute(server.stats.memory_refusals());
     gauge!(names::FRONTIER_AGE_SECONDS).set(now.wall.since(settings.frontier()).as_secs_f64());
     gauge!(names::CLOCK_ANCHOR_OFFSET_SECONDS).set(server.clock.offset().nanos() as f64 / 1e9);
     gauge!(names::CLIENTS).set(server.clients.connected() as f64);
@@ -118,7 +141,10 @@ fn publish_own(server: &Server, now: Now) {
 pub(crate) fn publish_process() {
     gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     gauge!(names::MEMORY_RESIDENT_BYTES).set(process::resident_bytes() as f64);
-    certificates::publish_ends();
+    if let Some(bytes) = container::capacity_bytes() {
+        gauge!(names::MEMORY_CAPACITY_BYTES).set(bytes as f64);
+    }
+    certificates::publish();
 }
 
 fn describe() {
@@ -131,6 +157,7 @@ fn describe() {
         names::CERTIFICATE_REFUSALS_TOTAL,
         "how often new certificate files could not be used, so that the previous certificates stayed in use"
     );
+    describe_gauge!(names::CERTIFICATE_REFUSED, "1 while the certificate files cannot be read or used");
     describe_counter!(bus::names::BUS_POSTS_LOST_TOTAL, "gossip messages that could not be sent");
     describe_counter!(
         bus::names::BUS_REFUSED_TOTAL,
@@ -153,6 +180,7 @@ fn describe() {
     describe_gauge!(names::CLUSTER_LEASE_SECONDS, "how long this node may accept writes without contact to the leader");
     describe_gauge!(names::CLUSTER_PRIMARY, "1 if this node is the primary of a shard");
     describe_gauge!(names::CLUSTER_SLOTS, "slots of this node's shard");
+    describe_gauge!(names::CLUSTER_SLOTS_WITHOUT_PRIMARY, "slots whose primary has failed or does not respond");
     describe_gauge!(names::CLUSTER_SUSPECTED, "nodes that do not respond to this node");
     describe_gauge!(
         names::CLUSTER_SYNCED,
@@ -175,6 +203,9 @@ fn describe() {
     describe_gauge!(names::TOMBSTONES, "tombstones and markers, which are kept until every region has seen them");
     describe_gauge!(names::TOMBSTONE_BYTES, "bytes of tombstones and markers");
     describe_gauge!(names::MEMORY_USED_BYTES, "bytes of entries, tables and tombstones");
+    describe_gauge!(names::MEMORY_CAPACITY_BYTES, "limit of the container, or else memory of the machine, in bytes");
+    describe_gauge!(names::MEMORY_EVICTS, "1 unless the policy is noeviction");
+    describe_counter!(names::MEMORY_REFUSALS_TOTAL, "commands that were refused with OOM");
     describe_gauge!(names::MEMORY_MAX_BYTES, "limit on used memory in bytes, 0 without a limit");
     describe_gauge!(names::MEMORY_RESIDENT_BYTES, "resident set size of the process in bytes");
     describe_gauge!(names::FRONTIER_AGE_SECONDS, "age of the frontier, up to which every region has seen all writes");

@@ -42,6 +42,9 @@ pub(crate) trait Subject: Send + Sync + 'static {
     /// Updates the gauges of the process.
     fn publish(&self);
 
+    /// Appends the metrics that do not pass through the recorder, in the text format of Prometheus.
+    fn append_metrics(&self, _text: &mut String) {}
+
     /// Returns the body of `/health/ready` if the process is ready, else the reason why it is not.
     fn readiness(&self) -> Result<Value, String>;
 
@@ -52,6 +55,11 @@ pub(crate) trait Subject: Send + Sync + 'static {
 impl Subject for Server {
     fn publish(&self) {
         metrics::publish(self, self.clock.now());
+    }
+
+    fn append_metrics(&self, text: &mut String) {
+        // Writing to a string cannot fail.
+        _ = metrics::write_durations(self, text);
     }
 
     fn readiness(&self) -> Result<Value, String> {
