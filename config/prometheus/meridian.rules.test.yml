@@ -198,12 +198,16 @@ tests:
         exp_alerts:
           - { exp_labels: { severity: warning, instance: "us:7102" }, exp_annotations: *forgotten }
 
-  - name: refused news are a warning at once, which resolves five minutes later; a restart is none
+  - name: refused news and values dropped in doubt are a warning at once, which resolves five minutes later; a restart is none
     interval: 5s
     input_series:
       - series: meridian_refused_news_total{instance="us:7102"}
         values: 0x60 100x120
       - series: meridian_refused_news_total{instance="eu:7202"}
+        values: 100x60 0x120
+      - series: meridian_dropped_in_doubt_total{instance="us:7102"}
+        values: 0x150 100x30
+      - series: meridian_dropped_in_doubt_total{instance="eu:7202"}
         values: 100x60 0x120
     alert_rule_test:
       - { eval_time: 5m, alertname: MeridianNewsRefused }
@@ -211,12 +215,16 @@ tests:
         alertname: MeridianNewsRefused
         exp_alerts:
           - exp_labels: { severity: warning, instance: "us:7102" }
-            exp_annotations:
+            exp_annotations: &in_doubt
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNewsRefused.md"
-              summary: "us:7102 refused values that it had never seen"
-              description: "100 values in 5m were older than deletes that their slots have forgotten, so they might have been deleted. These keys are missing there."
-              runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region), when a removed region returns, or beside a version before 0.3.0. Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
+              summary: "us:7102 refused or dropped values that may have been deleted"
+              description: "100 values in 5m were older than deletes that some node has forgotten, so they might have been deleted. These keys are missing there."
+              runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region), when a removed region returns, after a failover, or beside a version before 0.3.0. Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
       - { eval_time: 10m10s, alertname: MeridianNewsRefused }
+      - eval_time: 12m35s
+        alertname: MeridianNewsRefused
+        exp_alerts:
+          - { exp_labels: { severity: warning, instance: "us:7102" }, exp_annotations: *in_doubt }
 
   - name: regions that differ are a warning until they agree
     interval: 5s
@@ -633,7 +641,7 @@ tests:
               description: "An operator has paused it, and its other alerts are silent. The regions do not see each other's writes through this link."
               runbook: "`meridian region status` shows the command that paused it. If the maintenance is over: `meridian region resume`."
 
-  - name: a certificate that was replaced by an unusable one is a warning
+  - name: an older version that has counted a refused certificate is a warning
     interval: 1m
     input_series:
       - series: meridian_certificate_refusals_total{instance="a", purpose="links"}
@@ -646,11 +654,11 @@ tests:
         alertname: MeridianCertificateRefused
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, purpose: links }
-            exp_annotations:
+            exp_annotations: &refused_certificate
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateRefused.md"
               summary: "a refuses its new certificate for links"
-              description: "The new files are unusable, so the process still uses the previous certificate. When that expires, connections fail."
-              runbook: "The log of the process names the file and the problem. `meridian config check` reports the same for its configuration."
+              description: "The new files are unreadable or unusable, so the process still uses the previous certificate. Its next start fails."
+              runbook: "The log of the process names the file and the problem. `meridian config check`, run as the user of the service, reports the same."
 
   - name: the loss of one of two gateways is a warning for its region
     interval: 5s
@@ -672,3 +680,190 @@ tests:
               summary: "1 of the gateways of us-east failed and did not return"
               description: "Links continue through the remaining gateways."
               runbook: "`meridian cluster status` says which one. Start it again; its log says why it ended. A gateway that does not return is forgotten after an hour."
+
+  - name: refused certificate files are a warning until they are replaced, however long that takes
+    interval: 1m
+    input_series:
+      - series: meridian_certificate_refused{instance="a", purpose="links"}
+        values: 0x1 1x70 0x5
+      - series: meridian_certificate_refusals_total{instance="a", purpose="links"}
+        values: 0x1 1x76
+      - series: meridian_certificate_refused{instance="b", purpose="links"}
+        values: 0x78
+      - series: meridian_certificate_refusals_total{instance="b", purpose="links"}
+        values: 0x60 1x17
+    alert_rule_test:
+      - { eval_time: 1m, alertname: MeridianCertificateRefused }
+      - eval_time: 70m
+        alertname: MeridianCertificateRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, purpose: links }
+            exp_annotations: *refused_certificate
+      - { eval_time: 74m, alertname: MeridianCertificateRefused }
+
+  - name: a region is down when none of its processes answers
+    interval: 5s
+    input_series:
+      - series: up{job="meridian", instance="a", region="eu-west"}
+        values: 1x1 0x10
+      - series: up{job="meridian", instance="b", region="eu-west"}
+        values: 1x3 0x8
+      - series: up{job="meridian", instance="c", region="us-east"}
+        values: 0x12
+      - series: up{job="meridian", instance="d", region="us-east"}
+        values: 1x12
+      - series: up{job="meridian", instance="e"}
+        values: 0x12
+    alert_rule_test:
+      - { eval_time: 25s, alertname: MeridianRegionDown }
+      - eval_time: 30s
+        alertname: MeridianRegionDown
+        exp_alerts:
+          - exp_labels: { severity: critical, region: eu-west, from: eu-west, to: eu-west }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionDown.md"
+              summary: "The region eu-west does not answer"
+              description: "Prometheus could read the metrics of none of its processes for 10s. The other regions continue, and keep their deletes for it."
+              runbook: "`meridian region status` with nodes of the other regions says whether they still reach it. If they do, repair the network of Prometheus. If not, start its processes again, or remove the region."
+
+  - name: nearly full memory is a warning only where there is a limit and nothing is evicted
+    interval: 5s
+    input_series:
+      - series: meridian_memory_used_bytes{instance="a"}
+        values: 80x3 95x20
+      - series: meridian_memory_max_bytes{instance="a"}
+        values: 100x24
+      - series: meridian_memory_evicts{instance="a"}
+        values: 0x24
+      - series: meridian_memory_used_bytes{instance="evicts"}
+        values: 100x24
+      - series: meridian_memory_max_bytes{instance="evicts"}
+        values: 100x24
+      - series: meridian_memory_evicts{instance="evicts"}
+        values: 1x24
+      - series: meridian_memory_used_bytes{instance="unlimited"}
+        values: 95x24
+      - series: meridian_memory_max_bytes{instance="unlimited"}
+        values: 0x24
+      - series: meridian_memory_evicts{instance="unlimited"}
+        values: 0x24
+    alert_rule_test:
+      - { eval_time: 1m15s, alertname: MeridianMemoryFull }
+      - eval_time: 1m20s
+        alertname: MeridianMemoryFull
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
+              summary: "a uses 95% of maxmemory and evicts nothing"
+              description: "The policy is noeviction, so writes are refused at the limit."
+              runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+
+  - name: writes that are refused for memory are critical until a minute after the last
+    interval: 5s
+    input_series:
+      - series: meridian_memory_refusals_total{instance="a"}
+        values: 0x3 7x20
+    alert_rule_test:
+      - { eval_time: 15s, alertname: MeridianMemoryFull }
+      - eval_time: 20s
+        alertname: MeridianMemoryFull
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
+              summary: "a refuses writes because its memory is full"
+              description: "Clients get OOM: the policy finds nothing that it may evict. Reads and deletes still work."
+              runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+      - { eval_time: 1m25s, alertname: MeridianMemoryFull }
+
+  - name: a process near the end of its container is critical, and earlier without a limit
+    interval: 5s
+    input_series:
+      - series: meridian_memory_resident_bytes{instance="a"}
+        values: 96x8
+      - series: meridian_memory_capacity_bytes{instance="a"}
+        values: 100x8
+      - series: meridian_memory_max_bytes{instance="a"}
+        values: 90x8
+      - series: meridian_memory_resident_bytes{instance="fitting"}
+        values: 93x8
+      - series: meridian_memory_capacity_bytes{instance="fitting"}
+        values: 100x8
+      - series: meridian_memory_max_bytes{instance="fitting"}
+        values: 90x8
+      - series: meridian_memory_resident_bytes{instance="unlimited"}
+        values: 85x8
+      - series: meridian_memory_capacity_bytes{instance="unlimited"}
+        values: 100x8
+      - series: meridian_memory_max_bytes{instance="unlimited"}
+        values: 0x8
+      - series: meridian_memory_resident_bytes{instance="small"}
+        values: 70x8
+      - series: meridian_memory_capacity_bytes{instance="small"}
+        values: 100x8
+      - series: meridian_memory_max_bytes{instance="small"}
+        values: 0x8
+    alert_rule_test:
+      - { eval_time: 25s, alertname: MeridianMemoryHigh }
+      - eval_time: 30s
+        alertname: MeridianMemoryHigh
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryHigh.md"
+              summary: "a holds 96% of the memory of its container or machine"
+              description: "At 100% the kernel stalls or kills the process, and a node loses its data."
+              runbook: "Set a limit that fits: `CONFIG SET maxmemory 75%`, and the same in the file. Or give the container more memory."
+          - exp_labels: { severity: critical, instance: unlimited }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryHigh.md"
+              summary: "unlimited holds 85% of the memory of its container or machine"
+              description: "At 100% the kernel stalls or kills the process, and a node loses its data."
+              runbook: "Set a limit that fits: `CONFIG SET maxmemory 75%`, and the same in the file. Or give the container more memory."
+
+  - name: evicting more keys in five minutes than there are is a warning, slower eviction is not
+    interval: 5s
+    input_series:
+      - series: meridian_evicted_total{instance="a"}
+        values: 0+20x90
+      - series: meridian_keys{instance="a"}
+        values: 1000x90
+      - series: meridian_evicted_total{instance="b"}
+        values: 0+10x90
+      - series: meridian_keys{instance="b"}
+        values: 1000x90
+    alert_rule_test:
+      - { eval_time: 4m, alertname: MeridianEvictsRecentKeys }
+      - eval_time: 7m
+        alertname: MeridianEvictsRecentKeys
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianEvictsRecentKeys.md"
+              summary: "a evicts keys within minutes of their arrival"
+              description: "It has evicted more keys in 5m than it holds. Keys may be gone before they are read again."
+              runbook: "If the share of hits has fallen, raise maxmemory or add a shard. `CACHE LARGEST` shows whether a few large values take the room."
+
+  - name: slots without a primary are critical; a failover and the view of one cut-off node are not
+    interval: 5s
+    input_series:
+      - series: meridian_cluster_slots_without_primary{instance="a", region="eu-west"}
+        values: 0x1 5461x10
+      - series: meridian_cluster_slots_without_primary{instance="b", region="eu-west"}
+        values: 0x1 5461x10
+      - series: meridian_cluster_slots_without_primary{instance="c", region="us-east"}
+        values: 16384x12
+      - series: meridian_cluster_slots_without_primary{instance="d", region="us-east"}
+        values: 0x2 5461x1 0x8
+    alert_rule_test:
+      - { eval_time: 20s, alertname: MeridianSlotsWithoutPrimary }
+      - eval_time: 25s
+        alertname: MeridianSlotsWithoutPrimary
+        exp_alerts:
+          - exp_labels: { severity: critical, region: eu-west }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianSlotsWithoutPrimary.md"
+              summary: "5461 slots of eu-west have no primary"
+              description: "Their primary has failed and no replica has taken over. Requests for their keys fail in this region."
+              runbook: "`meridian cluster status` names the shard and says whether there is a leader. Start the nodes of that shard again."

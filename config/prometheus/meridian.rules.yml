@@ -14,9 +14,8 @@
 # `runbook_url` links to a page for each alert: what it means, what to look at, what to do. The pages are in the folder
 # `alerts` beside this file; `meridian config new --alert-pages URL` writes the rules with another address for them.
 #
-# Look at a `warning` today, and at a `critical` alert now. Both fire where both apply; let Alertmanager inhibit:
-#   inhibit_rules: [{source_matchers: [severity="critical"], target_matchers: [severity="warning"],
-#                    equal: [alertname, from, to, peer, instance]}]
+# Look at a `warning` today, and at a `critical` alert now. One fault may raise several alerts; the inhibition rules in
+# alertmanager.example.yml leave the one that names the cause.
 #
 # Every alert has cases in meridian.rules.test.yml: promtool test rules meridian.rules.test.yml
 groups:
@@ -126,13 +125,13 @@ groups:
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianForgottenEarly.md"
 
       - alert: MeridianNewsRefused
-        expr: increase(meridian_refused_news_total[5m]) > 0
+        expr: increase(meridian_refused_news_total[5m]) + increase(meridian_dropped_in_doubt_total[5m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refused values that it had never seen"
-          description: "{{ printf \"%.0f\" $value }} values in 5m were older than deletes that their slots have forgotten, so they might have been deleted. These keys are missing there."
-          runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region), when a removed region returns, or beside a version before 0.3.0. Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
+          summary: "{{ $labels.instance }} refused or dropped values that may have been deleted"
+          description: "{{ printf \"%.0f\" $value }} values in 5m were older than deletes that some node has forgotten, so they might have been deleted. These keys are missing there."
+          runbook: "This is expected only after deletes were forgotten early (meridian_forgotten_early_total, in any region), when a removed region returns, after a failover, or beside a version before 0.3.0. Otherwise keep the logs and report it. `meridian region verify --repair` restores the keys that were not deleted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianNewsRefused.md"
 
       # Regions also differ after evictions, and after deletes that were forgotten early. That is expected, so the alert
@@ -171,15 +170,82 @@ groups:
           runbook: "Replace the files of the certificate and its key. They are read within seconds, and nothing needs to be restarted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateEnds.md"
 
+      # Files that are replaced one after the other may not fit together for a moment. Versions before 0.3.0 have only
+      # the counter.
       - alert: MeridianCertificateRefused
-        expr: increase(meridian_certificate_refusals_total[1h]) > 0
+        expr: >-
+          meridian_certificate_refused == 1
+          or (increase(meridian_certificate_refusals_total[1h]) > 0 unless meridian_certificate_refused)
+        for: 30s
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses its new certificate for {{ $labels.purpose }}"
-          description: "The new files are unusable, so the process still uses the previous certificate. When that expires, connections fail."
-          runbook: "The log of the process names the file and the problem. `meridian config check` reports the same for its configuration."
+          description: "The new files are unreadable or unusable, so the process still uses the previous certificate. Its next start fails."
+          runbook: "The log of the process names the file and the problem. `meridian config check`, run as the user of the service, reports the same."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianCertificateRefused.md"
+
+      # A node that evicts is meant to be full.
+      - alert: MeridianMemoryFull
+        expr: meridian_memory_used_bytes / (meridian_memory_max_bytes > 0) > 0.9 and meridian_memory_evicts == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of maxmemory and evicts nothing"
+          description: "The policy is noeviction, so writes are refused at the limit."
+          runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
+
+      - alert: MeridianMemoryFull
+        expr: increase(meridian_memory_refusals_total[1m]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because its memory is full"
+          description: "Clients get OOM: the policy finds nothing that it may evict. Reads and deletes still work."
+          runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
+
+      # A node with the greatest limit that fits settles at 93%. One without a limit does not settle, so it warns earlier.
+      - alert: MeridianMemoryHigh
+        expr: >-
+          meridian_memory_resident_bytes / meridian_memory_capacity_bytes > 0.95
+          or meridian_memory_resident_bytes / meridian_memory_capacity_bytes > 0.8 and meridian_memory_max_bytes == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} holds {{ humanizePercentage $value }} of the memory of its container or machine"
+          description: "At 100% the kernel stalls or kills the process, and a node loses its data."
+          runbook: "Set a limit that fits: `CONFIG SET maxmemory 75%`, and the same in the file. Or give the container more memory."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryHigh.md"
+
+      # By Little's law, the average key then stays for less than five minutes.
+      - alert: MeridianEvictsRecentKeys
+        expr: increase(meridian_evicted_total[5m]) > meridian_keys
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} evicts keys within minutes of their arrival"
+          description: "It has evicted more keys in 5m than it holds. Keys may be gone before they are read again."
+          runbook: "If the share of hits has fallen, raise maxmemory or add a shard. `CACHE LARGEST` shows whether a few large values take the room."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianEvictsRecentKeys.md"
+
+      # Alertmanager compares only labels of the same name. With `from` and `to`, this alert inhibits those of the links.
+      - alert: MeridianRegionDown
+        expr: max without (instance, job, pod, container, endpoint, service, node, host) (up{job="meridian", region!=""}) == 0
+        for: 10s
+        labels:
+          severity: critical
+          from: "{{ $labels.region }}"
+          to: "{{ $labels.region }}"
+        annotations:
+          summary: "The region {{ $labels.region }} does not answer"
+          description: "Prometheus could read the metrics of none of its processes for 10s. The other regions continue, and keep their deletes for it."
+          runbook: "`meridian region status` with nodes of the other regions says whether they still reach it. If they do, repair the network of Prometheus. If not, start its processes again, or remove the region."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionDown.md"
 
       - alert: MeridianNodeDown
         expr: up{job="meridian"} == 0
@@ -276,6 +342,18 @@ groups:
           description: "It does not hear from the leader of its region's control plane, so its slots are not served."
           runbook: "`meridian cluster status` on another node says whether there is a leader: without a majority of the voters there is none, so bring nodes back. If there is, look at the network between the two."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianPrimaryWithoutLease.md"
+
+      # The smallest count is used, so one node that is cut off raises no alert. A failover takes a few seconds.
+      - alert: MeridianSlotsWithoutPrimary
+        expr: min without (instance, job, pod, container, endpoint, service, node, host) (meridian_cluster_slots_without_primary) > 0
+        for: 15s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} slots of {{ with $labels.region }}{{ . }}{{ else }}a region{{ end }} have no primary"
+          description: "Their primary has failed and no replica has taken over. Requests for their keys fail in this region."
+          runbook: "`meridian cluster status` names the shard and says whether there is a leader. Start the nodes of that shard again."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianSlotsWithoutPrimary.md"
 
       # Only regions with peers have links. A gateway attaches within a quarter of a second.
       - alert: MeridianNoGateway

@@ -4,6 +4,8 @@
 //! The certificate authority of all regions is replaced too, in the usual way: first all regions trust both
 //! authorities, then certificates of the new one are distributed. A certificate of an unknown authority is refused and
 //! reported, and can be replaced in the same way.
+//!
+//! The new files begin with a byte order mark, as some editors save them. Those of the lab have none.
 
 use std::{
     fs,
@@ -14,11 +16,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, Node, Prometheus, meridian, of_one_node, until, with_lab};
+use meridian_tests::{Lab, Node, meridian, of_one_node, until, with_lab};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
+
+use crate::prometheus::pages::monitored;
 
 /// The metrics with the end of a certificate's validity.
 const END: &str = "meridian_certificate_end_timestamp_seconds{purpose=\"links\"}";
@@ -29,7 +33,7 @@ fn renewed_certificates_are_loaded_without_a_reconnect_and_used_for_new_connecti
     with_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab| {
         let [new, foreign] = [authority()?, authority()?];
         let ca = lab.dir.path().join("certs/ca.pem");
-        let both = fs::read_to_string(&ca)? + &new.pem();
+        let both = fs::read_to_string(&ca)? + &marked(&new.pem());
         let before = connects(lab)?;
         fs::write(&ca, both)?;
         for (region, end) in [("us-east", year(2041)), ("eu-west", year(2042))] {
@@ -68,26 +72,36 @@ fn renewed_certificates_are_loaded_without_a_reconnect_and_used_for_new_connecti
 }
 
 #[test]
-fn expiring_and_unusable_certificates_raise_alerts() {
-    if !Prometheus::is_installed() {
-        return;
-    }
-    with_lab(&of_one_node(&["--regions=us-east,eu-west", "--prometheus=10"]), |lab| {
-        let prometheus = Prometheus::at(lab.prometheus.as_ref().context("no Prometheus")?);
-        let fires = |name: &str| {
-            until(&format!("{name} fires"), || {
-                Ok(prometheus.firing()?.iter().any(|(fires, ..)| fires == name).then_some(()))
-            })
+fn pages_of_unreadable_unusable_and_expiring_certificates_help() {
+    monitored(&of_one_node(&["--regions=us-east,eu-west"]), |lab, alerts| {
+        let (node, file) = (lab.region("us-east"), |name: &str| lab.dir.path().join(name));
+        let is_reported = |named: &str| -> Result<()> {
+            alerts.fires("MeridianCertificateRefused")?;
+            until(&format!("the log has {named}"), || {
+                let log = fs::read_to_string(file("us-east.log"))?;
+                Ok(log.lines().any(|line| line.contains("ERROR") && line.contains(named)).then_some(()))
+            })?;
+            let checked = Command::new(meridian()?).args(["config", "check"]).arg(file("us-east.toml")).output()?;
+            ensure!(String::from_utf8_lossy(&checked.stderr).contains("cannot work"), "{checked:?}");
+            Ok(())
         };
-        let refusals = "meridian_certificate_refusals_total == 0";
-        until("Prometheus knows that none was refused", || Ok((prometheus.query(refusals)? == 2).then_some(())))?;
+        // Permissions do not stop root, so the key is made unreadable in another way.
+        fs::rename(file("certs/us-east.key"), file("key"))?;
+        is_reported(&format!("cannot read {}", file("certs/us-east.key").display()))?;
+        ensure!(node.metric("meridian_certificate_refusals_total")? == 1.0, "the refusal is not counted once");
+        fs::rename(file("key"), file("certs/us-east.key"))?;
+        alerts.resolves("MeridianCertificateRefused")?;
+
         let new = authority()?;
-        certify(lab, &new, "us-east", year(2041))?;
-        fires("MeridianCertificateRefused")?;
-        fs::write(lab.dir.path().join("certs/ca.pem"), new.pem())?;
         let in_a_week = SystemTime::now().duration_since(UNIX_EPOCH)? + Duration::from_secs(7 * 24 * 60 * 60);
         certify(lab, &new, "us-east", in_a_week)?;
-        fires("MeridianCertificateEnds")
+        is_reported("us-east.pem")?;
+        fs::write(file("certs/ca.pem"), fs::read_to_string(file("certs/ca.pem"))? + &new.pem())?;
+        alerts.resolves("MeridianCertificateRefused")?;
+        alerts.fires("MeridianCertificateEnds")?;
+        alerts.has("ALERTS{alertname=\"MeridianCertificateEnds\", purpose=\"links\"}")?;
+        certify(lab, &new, "us-east", year(2041))?;
+        alerts.resolves("MeridianCertificateEnds")
     });
 }
 
@@ -104,7 +118,7 @@ fn tls_clients_see_the_renewed_certificate() -> Result<()> {
     with_lab(&of_one_node(&["--regions=us-east,eu-west", &listen, &set_cert, &set_key]), |lab| {
         let node = lab.region("us-east");
         let asks = |by: &CertifiedIssuer<'static, KeyPair>| -> Result<bool> {
-            fs::write(&ca, by.pem())?;
+            fs::write(&ca, marked(&by.pem()))?;
             let mut command = Command::new(meridian()?);
             command.args(["region", "status", "--json", "--nodes", &port.to_string(), "--tls-ca"]).arg(&ca);
             Ok(command.stdin(Stdio::null()).output()?.status.success())
@@ -132,6 +146,11 @@ fn authority() -> Result<CertifiedIssuer<'static, KeyPair>> {
     Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
 }
 
+/// Returns the text after a byte order mark.
+fn marked(text: &str) -> String {
+    format!("\u{feff}{text}")
+}
+
 /// Returns the start of a year, as time since 1970.
 fn year(year: i32) -> Duration {
     Duration::from_secs(date_time_ymd(year, 1, 1).unix_timestamp().unsigned_abs())
@@ -144,8 +163,8 @@ fn certify(lab: &Lab, by: &CertifiedIssuer<'static, KeyPair>, region: &str, end:
     params.not_after = date_time_ymd(1970, 1, 1) + end;
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let file = |ending: &str| -> PathBuf { lab.dir.path().join(format!("certs/{region}.{ending}")) };
-    fs::write(file("key"), key.serialize_pem())?;
-    fs::write(file("pem"), params.signed_by(&key, by)?.pem())?;
+    fs::write(file("key"), marked(&key.serialize_pem()))?;
+    fs::write(file("pem"), marked(&params.signed_by(&key, by)?.pem()))?;
     Ok(())
 }
 
@@ -154,8 +173,8 @@ fn certify_host(by: &CertifiedIssuer<'static, KeyPair>, [cert, key]: [&Path; 2],
     let pair = KeyPair::generate()?;
     let mut params = CertificateParams::new(vec![Ipv4Addr::LOCALHOST.to_string()])?;
     params.not_after = date_time_ymd(1970, 1, 1) + end;
-    fs::write(key, pair.serialize_pem())?;
-    Ok(fs::write(cert, params.signed_by(&pair, by)?.pem())?)
+    fs::write(key, marked(&pair.serialize_pem()))?;
+    Ok(fs::write(cert, marked(&params.signed_by(&pair, by)?.pem()))?)
 }
 
 fn until_ends(node: &Node, metric: &str, end: Duration) -> Result<()> {

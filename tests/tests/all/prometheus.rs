@@ -8,16 +8,17 @@
 //!
 //! On a machine without Prometheus the tests print a message and pass, unless `CI` is set: there they fail.
 
-use std::collections::BTreeSet;
+mod inhibition;
+pub(crate) mod pages;
+
+use std::{collections::BTreeSet, net::TcpListener, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Alert, Lab, Prometheus, kill, of_one_node, until, with_lab};
+use meridian_tests::{Alert, ChildProcess, Lab, Prometheus, of_one_node, until, with_lab};
 use serde_json::Value;
 
 /// Starts a Prometheus in the lab, with rules that are five times as fast as the shipped ones.
 const FASTER: &str = "--prometheus=5";
-/// The same, ten times as fast, for tests in which no alert has to stay silent.
-const FASTEST: &str = "--prometheus=10";
 
 #[test]
 fn alerts_fire_when_a_link_is_cut_and_resolve_when_it_is_healed() {
@@ -58,81 +59,6 @@ fn alerts_fire_when_a_link_is_cut_and_resolve_when_it_is_healed() {
 }
 
 #[test]
-fn wrong_clocks_and_long_pauses_raise_alerts() {
-    each_fires(&of_one_node(&["--regions=us-east,eu-west", "--clock-offset=us-east=-5h"]), |lab, fires| {
-        fires("MeridianClockSkew")?;
-        lab.region("us-east").run::<()>(&["REGION", "PAUSE", "eu-west"])?;
-        fires("MeridianLinkPaused")
-    });
-}
-
-#[test]
-fn differing_regions_early_forgetting_and_dead_nodes_raise_alerts() {
-    let regions =
-        ["--regions=a,b,c", "--node-set=gateway.audit_interval=1s", "--node-set=memory.tombstone_budget=4KiB"];
-    each_fires(&of_one_node(&regions), |lab, fires| {
-        let [a, b, c] = &mut lab.regions[..] else { panic!("three regions") };
-        // The record has the origin of c, and a stamp that the other regions have already passed. So no link sends it,
-        // and the regions differ.
-        c.run::<()>(&["SET", "written", "by c"])?;
-        a.until_result(&["GET", "written"], &Some("by c".to_owned()))?;
-        let fetched: Vec<String> = c.run(&["REGION", "FETCH", "written"])?;
-        a.run::<()>(&["REGION", "MERGE", "another", &fetched[0], "VALUE", "of a alone"])?;
-        fires("MeridianRegionsDiffer")?;
-        lab.wan.partition(&["c"])?;
-        c.run::<()>(&["SET", "{deleted 0}late", "older than the deletes that are forgotten"])?;
-        for key in 0..1_000 {
-            a.run::<()>(&["SET", &format!("deleted {key}"), "value"])?;
-            a.run::<()>(&["DEL", &format!("deleted {key}")])?;
-        }
-        fires("MeridianForgottenEarly")?;
-        lab.wan.heal()?;
-        fires("MeridianNewsRefused")?;
-        b.kill()?;
-        fires("MeridianNodeDown")?;
-        fires("MeridianMetricMissing")
-    });
-}
-
-#[test]
-fn lost_gateways_and_replicas_raise_alerts() {
-    each_fires(&["--regions=a,b", "--primaries=1", "--replicas=1", "--gateways=2"], |lab, fires| {
-        let [a, b] = &mut lab.regions[..] else { panic!("two regions") };
-        kill(a.gateways[0].pid)?;
-        fires("MeridianGatewayLost")?;
-        kill(a.gateways[1].pid)?;
-        fires("MeridianNoGateway")?;
-        a.nodes[1].kill()?;
-        fires("MeridianReplicaDown")?;
-        // This removes two of the three votes at once: those of the replica and of a gateway.
-        b.gateways.iter().try_for_each(|gateway| kill(gateway.pid))?;
-        b.nodes[1].kill()?;
-        fires("MeridianPrimaryWithoutLease")
-    });
-}
-
-/// Runs a test in a monitored lab. The test breaks the lab, and waits for alerts by their names.
-fn each_fires(arguments: &[&str], test: impl FnOnce(&mut Lab, &dyn Fn(&str) -> Result<()>) -> Result<()>) {
-    if !Prometheus::is_installed() {
-        return;
-    }
-    with_lab(&[arguments, &[FASTEST]].concat(), |lab| {
-        let prometheus = watching(lab)?;
-        let counts = "meridian_forgotten_early_total == 0";
-        until("Prometheus has seen the counters at zero", || {
-            Ok((prometheus.query(counts)? >= lab.regions.len()).then_some(()))
-        })?;
-        test(lab, &|name| {
-            until(&format!("{name} fires"), || {
-                let firing = prometheus.firing()?;
-                ensure!(firing.iter().any(|(fires, ..)| fires == name), "these fire: {firing:?}");
-                Ok(Some(()))
-            })
-        })
-    });
-}
-
-#[test]
 fn every_panel_of_the_dashboard_has_data() {
     if !Prometheus::is_installed() {
         return;
@@ -161,6 +87,17 @@ fn every_panel_of_the_dashboard_has_data() {
 fn watching(lab: &Lab) -> Result<Prometheus> {
     let address = lab.prometheus.as_ref().context("the lab does not say where its Prometheus is")?;
     Ok(Prometheus::at(address))
+}
+
+fn free_address() -> Result<String> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+}
+
+/// Starts Prometheus or Alertmanager in a folder. A shell ends it when its standard input closes.
+fn start_server(program: &str, address: &str, folder: &Path, arguments: &[&str]) -> Result<ChildProcess> {
+    let mut command = Command::new("sh");
+    command.args(["-c", r#""$0" "$@" & read -r _; kill $!; wait"#, program, "--web.listen-address", address]);
+    ChildProcess::start(command.args(arguments).current_dir(folder), &folder.join("log"))
 }
 
 /// Returns the panels of the dashboard, with their titles and their queries for all regions.
