@@ -1,8 +1,8 @@
 //! A node: how the process is assembled and how it stops.
 //!
 //! # Threads
-//! N workers with the connections of clients, one acceptor, one admin server, two for housekeeping, one gateway with
-//! all links. Each ends when `stopping` is cancelled, and each is joined.
+//! N workers with the connections of clients, one for long scripts, one acceptor, one admin server, two for
+//! housekeeping, one gateway with all links. Each ends when `stopping` is cancelled, and each is joined.
 //!
 //! # Shutdown order
 //! 1. `ending` is cancelled: /health/ready returns 503. A primary hands over to a replica while clients are still

@@ -46,11 +46,12 @@ pub(super) fn check_authorities(dir: &Path, existing: &[Region], renewed: &[&Reg
 
 fn check(dir: &Path, name: &str, [_, _, ca]: [&str; 3], folders: &[PathBuf]) -> Result<(), AuthorityError> {
     let [cert, key] = files_of(dir, name);
-    let Ok(own) = fs::read_to_string(&cert) else { return Err(AuthorityError::Missing(cert)) };
+    let Ok(own) = config::text::read_to_string(&cert) else { return Err(AuthorityError::Missing(cert)) };
     if !key.exists() {
         return Err(AuthorityError::Missing(key));
     }
-    let trusted: Vec<_> = folders.iter().filter_map(|folder| fs::read_to_string(folder.join(ca)).ok()).collect();
+    let trusted: Vec<_> =
+        folders.iter().filter_map(|folder| config::text::read_to_string(&folder.join(ca)).ok()).collect();
     let is_trusted = trusted.is_empty() || trusted.iter().any(|trusted| trusted.contains(own.trim()));
     if is_trusted { Ok(()) } else { Err(AuthorityError::Foreign(cert)) }
 }

@@ -142,7 +142,7 @@ impl From<Outcome> for Result<(), Declined> {
         match outcome {
             Outcome::Done | Outcome::Response(Response::Done) => Ok(()),
             Outcome::Response(Response::Failed(why)) => Err(Declined::NotTold(why)),
-            Outcome::Response(other) => Err(Declined::NotTold(format!("{other:?}"))),
+            Outcome::Response(_) => Err(Declined::NotTold("the response does not fit the request".to_owned())),
             Outcome::Failed(declined) => Err(declined),
         }
     }
