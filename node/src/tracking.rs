@@ -225,7 +225,8 @@ pub(crate) fn note_reads(
     let counts =
         mode.prefixes.is_none() && (!mode.opt_in || said == Some(true)) && !(mode.opt_out && said == Some(false));
     let reads = command.is(Flags::READONLY) || matches!(command.id, CommandId::CacheGet | CommandId::CacheMget);
-    if reads && counts {
+    // A script need not read the keys that it is given. Its commands are noted one by one.
+    if reads && counts && !command.is(Flags::NO_MANDATORY_KEYS) {
         let now = keyspace.now().wall;
         for key in command.keys_of(args) {
             keyspace.on(key, |stripe, at| {

@@ -192,8 +192,9 @@ impl Filter {
                 b"user" => return Err(format!("ERR No such user '{}'", utf8(value)).into()),
                 b"skipme" => filter.includes_self = !is_yes(value).ok_or(Failure::SYNTAX)?,
                 b"maxage" => {
-                    let seconds = number::parse_i64(value).and_then(|seconds| seconds.try_into().ok());
-                    filter.max_age = Some(Duration::from_secs(seconds.ok_or(Failure::NOT_AN_INTEGER)?));
+                    let seconds = number::parse_i64(value).ok_or(Failure::NOT_AN_INTEGER)?;
+                    let age = seconds.try_into().map_err(|_| Failure::text("ERR maxage should be greater than 0"))?;
+                    filter.max_age = Some(Duration::from_secs(age));
                 }
                 _ => return Err(Failure::SYNTAX),
             }

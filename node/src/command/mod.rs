@@ -93,6 +93,12 @@ impl Failure {
     pub(crate) const fn text(text: &'static str) -> Self {
         Self::Text(Cow::Borrowed(text))
     }
+
+    /// Creates the error for a subcommand with more arguments than it takes.
+    fn too_many_arguments(args: Args<'_>) -> Self {
+        let (command, subcommand) = (utf8(&args[0]).to_uppercase(), utf8(&args[1]));
+        format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.").into()
+    }
 }
 
 impl From<String> for Failure {

@@ -8,7 +8,7 @@ const ENTRIES: usize = 10;
 /// `SLOWLOG GET [count]`
 pub(super) fn get(call: Context<'_, '_, '_>) -> Done {
     if call.args.len() > 3 {
-        return Err(Failure::text("ERR unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP."));
+        return Err(Failure::too_many_arguments(call.args));
     }
     let count = entries_wanted(call.args.get(2), ENTRIES)?;
     let entries = call.server().slowlog.latest(count);

@@ -234,10 +234,30 @@ impl Worker {
         let nanos = self.ticks.delta_as_nanos(began, self.ticks.raw());
         self.stats.note_call(command.id, nanos, failure.is_some());
         if let Some(failure) = failure {
-            self.server.stats.note_error(failure.to_string().as_bytes());
+            self.note_inner_error(command, failure);
         }
         if nanos >= self.server.parameters.note_from_nanos() {
             slowlog::note(&self.server, &session.client, command, args, nanos, self.server.clock.now());
+        }
+    }
+
+    /// Records a command that a script was not allowed to call.
+    pub(crate) fn note_inner_refusal(&self, command: &Command, failure: &Failure) {
+        self.stats.note_rejected(command.id);
+        self.note_inner_error(command, failure);
+    }
+
+    fn note_inner_error(&self, command: &Command, failure: &Failure) {
+        let text = failure.to_string();
+        self.note_error(command, text.as_bytes());
+        self.counted_error.set(Some(text));
+    }
+
+    /// Counts an error, unless a script passes on that of its last command.
+    fn note_error(&self, command: &Command, error: &[u8]) {
+        let counted = self.counted_error.take().filter(|_| command.is(Flags::NO_MANDATORY_KEYS));
+        if counted.is_none_or(|counted| !error.strip_prefix(b"-").unwrap_or(error).starts_with(counted.as_bytes())) {
+            self.server.stats.note_error(error);
         }
     }
 
@@ -261,7 +281,7 @@ impl Worker {
         turn: &Turn<'_>,
     ) {
         if let Some(failure) = failure {
-            self.server.stats.note_error(failure);
+            self.note_error(command, failure);
         }
         if nanos >= turn.note_from_nanos {
             slowlog::note(&self.server, &session.client, command, args, nanos, turn.now);

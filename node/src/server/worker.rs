@@ -61,6 +61,8 @@ pub struct Worker {
     pub(crate) long_ticks: u64,
     /// How many requests pass before the next one is counted for the hot keys.
     pub(super) unsampled: Cell<u32>,
+    /// The last error of a command of the running script. If the script fails with it, it is not counted again.
+    pub(crate) counted_error: Cell<Option<String>>,
     /// The connections over which the proxy forwards requests.
     pub(super) upstreams: Upstreams,
     /// The interpreter of scripts.
@@ -101,6 +103,7 @@ impl Worker {
             long_ticks: stats::long_ticks(&ticks),
             ticks,
             unsampled: Cell::new(0),
+            counted_error: Cell::new(None),
             upstreams: Upstreams::default(),
             scripts: RefCell::default(),
             aside: None,

@@ -126,7 +126,7 @@ fn restoring_functions_adds_all_libraries_or_none() {
     let redis::Value::BulkString(both) = function(&[b"DUMP"]).unwrap() else { panic!("a dump is a string") };
     function(&[b"DELETE", b"a"]).unwrap();
     let before = function(&[b"LIST"]).unwrap();
-    assert!(function(&[b"RESTORE", &both]).unwrap_err().to_string().contains("Library 'b' already exists"));
+    assert!(function(&[b"RESTORE", &both]).unwrap_err().to_string().contains("Library b already exists"));
     assert_eq!(function(&[b"LIST"]).unwrap(), before);
     function(&[b"RESTORE", &both, b"REPLACE"]).unwrap();
     assert_eq!(function(&[b"DUMP"]).unwrap(), redis::Value::BulkString(both));

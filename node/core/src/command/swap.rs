@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use super::{CommandError, Done, is_of_whole_keyspace, rename::parse_database};
+use super::{CommandError, Done, integer, is_of_whole_keyspace, rename::parse_database};
 use crate::{
     command_table::Command,
     database::Database,
@@ -38,11 +38,10 @@ struct Rest {
 /// # Errors
 /// A database that does not exist.
 pub fn parse(args: Args<'_>) -> Result<[Database; 2], CommandError> {
-    let parse = |index: usize, invalid| match parse_database(&args[index]) {
-        Err(CommandError::Other(text)) if text.starts_with("DB") => Err(CommandError::Other(text)),
-        parsed => parsed.map_err(|_| CommandError::Other(invalid)),
-    };
-    Ok([parse(1, "invalid first DB index")?, parse(2, "invalid second DB index")?])
+    for (index, invalid) in [(1, "invalid first DB index"), (2, "invalid second DB index")] {
+        integer(&args[index]).ok().and_then(|number| i32::try_from(number).ok()).ok_or(CommandError::Other(invalid))?;
+    }
+    Ok([parse_database(&args[1])?, parse_database(&args[2])?])
 }
 
 impl Swap {

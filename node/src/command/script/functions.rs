@@ -74,7 +74,9 @@ fn add(call: &Context<'_, '_, '_>, libraries: &[Library], policy: Policy) -> Don
             continue;
         }
         if known.is_some() || new.insert(library.name(), library).is_some() {
-            return Err(format!("ERR Library '{}' already exists", library.name()).into());
+            // Redis quotes the name for FUNCTION LOAD, but not for FUNCTION RESTORE.
+            let quote = if is(&call.args[1], "load") { "'" } else { "" };
+            return Err(format!("ERR Library {quote}{}{quote} already exists", library.name()).into());
         }
     }
     let stays = |name: &str| policy != Policy::Flush && !new.contains_key(name);
@@ -110,11 +112,7 @@ pub(in crate::command) fn flush(call: Context<'_, '_, '_>) -> Done {
         (None, _) => {}
         (Some(mode), 3) if is(mode, "async") || is(mode, "sync") => {}
         (Some(_), 3) => return Err(Failure::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
-        _ => {
-            return Err(Failure::text(
-                "ERR unknown subcommand or wrong number of arguments for 'FLUSH'. Try FUNCTION HELP.",
-            ));
-        }
+        _ => return Err(Failure::too_many_arguments(call.args)),
     }
     add(&call, &[], Policy::Flush)?;
     call.reply.ok();
@@ -219,6 +217,9 @@ pub(in crate::command) fn dump(call: Context<'_, '_, '_>) -> Done {
 
 /// `FUNCTION RESTORE dump [FLUSH | APPEND | REPLACE]`
 pub(in crate::command) fn restore(call: Context<'_, '_, '_>) -> Done {
+    if call.args.len() > 4 {
+        return Err(Failure::too_many_arguments(call.args));
+    }
     let policy = match call.args.get(3) {
         None => Policy::Append,
         Some(policy) if is(policy, "append") => Policy::Append,

@@ -194,7 +194,7 @@ impl<'h, 's> Host<'h, 's> {
             Rejection::WrongArity(_) => Failure::text("ERR Wrong number of args calling Redis command from script"),
             _ => Failure::text("ERR Unknown Redis command called from script"),
         })?;
-        self.rights.check(command)?;
+        self.rights.check(command).inspect_err(|failure| self.worker.note_inner_refusal(command, failure))?;
         let stored: ArgsBuf;
         let args = if self.session.database.is_first() || command.keys.is_empty() {
             args

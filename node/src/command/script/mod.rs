@@ -121,6 +121,7 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
             }
         }
         let start = reply.buffered();
+        worker.counted_error.set(None);
         let mut host = Host::new(worker, session, keyspace, given, &rights, (args, !was_holding));
         let done = runtime.run(program, (named, given.arguments), &mut host, reply);
         let outcome = host.outcome();

@@ -205,3 +205,25 @@ fn no_command_waits_for_the_stripes_of_its_own_script_or_transaction() {
         }
     }
 }
+
+#[test]
+fn error_that_a_script_passes_on_is_counted_once() {
+    let worker = lone_worker();
+    let mut client = Client::of(&worker);
+    client.eval("return redis.call('SELECT', 99)", "0");
+    client.eval("return redis.pcall('SELECT', 99)", "0");
+    client.eval("#!lua flags=no-writes\nreturn redis.call('SET', 'a', 1)", "0");
+    client.eval("redis.pcall('SELECT', 99) return redis.error_reply('OWN error')", "0");
+    let info = client.raw("INFO errorstats commandstats");
+    assert!(info.contains("errorstat_ERR:count=4\r") && info.contains("errorstat_OWN:count=1\r"), "{info}");
+    let set = info.lines().find(|line| line.starts_with("cmdstat_set:calls=0,"));
+    assert!(set.is_some_and(|line| line.contains("rejected_calls=1,")), "{info}");
+}
+
+#[test]
+fn only_keys_that_a_script_reads_are_tracked() {
+    let worker = lone_worker();
+    let mut client = Client::of_resp3(&worker);
+    client.gives(&[("CLIENT TRACKING ON", "+OK"), ("EVAL_RO return(redis.call('EXISTS',KEYS[1])) 3 a b c", ":0")]);
+    assert!(client.raw("INFO stats").contains("tracking_total_keys:1\r"));
+}
