@@ -4,13 +4,14 @@ use std::{
     fs,
     io::{Read, Write},
     net::{TcpListener, TcpStream},
+    path::Path,
     process::{Child, Command, Stdio},
     sync::Arc,
     thread,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
-use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
 
 use crate::{
     raw::{Raw, field},
@@ -210,11 +211,10 @@ fn a_reset_of_statistics_leaves_the_counters_of_prometheus_alone() {
     assert_eq!(field(&server.connect().info("stats"), "keyspace_hits"), "3");
 }
 
-#[test]
-fn tls_and_plain_clients_are_served_at_the_same_time() {
-    let folder = tempfile::tempdir().unwrap();
+/// Starts a server with a TLS port. Returns it with the configuration of a client that trusts it.
+fn with_tls(folder: &Path) -> (Server, Arc<ClientConfig>) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
+    let (cert, key) = (folder.join("cert.pem"), folder.join("key.pem"));
     fs::write(&cert, made.cert.pem()).unwrap();
     fs::write(&key, made.signing_key.serialize_pem()).unwrap();
     let files = format!("cert = {cert:?}\nkey = {key:?}");
@@ -223,15 +223,46 @@ fn tls_and_plain_clients_are_served_at_the_same_time() {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider)
+    let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
-    let name = ServerName::try_from("localhost").unwrap();
-    let mut session = rustls::ClientConnection::new(Arc::new(config), name).unwrap();
-    let mut socket = TcpStream::connect(server.tls()).unwrap();
-    let mut stream = rustls::Stream::new(&mut session, &mut socket);
+    (server, Arc::new(config))
+}
+
+fn connect_with_tls(server: &Server, config: &Arc<ClientConfig>) -> StreamOwned<ClientConnection, TcpStream> {
+    let session = ClientConnection::new(Arc::clone(config), ServerName::try_from("localhost").unwrap()).unwrap();
+    StreamOwned::new(session, TcpStream::connect(server.tls()).unwrap())
+}
+
+#[test]
+fn all_of_many_handshakes_at_once_are_served() {
+    let folder = tempfile::tempdir().unwrap();
+    let (server, config) = with_tls(folder.path());
+    let mut streams: Vec<_> = (0..400).map(|_| connect_with_tls(&server, &config)).collect();
+    streams.iter_mut().for_each(|stream| _ = stream.conn.write_tls(&mut stream.sock).unwrap());
+    for stream in &mut streams {
+        let mut pong = [0; 7];
+        stream.write_all(b"PING\r\n").and_then(|()| stream.read_exact(&mut pong)).unwrap();
+        assert_eq!(&pong, b"+PONG\r\n");
+    }
+}
+
+#[test]
+fn one_command_closes_many_idle_clients() {
+    let server = Server::start(options());
+    let mut idle: Vec<_> = (0..300).map(|_| server.connect()).collect();
+    idle.iter_mut().for_each(|client| client.ask("PING", &[], b"+PONG\r\n"));
+    server.connect().ask("CLIENT KILL TYPE normal", &[], b":300\r\n");
+    idle.iter_mut().for_each(Raw::expect_end);
+}
+
+#[test]
+fn tls_and_plain_clients_are_served_at_the_same_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let (server, config) = with_tls(folder.path());
+    let mut stream = connect_with_tls(&server, &config);
     let value = "x".repeat(300_000);
     write!(stream, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\nGET k\r\n", value.len()).unwrap();
     let expected = format!("+OK\r\n${}\r\n{value}\r\n", value.len());

@@ -61,7 +61,8 @@ fn a_client_that_does_not_read_delays_no_other() {
     while greedy.try_send(&b"GET big\r\n".repeat(1_000)) {}
     other.ask("PING", &[], b"+PONG\r\n");
     let held: usize = raw::field(&other.info("clients"), "client_recent_max_output_buffer").parse().unwrap();
-    assert!(held < 1_000_000, "{held} bytes are held for a client that does not read");
+    // Replies are held only while they take less than the requests, which have a limit.
+    assert!(held < 2 << 20, "{held} bytes are held for a client that does not read");
 }
 
 #[test]

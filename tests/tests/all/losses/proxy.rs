@@ -160,6 +160,23 @@ fn each_key_is_counted_and_listed_once_while_slots_move() {
 }
 
 #[test]
+fn script_lists_all_keys_of_a_pattern_or_changes_nothing() {
+    const DELETE: &str = "local keys = redis.call('KEYS', ARGV[1]) return redis.call('DEL', unpack(keys))";
+    with_lab(&[&LAB[..], &["--replicas=0"]].concat(), |lab| {
+        let mut proxy = lab.connect_to_proxy(lab.region("us-east"))?;
+        let keys = ["{a}1", "{a}2", "{b}1", "{b}2"];
+        cmd("MSET").arg(&keys.map(|key| (key, 1))).exec(&mut proxy)?;
+        let refusal = cmd("EVAL").arg(DELETE).arg(0).arg("*").exec(&mut proxy).err().context("the script ran")?;
+        ensure!(refusal.to_string().contains("keys of several shards"), "{refusal}");
+        for tag in ["{a}", "{b}"] {
+            let deleted: usize = cmd("EVAL").arg(DELETE).arg(1).arg(tag).arg(format!("{tag}*")).query(&mut proxy)?;
+            ensure!(deleted == 2, "{deleted} keys of {tag} were deleted");
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn flush_misses_no_slot_that_moves() {
     with_lab(&[&LAB[..], &["--replicas=0"]].concat(), |lab| {
         let mut proxy = lab.connect_to_proxy(lab.region("us-east"))?;
