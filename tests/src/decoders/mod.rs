@@ -5,6 +5,7 @@
 //! the first inputs of each target, and `tests/all/decoders.rs` replays the inputs that fuzzing found worth keeping, on
 //! any toolchain.
 
+mod lua;
 mod seeds;
 
 use std::time::Duration;
@@ -37,7 +38,10 @@ use node_core::{
 };
 use sim_wan::topology::Topology;
 
-pub use self::seeds::seeds;
+pub use self::{
+    lua::{lua_cjson, lua_cmsgpack, lua_patterns, lua_struct},
+    seeds::seeds,
+};
 
 /// A fuzz target: its name, and the function that takes the bytes.
 pub type Target = (&'static str, fn(&[u8]));
@@ -60,6 +64,10 @@ pub const TARGETS: &[Target] = &[
     ("tokens", tokens),
     ("configuration", configuration),
     ("patterns", patterns),
+    ("lua_cjson", lua_cjson),
+    ("lua_cmsgpack", lua_cmsgpack),
+    ("lua_struct", lua_struct),
+    ("lua_patterns", lua_patterns),
 ];
 
 const NOW: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(100) };

@@ -80,6 +80,10 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
             include_str!("../../../config/reference.toml"),
         ]),
         "patterns" => texts(&["user:*[0-9]?\\*user:1232*", "[^a-z]*[]-]Zx-"]),
+        "lua_cjson" => texts(&[r#"{"a":[1,-2.5e3,null,true],"\u00e9\ud83d\ude00\n":{}}"#, "[[0x10,\"\"]]"]),
+        "lua_cmsgpack" => vec![b"\x82\xa1a\x93\x01\xd1\xff\x00\xc0\xc3\xcb\x40\x09\0\0\0\0\0\0\xd9\x01b".to_vec()],
+        "lua_struct" => texts(&[">!4bi3dc2\0abcdefghijklmnopqrstuvwxyz", "<Bc0sxHf\0\x02abc\0defghijk"]),
+        "lua_patterns" => texts(&["^(%a+)%s*=%s-([^,]?)()%1$\0key = vkey", "%b()%f[%w][a-z]\0(a(b))c %0"]),
         _ => Vec::new(),
     }
 }
