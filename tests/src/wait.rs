@@ -39,7 +39,8 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Result<Option<T>>) -> Resu
     }
 }
 
-/// Runs `test`, and meanwhile repeats `step` in another thread, with a pause after each. One step comes before the test.
+/// Runs `test`, and meanwhile repeats `step` in another thread, with a pause after each. One step comes before the
+/// test.
 ///
 /// # Errors
 /// That of the first step that fails, or else that of the test.

@@ -17,8 +17,8 @@ pub const PROTOCOL_VERSION_MIN: u16 = 3;
 /// The first version that sends the parts of a life as separate items.
 pub const PARTS_SINCE: u16 = 4;
 
-/// The first version with flushes of one database, with what a sender has seen or forgotten in a slot, and with requests
-/// for values.
+/// The first version with flushes of one database, with what a sender has seen or forgotten in a slot, and with
+/// requests for values.
 pub const DATABASES_SINCE: u16 = 5;
 
 /// The longest request for values, in bytes: above what a node asks for at a time. Longer ones end the connection. A

@@ -1,11 +1,11 @@
 //! The worker for scripts that may take long, so that they silence no other connection.
 //!
 //! A script cannot be interrupted, and it holds stripes. So it would stop the other connections of its worker, and
-//! every worker that needs one of those stripes. This worker has no connections. A connection lends it its
-//! [`Requests`] for one request. Before that runs, all stripes are [reserved](crate::scripts::Scripts::reserve): other
-//! workers let requests for them wait, instead of blocking.
+//! every worker that needs one of those stripes. This worker has no connections. A connection lends it its requests for
+//! one of them. Before that request runs, all stripes are reserved: other workers let requests for them wait, instead
+//! of blocking.
 //!
-//! [`crate::scripts`] says which scripts run here. Between them, this worker carries out a large SWAPDB.
+//! `crate::scripts` says which scripts run here. Between them, this worker carries out a large SWAPDB.
 
 use std::{
     io,

@@ -5,9 +5,9 @@
 //! clone, `seen` contains everything that the cloned peer had seen, and the other peers send only what is missing.
 //!
 //! # Choosing the peer to clone
-//! Complete peers are preferred to peers that are still being refilled or have evicted, and among those the nearest. A greeting takes
-//! several round trips, so the first peer to greet is usually the nearest, and it is chosen without waiting for others.
-//! If several are connected already, the shortest measured round trip decides.
+//! Complete peers are preferred to peers that are still being refilled or have evicted, and among those the nearest. A
+//! greeting takes several round trips, so the first peer to greet is usually the nearest, and it is chosen without
+//! waiting for others. If several are connected already, the shortest measured round trip decides.
 //!
 //! At a cold start no peer is complete, and all regions would wait for one another. So if there is no complete peer
 //! once all peers have greeted, or after some patience, an incomplete one is chosen. That does no harm: the region then

@@ -1,8 +1,9 @@
 //! A stream: one connection that carries the items of a feed from one store to another.
 //!
 //! The state machines [`Sender`] and [`Receiver`] exchange messages (`frame`) that carry records (`batch`, `body`),
-//! `seen` (`row`), `checksums` and requests (`lack`); `schedule` decides when a sender sends, and `pace` limits how fast. `ends` drives
-//! them: it decides in which order an end takes in frames, handles events, moves records and answers.
+//! `seen` (`row`), `checksums` and requests (`lack`); `schedule` decides when a sender sends, and `pace` limits how
+//! fast. `ends` drives them: it decides in which order an end takes in frames, handles events, moves records and
+//! answers.
 
 mod batch;
 mod body;

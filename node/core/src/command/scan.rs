@@ -14,8 +14,8 @@
 //! COUNT limits the number of keys that one call examines, whether or not they match. A call continues from slot to
 //! slot until it has examined that many. So one call lists a small keyspace, even if its keys are far apart: visiting
 //! all 16,384 slots of an empty keyspace took 75 us. Entries without a value count a tenth
-//! ([`SCAN_ENTRIES_PER_KEY`]). Slots without a key of the database are skipped, and in the others the entries of a larger
-//! database count less ([`SCAN_DILUTION_MAX`]). A lock is held for at most [`SCAN_ENTRIES_PER_HOLD`] entries.
+//! ([`SCAN_ENTRIES_PER_KEY`]). Slots without a key of the database are skipped, and in the others the entries of a
+//! larger database count less ([`SCAN_DILUTION_MAX`]). A lock is held for at most [`SCAN_ENTRIES_PER_HOLD`] entries.
 //!
 //! KEYS holds the lock for one slot at a time. It never lists a key twice, and it is not a snapshot of all slots.
 //!

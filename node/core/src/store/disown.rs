@@ -3,8 +3,8 @@
 //! A store counts everything of its own origin as seen. That is wrong in a region that started from old or empty disks:
 //! other regions may hold records of an earlier life with the same number, and would never send them. So a store claims
 //! nothing of its origin when it asks for a clone. And when it learns that its life was refused, it withdraws its
-//! claims in the slots that no other region has sent yet. Its replicas withdraw theirs in all slots: the primary has not
-//! passed on such records, since its watermarks seemed to cover them.
+//! claims in the slots that no other region has sent yet. Its replicas withdraw theirs in all slots: the primary has
+//! not passed on such records, since its watermarks seemed to cover them.
 
 use clock::{Incarnation, Now, Origin, Time};
 

@@ -1,6 +1,7 @@
 //! Records that are sent again, because consumers lack them although they count them as seen.
 //!
-//! - A value that was dropped or had expired here and has come back is *regained*. Replicas and the targets of slot moves get it.
+//! - A value that was dropped or had expired here and has come back is *regained*. Replicas and the targets of slot
+//!   moves get it.
 //! - A record that other regions may lack is *resent*: they get its slot whole. The intake decides when that is so.
 
 use std::collections::BTreeMap;

@@ -23,7 +23,8 @@
 //!   floor remains, an hour ahead. That floor is lowered to the first stamp of the new life, and not merely to the
 //!   limit. Everything that it has refused so far lies under that stamp. No consumer has `seen` the new life beyond its
 //!   birth, which is not later than the limit, so every consumer lies under that floor, gets the slot whole and drops
-//!   the keys that were deleted. The floor lies under all restamped records, so it refuses none of them. Flushes are lowered to the same stamp.
+//!   the keys that were deleted. The floor lies under all restamped records, so it refuses none of them. Flushes are
+//!   lowered to the same stamp.
 //! - *No stamp is issued twice.* New stamps have a new origin. The old origin has ended and issues no more stamps.
 //! - *`seen` claims less, never more.* After it was lowered it is as true as before: the old life has no records of the
 //!   future any more, and a record of the future that another region has sent is requested again, and held.

@@ -317,7 +317,8 @@ impl<'r, 'p> Director<'r, 'p> {
             bail!("{replica} is a gateway");
         };
         if let Some(cluster) = &self.run.clusters[region] {
-            // On a slow machine, a restart just before may not be over. After the limit, the command says what is wrong.
+            // On a slow machine, a restart just before may not be over. After the limit, the command says what is
+            // wrong.
             let (nodes, until) = (&self.run.plan.regions[region].nodes, time::Instant::now() + limits::AGREE_MAX);
             let is_about_it = |missing: &String| missing.split(' ').next() == Some(replica);
             while time::Instant::now() < until && cluster.missing(nodes).await.iter().any(is_about_it) {

@@ -8,10 +8,11 @@
 //! A failed run keeps its folder: the trace, the logs, the scenario, and the command that repeats the run ([`trace`]).
 //!
 //! # Modules
-//! `run` has the shared state. `load`, `client` and `tracking` connect the clients. `director` carries out the timeline: `targets`
-//! finds the processes, `wan`, `commands`, `slowness` and `flush` act on them, and `losses` records what this may cost.
-//! `watch` follows lag and health, and [`prometheus`](super::prometheus) the alerts. `settle` compares the regions at
-//! the end, `replicas` reads their replicas, `claims` checks the expectations, and `trace` writes the files of a failed run.
+//! `run` has the shared state. `load`, `client` and `tracking` connect the clients. `director` carries out the
+//! timeline: `targets` finds the processes, `wan`, `commands`, `slowness` and `flush` act on them, and `losses` records
+//! what this may cost. `watch` follows lag and health, and [`prometheus`](super::prometheus) the alerts. `settle`
+//! compares the regions at the end, `replicas` reads their replicas, `claims` checks the expectations, and `trace`
+//! writes the files of a failed run.
 
 mod claims;
 mod client;

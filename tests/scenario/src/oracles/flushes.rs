@@ -1,7 +1,7 @@
 //! A flush ends its database, and nothing else.
 //!
-//! Checks promise 5 with bystanders. One that was certainly written before a flush of its database and slot is gone from
-//! every node of every region, whatever its reach, and even if it is a fill. One that shares only the slot with a
+//! Checks promise 5 with bystanders. One that was certainly written before a flush of its database and slot is gone
+//! from every node of every region, whatever its reach, and even if it is a fill. One that shares only the slot with a
 //! `FLUSHDB` stays.
 
 use super::{Finding, bystanders, reasons::Bystander};

@@ -1,8 +1,8 @@
 //! A session that is extended all the time lives in every region.
 //!
-//! An extension travels without the value. A region that was cut off for longer than the session had to live has dropped
-//! the value, and must get it again. So at the end every node holds what the session's own region holds. And in that
-//! region an extension that comes in time finds the session.
+//! An extension travels without the value. A region that was cut off for longer than the session had to live has
+//! dropped the value, and must get it again. So at the end every node holds what the session's own region holds. And in
+//! that region an extension that comes in time finds the session.
 
 use super::Finding;
 use crate::{

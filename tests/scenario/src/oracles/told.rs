@@ -18,8 +18,8 @@ pub fn judge_tracking(history: &History, _: &Order<'_>) -> Finding {
     finding
 }
 
-/// Reports new values that were refused, and values that were dropped in doubt. Only forgetting before all regions have seen a stamp can
-/// lead to that, and a region that was not linked has not seen it.
+/// Reports new values that were refused, and values that were dropped in doubt. Only forgetting before all regions have
+/// seen a stamp can lead to that, and a region that was not linked has not seen it.
 pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
     if !history.forgotten.is_empty() || !history.outsiders.is_empty() {
         return Finding::default();

@@ -15,7 +15,8 @@ use super::{Event, NAMES, World};
 pub(super) const EVERY: Duration = Duration::from_millis(400);
 /// The rate of a slow line, in kbit/s. A stream without writes needs about this much for itself.
 const SLOW_KBIT: std::ops::Range<u32> = 16..200;
-/// The length of a long cut, in milliseconds: sessions expire behind it, and are dropped. Only slow worlds last that long.
+/// The length of a long cut, in milliseconds: sessions expire behind it, and are dropped. Only slow worlds last that
+/// long.
 const LONG_CUT_MS: std::ops::Range<u64> = 16_000..22_000;
 /// How far clocks jump ahead, in milliseconds.
 const AHEAD_MS: std::ops::Range<u64> = 300..2_000;

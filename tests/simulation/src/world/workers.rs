@@ -109,8 +109,8 @@ impl Door for Hatch {
     }
 }
 
-/// Returns the load of a world. Some features change the paths that all keys take, or leave little to lose, so only some
-/// worlds have them.
+/// Returns the load of a world. Some features change the paths that all keys take, or leave little to lose, so only
+/// some worlds have them.
 pub(super) fn draw_load(random: &mut Pcg64Mcg, pace: u32) -> Load {
     let usual = Mix::default();
     let (flushdb, flushall) = [(0, 0), (0, 0), (0, 0), (1, 0), (1, 0), (1, 1)][random.random_range(0..6)];

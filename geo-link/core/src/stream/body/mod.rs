@@ -22,7 +22,8 @@
 //! ```
 //!
 //! A fill uses the columns of a value, a bid those of a tombstone. Parts, fills, bids and checksums of prefixes are
-//! items of version 4 of the protocol; flushes of one database, and what a sender has seen or forgotten, are items of version 5. A feed creates none that its peer does not know.
+//! items of version 4 of the protocol; flushes of one database, and what a sender has seen or forgotten, are items of
+//! version 5. A feed creates none that its peer does not know.
 //!
 //! A record's slot is not sent: it is computed from the key, so no sender can put a key into the wrong slot.
 //!

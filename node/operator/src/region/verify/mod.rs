@@ -54,8 +54,8 @@ use crate::cluster::{
 /// Digests of all slots are compared, and where they differ, the keys: each is missing, older or in conflict in some
 /// region. Writes that are still on their way are waited for. --repair shows its plan, asks, and merges the newest
 /// version of each key into the regions that lack it. Then it compares again, and says what is left and why: a key that
-/// may have been deleted is never restored. Exit codes: 0 the regions agree (after the repair, if one was requested), 1 they
-/// differ or cannot be reached, 2 wrong usage.
+/// may have been deleted is never restored. Exit codes: 0 the regions agree (after the repair, if one was requested), 1
+/// they differ or cannot be reached, 2 wrong usage.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
     /// Any node of each region, by its address for clients; several of one region are allowed

@@ -89,8 +89,8 @@ impl World {
         check().map_err(|wrong| format!("{name}: {wrong}"))
     }
 
-    /// Returns the greatest stamp that a node has or remembers at the key of a write. Records with this stamp or a lesser
-    /// one are not new there. A key without a value may have gone with any flush of its database.
+    /// Returns the greatest stamp that a node has or remembers at the key of a write. Records with this stamp or a
+    /// lesser one are not new there. A key without a value may have gone with any flush of its database.
     fn held(&self, process: &Process, Written { key, name, address: at, .. }: &Written) -> Stamp {
         let store = &process.store;
         let mut stripe = store.lock(store.stripe_of(at.slot));
