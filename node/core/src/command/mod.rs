@@ -181,6 +181,7 @@ mod tests {
     /// Returns whether [`execute`](super::execute) executes the command: those on keys and on the whole keyspace.
     fn is_ours(command: &Command) -> bool {
         let other = [
+            CommandId::Swapdb,
             CommandId::Watch,
             CommandId::CacheGet,
             CommandId::CacheMget,
