@@ -166,6 +166,10 @@ impl World {
             let new: Vec<RegionId> =
                 process.peers.iter().filter(|peer| !stays(peer, &former)).map(|peer| peer.id).collect();
             let life = inbound.life;
+            if !new.is_empty() {
+                // A primary may carry out the map long after it was decided.
+                self.joined = self.joined.map(|_| self.now);
+            }
             for id in gone {
                 self.end_links_at(region, index, place_of(id));
             }
