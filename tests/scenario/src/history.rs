@@ -223,9 +223,6 @@ pub struct History {
     /// A region that the others did not know at first, and when they all did. No delete has to cross before that.
     #[serde(skip)]
     pub joined: Option<(RegionIndex, Duration)>,
-    /// Regions that lost their memory, and in which a slot changed its primary during the refill.
-    #[serde(skip)]
-    pub refilled_in_part: Vec<RegionIndex>,
     /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
     pub refused_news: BTreeMap<RegionIndex, u64>,
     /// Losses that faults may have caused.

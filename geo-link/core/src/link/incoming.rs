@@ -127,7 +127,7 @@ impl Incoming {
         match event {
             ReceiverEvent::Asked => {
                 if let Some(admitted) = &mut self.admitted {
-                    admitted.wish = links.wish(admitted.id);
+                    admitted.wish = links.wish(store, admitted.id);
                     self.welcome(receiver, store, now);
                 }
             }

@@ -19,7 +19,8 @@
 //!
 //! # Values that the cloned region may not have
 //! A rule for a key prefix may list this region and leave the cloned one out. The clone then lacks those values,
-//! although `seen` covers them. In that case the other peers send everything as well, once.
+//! although `seen` covers them. In that case the other peers send everything as well, once. Until all of them have, the
+//! slots are [unfilled](Store::unfilled), and a primary that takes them over asks every peer again.
 //!
 //! # Completeness
 //! A region is *complete* when the clone is finished and every connected link has delivered a watermark since. It then
@@ -104,8 +105,12 @@ pub(crate) struct Refill {
     unlisted: u64,
     /// Those of them that were chosen.
     cloned_unlisted: BTreeSet<RegionId>,
-    /// The slots that each region has sent [again](Wish::Again).
-    sent_again: BTreeMap<RegionId, SlotSet>,
+    /// The owned slots that are [unfilled](Store::unfilled).
+    unfilled: SlotSet,
+    /// Those of them that this life has begun empty.
+    begun_empty: SlotSet,
+    /// The unfilled slots of which each region has sent everything.
+    sent: BTreeMap<RegionId, SlotSet>,
     is_complete: bool,
 }
 
@@ -126,6 +131,8 @@ struct Stream {
     slots: Arc<SlotSet>,
     is_complete: bool,
     wish: Wish,
+    /// The unfilled slots of which its wish brings everything.
+    fills: SlotSet,
     /// A watermark has arrived on it.
     is_settled: bool,
     /// Its records lie too far ahead of the local clock to be applied.
@@ -162,7 +169,14 @@ impl Refill {
         match store.owned() {
             Some(owned) if owned.is_empty() => Self::of_nothing(peers, options),
             _ if has_something => Self::go_on(peers, options),
-            _ => Self { unlisted: store.unlisted_regions(), ..Self::new(peers, options) },
+            owned => {
+                let mut refill = Self { unlisted: store.unlisted_regions(), ..Self::new(peers, options) };
+                if refill.unlisted != 0 && peers > 0 {
+                    refill.begun_empty = owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
+                    store.set_unfilled(&refill.begun_empty, &refill.begun_empty);
+                }
+                refill
+            }
         }
     }
 
@@ -179,7 +193,9 @@ impl Refill {
             chosen: Duration::ZERO,
             unlisted: 0,
             cloned_unlisted: BTreeSet::new(),
-            sent_again: BTreeMap::new(),
+            unfilled: SlotSet::new(),
+            begun_empty: SlotSet::new(),
+            sent: BTreeMap::new(),
             is_complete: peers == 0,
         }
     }
@@ -203,6 +219,26 @@ impl Refill {
     /// Ends the refill of a store that has given all its slots away. No stream comes to it any more.
     pub(crate) const fn end(&mut self) {
         (self.stage, self.is_complete) = (Stage::Through, true);
+    }
+
+    /// Sets the owned slots that are unfilled. Call it before a wish is made, and before a watermark is handled.
+    pub(crate) fn set_unfilled(&mut self, unfilled: SlotSet) {
+        let fills = self.streams.values_mut().map(|stream| &mut stream.fills);
+        for slots in self.sent.values_mut().chain(fills).chain([&mut self.begun_empty]) {
+            *slots = slots.intersection(&unfilled);
+        }
+        self.unfilled = unfilled;
+    }
+
+    /// Returns the unfilled slots in which nothing is missing any more, given these other regions.
+    pub(crate) fn filled(&self, peers: impl Iterator<Item = RegionId>) -> SlotSet {
+        let sent_by =
+            |slots: SlotSet, peer| self.sent.get(&peer).map_or_else(SlotSet::new, |it| it.intersection(&slots));
+        let mut filled = peers.fold(self.unfilled.clone(), sent_by);
+        if self.stage == Stage::Through && self.cloned_unlisted.is_empty() {
+            filled.add(&self.begun_empty);
+        }
+        filled
     }
 
     /// Stores the measured round trip to a region.
@@ -235,8 +271,8 @@ impl Refill {
             self.lost(old);
         }
         self.first_greeting.get_or_insert(now);
-        let stream =
-            Stream { id, slots: slots.clone(), is_complete, wish: Wish::Later, is_settled: false, is_held: false };
+        let (slots, fills) = (slots.clone(), SlotSet::new());
+        let stream = Stream { id, slots, is_complete, wish: Wish::Later, fills, is_settled: false, is_held: false };
         self.streams.insert(id.origin, stream);
         self.choose(wanted, now);
         self.wish(id)
@@ -273,8 +309,8 @@ impl Refill {
     pub(crate) fn watermark(&mut self, id: LinkId, wanted: Option<&SlotSet>) {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
         stream.is_settled = true;
-        if stream.wish == Wish::Again {
-            self.sent_again.entry(id.region()).or_default().add(&stream.slots);
+        if !stream.fills.is_empty() {
+            self.sent.entry(id.region()).or_default().add(&stream.fills.intersection(&stream.slots));
         }
         if self.stage == Stage::Cloning(id.region())
             && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0
@@ -287,10 +323,8 @@ impl Refill {
     /// Returns what is wanted of a stream that was told [`Wish::Later`], if that has changed.
     pub(crate) fn poll_wish(&mut self, id: LinkId, wanted: Option<&SlotSet>, now: Duration) -> Option<Wish> {
         self.choose(wanted, now);
-        let wish = self.wish_now(id);
-        let stream = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id && stream.wish == Wish::Later)?;
-        stream.wish = wish;
-        (wish != Wish::Later).then_some(wish)
+        self.streams.get(&id.origin).filter(|stream| stream.id == id && stream.wish == Wish::Later)?;
+        Some(self.wish(id)).filter(|wish| *wish != Wish::Later)
     }
 
     /// Returns what is wanted of a stream that is about to be told.
@@ -298,6 +332,11 @@ impl Refill {
         let wish = self.wish_now(id);
         if let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) {
             stream.wish = wish;
+            stream.fills = match wish {
+                Wish::Again => self.unfilled.clone(),
+                Wish::Clone => self.begun_empty.clone(),
+                Wish::Resume | Wish::Later => SlotSet::new(),
+            };
         }
         wish
     }
@@ -384,10 +423,13 @@ impl Refill {
 
     /// Returns whether a stream may have values that a clone has left out.
     fn may_have_more(&self, id: LinkId) -> bool {
-        let was_sent =
-            |stream: &Stream| self.sent_again.get(&id.region()).is_some_and(|sent| sent.has_all(&stream.slots));
-        self.cloned_unlisted.iter().any(|cloned| *cloned != id.region())
-            && !self.streams.get(&id.origin).is_some_and(was_sent)
+        let mut owed = self.unfilled.clone();
+        self.sent.get(&id.region()).iter().for_each(|sent| owed.subtract(sent));
+        let is_cloning = self.stage != Stage::Through;
+        if self.cloned_unlisted.iter().all(|cloned| is_cloning && *cloned == id.region()) {
+            owed.subtract(&self.begun_empty);
+        }
+        self.streams.get(&id.origin).is_some_and(|stream| stream.slots.meets(&owed))
     }
 
     fn check_complete(&mut self) {
@@ -435,7 +477,8 @@ mod tests {
     #[test]
     fn other_peers_send_everything_once_if_the_cloned_region_may_not_have_all_values() {
         for (unlisted, expected) in [(1 << 2, Wish::Again), (1 << 3, Wish::Resume)] {
-            let mut refill = Refill { unlisted, ..refill(2) };
+            let mut refill = Refill { unlisted, begun_empty: SlotSet::all(), ..refill(2) };
+            refill.set_unfilled(SlotSet::all());
             assert_eq!(refill.greeted(link(2, 1), true, &all(), None, NOW), Wish::Clone);
             assert_eq!(refill.greeted(link(3, 1), true, &all(), None, NOW), Wish::Later);
             refill.watermark(link(2, 1), None);
@@ -443,7 +486,24 @@ mod tests {
             assert_eq!(refill.greeted(link(3, 2), true, &all(), None, NOW), expected, "it was interrupted");
             refill.watermark(link(3, 2), None);
             assert_eq!([link(2, 1), link(3, 2)].map(|id| refill.wish(id)), [Wish::Resume; 2]);
+            assert_eq!(refill.filled([2, 3].map(|id| link(id, 1).region()).into_iter()), SlotSet::all());
         }
+    }
+
+    #[test]
+    fn unfilled_slots_that_were_taken_over_are_asked_of_every_peer() {
+        let mut refill = Refill::go_on(2, RefillOptions::default());
+        let filled = |refill: &Refill| refill.filled([2, 3].map(|id| link(id, 1).region()).into_iter());
+        refill.set_unfilled((*slots(0..10)).clone());
+        assert_eq!(refill.greeted(link(2, 1), true, &all(), None, NOW), Wish::Again);
+        refill.watermark(link(2, 1), None);
+        assert_eq!((refill.wish(link(2, 1)), filled(&refill)), (Wish::Resume, SlotSet::new()));
+        assert_eq!(refill.greeted(link(3, 1), true, &all(), None, NOW), Wish::Again);
+        // More slots move here, which neither stream was about.
+        refill.set_unfilled((*slots(0..20)).clone());
+        refill.watermark(link(3, 1), None);
+        assert_eq!(filled(&refill), *slots(0..10));
+        assert_eq!([2, 3].map(|id| refill.wish(link(id, 1))), [Wish::Again; 2]);
     }
 
     #[test]

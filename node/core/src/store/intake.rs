@@ -170,6 +170,9 @@ impl Intake {
     fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
         match item {
             FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
+            FeedItem::Unfilled { slots } if self.source == Source::Original => {
+                store.set_unfilled(self.slots.as_ref().unwrap_or(&SlotSet::all()), slots);
+            }
             FeedItem::Flush { slots, flush } => {
                 let accepted: Vec<_> =
                     self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());

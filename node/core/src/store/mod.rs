@@ -37,6 +37,7 @@ mod heap;
 mod intake;
 mod lacks;
 mod lines;
+mod listed;
 mod lives;
 mod log;
 mod moves;
@@ -157,6 +158,8 @@ pub struct Store {
     predecessor: Mutex<Option<Stamp>>,
     /// What waits have to know of the slots that have left or come.
     moves: Mutex<moves::Moves>,
+    /// See [`Store::unfilled`].
+    unfilled: Mutex<Arc<SlotSet>>,
     /// How often the owned slots and the speakers had changed when the stripes last learned of that.
     stripes_told: AtomicU64,
     /// The result of the last call of [`Store::covers`].
@@ -233,6 +236,7 @@ impl Store {
             owned_changes: AtomicU64::new(0),
             predecessor: Mutex::default(),
             moves: Mutex::default(),
+            unfilled: Mutex::default(),
             stripes_told: AtomicU64::new(0),
             covers: Mutex::default(),
             evict_hand: AtomicUsize::new(0),
@@ -435,6 +439,7 @@ impl Store {
         for slot in slots.iter() {
             self.lock(self.stripe_of(slot)).clear_slot(slot);
         }
+        self.set_unfilled(slots, &SlotSet::new());
     }
 
     /// Returns a snapshot of the regions' progress.

@@ -65,7 +65,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         if self.may_be_dropped(region, Duration::MAX) {
             return None;
         }
-        let is_listed = key.prefix == Prefix::Listed && region == LISTED && !history.refilled_in_part.contains(&region);
+        let is_listed = key.prefix == Prefix::Listed && region == LISTED;
         let is_sent = (key.is_everywhere() || is_listed) && history.evicted.is_empty();
         let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
         [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))

@@ -22,8 +22,6 @@ pub(crate) struct Reasons {
     pub(crate) forgotten: BTreeSet<u32>,
     /// Whether a primary has continued with less data than its predecessor had, and has not caught up yet.
     pub(crate) is_behind: bool,
-    /// Whether slots have changed their primary while the region was refilled.
-    pub(crate) was_refill_cut_short: bool,
 }
 
 /// The values that a process has refused or dropped in doubt.
@@ -64,11 +62,6 @@ impl Region {
 
     /// Adds what a process has counted since the last call. Call it often, and before the process drops slots.
     pub(crate) fn count_reasons(&mut self, index: usize) {
-        if self.reasons.is_behind && self.injuries.iter().any(|injury| injury.whole) {
-            let map = self.raft.map();
-            self.reasons.was_refill_cut_short |=
-                map.moves().next().is_some() || map.shards().any(|(_, shard)| shard.has_all);
-        }
         let process = &mut self.processes[index];
         let (store, (counted, frontier)) = (&process.store, process.counted);
         let counters = store.counters();

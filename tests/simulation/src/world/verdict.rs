@@ -201,10 +201,6 @@ impl World {
             evicted,
             forgotten,
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
-            refilled_in_part: regions()
-                .filter(|(_, it)| it.reasons.was_refill_cut_short)
-                .map(|(place, _)| place)
-                .collect(),
             joined: regions().last().zip(self.joined).map(|((place, _), at)| (place, at)),
             refused_news: regions().map(|(place, region)| (place, region.reasons.refused_news)).collect(),
             losses: regions().flat_map(|(place, region)| losses(place, region)).collect(),

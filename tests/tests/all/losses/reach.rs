@@ -4,7 +4,7 @@
 //! fills, or about values that their reach keeps from it.
 
 use anyhow::Result;
-use meridian_tests::{Keys, Lab, of_one_node, until, with_lab};
+use meridian_tests::{Keys, Lab, Node, fail_over, of_one_node, operate, until, with_lab};
 
 const KEYS: usize = 500;
 const RULES: [&str; 6] = [
@@ -34,6 +34,32 @@ fn fills_survive_the_restart_of_another_region() {
         plain.write(&lab.regions[1])?;
         with_tokens.fill(&lab.regions[1])?;
         survive_restarts(lab, &[plain, with_tokens])
+    });
+}
+
+#[test]
+fn listed_values_come_back_although_slots_change_hands_during_the_refill() {
+    let regions = ["--regions=a,b,c", "--primaries=2", "--replicas=1", "--wan=none", "--prefix=listed,regions=b+c"];
+    with_lab(&regions, |lab| {
+        let [listed, shared] = ["listed", "shared"].map(|prefix| Keys::new(prefix, KEYS));
+        [&listed, &shared].into_iter().try_for_each(|keys| keys.write(&lab.regions[2]))?;
+        lab.until_caught_up()?;
+        for node in &lab.regions[0].nodes {
+            until("the unlisted region has forgotten them", || Ok((node.status()?.tombstones == 0).then_some(())))?;
+        }
+        lab.wan.partition(&["c"])?;
+        lab.regions[1].nodes.iter_mut().try_for_each(Node::kill)?;
+        lab.regions[1].nodes.iter_mut().try_for_each(Node::launch)?;
+        let region = &lab.regions[1];
+        shared.until_held(region)?;
+
+        let primaries: Vec<_> = region.primaries()?.iter().map(|node| node.name.clone()).collect();
+        let rebalance = || operate(lab, &primaries[0], &["rebalance", "--weight", "0=50", "--yes"]).map(Some);
+        until("slots have moved", rebalance)?;
+        let mut heirs = region.nodes.iter().filter(|node| !primaries.contains(&node.name));
+        heirs.try_for_each(|heir| fail_over(lab, region, heir))?;
+        lab.wan.heal()?;
+        listed.until_held(region)
     });
 }
 

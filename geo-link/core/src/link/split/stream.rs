@@ -403,6 +403,7 @@ impl Split {
                         }
                     }
                 }
+                FeedItem::Unfilled { .. } => {}
                 FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
                     self.branches.iter_mut().for_each(|branch| branch.push(&item));
                 }

@@ -66,6 +66,7 @@ impl Layout {
                     }
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
+                (kind::UNFILLED, _) => drop(reader.take_runs()?),
                 (kind::FILL, _) => drop(reader.take_terms()?),
                 (kind::PREFIXES | kind::FLUSH_DATABASE, _) => drop(take_number("seens", &mut reader.columns.seens)?),
                 (kind::ENDS | kind::LASTS, Some(stamp)) => drop(reader.take_life(stamp)?),
@@ -134,6 +135,7 @@ impl<'a> Items<'a> {
             kind::SEEN => Ok(FeedItem::SlotSeen { slot: self.take_slot()?, seen: self.take_seen()? }),
             kind::FORGOTTEN => self.take_forgotten(),
             kind::SPEAKS => self.take_claim(),
+            kind::UNFILLED => Ok(FeedItem::Unfilled { slots: self.take_runs()? }),
             kind::FILL => self.take_fill(byte),
             kind::BID => {
                 let (stamp, key) = (self.take_stamp(byte)?, self.take_key()?);
@@ -252,14 +254,17 @@ impl<'a> Items<'a> {
     fn take_claim(&mut self) -> Result<FeedItem<'a>, BodyError> {
         let column = &mut self.columns.seens;
         let origin = Origin::from_bits(take_u16("seens", column)?).map_err(|_| BodyError::Origin)?;
-        let (epoch, count) = (take_number("seens", column)?, take_length("seens", column)?);
-        let mut slots = SlotSet::new();
-        for _ in 0..count {
+        Ok(FeedItem::Speaks { origin, epoch: take_number("seens", column)?, slots: self.take_runs()? })
+    }
+
+    fn take_runs(&mut self) -> Result<Arc<SlotSet>, BodyError> {
+        let (column, mut slots) = (&mut self.columns.seens, SlotSet::new());
+        for _ in 0..take_length("seens", column)? {
             let (first, last) = (take_u16("seens", column)?, take_u16("seens", column)?);
             let run = SlotRange::new(first..last.saturating_add(1)).ok_or(BodyError::Slot)?;
             slots.extend(run.iter());
         }
-        Ok(FeedItem::Speaks { origin, epoch, slots: Arc::new(slots) })
+        Ok(Arc::new(slots))
     }
 
     /// Checks that no column has unread bytes.

@@ -99,6 +99,10 @@ impl BodyWriter {
                 self.put_slot(*slot);
                 self.put_seen(seen);
             }
+            FeedItem::Unfilled { slots } => {
+                self.kinds.push(kind::UNFILLED);
+                self.put_runs(slots);
+            }
             FeedItem::Speaks { origin, epoch, slots } => {
                 self.kinds.push(kind::SPEAKS);
                 self.put_claim(*origin, *epoch, slots);
@@ -233,9 +237,13 @@ impl BodyWriter {
     }
 
     fn put_claim(&mut self, origin: Origin, epoch: u64, slots: &SlotSet) {
-        let ranges = slots.ranges();
         self.seens.extend_from_slice(&origin.bits().to_le_bytes());
         put_varint(&mut self.seens, epoch);
+        self.put_runs(slots);
+    }
+
+    fn put_runs(&mut self, slots: &SlotSet) {
+        let ranges = slots.ranges();
         put_varint(&mut self.seens, ranges.len() as u64);
         for range in ranges {
             self.seens.extend_from_slice(&range.first.number().to_le_bytes());

@@ -111,6 +111,11 @@ pub enum FeedItem<'a> {
         /// The [checksum](super::Prefixes::checksum) of the rules.
         checksum: u64,
     },
+    /// The slots that are [unfilled](Store::unfilled) at the sender from here on. Only sent within a region.
+    Unfilled {
+        /// The slots.
+        slots: Arc<SlotSet>,
+    },
     /// The latest flush of these slots, for one database or for all.
     Flush {
         /// Slots of one stripe.
@@ -189,7 +194,11 @@ impl FeedItem<'_> {
             | Self::SlotSeen { slot, .. }
             | Self::SlotForgotten { slot, .. }
             | Self::SlotEnd { slot, .. } => Some(*slot),
-            Self::Flush { .. } | Self::Prefixes { .. } | Self::Speaks { .. } | Self::Watermark { .. } => None,
+            Self::Flush { .. }
+            | Self::Prefixes { .. }
+            | Self::Unfilled { .. }
+            | Self::Speaks { .. }
+            | Self::Watermark { .. } => None,
         }
     }
 }
@@ -260,6 +269,8 @@ pub struct Feed {
     vocabulary: Vocabulary,
     /// The checksum of the rules for key prefixes that the consumer was told.
     prefixes: u64,
+    /// The unfilled slots that the consumer was told.
+    unfilled: Arc<SlotSet>,
     /// Regions that the consumer cannot hear itself.
     relayed: BTreeSet<RegionId>,
     /// What the consumer had seen at the start, and what it was sent since.
@@ -384,6 +395,7 @@ impl Feed {
             consumer,
             vocabulary: Vocabulary::All,
             prefixes: 0,
+            unfilled: Arc::default(),
             relayed: BTreeSet::new(),
             seen,
             ended: BTreeMap::new(),
@@ -578,6 +590,12 @@ impl Feed {
             self.prefixes = checksum;
             emit(&FeedItem::Prefixes { checksum });
         }
+        let unfilled =
+            (self.scope == Scope::Everything && self.vocabulary == Vocabulary::All).then(|| store.unfilled());
+        if let Some(unfilled) = unfilled.as_ref().filter(|unfilled| !self.unfilled.has_all(unfilled)) {
+            Arc::make_mut(&mut self.unfilled).add(unfilled);
+            emit(&FeedItem::Unfilled { slots: self.unfilled.clone() });
+        }
         let mut bytes = self.follow_owned(store, &matrix, emit);
         let context = Context {
             matrix: &matrix,
@@ -644,6 +662,11 @@ impl Feed {
         let is_all = self.ended_as_of == Some(store.matrix().changes());
         if !is_all {
             self.queue_orphans(store);
+        }
+        // A slot counts as filled only after the values that have filled it.
+        if let Some(unfilled) = unfilled.filter(|unfilled| is_all && *unfilled != self.unfilled) {
+            self.unfilled = unfilled;
+            emit(&FeedItem::Unfilled { slots: self.unfilled.clone() });
         }
         self.has_drained |= is_all;
         is_all
