@@ -87,7 +87,7 @@ impl ControlPlane {
             match self.set_voters(&chosen).await {
                 Ok(()) => tracing::info!(voters = chosen.len(), "the voters have changed"),
                 Err(error) => {
-                    tracing::info!(%error, "the change of the voters is not finished; it will be");
+                    tracing::info!("the change of the voters is not finished yet");
                     return Err(error);
                 }
             }
