@@ -323,8 +323,8 @@ impl Intake {
 
     /// Returns what is held of the key of a record that lies behind the frontier, and `None` for all later records.
     ///
-    /// A copy first forgets a tombstone that waits for nothing. Its original may have forgotten it already, and then
-    /// accepted a stranger's older value.
+    /// A copy first forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its
+    /// original has forgotten it already, and then accepted a stranger's older value.
     #[inline]
     fn held_before_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Version> {
         if record.stamp.time > stripe.settings.frontier() {
@@ -333,7 +333,7 @@ impl Intake {
         let handle = stripe.find(at, record.key)?;
         let held = Entry::at(&stripe.heap, handle).version();
         let is_in_the_way = held.kind == Kind::Tombstone && held.stamp > record.stamp;
-        if self.source == Source::Original && is_in_the_way && stripe.is_forgettable(at.slot, held.stamp.time) {
+        if self.source == Source::Original && is_in_the_way && held.stamp.time <= stripe.settings.frontier() {
             stripe.forget_as(at.slot, handle, false);
             return None;
         }

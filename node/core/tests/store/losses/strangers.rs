@@ -36,6 +36,9 @@ fn replica_that_still_has_the_tombstone_takes_the_value_as_its_primary_did() {
     replica.settings().set_frontier(us.settings().frontier());
     assert_eq!((us.census().tombstones, replica.census().tombstones), (0, 1));
     join(&us, &asia, 10);
+    // The change of members makes the replica's forgetting wait.
+    replica.update_matrix(|matrix| matrix.set_member(region(3), true));
+    replica.advance_frontier(at_ms(10));
     follow.flow(11);
     assert!(read(&replica, KEY, 11).is_some());
 }
