@@ -6,8 +6,9 @@
 //! * Nothing that one script does is visible to another. So `math.randomseed` and the settings of `cjson` last
 //!   for one run.
 //! * `os.clock`, the name `server` and `cjson.decode_array_with_array_mt` exist, as in later versions of Redis and
-//! Valkey. * Doubles have the fewest digits that identify them, as everywhere in Meridian. * What makes Redis crash or
-//! hang is an error here, for example `error({})`.
+//!   Valkey.
+//! * Doubles have the fewest digits that identify them, as everywhere in Meridian.
+//! * What makes Redis crash or hang is an error here, for example `error({})`.
 //!
 //! This crate neither executes commands nor keeps the list of scripts: a [`Host`] does the first, and
 //! [`Script`] and [`Library`] are values that can be kept and shared. Each worker thread has an [`Interpreter`] of its
