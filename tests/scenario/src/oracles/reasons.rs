@@ -79,11 +79,20 @@ impl<'a, 'o> Bystander<'a, 'o> {
                 && !history.may_be_lost(flush.region, flush.called, flush.returned);
             // A flush drops the fills that it finds when it arrives.
             let is_later = if write.key.is_filled() {
-                write.is_done() && write.returned < flush.called
+                write.is_done() && write.returned < flush.called && !self.may_be_hidden(flush)
             } else {
                 self.order.is_before(write, flush) || self.order.is_earlier_by_clocks(write, flush)
             };
             flush.is_done() && stays && is_later
+        })
+    }
+
+    /// Returns whether another region's flush from before the write may have a greater stamp than this later one, which
+    /// then has no effect. A hold would cover that case, but filled bystanders have none.
+    fn may_be_hidden(self, flush: &Operation) -> bool {
+        self.flushes().any(|rival| {
+            let is_rival = rival.region != flush.region && rival.called < self.write.returned;
+            is_rival && rival.returned + self.history.apart() > flush.called && !self.order.is_before(rival, flush)
         })
     }
 
