@@ -132,7 +132,7 @@ struct Stream {
     is_complete: bool,
     wish: Wish,
     /// The unfilled slots of which its wish brings everything.
-    fills: SlotSet,
+    brings: SlotSet,
     /// A watermark has arrived on it.
     is_settled: bool,
     /// Its records lie too far ahead of the local clock to be applied.
@@ -223,8 +223,8 @@ impl Refill {
 
     /// Sets the owned slots that are unfilled. Call it before a wish is made, and before a watermark is handled.
     pub(crate) fn set_unfilled(&mut self, unfilled: SlotSet) {
-        let fills = self.streams.values_mut().map(|stream| &mut stream.fills);
-        for slots in self.sent.values_mut().chain(fills).chain([&mut self.begun_empty]) {
+        let brings = self.streams.values_mut().map(|stream| &mut stream.brings);
+        for slots in self.sent.values_mut().chain(brings).chain([&mut self.begun_empty]) {
             *slots = slots.intersection(&unfilled);
         }
         self.unfilled = unfilled;
@@ -271,8 +271,8 @@ impl Refill {
             self.lost(old);
         }
         self.first_greeting.get_or_insert(now);
-        let (slots, fills) = (slots.clone(), SlotSet::new());
-        let stream = Stream { id, slots, is_complete, wish: Wish::Later, fills, is_settled: false, is_held: false };
+        let (slots, brings) = (slots.clone(), SlotSet::new());
+        let stream = Stream { id, slots, is_complete, wish: Wish::Later, brings, is_settled: false, is_held: false };
         self.streams.insert(id.origin, stream);
         self.choose(wanted, now);
         self.wish(id)
@@ -309,8 +309,8 @@ impl Refill {
     pub(crate) fn watermark(&mut self, id: LinkId, wanted: Option<&SlotSet>) {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
         stream.is_settled = true;
-        if !stream.fills.is_empty() {
-            self.sent.entry(id.region()).or_default().add(&stream.fills.intersection(&stream.slots));
+        if !stream.brings.is_empty() {
+            self.sent.entry(id.region()).or_default().add(&stream.brings.intersection(&stream.slots));
         }
         if self.stage == Stage::Cloning(id.region())
             && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0
@@ -332,7 +332,7 @@ impl Refill {
         let wish = self.wish_now(id);
         if let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) {
             stream.wish = wish;
-            stream.fills = match wish {
+            stream.brings = match wish {
                 Wish::Again => self.unfilled.clone(),
                 Wish::Clone => self.begun_empty.clone(),
                 Wish::Resume | Wish::Later => SlotSet::new(),
