@@ -1,7 +1,7 @@
 //! The text files that operators supply beside the configuration: passwords, certificates and keys.
 //!
-//! Some editors begin a file with a byte order mark, which nobody sees. It is ignored at the start of every line, since
-//! chains and lists of authorities are made by joining files. The parser of TOML skips the mark by itself.
+//! Some editors begin a file with a byte order mark, which is invisible. It is ignored at the start of every line,
+//! since chains and lists of authorities are made by joining files. The parser of TOML skips the mark by itself.
 
 use std::{fs, io, path::Path};
 

@@ -5,7 +5,7 @@
 //! new     writes the files of new regions            files          the content of each file (pure)
 //! nodes   writes the files of new nodes              steps          the commands to run next (pure)
 //! renew   replaces certificates before they expire   folder         where the files are
-//! trust   finds certificates that others refuse      certificates   authorities, and who gets which certificate
+//! trust   finds certificates that others refuse      certificates   authorities, and the certificates of processes
 //! ```
 
 mod certificates;

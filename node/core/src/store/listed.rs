@@ -2,7 +2,7 @@
 //!
 //! A rule for a key prefix may list this region and leave out the one that refills it. Then the other regions have to
 //! send the slots again, which may take as long as a cut lasts. Until then the note stays with its slot: feeds carry it
-//! to replicas and to new owners, so whoever becomes the slot's primary knows what to ask for.
+//! to replicas and to new owners, so the slot's next primary has it too.
 
 use std::sync::{Arc, PoisonError};
 
