@@ -57,6 +57,7 @@ pub const MEMORY_REFUSALS_TOTAL: &str = "meridian_memory_refusals_total";
 pub const MEMORY_RESIDENT_BYTES: &str = "meridian_memory_resident_bytes";
 pub const MEMORY_USED_BYTES: &str = "meridian_memory_used_bytes";
 pub const MISSES_TOTAL: &str = "meridian_misses_total";
+pub const OWED_SLOTS: &str = "meridian_owed_slots";
 pub const PANICS_TOTAL: &str = "meridian_panics_total";
 pub const PROTOCOL_ERRORS_TOTAL: &str = "meridian_protocol_errors_total";
 pub const REFUSED_NEWS_TOTAL: &str = "meridian_refused_news_total";

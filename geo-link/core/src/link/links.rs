@@ -122,10 +122,10 @@ impl<E> Links<E> {
         self.refill.is_complete()
     }
 
-    /// Returns whether a greeting recommends this node for a clone. That of a node which has evicted would have gaps
-    /// that no other region fills.
+    /// Returns whether a greeting recommends this node for a clone. The clone of a node that has evicted, or is owed
+    /// values, would have gaps.
     pub fn has_everything(&self, store: &Store) -> bool {
-        self.is_complete() && store.counters().evicted == 0
+        self.is_complete() && store.counters().evicted == 0 && store.owed_and_owned().is_empty()
     }
 
     /// Makes the store complete if it owns no slot any more. Call it at intervals.
@@ -182,7 +182,7 @@ impl<E> Links<E> {
         let over = over.map(|(_, (former, end))| Displaced { id: former, end, why: Refusal::Superseded(id.origin) });
         let displaced = former.into_iter().chain(over).collect();
         let (slots, owned) = (&hello.claim.slots, store.owned());
-        self.follow_unfilled(store);
+        self.refill.set_owed(store.owed_and_owned());
         let wish = self.refill.greeted(id, hello.complete, slots, owned.as_deref(), now.monotonic);
         self.wishes_changed = true;
         Ok(Welcomed { id, wish, displaced })
@@ -197,18 +197,13 @@ impl<E> Links<E> {
     /// Handles a watermark on a stream: the sender has sent everything that was wanted of it.
     pub fn watermark(&mut self, store: &Store, id: LinkId) {
         let was_cloning = self.refill.cloning();
-        self.follow_unfilled(store);
+        self.refill.set_owed(store.owed_and_owned());
         self.refill.watermark(id, store.owned().as_deref());
         self.wishes_changed |= was_cloning != self.refill.cloning();
-        let filled = self.refill.filled(self.peers.keys().copied());
-        if !filled.is_empty() {
-            store.set_unfilled(&filled, &SlotSet::new());
+        let paid = self.refill.paid(self.peers.keys().copied());
+        if !paid.is_empty() {
+            store.set_owed(&paid, &SlotSet::new());
         }
-    }
-
-    fn follow_unfilled(&mut self, store: &Store) {
-        let unfilled = store.unfilled();
-        self.refill.set_unfilled(unfilled.intersection(store.owned().as_ref().unwrap_or(&unfilled)));
     }
 
     /// Sets whether the records of a stream lie too far ahead of the local clock to be applied.
@@ -228,13 +223,13 @@ impl<E> Links<E> {
 
     /// Returns what is wanted of a stream whose sender asks. A finished clone is not requested again.
     pub fn wish(&mut self, store: &Store, id: LinkId) -> Wish {
-        self.follow_unfilled(store);
+        self.refill.set_owed(store.owed_and_owned());
         self.refill.wish(id)
     }
 
     /// Returns what is wanted of a waiting stream, if that has changed.
     pub fn poll_wish(&mut self, store: &Store, id: LinkId, now: Now) -> Option<Wish> {
-        self.follow_unfilled(store);
+        self.refill.set_owed(store.owed_and_owned());
         self.refill.poll_wish(id, store.owned().as_deref(), now.monotonic)
     }
 

@@ -1,9 +1,9 @@
 //! A link: the streams from one region to another.
 //!
 //! A link A -> B carries the writes of region A to region B. All streams of one store share [`Links`]: `admission`
-//! (which peers may speak for a region), `refill` (how an empty region gets its data), `relay` (which regions must be
-//! relayed) and `lag`. `outgoing` and `incoming` connect the two ends of a stream to a store, and `entitlement` checks
-//! what a peer says.
+//! (which peers may speak for a region), `refill` (how an empty region gets its data), `owed` (what a clone may have
+//! left out), `relay` (which regions must be relayed) and `lag`. `outgoing` and `incoming` connect the two ends of a
+//! stream to a store, and `entitlement` checks what a peer says.
 //! [`Split`] distributes a stream among several slot owners. [`Auditor`] compares the data of two regions.
 
 mod admission;
@@ -13,6 +13,7 @@ mod incoming;
 mod lag;
 mod links;
 mod outgoing;
+mod owed;
 mod refill;
 mod relay;
 mod split;

@@ -17,10 +17,7 @@
 //! and the next peer sends only the rest. The same happens if the link is held because its region's clock is ahead,
 //! since its records might not be applied for an hour. A held peer is cloned only if there is no other.
 //!
-//! # Values that the cloned region may not have
-//! A rule for a key prefix may list this region and leave the cloned one out. The clone then lacks those values,
-//! although `seen` covers them. In that case the other peers send everything as well, once. Until all of them have, the
-//! slots are [unfilled](Store::unfilled), and a primary that takes them over asks every peer again.
+//! A clone may lack values that only some regions may have. The other peers then [owe](super::owed) them.
 //!
 //! # Completeness
 //! A region is *complete* when the clone is finished and every connected link has delivered a watermark since. It then
@@ -41,12 +38,10 @@ use std::{
 };
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{
-    slot::{SlotRange, SlotSet},
-    store::{SeenTable, Store},
-};
+use node_core::{slot::SlotSet, store::Store};
 
-use crate::{link::LinkId, stream::Want};
+use super::{LinkId, owed::Owed};
+use crate::stream::Want;
 
 /// How a region refills.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +61,7 @@ impl Default for RefillOptions {
 pub enum Wish {
     /// Everything, except what an interrupted clone has brought already.
     Clone,
-    /// Everything, even what was seen: the cloned region was not allowed to have all values.
+    /// Everything that was not seen, and all of the slots that are [owed](Store::owed).
     Again,
     /// Everything that was not seen yet.
     Resume,
@@ -79,7 +74,11 @@ impl Wish {
     pub(crate) fn want(self, store: &Store, now: Now) -> Want {
         match self {
             Self::Clone => Want::Clone(store.seen_table_of_others(now)),
-            Self::Again => Want::Clone(SeenTable::new(SlotRange::ALL)),
+            Self::Again => {
+                let mut seen = store.seen_table_of_others(now);
+                store.owed().iter().for_each(|slot| seen.clear(slot));
+                Want::Clone(seen)
+            }
             Self::Resume => Want::Resume(store.seen_table(now)),
             Self::Later => Want::Later,
         }
@@ -101,16 +100,7 @@ pub(crate) struct Refill {
     first_greeting: Option<Duration>,
     /// When a region was last chosen, in monotonic time.
     chosen: Duration,
-    /// The regions that may not have all values that this one may, with one bit for each id.
-    unlisted: u64,
-    /// Those of them that were chosen.
-    cloned_unlisted: BTreeSet<RegionId>,
-    /// The owned slots that are [unfilled](Store::unfilled).
-    unfilled: SlotSet,
-    /// Those of them that this life has begun empty.
-    begun_empty: SlotSet,
-    /// The unfilled slots of which each region has sent everything.
-    sent: BTreeMap<RegionId, SlotSet>,
+    owed: Owed,
     is_complete: bool,
 }
 
@@ -131,7 +121,7 @@ struct Stream {
     slots: Arc<SlotSet>,
     is_complete: bool,
     wish: Wish,
-    /// The unfilled slots of which its wish brings everything.
+    /// The owed slots of which its wish brings everything.
     brings: SlotSet,
     /// A watermark has arrived on it.
     is_settled: bool,
@@ -170,10 +160,11 @@ impl Refill {
             Some(owned) if owned.is_empty() => Self::of_nothing(peers, options),
             _ if has_something => Self::go_on(peers, options),
             owned => {
-                let mut refill = Self { unlisted: store.unlisted_regions(), ..Self::new(peers, options) };
-                if refill.unlisted != 0 && peers > 0 {
-                    refill.begun_empty = owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
-                    store.set_unfilled(&refill.begun_empty, &refill.begun_empty);
+                let (mut refill, unlisted) = (Self::new(peers, options), store.unlisted_regions());
+                if unlisted != 0 && peers > 0 {
+                    let slots = owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
+                    store.set_owed(&slots, &slots);
+                    refill.owed = Owed::of_empty(slots, unlisted);
                 }
                 refill
             }
@@ -181,7 +172,7 @@ impl Refill {
     }
 
     /// Starts with an empty store and this many peers. Without peers the store is complete at once.
-    const fn new(peers: usize, options: RefillOptions) -> Self {
+    fn new(peers: usize, options: RefillOptions) -> Self {
         let stage = if peers == 0 { Stage::Through } else { Stage::Empty };
         Self {
             stage,
@@ -191,11 +182,7 @@ impl Refill {
             options,
             first_greeting: None,
             chosen: Duration::ZERO,
-            unlisted: 0,
-            cloned_unlisted: BTreeSet::new(),
-            unfilled: SlotSet::new(),
-            begun_empty: SlotSet::new(),
-            sent: BTreeMap::new(),
+            owed: Owed::default(),
             is_complete: peers == 0,
         }
     }
@@ -221,24 +208,15 @@ impl Refill {
         (self.stage, self.is_complete) = (Stage::Through, true);
     }
 
-    /// Sets the owned slots that are unfilled. Call it before a wish is made, and before a watermark is handled.
-    pub(crate) fn set_unfilled(&mut self, unfilled: SlotSet) {
-        let brings = self.streams.values_mut().map(|stream| &mut stream.brings);
-        for slots in self.sent.values_mut().chain(brings).chain([&mut self.begun_empty]) {
-            *slots = slots.intersection(&unfilled);
-        }
-        self.unfilled = unfilled;
+    /// Sets the owned slots that are owed. Call it before a wish is made, and before a watermark is handled.
+    pub(crate) fn set_owed(&mut self, owed: SlotSet) {
+        self.streams.values_mut().for_each(|stream| stream.brings = stream.brings.intersection(&owed));
+        self.owed.set_slots(owed);
     }
 
-    /// Returns the unfilled slots in which nothing is missing any more, given these other regions.
-    pub(crate) fn filled(&self, peers: impl Iterator<Item = RegionId>) -> SlotSet {
-        let sent_by =
-            |slots: SlotSet, peer| self.sent.get(&peer).map_or_else(SlotSet::new, |it| it.intersection(&slots));
-        let mut filled = peers.fold(self.unfilled.clone(), sent_by);
-        if self.stage == Stage::Through && self.cloned_unlisted.is_empty() {
-            filled.add(&self.begun_empty);
-        }
-        filled
+    /// Returns the owed slots in which nothing is missing any more, given these other regions.
+    pub(crate) fn paid(&self, peers: impl Iterator<Item = RegionId>) -> SlotSet {
+        self.owed.paid(peers, self.stage == Stage::Through)
     }
 
     /// Stores the measured round trip to a region.
@@ -309,9 +287,7 @@ impl Refill {
     pub(crate) fn watermark(&mut self, id: LinkId, wanted: Option<&SlotSet>) {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
         stream.is_settled = true;
-        if !stream.brings.is_empty() {
-            self.sent.entry(id.region()).or_default().add(&stream.brings.intersection(&stream.slots));
-        }
+        self.owed.note_sent(id.region(), &stream.brings.intersection(&stream.slots));
         if self.stage == Stage::Cloning(id.region())
             && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0
         {
@@ -332,9 +308,12 @@ impl Refill {
         let wish = self.wish_now(id);
         if let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) {
             stream.wish = wish;
+            if self.stage == Stage::Cloning(id.region()) {
+                self.owed.note_source(id.region(), stream.is_complete);
+            }
             stream.brings = match wish {
-                Wish::Again => self.unfilled.clone(),
-                Wish::Clone => self.begun_empty.clone(),
+                Wish::Again => self.owed.slots().clone(),
+                Wish::Clone => self.owed.begun_empty().clone(),
                 Wish::Resume | Wish::Later => SlotSet::new(),
             };
         }
@@ -361,7 +340,6 @@ impl Refill {
         }
         let chosen = self.best(&candidates, now);
         (self.stage, self.chosen) = (chosen.map_or(Stage::Empty, Stage::Cloning), now);
-        self.cloned_unlisted.extend(chosen.filter(|region| self.unlisted >> region.number() & 1 == 1));
     }
 
     /// Returns the regions that have greeted.
@@ -415,21 +393,11 @@ impl Refill {
         match self.stage {
             Stage::Empty => Wish::Later,
             Stage::Cloning(chosen) if chosen != id.region() => Wish::Later,
-            _ if self.may_have_more(id) => Wish::Again,
+            // This holds for all streams of the region, since slots may move between their senders.
+            _ if !self.owed.by(id.region(), self.stage != Stage::Through).is_empty() => Wish::Again,
             Stage::Cloning(_) => Wish::Clone,
             Stage::Through => Wish::Resume,
         }
-    }
-
-    /// Returns whether a stream may have values that a clone has left out.
-    fn may_have_more(&self, id: LinkId) -> bool {
-        let mut owed = self.unfilled.clone();
-        self.sent.get(&id.region()).iter().for_each(|sent| owed.subtract(sent));
-        let is_cloning = self.stage != Stage::Through;
-        if self.cloned_unlisted.iter().all(|cloned| is_cloning && *cloned == id.region()) {
-            owed.subtract(&self.begun_empty);
-        }
-        self.streams.get(&id.origin).is_some_and(|stream| stream.slots.meets(&owed))
     }
 
     fn check_complete(&mut self) {
@@ -449,7 +417,7 @@ mod tests {
     use clock::{Incarnation, Origin, RegionId};
     use node_core::slot::{SlotRange, SlotSet};
 
-    use super::{Refill, RefillOptions, Wish};
+    use super::{Owed, Refill, RefillOptions, Wish};
     use crate::link::LinkId;
 
     const NOW: Duration = Duration::from_secs(100);
@@ -476,33 +444,35 @@ mod tests {
 
     #[test]
     fn other_peers_send_everything_once_if_the_cloned_region_may_not_have_all_values() {
-        for (unlisted, expected) in [(1 << 2, Wish::Again), (1 << 3, Wish::Resume)] {
-            let mut refill = Refill { unlisted, begun_empty: SlotSet::all(), ..refill(2) };
-            refill.set_unfilled(SlotSet::all());
-            assert_eq!(refill.greeted(link(2, 1), true, &all(), None, NOW), Wish::Clone);
+        for (unlisted, is_complete, expected) in
+            [(1 << 2, true, Wish::Again), (1 << 3, true, Wish::Resume), (1 << 4, false, Wish::Again)]
+        {
+            let mut refill = Refill { owed: Owed::of_empty(SlotSet::all(), unlisted), ..refill(1) };
+            refill.set_owed(SlotSet::all());
+            assert_eq!(refill.greeted(link(2, 1), is_complete, &all(), None, NOW), Wish::Clone);
             assert_eq!(refill.greeted(link(3, 1), true, &all(), None, NOW), Wish::Later);
             refill.watermark(link(2, 1), None);
             assert_eq!(refill.poll_wish(link(3, 1), None, NOW), Some(expected));
             assert_eq!(refill.greeted(link(3, 2), true, &all(), None, NOW), expected, "it was interrupted");
             refill.watermark(link(3, 2), None);
             assert_eq!([link(2, 1), link(3, 2)].map(|id| refill.wish(id)), [Wish::Resume; 2]);
-            assert_eq!(refill.filled([2, 3].map(|id| link(id, 1).region()).into_iter()), SlotSet::all());
+            assert_eq!(refill.paid([2, 3].map(|id| link(id, 1).region()).into_iter()), SlotSet::all());
         }
     }
 
     #[test]
-    fn unfilled_slots_that_were_taken_over_are_asked_of_every_peer() {
+    fn owed_slots_that_were_taken_over_are_asked_of_every_peer() {
         let mut refill = Refill::go_on(2, RefillOptions::default());
-        let filled = |refill: &Refill| refill.filled([2, 3].map(|id| link(id, 1).region()).into_iter());
-        refill.set_unfilled((*slots(0..10)).clone());
+        let paid = |refill: &Refill| refill.paid([2, 3].map(|id| link(id, 1).region()).into_iter());
+        refill.set_owed((*slots(0..10)).clone());
         assert_eq!(refill.greeted(link(2, 1), true, &all(), None, NOW), Wish::Again);
         refill.watermark(link(2, 1), None);
-        assert_eq!((refill.wish(link(2, 1)), filled(&refill)), (Wish::Resume, SlotSet::new()));
+        assert_eq!((refill.wish(link(2, 1)), paid(&refill)), (Wish::Resume, SlotSet::new()));
         assert_eq!(refill.greeted(link(3, 1), true, &all(), None, NOW), Wish::Again);
         // More slots move here, which neither stream was about.
-        refill.set_unfilled((*slots(0..20)).clone());
+        refill.set_owed((*slots(0..20)).clone());
         refill.watermark(link(3, 1), None);
-        assert_eq!(filled(&refill), *slots(0..10));
+        assert_eq!(paid(&refill), *slots(0..10));
         assert_eq!([2, 3].map(|id| refill.wish(link(id, 1))), [Wish::Again; 2]);
     }
 

@@ -100,7 +100,7 @@ fn items() -> impl Strategy<Value = Owned> {
             epoch,
             slots: Arc::new([a, b].into_iter().collect()),
         }),
-        (slots(), slots()).prop_map(|(a, b)| FeedItem::Unfilled { slots: Arc::new([a, b].into_iter().collect()) }),
+        (slots(), slots()).prop_map(|(a, b)| FeedItem::Owed { slots: Arc::new([a, b].into_iter().collect()) }),
         any::<u64>().prop_map(|checksum| FeedItem::Prefixes { checksum }),
         stamps().prop_map(|stamp| FeedItem::Bid { slot: Slot::of(b"bid"), key: b"bid", stamp }),
         (stamps(), any::<Option<u64>>(), any::<Option<[u8; Terms::SIZE]>>()).prop_map(|(stamp, expiry, terms)| {
@@ -178,7 +178,7 @@ proptest! {
                 seen.iter().map(|(_, time)| time).collect()
             }
             FeedItem::Watermark { time, .. } => vec![time],
-            FeedItem::SlotBegin { .. } | FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Unfilled { .. } => Vec::new(),
+            FeedItem::SlotBegin { .. } | FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Owed { .. } => Vec::new(),
         }).collect();
         if let (Some(first), Some(last)) = (times.iter().min(), times.iter().max()) {
             prop_assert_eq!(range, TimeRange { first: *first, last: *last });

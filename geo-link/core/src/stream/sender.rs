@@ -305,6 +305,11 @@ impl Sender {
         self.in_flight_bytes
     }
 
+    /// Returns how many of those bytes are of the last two batches. So many may be sent at once.
+    pub fn newest_bytes(&self) -> usize {
+        self.in_flight.iter().rev().take(2).map(|batch| batch.bytes).sum()
+    }
+
     /// Returns the estimated clock offset and round trip of the peer, if known.
     pub const fn estimate(&self) -> Option<Estimate> {
         self.skew.estimate()
@@ -522,6 +527,8 @@ impl Sender {
             Phase::Waiting | Phase::Streaming if now.monotonic >= self.heard + self.options.timeout => {
                 self.end(StreamEnd::Silent);
             }
+            // The peer has batches to answer, so it does not take the silence for a fault.
+            _ if !self.has_window() => {}
             Phase::Waiting if self.is_heartbeat_due(now) => self.fed(now, Polled::Drained),
             Phase::Streaming if self.body.is_empty() && self.pace.is_silent(now.monotonic) => self.is_sealed = true,
             _ => {}
@@ -599,7 +606,7 @@ impl Sender {
             Phase::Down => Some(self.at),
             Phase::Dialling => None,
             Phase::Greeting => Some(self.at + GREETING_TIMEOUT),
-            Phase::Waiting if has_room => Some(silent.min(self.schedule.due())),
+            Phase::Waiting if has_room && self.has_window() => Some(silent.min(self.schedule.due())),
             Phase::Streaming if has_room && self.has_window() => Some(silent.min(self.pace.next(self.schedule.due()))),
             Phase::Waiting | Phase::Streaming => Some(silent),
         }

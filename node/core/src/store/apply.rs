@@ -235,6 +235,9 @@ impl Stripe {
             self.seen.advance_all(kept.ranges(), former, reached);
         }
         self.dropped = SlotSet::new();
+        if origin.incarnation() != Incarnation::UNBORN {
+            self.pass_on_regained();
+        }
         // The frontier of a predecessor whose clock was ahead lies above the first stamps of this life.
         self.note_unsent(self.hlc.last());
         // Another node may have served these keys in the meantime.

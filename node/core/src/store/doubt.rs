@@ -101,6 +101,12 @@ impl Stripe {
         self.table(slot).floor_regions == u64::MAX
     }
 
+    /// Returns whether a slot has seen anything of a region.
+    pub(super) fn has_seen_region(&self, slot: Slot, region: RegionId) -> bool {
+        let mut of_region = self.seen.origins().filter(|origin| origin.region() == region);
+        of_region.any(|origin| self.seen.at(slot, origin) > self.seen.at(slot, self.rest()))
+    }
+
     /// Returns the floor that counts for a record with this stamp.
     #[inline]
     pub(super) fn floor_for(&self, slot: Slot, stamp: Stamp) -> Stamp {

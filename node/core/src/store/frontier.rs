@@ -31,7 +31,7 @@ use std::{
 
 use clock::{Incarnation, Origin, RegionId, Time};
 
-use super::{Forgetting, Seen, doubt::bit};
+use super::{Forgetting, Seen, doubt::bit, relayed::Relayed};
 use crate::slot::{SLOTS, Slot, SlotSet};
 
 /// The slots that an origin claims to speak for.
@@ -61,6 +61,7 @@ pub struct Matrix {
     idle: BTreeMap<Origin, Time>,
     /// For each region that was ever removed, its last life at that time. No life up to that one speaks again.
     retired: BTreeMap<RegionId, Incarnation>,
+    relayed: Relayed,
     /// The number of changes of the speakers and their slots so far.
     changes: u64,
     forgetting: Forgetting,
@@ -103,6 +104,7 @@ impl Matrix {
             births,
             idle: BTreeMap::new(),
             retired,
+            relayed: Relayed::default(),
             changes: 0,
             forgetting: Forgetting::DEFAULT,
             round: None,
@@ -141,6 +143,7 @@ impl Matrix {
         settle(region);
         self.changes += 1;
         let speaks = region.contains_key(&origin);
+        self.relayed.note(origin, &claim.slots, true);
         if speaks && self.birth(origin) != birth {
             self.births.insert(origin, birth);
             self.doubt_above(birth);
@@ -156,6 +159,22 @@ impl Matrix {
         let speaker = Speaker { birth, slots: claim.slots.clone(), claim, seen: Seen::new() };
         self.regions.insert(self.own, BTreeMap::from([(origin, speaker)]));
         self.changes += 1;
+    }
+
+    /// Returns whether it is news that a third region reports `origin` in these slots.
+    pub(super) fn is_newly_relayed(&self, origin: Origin, slots: &SlotSet) -> bool {
+        !self.births.contains_key(&origin) && self.relayed.slots(origin).is_none_or(|known| !known.has_all(slots))
+    }
+
+    /// Records that a third region reports `origin` in these slots.
+    pub(super) fn note_relayed(&mut self, origin: Origin, slots: &SlotSet) {
+        self.relayed.note(origin, slots, false);
+        self.changes += 1;
+    }
+
+    /// Returns the origins that are only [relayed](super::relayed).
+    pub(super) fn relayed_origins(&self) -> impl Iterator<Item = Origin> {
+        self.relayed.origins()
     }
 
     /// Replaces the report of what a speaker has seen in all its slots. The report of a silent origin only shows
@@ -320,9 +339,9 @@ impl Matrix {
     /// Returns the slots among `owned` (`None` means all) in which a statement about `origin` is meaningful: those that
     /// it speaks for, or all if it is silent.
     pub fn cover(&self, origin: Origin, owned: Option<&SlotSet>) -> SlotSet {
-        match (self.spoken_for(origin), owned) {
+        match (self.spoken_for(origin).map(|slots| &**slots).or(self.relayed.slots(origin)), owned) {
             (Some(spoken_for), Some(owned)) => spoken_for.intersection(owned),
-            (Some(slots), None) => (**slots).clone(),
+            (Some(slots), None) => slots.clone(),
             (None, Some(owned)) => owned.clone(),
             (None, None) => SlotSet::all(),
         }

@@ -15,7 +15,7 @@ use super::{
     entry::Entry,
     feed::FeedItem,
     heap::HeapFull,
-    record::{Kind, Outcome, Part, Record, State, Version},
+    record::{Kind, Outcome, Part, Record, State},
     restamp::Restamping,
     seen::Seen,
     settings::Sabotage,
@@ -170,8 +170,8 @@ impl Intake {
     fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
         match item {
             FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
-            FeedItem::Unfilled { slots } if self.source == Source::Original => {
-                store.set_unfilled(self.slots.as_ref().unwrap_or(&SlotSet::all()), slots);
+            FeedItem::Owed { slots } if self.source == Source::Original => {
+                store.set_owed(self.slots.as_ref().unwrap_or(&SlotSet::all()), slots);
             }
             FeedItem::Flush { slots, flush } => {
                 let accepted: Vec<_> =
@@ -191,6 +191,12 @@ impl Intake {
                     return;
                 }
                 let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
+                if self.region.is_some_and(|sender| sender != origin.region()) {
+                    let slots = about.cloned().unwrap_or_else(SlotSet::all);
+                    if !slots.is_empty() && store.matrix().is_newly_relayed(*origin, &slots) {
+                        store.update_matrix(|matrix| matrix.note_relayed(*origin, &slots));
+                    }
+                }
                 let all = [SlotRange::ALL];
                 for slots in about.map_or(&all[..], SlotSet::ranges) {
                     for index in store.stripes_of(slots) {
@@ -249,7 +255,8 @@ impl Intake {
             FeedItem::Record { slot, record } => {
                 self.note_kept(slot, record.key);
                 let at = stripe.address(slot, record.key);
-                let held = self.held_before_old(stripe, at, &record);
+                let is_old = record.stamp.time <= stripe.settings.frontier();
+                let held = if is_old { self.make_way_for_old(stripe, at, &record) } else { None };
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
                 let outcome = match if is_foreign {
                     stripe.prefixes.rule(record.key).narrow(record, own)
@@ -321,15 +328,12 @@ impl Intake {
         self.source == Source::Original && self.slots.is_some()
     }
 
-    /// Returns what is held of the key of a record that lies behind the frontier, and `None` for all later records.
+    /// Prepares for a record that lies behind the frontier. Returns the kind of what is held of its key.
     ///
-    /// A copy first forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its
+    /// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its
     /// original has forgotten it already, and then accepted a stranger's older value.
-    #[inline]
-    fn held_before_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Version> {
-        if record.stamp.time > stripe.settings.frontier() {
-            return None;
-        }
+    #[cold]
+    fn make_way_for_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Kind> {
         let handle = stripe.find(at, record.key)?;
         let held = Entry::at(&stripe.heap, handle).version();
         let is_in_the_way = held.kind == Kind::Tombstone && held.stamp > record.stamp;
@@ -337,11 +341,11 @@ impl Intake {
             stripe.forget_as(at.slot, handle, false);
             return None;
         }
-        Some(held)
+        Some(held.kind)
     }
 
     /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
-    /// seen. `held` is what it [held before](Self::held_before_old).
+    /// seen. `held` is what it held before an [old record](Self::make_way_for_old).
     #[inline]
     fn reveals_gap(
         &self,
@@ -349,7 +353,7 @@ impl Intake {
         at: Address,
         record: &Record<'_>,
         outcome: Outcome,
-        held: Option<Version>,
+        held: Option<Kind>,
     ) -> bool {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
@@ -363,12 +367,16 @@ impl Intake {
             }
             // A stranger's value has lost against a delete that some regions have forgotten by now.
             (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
-                held.is_some_and(|held| held.kind == Kind::Tombstone && is_old(held.stamp))
-                    && stripe.is_news(at.slot, record.stamp)
+                let is_stranger = || !stripe.has_seen_region(at.slot, record.stamp.origin.region());
+                let may_be_forgotten = |handle| {
+                    let winner = Entry::at(&stripe.heap, handle);
+                    winner.kind() == Kind::Tombstone && (is_old(winner.stamp()) || is_stranger())
+                };
+                stripe.is_news(at.slot, record.stamp) && stripe.find(at, record.key).is_some_and(may_be_forgotten)
             }
             // The same, if the delete arrives a second time after the value.
             (Source::Region, Outcome::Applied) if record.state == State::Tombstone => {
-                held.is_some_and(|held| held.kind == Kind::Value) && !stripe.is_news(at.slot, record.stamp)
+                held == Some(Kind::Value) && !stripe.is_news(at.slot, record.stamp)
             }
             _ => false,
         }

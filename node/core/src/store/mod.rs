@@ -37,17 +37,18 @@ mod heap;
 mod intake;
 mod lacks;
 mod lines;
-mod listed;
 mod lives;
 mod log;
 mod moves;
 mod news;
+mod owed;
 mod owned_keys;
 mod prefetch;
 mod prefixes;
 mod progress;
 mod readers;
 mod record;
+mod relayed;
 mod resend;
 mod restamp;
 mod returns;
@@ -158,8 +159,8 @@ pub struct Store {
     predecessor: Mutex<Option<Stamp>>,
     /// What waits have to know of the slots that have left or come.
     moves: Mutex<moves::Moves>,
-    /// See [`Store::unfilled`].
-    unfilled: Mutex<Arc<SlotSet>>,
+    /// See [`Store::owed`].
+    owed: Mutex<Arc<SlotSet>>,
     /// How often the owned slots and the speakers had changed when the stripes last learned of that.
     stripes_told: AtomicU64,
     /// The result of the last call of [`Store::covers`].
@@ -236,7 +237,7 @@ impl Store {
             owned_changes: AtomicU64::new(0),
             predecessor: Mutex::default(),
             moves: Mutex::default(),
-            unfilled: Mutex::default(),
+            owed: Mutex::default(),
             stripes_told: AtomicU64::new(0),
             covers: Mutex::default(),
             evict_hand: AtomicUsize::new(0),
@@ -439,7 +440,7 @@ impl Store {
         for slot in slots.iter() {
             self.lock(self.stripe_of(slot)).clear_slot(slot);
         }
-        self.set_unfilled(slots, &SlotSet::new());
+        self.set_owed(slots, &SlotSet::new());
     }
 
     /// Returns a snapshot of the regions' progress.

@@ -1,15 +1,15 @@
 //! Records that are sent again, because consumers lack them although they count them as seen.
 //!
 //! - A value that was dropped or had expired here and has come back is *regained*. Replicas and the targets of slot
-//!   moves get it.
+//!   moves get it. A replica notes its slot, and sends it whole if it is promoted.
 //! - A record that other regions may lack is *resent*: they get its slot whole. The intake decides when that is so.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem};
 
 use clock::{Incarnation, Stamp, Time};
 
 use super::{Stripe, log::Item, stripe::Address};
-use crate::slot::Slot;
+use crate::slot::{Slot, SlotSet};
 
 /// What a stripe has to send again.
 #[derive(Debug, Default)]
@@ -18,6 +18,8 @@ pub(super) struct Resends {
     slots: BTreeMap<Slot, Time>,
     /// The highest base before one was lowered. Replicas may still count records up to it as seen.
     former_base: Time,
+    /// The slots in which this node has regained values as a replica.
+    regained: SlotSet,
 }
 
 impl Resends {
@@ -32,6 +34,7 @@ impl Resends {
 
     pub(super) fn clear(&mut self, slot: Slot) {
         self.slots.remove(&slot);
+        self.regained.remove(slot);
     }
 
     /// Notes the base of `seen` before it is lowered.
@@ -53,10 +56,22 @@ impl Resends {
 impl Stripe {
     /// Passes a record on to the nodes that copy this one.
     pub(super) fn note_regained(&mut self, at: Address, now: Time) {
-        if self.hlc.origin().incarnation() != Incarnation::UNBORN {
+        if self.hlc.origin().incarnation() == Incarnation::UNBORN {
+            self.resends.regained.insert(at.slot);
+        } else {
             let stamp = self.log_again(at, now);
             // A replica that misses the item gets the slot whole.
             self.note_fills_dropped(at.slot, stamp.time);
+        }
+    }
+
+    /// Passes on what this node has regained as a replica, now that it is a primary. The other nodes of its shard may
+    /// not have got it.
+    pub(super) fn pass_on_regained(&mut self) {
+        for slot in mem::take(&mut self.resends.regained).iter() {
+            let unseen = self.hlc.issue(Time::ZERO, Time::ZERO);
+            self.note_fills_dropped(slot, unseen.time);
+            self.log_reset(slot);
         }
     }
 

@@ -105,6 +105,7 @@ fn publish_own(server: &Server, now: Now) {
     let top = server.hot_keys.top();
     gauge!(names::HOT_KEYS).set(top.iter().filter(|key| key.is_hot).count() as f64);
     gauge!(names::HOTTEST_KEY_REQUESTS_PER_SECOND).set(top.first().map_or(0, |key| key.per_second));
+    gauge!(names::OWED_SLOTS).set(server.store.owed_and_owned().len() as f64);
     gauge!(names::TOMBSTONES).set(census.tombstones as f64);
     gauge!(names::TOMBSTONE_BYTES).set(settings.tombstone_bytes() as f64);
     gauge!(names::MEMORY_USED_BYTES).set(settings.used_bytes() as f64);
@@ -199,6 +200,7 @@ fn describe() {
     describe_gauge!(names::REPLICA_UP, "1 if the replica is connected to its primary");
     describe_histogram!(names::SLOTS_HELD_SECONDS, "how long requests waited during a slot transfer");
     describe_gauge!(names::COMPLETE, "1 once the region has all data that the others had when it started");
+    describe_gauge!(names::OWED_SLOTS, "slots that may still lack values which only listed regions have");
     describe_gauge!(names::KEYS, "number of values");
     describe_gauge!(names::TOMBSTONES, "tombstones and markers, which are kept until every region has seen them");
     describe_gauge!(names::TOMBSTONE_BYTES, "bytes of tombstones and markers");

@@ -275,8 +275,9 @@ impl Region {
                     self.answered_by.extend(flushed.iter().map(|slot| (index, slot)));
                 } else if parsed.request.route != Route::AnyCopy && parsed.request.commands[0][0] != "REGION" {
                     // A client may have given up while the process was stopped. Then the result of a read does not
-                    // count.
-                    let counts = parsed.writes() || self.under_way(request.client, request.attempt).is_some();
+                    // count, and neither does the refusal of a write.
+                    let has_written = parsed.writes() && !matches!(value, Value::Error(_));
+                    let counts = has_written || self.under_way(request.client, request.attempt).is_some();
                     self.answered_by.extend(counts.then_some((index, Slot::of(request.key))));
                 }
             }

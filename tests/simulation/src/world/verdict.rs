@@ -9,6 +9,7 @@ use clock::{Stamp, Time};
 use scenario::{
     History,
     history::{Found, Key, Last, Loss, RegionIndex, Skew},
+    key::{Kind, LISTED, Prefix},
     oracles::{ALL, bystanders},
     order::Order,
 };
@@ -123,7 +124,12 @@ impl World {
 
     fn are_equal(&self, keys: &Keys) -> bool {
         let are_copies_equal = self.members().all(|place| self.check_replicas_of(&self.regions[place], keys).is_ok());
+        let is_held = |place: usize, name| self.suitability(&self.regions[place], name).is_some();
+        // The listed region may have got only a marker, and is still asking for the value.
+        let mut listed =
+            keys.iter().filter(|(key, _)| key.prefix == Prefix::Listed && matches!(key.kind, Kind::Bystander(_)));
         are_copies_equal
+            && listed.all(|(_, name)| is_held(LISTED.0.into(), name) || !self.members().any(|at| is_held(at, name)))
             && keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
                 let mut standing = self.members().map(|place| self.suitability(&self.regions[place], name));
                 let first = standing.next().flatten();

@@ -118,9 +118,9 @@ impl Branch {
         self.sender.is_held()
     }
 
-    /// Returns how many bytes were sent to the owner and are not applied yet.
-    pub const fn in_flight_bytes(&self) -> usize {
-        self.sender.in_flight_bytes()
+    /// Returns the sender to the owner.
+    pub const fn sender(&self) -> &Sender {
+        &self.sender
     }
 
     /// Returns the regions that the owner does not hear.

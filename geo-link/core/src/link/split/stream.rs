@@ -403,7 +403,7 @@ impl Split {
                         }
                     }
                 }
-                FeedItem::Unfilled { .. } => {}
+                FeedItem::Owed { .. } => {}
                 FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
                     self.branches.iter_mut().for_each(|branch| branch.push(&item));
                 }

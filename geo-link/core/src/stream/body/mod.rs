@@ -13,7 +13,7 @@
 //! seens   = per end of a slot, and what a sender has seen or forgotten there: count,
 //!           then each origin and its time (zigzag difference from the previous time);
 //!           per claim: origin, epoch, count (varints), then the first and last slot of each run;
-//!           per set of unfilled slots: count and runs as for a claim;
+//!           per set of owed slots: count and runs as for a claim;
 //!           per part: the origin of its life, and how far the life's time lies below the part's (varint);
 //!           per fill: which optional fields it has (one byte), then its terms; per checksum of prefixes: a varint;
 //!           per flush of one database: its number (varint); after what was forgotten: two times of withheld keys and the regions (varints)
@@ -111,13 +111,13 @@ mod kind {
     pub(super) const FLUSH_DATABASE: u8 = 16;
     pub(super) const SEEN: u8 = 17;
     pub(super) const FORGOTTEN: u8 = 18;
-    pub(super) const UNFILLED: u8 = 19;
-    pub(super) const LAST: u8 = UNFILLED;
+    pub(super) const OWED: u8 = 19;
+    pub(super) const LAST: u8 = OWED;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 
     pub(super) const fn has_stamp(kind: u8) -> bool {
-        !matches!(kind, BEGIN | BEGIN_WHOLE | END | SPEAKS | PREFIXES | SEEN | FORGOTTEN | UNFILLED)
+        !matches!(kind, BEGIN | BEGIN_WHOLE | END | SPEAKS | PREFIXES | SEEN | FORGOTTEN | OWED)
     }
 }
 

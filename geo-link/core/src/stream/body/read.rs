@@ -66,7 +66,7 @@ impl Layout {
                     }
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
-                (kind::UNFILLED, _) => drop(reader.take_runs()?),
+                (kind::OWED, _) => drop(reader.take_runs()?),
                 (kind::FILL, _) => drop(reader.take_terms()?),
                 (kind::PREFIXES | kind::FLUSH_DATABASE, _) => drop(take_number("seens", &mut reader.columns.seens)?),
                 (kind::ENDS | kind::LASTS, Some(stamp)) => drop(reader.take_life(stamp)?),
@@ -135,7 +135,7 @@ impl<'a> Items<'a> {
             kind::SEEN => Ok(FeedItem::SlotSeen { slot: self.take_slot()?, seen: self.take_seen()? }),
             kind::FORGOTTEN => self.take_forgotten(),
             kind::SPEAKS => self.take_claim(),
-            kind::UNFILLED => Ok(FeedItem::Unfilled { slots: self.take_runs()? }),
+            kind::OWED => Ok(FeedItem::Owed { slots: self.take_runs()? }),
             kind::FILL => self.take_fill(byte),
             kind::BID => {
                 let (stamp, key) = (self.take_stamp(byte)?, self.take_key()?);

@@ -99,8 +99,8 @@ impl BodyWriter {
                 self.put_slot(*slot);
                 self.put_seen(seen);
             }
-            FeedItem::Unfilled { slots } => {
-                self.kinds.push(kind::UNFILLED);
+            FeedItem::Owed { slots } => {
+                self.kinds.push(kind::OWED);
                 self.put_runs(slots);
             }
             FeedItem::Speaks { origin, epoch, slots } => {

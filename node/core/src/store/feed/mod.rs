@@ -111,8 +111,8 @@ pub enum FeedItem<'a> {
         /// The [checksum](super::Prefixes::checksum) of the rules.
         checksum: u64,
     },
-    /// The slots that are [unfilled](Store::unfilled) at the sender from here on. Only sent within a region.
-    Unfilled {
+    /// The slots that are [owed](Store::owed) at the sender from here on. Only sent within a region.
+    Owed {
         /// The slots.
         slots: Arc<SlotSet>,
     },
@@ -196,7 +196,7 @@ impl FeedItem<'_> {
             | Self::SlotEnd { slot, .. } => Some(*slot),
             Self::Flush { .. }
             | Self::Prefixes { .. }
-            | Self::Unfilled { .. }
+            | Self::Owed { .. }
             | Self::Speaks { .. }
             | Self::Watermark { .. } => None,
         }
@@ -269,8 +269,8 @@ pub struct Feed {
     vocabulary: Vocabulary,
     /// The checksum of the rules for key prefixes that the consumer was told.
     prefixes: u64,
-    /// The unfilled slots that the consumer was told.
-    unfilled: Arc<SlotSet>,
+    /// The owed slots that the consumer was told.
+    owed: Arc<SlotSet>,
     /// Regions that the consumer cannot hear itself.
     relayed: BTreeSet<RegionId>,
     /// What the consumer had seen at the start, and what it was sent since.
@@ -395,7 +395,7 @@ impl Feed {
             consumer,
             vocabulary: Vocabulary::All,
             prefixes: 0,
-            unfilled: Arc::default(),
+            owed: Arc::default(),
             relayed: BTreeSet::new(),
             seen,
             ended: BTreeMap::new(),
@@ -590,11 +590,10 @@ impl Feed {
             self.prefixes = checksum;
             emit(&FeedItem::Prefixes { checksum });
         }
-        let unfilled =
-            (self.scope == Scope::Everything && self.vocabulary == Vocabulary::All).then(|| store.unfilled());
-        if let Some(unfilled) = unfilled.as_ref().filter(|unfilled| !self.unfilled.has_all(unfilled)) {
-            Arc::make_mut(&mut self.unfilled).add(unfilled);
-            emit(&FeedItem::Unfilled { slots: self.unfilled.clone() });
+        let owed = (self.scope == Scope::Everything && self.vocabulary == Vocabulary::All).then(|| store.owed());
+        if let Some(owed) = owed.as_ref().filter(|owed| !self.owed.has_all(owed)) {
+            Arc::make_mut(&mut self.owed).add(owed);
+            emit(&FeedItem::Owed { slots: self.owed.clone() });
         }
         let mut bytes = self.follow_owned(store, &matrix, emit);
         let context = Context {
@@ -664,9 +663,9 @@ impl Feed {
             self.queue_orphans(store);
         }
         // A slot counts as filled only after the values that have filled it.
-        if let Some(unfilled) = unfilled.filter(|unfilled| is_all && *unfilled != self.unfilled) {
-            self.unfilled = unfilled;
-            emit(&FeedItem::Unfilled { slots: self.unfilled.clone() });
+        if let Some(owed) = owed.filter(|owed| is_all && *owed != self.owed) {
+            self.owed = owed;
+            emit(&FeedItem::Owed { slots: self.owed.clone() });
         }
         self.has_drained |= is_all;
         is_all

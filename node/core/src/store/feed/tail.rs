@@ -16,7 +16,11 @@ use std::{collections::BTreeSet, ops::Range};
 
 use clock::{Stamp, Time};
 
-use super::{FeedItem, Scope, context::Context, lane::Lane};
+use super::{
+    FeedItem, Scope,
+    context::{Context, is_stamped_by},
+    lane::Lane,
+};
 use crate::{
     limits::{
         FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LOOK_AHEAD_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD,
@@ -129,9 +133,10 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.context.carries(origin, Some(slot)) && time > self.seen.at(slot, origin)
     }
 
-    /// Returns whether a stamp is of a region that the consumer hears through another feed.
-    fn is_of_third(&self, slot: Slot, Stamp { origin, .. }: Stamp) -> bool {
-        !self.context.carries(origin, Some(slot)) && !self.context.is_the_consumers(origin, slot)
+    /// Returns whether a stamp is of a change that this tail does not carry, and that the consumer may lack. Besides
+    /// those of third regions, these are the changes of a cluster itself: its primary may have failed with them.
+    fn is_foreign(&self, slot: Slot, Stamp { origin, .. }: Stamp) -> bool {
+        !self.context.carries(origin, Some(slot)) && !is_stamped_by(self.context.consumer, origin)
     }
 
     /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
@@ -197,11 +202,11 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         match item.subject() {
             _ if is_news && self.is_for_scans(slot, item.stamp()) => true,
             Subject::Key(at) => {
-                // A third region's change may have arrived in a scan, and then the log does not show all its keys.
+                // A foreign change may have arrived in a scan, and then the log does not show all its keys.
                 // A large slot is too costly to scan for each conflict.
                 let is_overwritten = || {
                     stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD
-                        && stripe.entries_at(at).any(|entry| !entry.is_fill() && self.is_of_third(slot, entry.newest()))
+                        && stripe.entries_at(at).any(|entry| !entry.is_fill() && self.is_foreign(slot, entry.newest()))
                 };
                 (!is_current || is_news) && stripe.is_forgotten(item) || !is_current && is_news && is_overwritten()
             }
@@ -216,7 +221,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     fn send_items(&mut self, slot: Slot, positions: Range<LogPosition>) -> LogPosition {
         let (stripe, context, before) = (self.stripe, self.context, self.bytes);
         let (mut end, mut last) = (positions.start, None);
-        // Changes of third regions that have overwritten something. The consumer must not get them in part.
+        // Foreign changes that have overwritten something. The consumer must not get them in part.
         let mut overwriting = BTreeSet::new();
         for (position, item) in stripe.log.items_of(slot, positions) {
             // A piece ends between two changes, unless a single change is too large.
@@ -232,7 +237,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 Subject::Key(..) => {
                     let carries = |stamp: Stamp| context.carries(stamp.origin, Some(slot));
                     for (entry, news) in stripe.resolve(item, carries) {
-                        overwriting.extend(Some(entry.newest()).filter(|stamp| self.is_of_third(slot, *stamp)));
+                        overwriting.extend(Some(entry.newest()).filter(|stamp| self.is_foreign(slot, *stamp)));
                         self.send_entry(slot, entry, news);
                     }
                 }

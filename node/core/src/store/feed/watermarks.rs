@@ -106,7 +106,8 @@ impl Feed {
         // still arrive in a slot that is not owned.
         let about = self.slots.as_ref().or(owned).cloned();
         let rest = Origin::new(own.region(), Incarnation::UNBORN);
-        let told_of = matrix.live_origins().chain([rest]).filter(|origin| match self.scope {
+        let relayed = matrix.relayed_origins().filter(|_| self.scope == Scope::Everything);
+        let told_of = matrix.live_origins().chain(relayed).chain([rest]).filter(|origin| match self.scope {
             _ if *origin == own => about.is_some(),
             Scope::Everything => true,
             Scope::Region(_) => *origin != rest && self.relayed.contains(&origin.region()),

@@ -181,3 +181,23 @@ fn replica_that_has_dropped_an_expired_value_gets_it_with_a_late_extension() {
     follow.flow(2_000);
     assert_eq!(expiry(&replica), Some(at(9_000)));
 }
+
+#[test]
+fn promoted_replica_passes_on_a_value_that_only_it_had_kept_until_a_late_extension() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let (replica, former) = (replica_of(&eu), eu.origin());
+    write(&us, KEY, b"v", at(1_000), at_ms(0));
+    let (mut link, mut follow) = (Link::new(&us, &eu, 1), Link::new(&eu, &replica, 1));
+    link.flow(1);
+    follow.flow(1);
+    expire(&us, at(9_000), 900);
+    tend(&eu, 12_000);
+    link.flow(2_000);
+    follow.flow(2_000);
+    assert_eq!([&eu, &replica].map(|store| read(store, KEY, 2_000).is_some()), [false, true]);
+    let (next, birth) = (origin(former.region().number(), 1), at_ms(2_001).wall);
+    replica.begin_life(next, birth, birth);
+    eu.follow(next, birth);
+    Link::new(&replica, &eu, 2_002).flow(2_002);
+    assert_eq!(expiry(&eu), Some(at(9_000)));
+}

@@ -1,9 +1,12 @@
 //! A region joins with a value that is older than a delete in the others. Either may win, but everywhere alike.
 
 use clock::Stamp;
-use node_core::store::{FeedItem, Intake, Record, Seen, State, Store};
+use node_core::{
+    slot::SlotRange,
+    store::{FeedItem, Intake, Record, Seen, State, Store},
+};
 
-use super::{Link, node, read, replica_of, settle};
+use super::{Link, node, read, replica_of, settle, tend};
 use crate::support::{at_ms, delete, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -55,4 +58,24 @@ fn delete_that_arrives_twice_ends_the_value_in_its_own_region_too() {
     Intake::of_region(None).take(&us, &again, &Seen::new(), at_ms(12)).unwrap();
     onward.flow(13);
     assert_eq!([&us, &asia].map(|store| read(store, KEY, 13)), [None, None]);
+}
+
+#[test]
+fn delete_that_only_one_region_still_has_ends_the_value_everywhere() {
+    let (us, eu, _, asia) = regions();
+    let mut links = [Link::new(&us, &eu, 4), Link::new(&eu, &us, 4)];
+    for ms in [4, 5] {
+        (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
+        tend(&us, ms);
+    }
+    assert_eq!((us.census().tombstones, eu.census().tombstones), (0, 1));
+    join(&us, &asia, 10);
+    // The stranger counts the delete as seen from here on.
+    Link::new(&us, &asia, 10).flow(10);
+    (0..asia.stripes()).for_each(|index| asia.lock(index).advance_seen(&SlotRange::ALL, eu.origin(), at_ms(5).wall));
+    eu.update_matrix(|matrix| matrix.set_member(region(3), true));
+    eu.advance_frontier(at_ms(10));
+    Link::new(&asia, &eu, 11).flow(11);
+    [&us, &asia].into_iter().for_each(|to| Link::new(&eu, to, 12).flow(12));
+    assert_eq!([&us, &eu, &asia].map(|store| read(store, KEY, 13)), [None, None, None]);
 }

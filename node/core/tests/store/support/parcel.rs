@@ -16,7 +16,7 @@ pub(crate) enum Parcel {
     Fill { slot: Slot, key: Vec<u8>, value: Vec<u8>, rest: Fill<'static> },
     Bid { slot: Slot, key: Vec<u8>, stamp: Stamp },
     Prefixes { checksum: u64 },
-    Unfilled { slots: Arc<SlotSet> },
+    Owed { slots: Arc<SlotSet> },
     Flush { slots: SlotRange, flush: Flush },
     SlotBegin { slot: Slot, whole: bool },
     SlotSeen { slot: Slot, seen: Seen },
@@ -58,7 +58,7 @@ impl Parcel {
                 rest: Fill { key: &[], value: &[], ..*fill },
             },
             FeedItem::Bid { slot, key, stamp } => Self::Bid { slot: *slot, key: key.to_vec(), stamp: *stamp },
-            FeedItem::Unfilled { slots } => Self::Unfilled { slots: slots.clone() },
+            FeedItem::Owed { slots } => Self::Owed { slots: slots.clone() },
             FeedItem::Prefixes { checksum } => Self::Prefixes { checksum: *checksum },
             FeedItem::Flush { slots, flush } => Self::Flush { slots: slots.clone(), flush: *flush },
             FeedItem::SlotBegin { slot, whole } => Self::SlotBegin { slot: *slot, whole: *whole },
@@ -90,7 +90,7 @@ impl Parcel {
             }
             Self::Fill { slot, key, value, rest } => FeedItem::Fill { slot: *slot, fill: Fill { key, value, ..*rest } },
             Self::Bid { slot, key, stamp } => FeedItem::Bid { slot: *slot, key, stamp: *stamp },
-            Self::Unfilled { slots } => FeedItem::Unfilled { slots: slots.clone() },
+            Self::Owed { slots } => FeedItem::Owed { slots: slots.clone() },
             Self::Prefixes { checksum } => FeedItem::Prefixes { checksum: *checksum },
             Self::Flush { slots, flush } => FeedItem::Flush { slots: slots.clone(), flush: *flush },
             Self::SlotBegin { slot, whole } => FeedItem::SlotBegin { slot: *slot, whole: *whole },
@@ -117,7 +117,7 @@ impl Parcel {
             Self::SlotBegin { .. }
             | Self::SlotEnd { .. }
             | Self::Speaks { .. }
-            | Self::Unfilled { .. }
+            | Self::Owed { .. }
             | Self::Watermark { .. } => 1,
         }
     }

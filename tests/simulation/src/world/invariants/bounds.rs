@@ -3,6 +3,8 @@
 //! Nothing may queue without a limit. The bytes in flight on a stream never exceed its window and the batch that filled
 //! it, whatever the other end does.
 
+use geo_link_core::link::Branch;
+
 use super::World;
 
 /// The window of a stream: how many bytes may be in flight before the peer has applied them.
@@ -14,13 +16,16 @@ const BATCH_MORE: usize = 2 * 1_024;
 
 impl World {
     pub(super) fn check_bounds(&self) -> Result<(), String> {
-        let most = WINDOW_BYTES + BATCH_BYTES + BATCH_MORE;
-        let streams = self.outgoing.values().map(|end| end.stream.sender.in_flight_bytes());
-        let parts =
-            self.splits.values().flat_map(|split| split.split.branches().map(|branch| branch.in_flight_bytes()));
-        match streams.chain(parts).max() {
-            Some(bytes) if bytes > most => Err(format!("{bytes} bytes are in flight on one stream")),
-            _ => Ok(()),
+        let streams = self.outgoing.values().map(|end| &end.stream.sender);
+        let branches = self.splits.values().flat_map(|split| split.split.branches().map(Branch::sender));
+        let mut in_flight = streams.chain(branches).map(|sender| (sender.in_flight_bytes(), sender.newest_bytes()));
+        match in_flight
+            .find(|(all, newest)| all - newest >= WINDOW_BYTES || *all > WINDOW_BYTES + BATCH_BYTES + BATCH_MORE)
+        {
+            Some((all, newest)) => {
+                Err(format!("{all} bytes are in flight on one stream, {newest} in its last batches"))
+            }
+            None => Ok(()),
         }
     }
 }
