@@ -107,6 +107,9 @@ pub const SCRIPT_TEND_INTERVAL: Duration = Duration::from_secs(1);
 /// Scripts that a worker keeps compiled. Policy: it forgets all, and compiles them again when they are called.
 pub const SCRIPTS_PER_WORKER: usize = 4_096;
 
+/// A script with more arguments may take long, however short its earlier runs were. Policy: it runs aside if it writes.
+pub const SCRIPT_ARGUMENTS_MANY: usize = 1_000;
+
 /// How long a script may run before the other workers take account of it.
 pub const SCRIPT_LONG: Duration = Duration::from_millis(20);
 

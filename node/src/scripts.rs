@@ -11,11 +11,13 @@
 //! [aside](crate::server::aside), on a worker without connections:
 //! - the first run of a script, but not of a function, whose local variables belong to its worker;
 //! - a run that has taken [`SCRIPT_LONG`] and written nothing, which begins again there;
-//! - the runs after a long one.
+//! - a run that is about to make its first write, if it is the first run of a function, has very many arguments, or
+//!   has called KEYS or SCAN. It begins again there, too;
+//! - the runs after a long one, and after one that has listed keys and written.
 //!
 //! Other workers let requests for the stripes of such a run wait instead of blocking, and refuse them with BUSY once it
-//! has exceeded `busy-reply-threshold`. A script that was always short may still write and then take long. Its worker
-//! is silent then, so new connections go to a spare worker.
+//! has exceeded `busy-reply-threshold`. Any other script that was always short may still write and then take long. Its
+//! worker is silent then, so new connections go to a spare worker.
 //!
 //! [`SCRIPT_LONG`]: crate::limits::SCRIPT_LONG
 

@@ -62,12 +62,32 @@ fn an_endless_script_silences_no_connection_of_its_worker() {
 
 #[test]
 fn a_long_script_that_has_written_silences_no_connection_of_its_worker() {
-    let (mut runner, mut other, _server) = one_worker();
-    let script = b"redis.call('SET', 'k', 1) local began = os.clock() while os.clock() < began + 2 do end return 1";
-    runner.request("EVAL", &[script, b"0"]);
-    until("the script is busy", || answer(&mut other, "EXISTS k").starts_with("-BUSY"));
-    assert!(answer(&mut other, "SCRIPT KILL").starts_with("-UNKILLABLE"));
-    runner.expect(b":1\r\n");
+    // It runs until the other client has sent ECHO, unless its argument is 0.
+    let body = "redis.call('SET', 'k', 1) while ARGV[1] ~= '0' \
+                and not redis.call('INFO', 'commandstats'):find('cmdstat_echo') do for _ = 1, 1e5 do end end return 1";
+    for case in ["first run", "function", "many arguments", "lists keys"] {
+        let (mut runner, mut other, _server) = one_worker();
+        let script = if case == "lists keys" { format!("redis.call('KEYS', '*') {body}") } else { body.to_owned() };
+        let mut arguments = vec![script.as_bytes(), b"0", b"1"];
+        match case {
+            "first run" => {}
+            "function" => {
+                let library = format!("#!lua name=l\nredis.register_function('f', function(_, ARGV) {body} end)");
+                runner.ask("FUNCTION LOAD", &[library.as_bytes()], b"$1\r\nl\r\n");
+                arguments[0] = b"f";
+            }
+            _ => (0..20).for_each(|_| runner.ask("EVAL", &[script.as_bytes(), b"0", b"0"], b":1\r\n")),
+        }
+        if case == "many arguments" {
+            arguments.resize(2_000, b"1");
+        }
+        runner.request(if case == "function" { "FCALL" } else { "EVAL" }, &arguments);
+        until(case, || answer(&mut other, "EXISTS k").starts_with("-BUSY"));
+        let kill = if case == "function" { "FUNCTION KILL" } else { "SCRIPT KILL" };
+        assert!(answer(&mut other, kill).starts_with("-UNKILLABLE"), "{case}");
+        other.ask("ECHO end", &[], b"$3\r\nend\r\n");
+        runner.expect(b":1\r\n");
+    }
 }
 
 #[test]

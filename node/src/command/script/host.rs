@@ -27,8 +27,8 @@ use script::{LogLevel, ScriptFlags};
 use super::Given;
 use crate::{
     command::{self, Context, Failure},
-    limits::{SCRIPT_LONG, SCRIPT_STRIPE_MAX, TURN_PAUSE},
-    scripts::LongRun,
+    limits::{SCRIPT_ARGUMENTS_MANY, SCRIPT_LONG, SCRIPT_STRIPE_MAX, TURN_PAUSE},
+    scripts::{LongRun, Reach},
     server::{session::Session, worker::Worker},
     tracking, transaction,
 };
@@ -124,6 +124,8 @@ pub(super) enum Outcome {
     StartOver,
     /// It takes long, and has to run again aside. It has changed nothing.
     TooLong,
+    /// It may take long and is about to write, so it has to run again aside. It has changed nothing.
+    Risky,
 }
 
 /// The host of one run of a script.
@@ -141,6 +143,10 @@ pub(super) struct Host<'h, 's> {
     may_start_over: bool,
     outcome: Outcome,
     has_written: bool,
+    /// Whether earlier runs say nothing about how long this one takes.
+    is_unpredictable: bool,
+    /// Whether it has listed keys, so that its time grows with the data.
+    has_listed: bool,
     /// The database of the client, which SELECT in a script does not change for it.
     database: Database,
     /// When the run began, in ticks of the worker's clock.
@@ -155,7 +161,7 @@ impl<'h, 's> Host<'h, 's> {
         keyspace: &'h mut Keyspace<'s>,
         given: &Given<'_>,
         rights: &'h Rights,
-        (request, may_start_over): (Args<'h>, bool),
+        (request, reach, may_start_over): (Args<'h>, Reach, bool),
     ) -> Self {
         Self {
             declared: keyspace.stripes_of(given.keys.iter()),
@@ -164,6 +170,8 @@ impl<'h, 's> Host<'h, 's> {
             began: worker.ticks.raw(),
             outcome: Outcome::Stayed,
             has_written: false,
+            is_unpredictable: reach == Reach::Unknown || request.len() > SCRIPT_ARGUMENTS_MANY,
+            has_listed: false,
             long: None,
             worker,
             session,
@@ -179,14 +187,19 @@ impl<'h, 's> Host<'h, 's> {
         self.outcome
     }
 
-    /// Returns whether the run has taken long.
+    /// Returns whether the run has taken long, or would have with more keys.
     pub(super) fn is_long(&self) -> bool {
-        self.long.is_some() || self.outcome == Outcome::TooLong
+        self.long.is_some() || self.outcome == Outcome::TooLong || self.has_listed && self.has_written
+    }
+
+    /// Returns whether the run can still begin again aside.
+    const fn may_go_aside(&self) -> bool {
+        self.worker.has_aside() && self.may_start_over && !self.has_written
     }
 
     /// Returns whether the run was given up.
     const fn is_void(&self) -> bool {
-        matches!(self.outcome, Outcome::StartOver | Outcome::TooLong)
+        matches!(self.outcome, Outcome::StartOver | Outcome::TooLong | Outcome::Risky)
     }
 
     fn execute(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) -> Result<(), Failure> {
@@ -203,7 +216,12 @@ impl<'h, 's> Host<'h, 's> {
             stored.as_args()
         };
         self.reach(command, args)?;
+        self.has_listed |= matches!(command.id, CommandId::Keys | CommandId::Scan);
         if command.is(Flags::WRITE) && !self.has_written {
+            if (self.is_unpredictable || self.has_listed) && self.may_go_aside() {
+                self.outcome = Outcome::Risky;
+                return Err(KEYS_IN_USE);
+            }
             if let Some(long) = &self.long {
                 if long.is_killed.load(Relaxed) {
                     return Err(Failure::text("ERR Script killed by user with SCRIPT KILL..."));
@@ -396,7 +414,7 @@ impl script::Host for Host<'_, '_> {
         if nanos < SCRIPT_LONG.as_nanos() as u64 {
             return false;
         }
-        if worker.has_aside() && self.may_start_over && !self.has_written {
+        if self.may_go_aside() {
             self.outcome = Outcome::TooLong;
             return true;
         }

@@ -122,7 +122,7 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
         }
         let start = reply.buffered();
         worker.counted_error.set(None);
-        let mut host = Host::new(worker, session, keyspace, given, &rights, (args, !was_holding));
+        let mut host = Host::new(worker, session, keyspace, given, &rights, (args, reach, !was_holding));
         let done = runtime.run(program, (named, given.arguments), &mut host, reply);
         let outcome = host.outcome();
         program.reached().note_length(host.is_long());
@@ -130,13 +130,13 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
         match outcome {
             Outcome::Stayed => program.reached().note(Reach::Keys),
             Outcome::Strayed | Outcome::StartOver => program.reached().note(Reach::Anything),
-            Outcome::TooLong => {}
+            Outcome::TooLong | Outcome::Risky => {}
         }
         if matches!(outcome, Outcome::Stayed | Outcome::Strayed) {
             return Ok(done?);
         }
         reply.truncate(start);
-        if outcome == Outcome::TooLong {
+        if outcome != Outcome::StartOver {
             return Err(go_aside(session));
         }
         keyspace.release();
