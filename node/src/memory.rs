@@ -9,12 +9,16 @@
 //! entries depends on how far the resident set is over `maxmemory`, not on how long it has been. It settles where new
 //! entries fit into the holes of old ones.
 //!
+//! A limit that was just lowered is an exception. The process is then over it by the holes of the evicted entries, so
+//! entries get the whole limit until the heap has been moved together once.
+//!
 //! This module also returns memory that is no longer needed, since nothing else may trigger that for a long time:
 //! - It empties pages of the heap that are mostly unused ([`Stripe::compact`]).
 //! - It moves the heap together when the allocator holds much more than is in use ([`Stripe::renew`]).
 //! - It makes the allocator return freed memory (`give_back`).
 
 use std::{
+    mem,
     sync::{
         LazyLock, Once,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -72,6 +76,10 @@ const TEND_MAX: Duration = Duration::from_millis(10);
 /// The maximum number of heap bytes that a round moves.
 const MOVED_PER_ROUND: usize = 8 * 1024 * 1024;
 
+/// The heap bytes that a round compacts even on a slow machine. It bounds the wait after a limit was lowered, since
+/// writes may keep compaction busy for good.
+const COMPACTED_PER_ROUND_MIN: usize = 256 * 1024;
+
 /// The heap is moved again when the memory held in addition to entries has grown, since the last time, by the memory in
 /// use divided by this number.
 const OVERHEAD_GROWTH: usize = 32;
@@ -122,6 +130,18 @@ pub struct MemoryLimiter {
     has_compacted: bool,
     /// The next stripe to move.
     stripe: usize,
+    /// The limit of the last round.
+    limit: usize,
+    lowering: Option<Lowering>,
+}
+
+/// The steps after the limit was lowered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lowering {
+    /// The entries over the limit are evicted, and their pages emptied, for at most this many more rounds.
+    Compacting(usize),
+    /// The heap is moved together.
+    Moving,
 }
 
 impl MemoryLimiter {
@@ -139,13 +159,38 @@ impl MemoryLimiter {
             server.store.lock(index).compact()
         });
         self.has_compacted |= has_compacted;
+        self.follow_limit(limit, server.store.settings().used_bytes(), has_compacted);
         self.move_together(server, &mut rest);
         give_back();
         if limit != 0 {
             use_small_pages();
-            enforce_limit(limit, server, now);
+            if self.lowering.is_some() {
+                // If the policy does not allow evictions, writes are refused.
+                _ = server.store.make_room(now);
+            } else {
+                enforce_limit(limit, server, now);
+            }
         }
-        has_compacted || self.to_move > 0 || !is_calm
+        has_compacted || self.to_move > 0 || self.lowering.is_some() || !is_calm
+    }
+
+    /// Takes the next step after a limit was lowered, given the bytes that entries use, and whether this round
+    /// has emptied pages.
+    fn follow_limit(&mut self, limit: usize, used: usize, has_compacted: bool) {
+        let before = mem::replace(&mut self.limit, limit);
+        self.lowering = match self.lowering {
+            _ if limit == 0 => None,
+            _ if limit < before || before == 0 => {
+                Some(Lowering::Compacting(process::resident_bytes() as usize / COMPACTED_PER_ROUND_MIN))
+            }
+            Some(Lowering::Compacting(rounds @ 1..)) if has_compacted => Some(Lowering::Compacting(rounds - 1)),
+            Some(Lowering::Compacting(_)) => {
+                self.to_move = used;
+                Some(Lowering::Moving)
+            }
+            Some(Lowering::Moving) => self.lowering.filter(|_| self.to_move > 0),
+            None => None,
+        };
     }
 
     /// Moves a part of the heap, if moving all of it once is worthwhile.

@@ -136,6 +136,23 @@ fn the_resident_set_stays_near_the_limit_for_all_value_sizes() {
 }
 
 #[test]
+fn a_lowered_limit_returns_memory_and_keeps_more_than_the_least_share() {
+    const LIMIT: usize = 256 * MIB;
+    let process = Process::start("log_records = 1024\nmaxmemory_policy = \"allkeys-random\"");
+    let (mut client, mut numbers, content) = (process.connect(), Numbers(7), [b'x'; 6_000]);
+    for batch in 0..1_600 {
+        (0..100).for_each(|key| {
+            client.request(&format!("SET {batch}:{key}"), &[&content[..numbers.between(2_000, 6_000)]])
+        });
+        client.expect("+OK\r\n".repeat(100).as_bytes());
+    }
+    client.ask("CONFIG SET maxmemory 256mb", &[], b"+OK\r\n");
+    until("memory is returned", || process.resident() < LIMIT + PROCESS_BYTES);
+    let kept: usize = field(&client.info("memory"), "used_memory_dataset").parse().unwrap();
+    assert!(kept > LIMIT / 2, "{} MiB are left", kept / MIB);
+}
+
+#[test]
 fn memory_is_returned_after_a_flush_without_further_writes() {
     let process = Process::start("log_records = 1024");
     let mut client = process.connect();
