@@ -132,7 +132,7 @@ pub fn run(
         let (mut looks, mut renewals) = (interval(SERVICE_CHECK_INTERVAL), interval(CERTIFICATES_INTERVAL));
         // The certificates of a gateway that a reload has opened. Housekeeping watches those of the start.
         let mut opened: Option<Certificates> = None;
-        loop {
+        let reason = loop {
             tokio::select! {
                 _ = looks.tick(), if !service.is_ready() => {
                     service.tell(server.readiness(server.clock.now()), server.cluster.awaits_operator());
@@ -143,18 +143,16 @@ pub fn run(
                     reloading.reload(loaded);
                 }
                 _ = renewals.tick(), if opened.is_some() => opened.iter_mut().for_each(Certificates::look),
-                () = signals.next() => break,
-                // The command SHUTDOWN.
-                () = server.ending.cancelled() => break,
-                // A part of the node has failed.
-                () = server.stopping.cancelled() => break,
+                signal = signals.next() => break signal,
+                () = server.ending.cancelled() => break "a client has sent SHUTDOWN",
+                () = server.stopping.cancelled() => break "a part of the node has failed",
             }
-        }
-        tracing::info!("stopping");
+        };
+        tracing::info!(reason, "stopping");
         service::notify_stopping();
         tokio::select! {
             () = leave(&server) => {}
-            () = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
+            _ = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
         }
         stop_in_time(node).await
     })
@@ -227,11 +225,11 @@ impl StopSignals {
         self.next().await;
     }
 
-    /// Waits for the next signal.
-    pub(crate) async fn next(&mut self) {
+    /// Waits for the next signal, and returns its name.
+    pub(crate) async fn next(&mut self) -> &'static str {
         tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
         }
     }
 }

@@ -134,7 +134,7 @@ pub fn run(config: &GatewayConfig, load: &dyn Fn() -> Result<GatewayConfig, Repo
         let [links, admin] = [links, admin].map(|address| address.map(tracing::field::display));
         tracing::info!(%region, %name, %bus, links, admin, "gateway is up");
         let (mut service, mut looks) = (Service::default(), interval(SERVICE_CHECK_INTERVAL));
-        loop {
+        let reason = loop {
             tokio::select! {
                 _ = looks.tick(), if !service.is_ready() => {
                     service.tell(gateway.looks.readiness().map(drop), gateway.looks.has_tried_all_nodes());
@@ -143,12 +143,11 @@ pub fn run(config: &GatewayConfig, load: &dyn Fn() -> Result<GatewayConfig, Repo
                     gateway.reload(&loaded);
                     reload::report(config, &loaded, TAKEN);
                 },
-                () = signals.next() => break,
-                // A part of the gateway has failed.
-                () = gateway.stopping.cancelled() => break,
+                signal = signals.next() => break signal,
+                () = gateway.stopping.cancelled() => break "a part of the gateway has failed",
             }
-        }
-        tracing::info!("stopping");
+        };
+        tracing::info!(reason, "stopping");
         service::notify_stopping();
         gateway.stop().await;
         tracing::info!("stopped");
