@@ -39,8 +39,10 @@ impl Root {
         let mut build = Command::new(repository.join("config/deploy/package/build"));
         // The default compression would take most of the test's time.
         build.envs([("DPKG_DEB_COMPRESSOR_TYPE", "gzip"), ("DPKG_DEB_COMPRESSOR_LEVEL", "1")]);
-        // Cargo is replaced by a script that provides the program under test, for the profile `dist` only.
-        let cargo = r#"[ "$3" = dist ] && cd "$CARGO_TARGET_DIR" && mkdir dist && ln -s "$PROGRAM" dist/meridian"#;
+        // Cargo's build is replaced by a script that provides the program under test, for the profile `dist` only.
+        let cargo = r#"[ "$1" = build ] || exec "$REAL_CARGO" "$@"
+            [ "$3" = dist ] && cd "$CARGO_TARGET_DIR" && mkdir dist && ln -s "$PROGRAM" dist/meridian"#;
+        build.env("REAL_CARGO", env!("CARGO"));
         mock(out.path(), "cargo", cargo)?;
         build.env("PATH", path_with(out.path())?).env("CARGO_TARGET_DIR", out.path()).env("PROGRAM", meridian()?);
         let packages = succeed(build.arg(out.path()).env_remove("MERIDIAN_BINARY"))?;
@@ -61,6 +63,7 @@ impl Root {
             "usr/share/bash-completion/completions/meridian",
             "usr/share/doc/meridian/config/prometheus/alerts/MeridianLinkDown.md",
             "usr/share/doc/meridian/config/grafana/meridian.json",
+            "usr/share/doc/meridian/third-party.gz",
             "etc/meridian/node.toml",
         ] {
             ensure!(root.path(file).exists() && list.contains(file), "{file} is missing in a package");
