@@ -59,6 +59,9 @@ pub const ALERT_PAGES: &str = "file:///usr/share/doc/meridian/alerts";
 /// The shipped alert rules.
 pub const ALERT_RULES: &str = include_str!("../prometheus/meridian.rules.yml");
 
+/// A configuration of Alertmanager with the inhibition rules for [`ALERT_RULES`].
+pub const ALERTMANAGER: &str = include_str!("../prometheus/alertmanager.example.yml");
+
 /// Loads a file into any type. Unknown keys are refused.
 ///
 /// Use [`NodeConfig::load`] for a node and [`GatewayConfig::load`] for a gateway. They also check that the values are

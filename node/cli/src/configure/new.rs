@@ -88,7 +88,9 @@ fn write_prometheus(dir: &Path, alert_pages: &str) -> anyhow::Result<()> {
     let folder = dir.join("prometheus");
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
     let rules = config::ALERT_RULES.replace(config::ALERT_PAGES, alert_pages.trim_end_matches('/'));
-    for (name, text) in [("prometheus.yml", PROMETHEUS), ("meridian.rules.yml", &rules)] {
+    let files =
+        [("prometheus.yml", PROMETHEUS), ("meridian.rules.yml", &rules), ("alertmanager.yml", config::ALERTMANAGER)];
+    for (name, text) in files {
         let file = folder.join(name);
         if !file.exists() {
             write(&file, text)?;
