@@ -3,12 +3,19 @@
 //! The bytes before the first zero are `ARGV[1]`, the rest is `ARGV[2]`, and all of them are `ARGV[3]`. A library may
 //! raise an error. Each script returns 0 if the results contradict each other.
 
+use std::cell::RefCell;
+
 use node_core::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Limits, LogLevel, Script};
 
 const LIMITS: Limits = Limits { memory_bytes: 16 << 20 };
 /// After this many checks a script is killed: a pattern may take exponential time.
 const CHECKS_MAX: usize = 20;
+
+thread_local! {
+    /// One interpreter runs all inputs, as on a worker. Making it takes far longer than most of them.
+    static INTERPRETER: RefCell<Interpreter> = RefCell::new(Interpreter::new(LIMITS, 0));
+}
 
 /// `cjson`: the second encoding of a document is as long as the first.
 pub fn lua_cjson(bytes: &[u8]) {
@@ -59,10 +66,12 @@ fn run(body: &str, bytes: &[u8]) {
     let arguments: ArgsBuf =
         [halves.next().unwrap_or_default(), halves.next().unwrap_or_default(), bytes].into_iter().collect();
     let (script, keys, mut out) = (Script::new(body.as_bytes()).expect("it has no flags"), ArgsBuf::new(), Vec::new());
-    let mut interpreter = Interpreter::new(LIMITS, 0);
-    interpreter.check(&script).expect("it is Lua");
     let reply = &mut Reply::new(&mut out, Protocol::Resp2);
-    if interpreter.run(&script, keys.as_args(), arguments.as_args(), &mut Impatient(0), reply).is_ok() {
+    let result = INTERPRETER.with_borrow_mut(|interpreter| {
+        interpreter.check(&script).expect("it is Lua");
+        interpreter.run(&script, keys.as_args(), arguments.as_args(), &mut Impatient(0), reply)
+    });
+    if result.is_ok() {
         assert_eq!(out, b":1\r\n", "{body}");
     }
 }
