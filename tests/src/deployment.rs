@@ -15,9 +15,10 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
+use scenario::rules;
 use tempfile::TempDir;
 
-use crate::{ChildProcess, DEADLINE, kill, meridian, share::Share, until};
+use crate::{ChildProcess, DEADLINE, Prometheus, kill, meridian, share::Share, until};
 
 /// The printed commands that ask for confirmation.
 const CHANGES: [&str; 5] =
@@ -127,6 +128,36 @@ impl Deployment {
         shell.envs(variables.iter().cloned()).stdout(Stdio::null());
         self.processes.insert(folder.to_owned(), ChildProcess::start(&mut shell, &self.path(folder).join("log"))?);
         Ok(())
+    }
+
+    /// Starts Prometheus with the files of the deployment, and with rules that are ten times as fast.
+    ///
+    /// # Errors
+    /// If the files are missing, or it cannot be started.
+    pub fn watch(&mut self) -> Result<Prometheus> {
+        let (folder, address) = (self.path("prometheus"), self.local("10.0.9.9:9090"));
+        let [rules, scraping] = ["meridian.rules.yml", "prometheus.yml"].map(|name| folder.join(name));
+        fs::write(&rules, rules::faster(&fs::read_to_string(&rules)?, 10)?)?;
+        fs::write(&scraping, fs::read_to_string(&scraping)?.replace(": 5s", ": 1s").replace(": 2s", ": 1s"))?;
+        // Prometheus does not end when its standard input closes, so the shell does that for it.
+        let flags = format!("--config.file=prometheus.yml --storage.tsdb.path=data --web.listen-address={address}");
+        let mut shell = self.shell(&format!("prometheus {flags} & read -r _; kill $!; wait"));
+        let process = ChildProcess::start(shell.current_dir(&folder).stdout(Stdio::null()), &folder.join("log"))?;
+        self.processes.insert("prometheus".to_owned(), process);
+        Ok(Prometheus::at(&address))
+    }
+
+    /// Repeats a line until it has this exit code and prints all these texts.
+    ///
+    /// # Errors
+    /// If it has not by the deadline.
+    pub fn until_says(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
+        until(&format!("`{line}` says {texts:?}"), || {
+            let (ended, said) = self.attempt(line)?;
+            let has_all = texts.iter().all(|text| said.contains(&self.local(text)));
+            ensure!(ended == Some(code) && has_all, "{ended:?}: {said}");
+            Ok(Some(()))
+        })
     }
 
     /// Returns the process id of a folder's process.

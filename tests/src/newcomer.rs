@@ -17,6 +17,19 @@ impl Lab {
     /// # Errors
     /// If the node does not start.
     pub fn start_new_node(&self, region: usize, name: &str) -> Result<(Node, SocketAddr)> {
+        self.start_new_node_with(region, name, &[])
+    }
+
+    /// As [`start_new_node`](Self::start_new_node), with further settings under `[cluster]`.
+    ///
+    /// # Errors
+    /// If the node does not start.
+    pub fn start_new_node_with(
+        &self,
+        region: usize,
+        name: &str,
+        cluster: &[(&str, i64)],
+    ) -> Result<(Node, SocketAddr)> {
         let first = &self.regions[region].nodes[0];
         let dir = self.dir.path().to_owned();
         let mut config: Table = fs::read_to_string(dir.join(format!("{}.toml", first.name)))?.parse()?;
@@ -27,6 +40,7 @@ impl Lab {
         set(&mut config, "node", "dir", format!("{name}.state").into())?;
         set(&mut config, "cluster", "listen", bus.to_string().into())?;
         set(&mut config, "cluster", "seeds", Value::Array(vec![first_bus]))?;
+        cluster.iter().try_for_each(|(key, value)| set(&mut config, "cluster", key, (*value).into()))?;
         let file = dir.join(format!("{name}.toml"));
         fs::write(&file, toml::to_string(&config)?)?;
         let command = format!("{} node --config {}", meridian()?.display(), file.display());

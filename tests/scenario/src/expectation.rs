@@ -13,6 +13,7 @@
 //! serves 99% in eu-west                         this share of its clients' operations succeeded
 //! no pause above 3s in us-east                  its clients never waited longer for any success
 //! alert MeridianLinkDown fires                  at least once, in a real Prometheus
+//! alert MeridianLinkDown resolves               it has fired, and no longer does at the end
 //! alert MeridianLinkDown is silent              never
 //! ```
 //! Every oracle judges every run, whatever is expected. `no stale read` and `no lost write` only say which promises the
@@ -57,13 +58,34 @@ pub enum Expectation {
         /// In which region; in each region with clients if none is named.
         region: Option<RegionName>,
     },
-    /// An alert fires or stays silent.
+    /// An alert fires, resolves or stays silent.
     Alert {
         /// The name of the alert.
         name: String,
-        /// Whether the alert must fire. Otherwise it must stay silent.
-        fires: bool,
+        /// What it must do.
+        course: AlertCourse,
     },
+}
+
+/// What an alert does during a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlertCourse {
+    /// It fires at least once.
+    Fires,
+    /// It fires, but not at the end.
+    Resolves,
+    /// It never fires.
+    Silent,
+}
+
+impl AlertCourse {
+    const fn words(self) -> &'static str {
+        match self {
+            Self::Fires => "fires",
+            Self::Resolves => "resolves",
+            Self::Silent => "is silent",
+        }
+    }
 }
 
 /// A bound on lag.
@@ -96,8 +118,8 @@ pub enum InvalidExpectation {
     /// Not an expectation of a run.
     #[error(
         "not an expectation: write `converged within 5s`, `verified`, `no stale read`, `no lost write`, `lag \
-         below 400ms`, `serves 99% in us-east`, `no pause above 3s in us-east`, `alert NAME fires` or `alert \
-         NAME is silent`"
+         below 400ms`, `serves 99% in us-east`, `no pause above 3s in us-east`, `alert NAME fires`, `alert \
+         NAME resolves` or `alert NAME is silent`"
     )]
     Sentence,
     /// Not a valid bound on lag.
@@ -132,8 +154,10 @@ impl FromStr for Expectation {
             ["no", "pause", "above", above, ref rest @ ..] => no_pause(above, rest),
             ["lag", ..] => return text.parse().map(Self::Lag),
             ["serves", percent, ref rest @ ..] => serves(percent, rest),
-            ["alert", name, "fires"] => Some(Self::Alert { name: name.to_owned(), fires: true }),
-            ["alert", name, "is", "silent"] => Some(Self::Alert { name: name.to_owned(), fires: false }),
+            ["alert", name, ref rest @ ..] => [AlertCourse::Fires, AlertCourse::Resolves, AlertCourse::Silent]
+                .into_iter()
+                .find(|course| course.words() == rest.join(" "))
+                .map(|course| Self::Alert { name: name.to_owned(), course }),
             _ => None,
         }
         .ok_or(InvalidExpectation::Sentence)
@@ -236,7 +260,7 @@ impl fmt::Display for Expectation {
                 write!(f, "no pause above {}", duration::display(*above))?;
                 region.as_ref().map_or(Ok(()), |region| write!(f, " in {region}"))
             }
-            Self::Alert { name, fires } => write!(f, "alert {name} {}", if *fires { "fires" } else { "is silent" }),
+            Self::Alert { name, course } => write!(f, "alert {name} {}", course.words()),
         }
     }
 }
@@ -273,6 +297,7 @@ mod tests {
             "no pause above 3s in us-east",
             "no pause above 500ms",
             "alert MeridianLinkDown fires",
+            "alert MeridianLinkDown resolves",
             "alert MeridianLinkDown is silent",
         ] {
             let read = text.replace("1m 30s", "90s").parse::<Expectation>().map(|expected| expected.to_string());

@@ -19,7 +19,7 @@ fn three_hosts_lose_a_primary_replace_it_and_grow_to_four_regions_without_losing
         deployment.follow(guide("meridian config new us-east")?)?;
         deployment.run(guide("meridian region status")?)?;
         deployment.run(guide("meridian region verify")?)?;
-        until_says(deployment, CLUSTER_STATUS, 0, &["1 shard, 3 nodes", "any 1 of them"])?;
+        deployment.until_says(CLUSTER_STATUS, 0, &["1 shard, 3 nodes", "any 1 of them"])?;
 
         let writer = Writer::new(deployment)?;
         let write = || writer.write();
@@ -30,14 +30,14 @@ fn three_hosts_lose_a_primary_replace_it_and_grow_to_four_regions_without_losing
             ensure!(role[0] == redis::Value::BulkString(b"master".to_vec()), "{role:?}");
             deployment.kill(&["eu-west/node-1", "eu-west/gateway-1"])?;
             writer.until_more()?;
-            until_says(deployment, CLUSTER_STATUS, 0, &["failed"])?;
+            deployment.until_says(CLUSTER_STATUS, 0, &["failed"])?;
 
             deployment.follow(guide("meridian config replace-node")?)?;
             let status = deployment.run(CLUSTER_STATUS)?;
             ensure!(status.contains("1 shard, 3 nodes") && !status.contains("failed"), "{status}");
             writer.until_more()?;
             deployment.follow(guide("meridian config add-node")?)?;
-            until_says(deployment, CLUSTER_STATUS, 0, &["2 shards, 5 nodes", "8,192", "any 1 of them"])?;
+            deployment.until_says(CLUSTER_STATUS, 0, &["2 shards, 5 nodes", "8,192", "any 1 of them"])?;
             writer.until_more()
         })?;
 
@@ -60,18 +60,18 @@ fn shard_without_a_working_node_is_reported_and_comes_back_with_the_keys_of_anot
         deployment.carry_out(&printed.replace("--shards 1", "--replicas 0"))?;
         let keys = fill(deployment, "us-east", "10.0.1.1")?;
         until_cluster_has(deployment, "10.0.2.1", &keys)?;
-        until_says(deployment, CLUSTER_STATUS, 0, &["3 voters", "none of them", "Shard 2 has no replica"])?;
+        deployment.until_says(CLUSTER_STATUS, 0, &["3 voters", "none of them", "Shard 2 has no replica"])?;
 
         deployment.kill(&["eu-west/node-3"])?;
-        until_says(deployment, CLUSTER_STATUS, 1, &["slots are down", "replace-node", "failed"])?;
+        deployment.until_says(CLUSTER_STATUS, 1, &["slots are down", "replace-node", "failed"])?;
         let links = ["us-east (id 1)", "eu-west (id 2)", "10.0.2.3:6379 does not answer"];
-        until_says(deployment, guide("meridian region status")?, 1, &links)?;
+        deployment.until_says(guide("meridian region status")?, 1, &links)?;
         let remove = CLUSTER_STATUS.replace("status", "remove-node 10.0.2.3:6379 --yes");
-        until_says(deployment, &remove, 1, &["replace-node"])?;
+        deployment.until_says(&remove, 1, &["replace-node"])?;
 
         // The host is set up anew, under its old address.
         deployment.follow("meridian config replace-node 10.0.2.3 10.0.2.3")?;
-        until_says(deployment, CLUSTER_STATUS, 0, &["3 shards, 3 nodes"])?;
+        deployment.until_says(CLUSTER_STATUS, 0, &["3 shards, 3 nodes"])?;
         until_cluster_has(deployment, "10.0.2.1", &keys)
     });
 }
@@ -101,13 +101,13 @@ fn single_node_gets_a_second_region_without_a_restart_and_outlives_it() {
         deployment.kill(&["eu-west/node-1"])?;
         ensure!(deployment.run(CHECK)?.matches("1 peers").count() == 2, "the files do not name each other");
         let shown = ["us-east (id 1)", "down", "last error sending: ", "10.0.2.1:6379 does not answer"];
-        until_says(deployment, guide("meridian region status")?, 1, &shown)?;
+        deployment.until_says(guide("meridian region status")?, 1, &shown)?;
         deployment.follow("meridian config replace-node 10.0.2.1 10.0.2.2")?;
         until_has(deployment, "eu-west", "10.0.2.2", &keys)?;
 
         deployment.kill(&["eu-west/node-2"])?;
         deployment.run(&format!("meridian region remove eu-west --yes --nodes 10.0.1.1:6379 {PASSWORDS}"))?;
-        until_says(deployment, &format!("meridian region status --nodes 10.0.1.1:6379 {PASSWORDS}"), 0, &["alone"])
+        deployment.until_says(&format!("meridian region status --nodes 10.0.1.1:6379 {PASSWORDS}"), 0, &["alone"])
     });
 }
 
@@ -124,11 +124,11 @@ fn single_node_without_a_gateway_opens_one_when_it_is_reloaded() {
         ensure!(printed.contains("reload that node"), "{printed}");
         deployment.run(&format!("kill -HUP {}", deployment.pid("us-east/node-1")?))?;
         let log = "cat meridian/us-east/node-1/log";
-        until_says(deployment, log, 0, &["the configuration was reloaded"])?;
+        deployment.until_says(log, 0, &["the configuration was reloaded"])?;
         deployment.carry_out(&printed)?;
         until_has(deployment, "eu-west", "10.0.2.1", &keys)?;
         deployment.run("meridian config renew us-east")?;
-        until_says(deployment, log, 0, &["certificates renewed"])?;
+        deployment.until_says(log, 0, &["certificates renewed"])?;
         ensure!(!deployment.run(log)?.contains("at the next start"), "the log asks for a restart");
         Ok(())
     });
@@ -167,18 +167,6 @@ fn guide(words: &str) -> Result<&'static str> {
         .map(str::trim)
         .find(|line| line.starts_with(words))
         .with_context(|| format!("the guide lacks {words}"))
-}
-
-/// Repeats a command until it has this exit code and prints all these texts.
-fn until_says(deployment: &Deployment, line: &str, code: i32, texts: &[&str]) -> Result<()> {
-    until(&format!("`{line}` says {texts:?}"), || {
-        let (ended, said) = deployment.attempt(line)?;
-        ensure!(
-            ended == Some(code) && texts.iter().all(|text| said.contains(&deployment.local(text))),
-            "{ended:?}: {said}"
-        );
-        Ok(Some(()))
-    })
 }
 
 /// Writes keys at a node that has all slots. Each is its own value.

@@ -1,7 +1,7 @@
 //! Runs scenarios with the command that operators use, and checks the verdict, the exit code and the files that remain
 //! after a failure.
 //!
-//! Four short scenarios of `tests/scenarios` run here; the others take longer and are run by hand. One of the four
+//! A few short scenarios of `tests/scenarios` run here; the others take longer and are run by hand. One of them
 //! must fail, to show that the verdict can fail.
 
 use std::{
@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::meridian;
+use meridian_tests::{Prometheus, has_namespaces, meridian};
 use scenario::Scenario;
 
 /// The result of a scenario run.
@@ -47,6 +47,15 @@ fn copies_of_slots_keep_every_bystander() -> Result<()> {
     for oracle in ["bystanders:", "flushes:", "whole:", "sessions:", "fills:", "tracking:"] {
         let line = outcome.said.lines().find(|line| line.contains(&format!("ok     {oracle}")));
         ensure!(line.is_some_and(|line| line.contains("judged)")), "{oracle} has judged nothing:\n{}", outcome.said);
+    }
+    Ok(())
+}
+
+#[test]
+fn page_of_a_node_with_an_old_map_helps() -> Result<()> {
+    if Prometheus::is_installed() && has_namespaces("the alert for an old cluster map")? {
+        let outcome = run("alert-maps-disagree", &[])?;
+        ensure!(outcome.code == Some(0), "{}", outcome.said);
     }
     Ok(())
 }

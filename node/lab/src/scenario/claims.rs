@@ -1,7 +1,7 @@
 //! Checks whether the expectations of a scenario held.
 
 use scenario::{
-    expectation::{Expectation, Lag, When},
+    expectation::{AlertCourse, Expectation, Lag, When},
     history::RegionIndex,
     verdict::{Claim, Verdict},
 };
@@ -61,12 +61,20 @@ fn of(run: &Run<'_>, expectation: &Expectation, settled: &Settled, verified: Opt
             let because = format!("the longest was {} ms, in {}", pause.as_millis(), history.name(place));
             Claim::new(expectation, pause <= *above, because)
         }
-        Expectation::Alert { name, fires } => {
+        Expectation::Alert { name, course } => {
             let fired = run.fired.borrow();
-            let names: Vec<_> = fired.iter().map(String::as_str).collect();
+            let names: Vec<_> = fired
+                .iter()
+                .map(|(name, fires)| format!("{name}{}", if *fires { "" } else { " (resolved)" }))
+                .collect();
             let because =
                 if names.is_empty() { "none fired".to_owned() } else { format!("fired: {}", names.join(", ")) };
-            Claim::new(expectation, fired.contains(name) == *fires, because)
+            let holds = match course {
+                AlertCourse::Fires => fired.contains_key(name),
+                AlertCourse::Resolves => fired.get(name) == Some(&false),
+                AlertCourse::Silent => !fired.contains_key(name),
+            };
+            Claim::new(expectation, holds, because)
         }
     }
 }

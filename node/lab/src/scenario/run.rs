@@ -41,8 +41,8 @@ pub(super) struct Run<'a> {
     pub(super) events: RefCell<Vec<(Duration, String)>>,
     /// The claims of the timeline.
     pub(super) claims: RefCell<Vec<scenario::verdict::Claim>>,
-    /// The alerts that have fired.
-    pub(super) fired: RefCell<BTreeSet<String>>,
+    /// The alerts that have fired, and whether each still does.
+    pub(super) fired: RefCell<BTreeMap<String, bool>>,
     /// Whether the load has ended.
     pub(super) is_over: Cell<bool>,
     screen: RefCell<Option<Screen>>,

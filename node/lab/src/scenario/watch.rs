@@ -25,9 +25,13 @@ pub(super) async fn watch(run: &Run<'_>, alerts: Option<&Prometheus>) {
     loop {
         tick.tick().await;
         look(run).await;
-        if let Some(alerts) = alerts {
-            for alert in alerts.firing().await.into_iter().flatten() {
-                if run.fired.borrow_mut().insert(alert.name.clone()) {
+        if let Some(alerts) = alerts
+            && let Some(firing) = alerts.firing().await
+        {
+            let is_firing = |name: &String| firing.iter().any(|alert| alert.name == *name);
+            run.fired.borrow_mut().iter_mut().for_each(|(name, fires)| *fires = is_firing(name));
+            for alert in firing {
+                if run.fired.borrow_mut().insert(alert.name.clone(), true).is_none() {
                     run.say(Style::Warn, format!("alert {} fires", alert.name));
                 }
             }

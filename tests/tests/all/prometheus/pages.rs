@@ -1,13 +1,23 @@
 //! The pages of the alerts. Each test causes a fault, waits for the alert, and takes the steps of its page: first those
 //! under "Look at", which have to show the fault, then those under "Do", which have to end it.
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    io::{self, Read, Write},
+    net::{Shutdown, SocketAddr, TcpListener, TcpStream},
+    path::Path,
+    process::Command,
+    thread,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
     ChildProcess, Lab, Node, Prometheus, kill, members, of_one_node, operate, operate_regions, until, until_follows,
     verify, with_lab,
 };
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64Mcg;
 use scenario::rules;
 use serde_json::json;
 
@@ -82,6 +92,7 @@ fn pages_of_differing_regions_early_forgetting_and_a_dead_region_help() {
         alerts.fires("MeridianNewsRefused")?;
         alerts.has("meridian_forgotten_early_total > 0")?;
         alerts.has("meridian_refused_news_total > 0")?;
+        alerts.has("meridian_dropped_in_doubt_total")?;
         // The key may survive or not, but in all regions alike.
         until("the regions agree", || {
             Ok(verify(&lab.regions, &["--repair", "--yes"])?.code.filter(|code| *code == 0))
@@ -166,6 +177,66 @@ fn pages_of_a_dead_shard_and_of_a_replica_that_does_not_return_help() {
 }
 
 #[test]
+fn page_of_a_clock_that_was_ahead_helps() {
+    monitored(&of_one_node(&["--regions=a,b", "--clock-offset=a=1h"]), |lab, alerts| {
+        alerts.fires("MeridianClockSkew")?;
+        let wrong = &mut lab.regions[0];
+        wrong.set_clock_offset("0s")?;
+        wrong.terminate()?;
+        wrong.restart()?;
+        alerts.resolves("MeridianClockSkew")?;
+        // Its stamps continue from where the wrong clock has left them.
+        wrong.run::<()>(&["SET", "key", "value"])?;
+        alerts.fires("MeridianReplicationLagHigh")?;
+        shows(|| operate_regions(&lab.regions, &["status"]), &["held"])?;
+        operate_regions(&lab.regions[..1], &["restamp", "--yes"])?;
+        lab.regions[1].until_result(&["GET", "key"], &Some("value".to_owned()))?;
+        alerts.resolves("MeridianReplicationLagHigh")
+    });
+}
+
+#[test]
+fn page_of_a_replica_that_lags_helps() {
+    monitored(&["--regions=a", "--primaries=3", "--replicas=0"], |lab, alerts| {
+        let (primary, line) = (&lab.regions[0].nodes[0], TcpListener::bind("127.0.0.1:0")?);
+        let port = line.local_addr()?;
+        let (slow, bus) = lab.start_new_node_with(0, "slow", &[("announce_bus_port", port.port().into())])?;
+        thread::spawn(move || line.incoming().flatten().take(1_000).try_for_each(|from| trickle(from, bus)));
+        operate(lab, &primary.name, &["add-node", &port.to_string(), "--replica-of", &primary.addr, "--yes"])?;
+        until_follows(&slow)?;
+        let (mut client, mut random) = (primary.connect()?, Pcg64Mcg::seed_from_u64(1));
+        for key in 0..1_000 {
+            let value: Vec<u8> = (0..8_192).map(|_| random.random()).collect();
+            redis::cmd("SET").arg(format!("{{b}}{key}")).arg(value).exec(&mut client)?;
+        }
+        alerts.fires("MeridianReplicaLagHigh")?;
+        operate(lab, &primary.name, &["rebalance", "--weight", "1=90", "--yes"])?;
+        let (new, bus) = lab.start_new_node(0, "new")?;
+        operate(lab, &primary.name, &["replace-node", &slow.addr, &bus.to_string(), "--yes"])?;
+        alerts.resolves("MeridianReplicaLagHigh")?;
+        new.until_result(&["DBSIZE"], &primary.run::<u32>(&["DBSIZE"])?)
+    });
+}
+
+#[test]
+fn page_of_a_full_node_helps_with_another_shard() {
+    monitored(&["--regions=a", "--primaries=1", "--replicas=2", "--node-set=memory.maxmemory=8MiB"], |lab, alerts| {
+        let node = &lab.regions[0].nodes[0];
+        ensure!(fill(node, "key", 16).is_err(), "the limit is 8 MiB");
+        alerts.fires("MeridianMemoryFull")?;
+        let keys: usize = node.run(&["DBSIZE"])?;
+        let (new, bus) = lab.start_new_node(0, "new")?;
+        operate(lab, &node.name, &["add-node", &bus.to_string(), "--yes"])?;
+        operate(lab, &node.name, &["rebalance", "--yes"])?;
+        until("the shards share all keys", || {
+            let held: [usize; 2] = [node.run(&["DBSIZE"])?, new.run(&["DBSIZE"])?];
+            Ok((held[0] + held[1] == keys && held[1] > keys / 3).then_some(()))
+        })?;
+        alerts.has("absent(ALERTS{alertname=\"MeridianMemoryFull\", severity=\"warning\"})")
+    });
+}
+
+#[test]
 fn pages_of_full_memory_and_of_early_eviction_help() {
     monitored(&of_one_node(&["--regions=a,b", "--wan=none", "--node-set=a:memory.maxmemory=8MiB"]), |lab, alerts| {
         let node = lab.region("a");
@@ -188,11 +259,11 @@ fn pages_of_full_memory_and_of_early_eviction_help() {
 
 #[test]
 fn page_of_a_process_that_outgrows_its_container_helps() -> Result<()> {
-    let wrapper = container("echo 256M | numfmt --from=iec >memory.max")?;
+    let wrapper = container("echo 160M | numfmt --from=iec >memory.max")?;
     let Some(wrapper) = wrapper.filter(|_| Prometheus::is_installed()) else { return Ok(()) };
     let lab = Lab::start_under(&wrapper, &of_one_node(&["--regions=a,b", "--wan=none", FASTEST]))?;
     let (alerts, node) = (Alerts(watching(&lab)?), lab.region("a"));
-    fill(node, "key", 160)?;
+    fill(node, "key", 90)?;
     alerts.fires("MeridianMemoryHigh")?;
     alerts.has("meridian_memory_max_bytes == 0")?;
     shows(|| node.run(&["MEMORY", "DOCTOR"]), &["no limit"])?;
@@ -227,7 +298,7 @@ fn page_of_a_job_with_another_name_helps() -> Result<()> {
 }
 
 /// The alerts of a lab. Each method waits for its condition.
-pub(crate) struct Alerts(Prometheus);
+pub(crate) struct Alerts(pub(crate) Prometheus);
 
 impl Alerts {
     pub(crate) fn fires(&self, name: &str) -> Result<()> {
@@ -302,6 +373,22 @@ fn start_gateway(folder: &Path, name: &str) -> Result<ChildProcess> {
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("exec {} --until-stdin-closes", written.trim()));
     ChildProcess::start(&mut command, &folder.join(format!("{name}.restarted.log")))
+}
+
+/// Carries a connection to an address at 100 kB a second, and the answers at full speed.
+fn trickle(mut from: TcpStream, to: SocketAddr) -> io::Result<()> {
+    let mut to = TcpStream::connect(to)?;
+    let (mut answers, mut back) = (to.try_clone()?, from.try_clone()?);
+    thread::spawn(move || io::copy(&mut answers, &mut back).and(back.shutdown(Shutdown::Both)));
+    thread::spawn(move || {
+        let mut bytes = [0; 4_096];
+        while let Ok(count @ 1..) = from.read(&mut bytes) {
+            to.write_all(&bytes[..count])?;
+            thread::sleep(Duration::from_micros(10 * count as u64));
+        }
+        to.shutdown(Shutdown::Both)
+    });
+    Ok(())
 }
 
 /// Writes and deletes a thousand keys.
