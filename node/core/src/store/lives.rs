@@ -143,11 +143,12 @@ impl Store {
 
     /// Withdraws what the base has claimed, since regions were added, and takes no base from other nodes until the
     /// frontier has passed `until`. Floors count against those that are `returning`, even if this process never met
-    /// them.
+    /// them. Forgetting waits for the new regions, too: the frontier so far says nothing about them.
     pub(super) fn welcome(&self, returning: u64, until: Time) {
         for index in 0..self.stripes() {
             let stripe = &mut *self.lock(index);
             stripe.welcomes_until = Some(until);
+            stripe.note_unsent(Time::ZERO);
             if stripe.seen.base_maximum() > Time::ZERO {
                 stripe.resends.note_base(stripe.seen.base_maximum());
                 stripe.seen.withdraw_base();

@@ -454,11 +454,14 @@ impl Store {
         let matrix_now = Arc::make_mut(&mut matrix);
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
         let added = matrix_now.peers() & !self.settings.peers();
-        self.settings.set_peers(matrix_now.peers());
+        self.settings.set_peers(matrix_now.peers() & !added);
         let (returning, after) = (added & matrix_now.former_peers(), matrix_now.forgetting().after);
         drop(matrix);
         if added != 0 {
             self.welcome(returning, self.settings.frontier().after(after));
+            // From here on, what is forgotten counts against the new regions.
+            let matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
+            self.settings.set_peers(matrix.peers());
         }
         if let Some(limit) = doubt {
             self.lower_base(limit);
