@@ -10,7 +10,7 @@ mod atomics {
         fence,
     };
 }
-#[path = "../src/store/news.rs"]
+#[path = "../src/store/memory/news.rs"]
 mod news;
 #[expect(unreachable_pub, reason = "public in the library")]
 #[path = "../src/turns.rs"]

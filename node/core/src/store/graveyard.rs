@@ -17,21 +17,17 @@
 //!
 //! Where there are fills, a tombstone also stays until its hold is over: see `fills`.
 //!
-//! The graveyard is a queue in the order of arrival, with 8 bytes per item. Items name keys by hash, as in the log.
+//! The graveyard is a queue in the order of arrival, with 8 bytes per grave. Graves name keys by hash, as in the log.
 //! The order is nearly that of stamps: for local deletes it is exact, and a marker whose value is older than the
-//! frontier never enters the queue. An item whose key has been written since is skipped.
+//! frontier never enters the queue. A grave whose key has been written since is skipped.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
-use clock::{Incarnation, Stamp, Time};
+use clock::{Stamp, Time};
 
 use super::{
-    entry::Entry,
-    heap::Handle,
-    record::{Kind, Record, State},
-    seen::SeenTable,
-    settings::Sabotage,
-    stripe::{Address, KeyHash, Stripe},
+    progress::seen::SeenTable,
+    records::address::{Address, KeyHash},
 };
 use crate::slot::{Slot, SlotRange, SlotSet};
 
@@ -40,18 +36,18 @@ const BUCKET_BYTES: usize = 8;
 
 /// Names a tombstone or marker. Its stamp is in the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Item {
-    slot: Slot,
-    hash: KeyHash,
+pub(super) struct Grave {
+    pub(super) slot: Slot,
+    pub(super) hash: KeyHash,
     /// Tells the entry from later ones of its key. A later one that matches by chance is judged by its own stamp, so it
-    /// only delays the items behind it.
+    /// only delays the graves behind it.
     check: u16,
 }
 
-const _: () = assert!(size_of::<Item>() == 8);
+const _: () = assert!(size_of::<Grave>() == 8);
 
-impl Item {
-    const fn new(Address { slot, hash }: Address, stamp: Stamp) -> Self {
+impl Grave {
+    pub(super) const fn new(Address { slot, hash }: Address, stamp: Stamp) -> Self {
         // The greatest prime of 16 bits: all bits of the time count.
         Self { slot, hash, check: (stamp.time.ntp64() % 65_521) as u16 }
     }
@@ -60,10 +56,10 @@ impl Item {
 /// The tombstones and markers that wait to be forgotten.
 #[derive(Debug)]
 pub(super) struct Graveyard {
-    queue: VecDeque<Item>,
+    queue: VecDeque<Grave>,
     /// Bytes in the blocks of tombstones and markers.
     pub(super) entry_bytes: usize,
-    /// Per slot, the latest forgotten stamps: see [`doubt`](super::doubt).
+    /// Per slot, the latest forgotten stamps: see [`doubt`](crate::store::progress::doubt).
     pub(super) forgotten: SeenTable,
     /// Other regions may lack records above the first time, until the frontier has passed the second.
     unsent: (Time, Time),
@@ -82,7 +78,7 @@ impl Graveyard {
         }
     }
 
-    /// Drops all items, after their entries were removed.
+    /// Drops all graves, after their entries were removed.
     pub(super) fn empty(&mut self) {
         (self.queue, self.entry_bytes) = (VecDeque::new(), 0);
     }
@@ -96,188 +92,52 @@ impl Graveyard {
 
     /// Returns the bytes that count against the budget.
     pub(super) fn bytes(&self) -> usize {
-        self.entry_bytes + self.queue.len() * (size_of::<Item>() + BUCKET_BYTES)
+        self.entry_bytes + self.queue.len() * (size_of::<Grave>() + BUCKET_BYTES)
     }
 
     /// Adds an entry, whose bytes are counted already, as the newest.
     pub(super) fn take_in(&mut self, at: Address, stamp: Stamp) {
-        self.queue.push_back(Item::new(at, stamp));
+        self.queue.push_back(Grave::new(at, stamp));
     }
 
     pub(super) fn queue_bytes(&self) -> usize {
-        self.queue.len() * size_of::<Item>()
-    }
-}
-
-impl Stripe {
-    /// Removes what flushes have ended. Forgets the entries that the frontier has passed, and then the oldest ones
-    /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
-    /// to do.
-    pub fn collect(&mut self, items_max: usize) -> bool {
-        self.sweep_flushed(items_max) | self.collect_buried(items_max)
+        self.queue.len() * size_of::<Grave>()
     }
 
-    fn collect_buried(&mut self, items_max: usize) -> bool {
-        for _ in 0..items_max {
-            let Some(&item) = self.graveyard.queue.front() else { break };
-            let buried = self.buried(item);
-            let time = buried.map(|handle| Entry::at(&self.heap, handle).newest().time);
-            let waits = time.is_some_and(|time| !self.is_forgettable(item.slot, time));
-            if waits && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
-                self.shrink_queue();
-                return false;
-            }
-            self.graveyard.queue.pop_front();
-            match buried {
-                Some(handle) if waits => self.forget(item.slot, handle),
-                Some(handle) => self.forget_as(item.slot, handle, false),
-                None => {}
-            }
-            self.publish();
-        }
-        self.shrink_queue();
-        !self.graveyard.queue.is_empty()
+    pub(super) fn oldest(&self) -> Option<Grave> {
+        self.queue.front().copied()
     }
 
-    /// Adds the entry at `handle`, a tombstone or marker that was just installed.
-    pub(super) fn bury(&mut self, at: Address, handle: Handle) {
-        let stamp = Entry::at(&self.heap, handle).newest();
-        if self.is_forgettable(at.slot, stamp.time) {
-            self.forget_as(at.slot, handle, false);
-            self.publish();
-            return;
-        }
-        self.graveyard.take_in(at, stamp);
-        self.publish();
-        while self.settings.tombstone_bytes() > self.settings.tombstone_budget() && !self.graveyard.queue.is_empty() {
-            self.forget_oldest();
-            self.publish();
-        }
-    }
-
-    /// Drops a value for a reason local to this region. Leaves a marker, or nothing if the frontier has passed the
-    /// value.
-    pub(super) fn drop_value(&mut self, at: Address, handle: Handle) {
-        let held = Entry::at(&self.heap, handle);
-        if held.is_fill() {
-            return self.drop_fill(at, handle);
-        }
-        if self.is_forgettable(at.slot, held.newest().time) || self.is_flushed(at.slot, held) {
-            self.forget_as(at.slot, handle, false);
-            self.publish();
-            return;
-        }
-        let key = held.key().to_vec();
-        let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
-        self.become_marker(at, handle, &marker);
-        self.publish();
-    }
-
-    /// Removes an entry from its slot for good and raises the slot's floor to the latest stamp of the entry and its
-    /// parts.
-    pub(super) fn forget(&mut self, slot: Slot, handle: Handle) {
-        let time = Entry::at(&self.heap, handle).newest().time;
-        self.forget_as(slot, handle, !self.is_behind_frontier(slot, time));
-    }
-
-    /// As [`forget`](Self::forget), for a caller that has looked at the frontier. A replica's may have gone back since.
-    pub(super) fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
-        let held = Entry::at(&self.heap, handle);
-        let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
-        let is_withheld = self.prefixes.rule(held.key()).is_withheld();
-        self.remove(slot, self.hash_of(handle), handle);
-        if is_flushed {
-            // The stamp of the flush stands in for it.
-            return;
-        }
-        self.counters.forgotten_early += u64::from(early);
-        self.table_mut(slot).has_early_drops |= early;
-        if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
-            self.raise_floor(slot, stamp);
-        }
-        self.note_forgotten(slot, stamp, is_withheld, early);
-    }
-
-    /// Returns whether every region, and this slot itself, has seen everything up to `time`.
-    pub(super) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
-        let frontier = self.settings.frontier();
-        let (above, until) = self.graveyard.unsent;
-        let (taken, taken_until) = &self.graveyard.taken;
-        let is_covered = || self.owns(slot) && (frontier > *taken_until || !taken.contains(slot));
-        let is_sent = || self.settings.peers() == 0 || (time <= above || frontier > until) && is_covered();
-        let has_arrived = || is_sent() && time <= self.arrived(slot);
-        time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
-    }
-
-    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before
-    /// their next watermark.
-    pub(super) fn note_unsent(&mut self, above: Time) {
-        let (before, until) = self.graveyard.unsent;
-        let frontier = self.settings.frontier();
-        self.graveyard.unsent =
-            (if frontier > until { above } else { above.min(before) }, self.hlc.last().max(frontier));
-    }
-
-    /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
-    pub(super) fn arrived(&self, slot: Slot) -> Time {
-        let own = self.hlc.origin();
-        let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
-        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
-    }
-
-    /// Returns the slots that the frontier is about.
-    pub(super) fn covered_slots(&self) -> SlotSet {
-        let mut slots = self.owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
-        if self.settings.frontier() <= self.graveyard.taken.1 && self.settings.has_peers() {
-            slots.subtract(&self.graveyard.taken.0);
-        }
-        slots
-    }
-
-    fn owns(&self, slot: Slot) -> bool {
-        self.owned.as_ref().is_none_or(|owned| owned.contains(slot))
-    }
-
-    /// Sets the slots that the frontier is about. Reports of other regions cover new ones by the time `until`.
-    pub(super) fn set_owned(&mut self, owned: Option<Arc<SlotSet>>, until: Time) {
-        if let Some((former, owned)) = self.owned.as_ref().zip(owned.as_ref()) {
-            let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
-            taken.subtract(former);
-            if !taken.is_empty() {
-                if self.settings.frontier() <= self.graveyard.taken.1 {
-                    taken.add(&self.graveyard.taken.0);
-                }
-                self.graveyard.taken = (taken, until);
-            }
-        }
-        self.owned = owned;
-    }
-
-    pub(super) fn raise_floor(&mut self, slot: Slot, stamp: Stamp) {
-        let table = self.table_mut(slot);
-        table.floor = table.floor.max(stamp);
-    }
-
-    fn forget_oldest(&mut self) {
-        let Some(item) = self.graveyard.queue.pop_front() else { return };
-        if let Some(handle) = self.buried(item) {
-            self.forget(item.slot, handle);
-        }
-    }
-
-    /// Returns the entry that an item names, unless its key was written since.
-    fn buried(&self, item: Item) -> Option<Handle> {
-        self.table(item.slot).with_hash(item.hash).find(|handle| {
-            let held = Entry::at(&self.heap, *handle);
-            held.kind() != Kind::Value && Item::new(self.address(item.slot, held.key()), held.newest()) == item
-        })
+    pub(super) fn take_oldest(&mut self) -> Option<Grave> {
+        self.queue.pop_front()
     }
 
     /// Releases memory after a burst of deletes.
-    fn shrink_queue(&mut self) {
-        let queue = &mut self.graveyard.queue;
-        if queue.capacity() > 64 && queue.len() < queue.capacity() / 4 {
-            queue.shrink_to(queue.capacity() / 2);
+    pub(super) fn shrink(&mut self) {
+        if self.queue.capacity() > 64 && self.queue.len() < self.queue.capacity() / 4 {
+            self.queue.shrink_to(self.queue.capacity() / 2);
         }
+    }
+
+    /// Notes that other regions may lack records above a time, until the frontier has passed `until`.
+    pub(super) fn note_unsent(&mut self, above: Time, until: Time, frontier: Time) {
+        let (before, former_until) = self.unsent;
+        self.unsent = (if frontier > former_until { above } else { above.min(before) }, until.max(frontier));
+    }
+
+    /// Returns whether no [unsent](Self::note_unsent) record may lie at or under a time.
+    pub(super) fn is_sent(&self, time: Time, frontier: Time) -> bool {
+        time <= self.unsent.0 || frontier > self.unsent.1
+    }
+
+    /// Notes slots that were taken over. The frontier says nothing about them until it has passed `until`.
+    pub(super) fn note_taken(&mut self, mut slots: SlotSet, until: Time, frontier: Time) {
+        self.taken(frontier).into_iter().for_each(|before| slots.add(before));
+        self.taken = (slots, until);
+    }
+
+    /// Returns the slots that the frontier says nothing about yet.
+    pub(super) fn taken(&self, frontier: Time) -> Option<&SlotSet> {
+        (frontier <= self.taken.1).then_some(&self.taken.0)
     }
 }

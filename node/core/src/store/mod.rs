@@ -4,8 +4,7 @@
 //!
 //! 1. [`Store::address`] computes the key's slot and hash; [`Store::lock`] locks its stripe.
 //! 2. [`Stripe::write`] issues a stamp above the clock, the key's stamp and the slot's floor, and installs the record:
-//!    the entry goes into the heap (`entry`, `heap`), its handle into the slot's table (`table`), an item into the log
-//!    (`log`).
+//!    the entry goes into the heap, its handle into the slot's table, an item into the log.
 //! 3. A [`Feed`] reads the log, finds the record and emits it; a link carries it.
 //! 4. In the other region an [`Intake`] passes the record to [`Stripe::apply`], where [`merge`] compares it with the
 //!    record held there.
@@ -14,651 +13,88 @@
 //! A stripe is a run of neighbouring slots. Each stripe has its own lock, clock and part of the log, so two workers
 //! contend only if their keys share a stripe. A lock is held for one command, never across a wait. Code that needs
 //! several locks takes them in ascending order.
+//!
+//! # Layers
+//! Each module imports only those above it in this list.
+//!
+//! ```text
+//! records     what is stored and sent, and which of two versions wins
+//! progress    how far each node has seen the others
+//! memory      the heap, the tables, the log and their counts
+//! settings    what an operator may change, and totals of all stripes
+//! eviction    which value gives way
+//! tracking    which clients are told of a change
+//! graveyard   which tombstones and markers wait to be forgotten
+//! fills       holds and tokens
+//! stripe      the slots under one lock: every operation on their entries
+//! node        all stripes together: the `Store`
+//! feed        sending and receiving
+//! compare     digests and rows
+//! ```
 
-mod apply;
-mod census;
-mod column;
-mod compact;
-mod compress;
-mod conflicts;
-mod cpu;
-mod digest;
-mod disown;
-mod doubt;
-mod entry;
-mod evict;
-mod expire;
+mod compare;
+mod eviction;
 mod feed;
 mod fills;
-mod flush;
-mod frontier;
 mod graveyard;
-mod heap;
-mod intake;
-mod lacks;
-mod lines;
-mod lives;
-mod log;
-mod moves;
-mod news;
-mod owed;
-mod owned_keys;
-mod prefetch;
-mod prefixes;
+mod memory;
+mod node;
 mod progress;
-mod readers;
-mod record;
-mod relayed;
-mod resend;
-mod restamp;
-mod returns;
-mod rows;
-mod s3fifo;
-mod seen;
-mod segments;
+mod records;
 mod settings;
 mod stripe;
-mod table;
-mod token;
-mod values;
-mod wait;
-mod walk;
-mod whole;
+mod tracking;
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    ops::{Deref, DerefMut, RangeInclusive},
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, TryLockError,
-        atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering::Relaxed},
-    },
-};
-
-use clock::{Hlc, Incarnation, Now, Origin, Stamp, Time};
-use foldhash::fast::FixedState;
-
-pub(crate) use self::prefetch::prefetch_in;
+pub(crate) use self::node::prefetch::prefetch_in;
 pub use self::{
-    census::{Census, Counters, Share},
-    conflicts::{Conflict, Ledger},
-    digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
-    doubt::Forgotten,
-    evict::{Access, Eviction, Usage},
-    expire::Swept,
-    feed::{Feed, FeedItem, Polled, Scope, Vocabulary},
-    fills::{Asking, Computed, Fill, Freshness, Lookup, Terms},
-    flush::Flush,
-    frontier::{Claim, Matrix},
-    heap::HeapFull,
-    intake::{Changes, Intake, OutcomeCounts},
-    lacks::Asker,
-    lives::Forgetting,
-    log::LogPosition,
-    prefixes::{Prefixes, Reach, Rule},
-    readers::{Invalidation, Listener, NotedKey},
-    record::{
-        Change, Expiry, Kind, Life, Outcome, Part, PartOutcome, Record, State, Version, merge, merge_part,
-        merge_where_partial,
+    compare::{
+        digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
+        rows::{Rows, RowsRead},
     },
-    restamp::{Ahead, Restamping},
-    rows::{Rows, RowsRead},
-    seen::{Seen, SeenTable},
-    settings::{EvictionPolicy, Sabotage, Settings},
-    stripe::{Address, KeyHash, Stripe},
-    token::{ParseTokenError, Token},
-    values::{Found, Present},
-    wait::{Reached, Wait},
-    walk::ScanPosition,
+    eviction::{access::Access, values::Eviction},
+    feed::{
+        Feed, FeedItem, Polled, Scope, Vocabulary,
+        asker::Asker,
+        changes::Changes,
+        intake::{Intake, OutcomeCounts},
+    },
+    memory::{
+        census::{Census, Counters, Share},
+        heap::HeapFull,
+        log::LogPosition,
+    },
+    node::{
+        Store, StoreOptions,
+        guard::StripeGuard,
+        room::OutOfMemory,
+        token::{ParseTokenError, Token},
+        wait::{Reached, Wait},
+    },
+    progress::{
+        doubt::Forgotten,
+        frontier::{Claim, Matrix},
+        lives::Forgetting,
+        seen::{Seen, SeenTable},
+    },
+    records::{
+        address::{Address, KeyHash},
+        conflicts::{Conflict, Ledger},
+        fill::{Fill, Terms},
+        flush::Flush,
+        prefixes::{Prefixes, Reach, Rule},
+        record::{
+            Change, Expiry, Kind, Life, Outcome, Part, PartOutcome, Record, State, Version, merge, merge_part,
+            merge_where_partial,
+        },
+    },
+    settings::{EvictionPolicy, Sabotage, Settings, Usage},
+    stripe::{
+        Stripe,
+        expire::Swept,
+        lookup::{Asking, Computed, Freshness, Lookup},
+        restamp::{Ahead, Restamping},
+        values::{Found, Present},
+        walk::ScanPosition,
+    },
+    tracking::{Invalidation, Listener, NotedKey},
 };
-use crate::{
-    limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX, STRIPES_MAX},
-    prefix_map::PrefixMap,
-    slot::{SLOTS, Slot, SlotRange, SlotSet},
-};
-
-/// Options for building a store.
-#[derive(Clone, Debug)]
-pub struct StoreOptions {
-    /// The origin that stamps local writes.
-    pub origin: Origin,
-    /// The persisted high-water mark: no stamp is issued at or below this time.
-    pub start: Time,
-    /// Other regions whose progress counts for the frontier.
-    pub peers: Vec<clock::RegionId>,
-    /// Number of stripes, a power of two, at most [`STRIPES_MAX`].
-    pub stripes: usize,
-    /// Number of changes that the log keeps, over all stripes.
-    pub log_records: usize,
-    /// Seeds the hash of keys. It is random, so that an attacker cannot choose keys that collide.
-    pub hash_seed: u64,
-}
-
-/// Memory is full, and the eviction policy allows nothing to be dropped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("command not allowed when used memory > 'maxmemory'")]
-pub struct OutOfMemory;
-
-/// All slots of a node, in stripes. See the module documentation.
-pub struct Store {
-    stripes: Box<[StripeLock]>,
-    /// Slots per stripe, as a power of two.
-    shift: u32,
-    hasher: FixedState,
-    settings: Arc<Settings>,
-    ledger: Arc<Ledger>,
-    matrix: Mutex<Arc<Matrix>>,
-    /// The bits of the origin that stamps local writes.
-    origin: AtomicU16,
-    /// The slots that this node owns if its region has several nodes, and the epoch of the map that says so.
-    owned: Mutex<Owned>,
-    /// How often the owned slots have changed. It rises before their data is dropped, so it can be read under the lock
-    /// of a stripe alone.
-    owned_changes: AtomicU64,
-    /// The primary before this one, and how far its feed had come.
-    predecessor: Mutex<Option<Stamp>>,
-    /// What waits have to know of the slots that have left or come.
-    moves: Mutex<moves::Moves>,
-    /// See [`Store::owed`].
-    owed: Mutex<Arc<SlotSet>>,
-    /// How often the owned slots and the speakers had changed when the stripes last learned of that.
-    stripes_told: AtomicU64,
-    /// The result of the last call of [`Store::covers`].
-    covers: Mutex<Arc<Covers>>,
-    /// The stripe at which eviction continues.
-    evict_hand: AtomicUsize,
-    wake: RwLock<Vec<Box<dyn Fn() + Send + Sync>>>,
-}
-
-/// A lock begins a cache line, which it shares with the fields that every command writes.
-#[repr(align(128))]
-struct StripeLock(Mutex<Stripe>);
-
-/// For each origin, the slots in which statements about it are meaningful. Valid until the speakers or the owned slots
-/// change.
-#[derive(Debug, Default)]
-struct Covers {
-    changes: u64,
-    owned: Option<Arc<SlotSet>>,
-    /// The origins that speak.
-    live: BTreeMap<Origin, SlotSet>,
-    /// The slots for all other origins.
-    silent: SlotSet,
-}
-
-/// Returns whether both are the same allocation.
-fn same(one: Option<&Arc<SlotSet>>, other: Option<&Arc<SlotSet>>) -> bool {
-    one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
-}
-
-/// The slots that a node owns; `None` means all.
-#[derive(Clone, Debug, Default)]
-struct Owned {
-    slots: Option<Arc<SlotSet>>,
-    epoch: u64,
-}
-
-impl Store {
-    /// Creates an empty store.
-    ///
-    /// # Panics
-    /// If `options.stripes` is not a power of two up to [`STRIPES_MAX`].
-    pub fn new(options: &StoreOptions) -> Self {
-        assert!(options.stripes.is_power_of_two() && options.stripes <= STRIPES_MAX, "stripes must be 1, 2, 4 .. 64");
-        let settings = Arc::new(Settings::default());
-        let ledger = Arc::new(Ledger::default());
-        let hasher = FixedState::with_seed(options.hash_seed);
-        let width = SLOTS / options.stripes as u16;
-        let stripe = |index: u16| {
-            let slots =
-                SlotRange::new(index * width..(index + 1) * width).expect("the stripes divide the slots evenly");
-            let hlc = Hlc::new(options.origin, options.start);
-            Stripe::new(
-                slots,
-                hlc,
-                options.log_records / options.stripes,
-                hasher.clone(),
-                settings.clone(),
-                ledger.clone(),
-            )
-        };
-        let stripes = (0..options.stripes as u16).map(|index| StripeLock(Mutex::new(stripe(index)))).collect();
-        let matrix = Matrix::new(options.origin, options.start, options.peers.iter().copied());
-        settings.set_peers(matrix.peers());
-        Self {
-            stripes,
-            shift: width.trailing_zeros(),
-            hasher,
-            settings,
-            ledger,
-            matrix: Mutex::new(Arc::new(matrix)),
-            origin: AtomicU16::new(options.origin.bits()),
-            owned: Mutex::default(),
-            owned_changes: AtomicU64::new(0),
-            predecessor: Mutex::default(),
-            moves: Mutex::default(),
-            owed: Mutex::default(),
-            stripes_told: AtomicU64::new(0),
-            covers: Mutex::default(),
-            evict_hand: AtomicUsize::new(0),
-            wake: RwLock::default(),
-        }
-    }
-
-    /// Returns the address of `key`.
-    #[inline(always)]
-    pub fn address(&self, key: &[u8]) -> Address {
-        self.address_in(Slot::of(key), key)
-    }
-
-    /// Returns the address of `key`, which belongs to `slot`.
-    #[inline(always)]
-    pub fn address_in(&self, slot: Slot, key: &[u8]) -> Address {
-        Address { slot, hash: KeyHash::of(&self.hasher, key) }
-    }
-
-    /// Returns the number of stripes.
-    pub fn stripes(&self) -> usize {
-        self.stripes.len()
-    }
-
-    /// Returns the number of the stripe that holds `slot`.
-    #[inline]
-    pub fn stripe_of(&self, slot: Slot) -> usize {
-        usize::from(slot.number() >> self.shift)
-    }
-
-    /// Returns the numbers of the stripes that hold `slots`.
-    pub fn stripes_of(&self, slots: &SlotRange) -> RangeInclusive<usize> {
-        self.stripe_of(slots.first)..=self.stripe_of(slots.last)
-    }
-
-    /// Returns the stripes that hold any of `slots`, with one bit for each.
-    fn stripes_with(&self, slots: &SlotSet) -> u64 {
-        let stripes = slots.ranges().iter().flat_map(|slots| self.stripes_of(slots));
-        stripes.fold(0, |bits, index| bits | 1 << index)
-    }
-
-    /// Locks a stripe. To hold several, lock them in ascending order.
-    #[inline]
-    pub fn lock(&self, index: usize) -> StripeGuard<'_> {
-        // A connection catches the panic of its command. Every change to a stripe is complete before anything can
-        // panic, so the stripe is still consistent.
-        let stripe = self.stripes[index].0.lock().unwrap_or_else(PoisonError::into_inner);
-        StripeGuard { stripe, waker: Waker { store: self, is_due: false } }
-    }
-
-    /// Locks a stripe if it is free.
-    pub fn try_lock(&self, index: usize) -> Option<StripeGuard<'_>> {
-        let stripe = match self.stripes[index].0.try_lock() {
-            Ok(stripe) => stripe,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return None,
-        };
-        Some(StripeGuard { stripe, waker: Waker { store: self, is_due: false } })
-    }
-
-    /// Returns whether entries take more memory than they may.
-    pub fn is_full(&self) -> bool {
-        let limit = self.settings.entries_max();
-        limit != 0 && self.is_over(limit)
-    }
-
-    /// Returns whether entries exceed a limit, or not even one would fit.
-    #[inline]
-    fn is_over(&self, limit: usize) -> bool {
-        self.settings.used_bytes().max(ENTRY_BYTES_MIN) > limit
-    }
-
-    /// Returns the settings that an operator may change.
-    pub fn settings(&self) -> &Settings {
-        &self.settings
-    }
-
-    /// Sets the rules for key prefixes. They apply to what is written, sent and received from this call on.
-    pub fn set_prefixes(&self, prefixes: Prefixes) {
-        let prefixes = Arc::new(prefixes);
-        (0..self.stripes()).for_each(|index| self.lock(index).set_prefixes(prefixes.clone()));
-        self.settings.prefixes_checksum.store(prefixes.checksum, Relaxed);
-    }
-
-    /// Returns the regions that may not have all values that this one may have, with one bit for each id.
-    pub fn unlisted_regions(&self) -> u64 {
-        self.lock(0).prefixes.unlisted_beside(self.origin().region())
-    }
-
-    /// Returns the ledger of the latest conflicts.
-    pub fn ledger(&self) -> &Ledger {
-        &self.ledger
-    }
-
-    /// Returns the origin that stamps local writes.
-    pub fn origin(&self) -> Origin {
-        Origin::from_bits(self.origin.load(Relaxed)).expect("only an origin's bits are stored")
-    }
-
-    /// Makes this the store of a primary: local writes are stamped as `origin`, above both `birth` and `start`.
-    ///
-    /// Call it only while there are no writes.
-    pub fn begin_life(&self, origin: Origin, birth: Time, start: Time) {
-        self.note_predecessor();
-        self.update_matrix(|matrix| matrix.follow(origin, birth));
-        self.set_origin(origin, start.max(birth));
-    }
-
-    /// Makes this the store of a replica, in a region where `primary` stamps the writes to these slots.
-    ///
-    /// Call it only while there are no writes.
-    pub fn follow(&self, primary: Origin, birth: Time) {
-        self.update_matrix(|matrix| matrix.follow(primary, birth));
-        self.set_origin(Origin::new(primary.region(), Incarnation::UNBORN), Time::ZERO);
-    }
-
-    fn set_origin(&self, origin: Origin, start: Time) {
-        if self.origin() != origin {
-            for index in 0..self.stripes() {
-                self.lock(index).begin_life(origin, start);
-            }
-            self.origin.store(origin.bits(), Relaxed);
-        }
-    }
-
-    /// Takes over the origin `life`, born at `birth`, in everything except the stripes.
-    fn adopt_origin(&self, life: Origin, birth: Time) {
-        self.update_matrix(|matrix| matrix.follow(life, birth));
-        self.origin.store(life.bits(), Relaxed);
-    }
-
-    /// Sets the slots that this node owns, and the epoch of the region's map that says so. Only owned slots are
-    /// flushed, fed to other regions and included in progress reports. Until the first call, all slots are owned.
-    ///
-    /// Call it before [`clear_slots`](Self::clear_slots): slots outside the owned set are never reported.
-    pub fn set_owned(&self, slots: SlotSet, epoch: u64) {
-        self.note_giving(&slots);
-        let mut owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
-        owned.epoch = epoch;
-        if owned.slots.as_deref() != Some(&slots) {
-            let takes = owned.slots.as_ref().is_some_and(|before| !before.has_all(&slots));
-            self.replace_owned(owned, slots);
-            if takes {
-                self.note_taken();
-            }
-        }
-    }
-
-    /// Removes all slots outside `slots` from the owned set. Call it as soon as a map says so, before any other
-    /// reaction to that map. Otherwise a flush by a node that still believes it owns a slot would reach other regions,
-    /// but not the new owner.
-    pub fn narrow_owned(&self, slots: &SlotSet) {
-        self.note_giving(slots);
-        let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(before) = owned.slots.as_ref().filter(|owned| !slots.has_all(owned)) else { return };
-        let left = before.intersection(slots);
-        self.replace_owned(owned, left);
-    }
-
-    fn replace_owned(&self, mut owned: MutexGuard<'_, Owned>, slots: SlotSet) {
-        owned.slots = Some(Arc::new(slots));
-        self.owned_changes.fetch_add(1, Relaxed);
-        drop(owned);
-        self.wake_all();
-    }
-
-    /// Issues only stamps above `start` from this call on. For a node that resumes service and cannot know the last
-    /// stamps of the node that served its slots in the meantime.
-    pub fn stamp_above(&self, start: Time) {
-        for index in 0..self.stripes() {
-            self.lock(index).stamp_above(start);
-        }
-    }
-
-    /// Issues only stamps above every time that these slots hold or have held. For a node that takes slots over from a
-    /// node whose clock may be ahead: a stamp that the old owner forgets at the last moment is then below every new
-    /// stamp.
-    pub fn stamp_above_slots(&self, slots: &SlotSet) {
-        for slot in slots.iter() {
-            self.lock(self.stripe_of(slot)).stamp_above_slot(slot);
-        }
-    }
-
-    /// Returns the slots that this node owns; `None` if it owns all. Returns the same allocation until they change.
-    pub fn owned(&self) -> Option<Arc<SlotSet>> {
-        self.owned.lock().unwrap_or_else(PoisonError::into_inner).slots.clone()
-    }
-
-    /// Returns the claim that this node makes: the slots that it speaks for.
-    pub fn claim(&self) -> Claim {
-        let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
-        match &owned.slots {
-            Some(slots) => Claim { epoch: owned.epoch, slots: slots.clone() },
-            None => Claim::all(),
-        }
-    }
-
-    /// Drops these slots with everything that is known about them.
-    pub fn clear_slots(&self, slots: &SlotSet) {
-        for slot in slots.iter() {
-            self.lock(self.stripe_of(slot)).clear_slot(slot);
-        }
-        self.set_owed(slots, &SlotSet::new());
-    }
-
-    /// Returns a snapshot of the regions' progress.
-    pub fn matrix(&self) -> Arc<Matrix> {
-        self.matrix.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Changes what is known of the regions' progress.
-    pub fn update_matrix<T>(&self, change: impl FnOnce(&mut Matrix) -> T) -> T {
-        let mut matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
-        let matrix_now = Arc::make_mut(&mut matrix);
-        let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
-        let added = matrix_now.peers() & !self.settings.peers();
-        self.settings.set_peers(matrix_now.peers() & !added);
-        let (returning, after) = (added & matrix_now.former_peers(), matrix_now.forgetting().after);
-        drop(matrix);
-        if added != 0 {
-            self.welcome(returning, self.settings.frontier().after(after));
-            // From here on, what is forgotten counts against the new regions.
-            let matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
-            self.settings.set_peers(matrix.peers());
-        }
-        if let Some(limit) = doubt {
-            self.lower_base(limit);
-        }
-        changed
-    }
-
-    /// Returns, for each origin, the slots in which statements about it are meaningful.
-    fn covers(&self) -> Arc<Covers> {
-        let (matrix, owned) = (self.matrix(), self.owned());
-        let mut last = self.covers.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_as_before = last.changes == matrix.changes() && same(last.owned.as_ref(), owned.as_ref());
-        if !is_as_before {
-            let live = matrix.live_origins().map(|origin| (origin, matrix.cover(origin, owned.as_deref()))).collect();
-            let silent = owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
-            *last = Arc::new(Covers { changes: matrix.changes(), owned, live, silent });
-        }
-        last.clone()
-    }
-
-    /// Recomputes the frontier, which never goes back.
-    pub fn advance_frontier(&self, now: Now) -> Time {
-        let (changes, seen) = (self.owned_changes.load(Relaxed), self.seen_minima(now));
-        let (owned, matrix) = (self.owned(), self.matrix());
-        let frontier = matrix.frontier(&seen, owned.as_deref());
-        // A replica takes part in no round.
-        let is_replica = self.origin().incarnation() == Incarnation::UNBORN;
-        let behind_frontier = self.settings.frontier().before(matrix.forgetting().after);
-        let exchanged = if is_replica { behind_frontier } else { self.settings.exchanged() };
-        if self.stripes_told.swap(changes + matrix.changes(), Relaxed) != changes + matrix.changes() {
-            for index in 0..self.stripes() {
-                let mut stripe = self.lock(index);
-                stripe.set_owned(owned.clone(), now.wall.after(matrix.forgetting().after));
-                stripe.note_unsent(self.settings.frontier());
-                stripe.fold_forgotten(exchanged);
-            }
-        }
-        self.settings.advance_frontier(frontier);
-        self.forget_lives(&seen, frontier);
-        self.settings.frontier()
-    }
-
-    /// Drops values until memory is under its limit.
-    ///
-    /// # Errors
-    /// [`OutOfMemory`] if the eviction policy allows nothing to be dropped.
-    #[inline]
-    pub fn make_room(&self, now: Time) -> Result<(), OutOfMemory> {
-        let limit = self.settings.entries_max();
-        if limit == 0 || !self.is_over(limit) {
-            return Ok(());
-        }
-        self.evict_down_to(limit, now)
-    }
-
-    #[cold]
-    fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
-        self.sweep_flushed_down_to(limit);
-        let (mut hopeless, mut steps) = (0_u64, 0);
-        while self.is_over(limit) {
-            let due = (self.settings.usage() == Usage::Queues).then(|| self.settings.order.due_stripe()).flatten();
-            let index = due.unwrap_or_else(|| self.evict_hand.fetch_add(1, Relaxed) % self.stripes());
-            match self.lock(index).try_eviction(now, steps >= EVICTION_STEPS_MAX) {
-                Eviction::Dropped => (hopeless, steps) = (0, 0),
-                Eviction::NotYet => steps += 1,
-                Eviction::NothingToDrop => hopeless |= 1 << index,
-            }
-            if hopeless.count_ones() as usize == self.stripes() {
-                return Err(OutOfMemory);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the latest time that was stamped here, or the start of this life if there was no stamp. Times that were
-    /// only promised by a watermark do not count: a feed that has sent everything up to this time may have emitted its
-    /// watermark before another feed was promised a later one.
-    pub fn last_stamp(&self) -> Time {
-        (0..self.stripes()).map(|index| self.lock(index).issued()).max().unwrap_or(Time::ZERO)
-    }
-
-    /// Returns the latest time that this node has stamped in the stripe of `slot`, or promised to exceed.
-    pub fn promised_in(&self, slot: Slot) -> Time {
-        self.lock(self.stripe_of(slot)).watermark(Time::ZERO)
-    }
-
-    /// Returns a number that grows with each item of the log, and with each change of the speakers.
-    pub fn changes(&self) -> u64 {
-        let appended = (0..self.stripes()).map(|index| self.lock(index).log.end().distance(LogPosition::default()));
-        appended.sum::<u64>() + self.matrix().changes()
-    }
-
-    /// Returns the amount of data held, over all stripes.
-    pub fn census(&self) -> Census {
-        let mut sum = Census::default();
-        (0..self.stripes()).for_each(|index| sum.add(&self.lock(index).census()));
-        sum
-    }
-
-    /// Returns the counters since the start, over all stripes.
-    pub fn counters(&self) -> Counters {
-        let mut sum = Counters::default();
-        (0..self.stripes()).for_each(|index| sum.add(&self.lock(index).counters()));
-        sum
-    }
-
-    /// Adds a callback that wakes waiting readers of the log. All callbacks are called, and they stay for the life of
-    /// the store.
-    pub fn on_append(&self, wake: impl Fn() + Send + Sync + 'static) {
-        self.wake.write().unwrap_or_else(PoisonError::into_inner).push(Box::new(wake));
-    }
-
-    #[cold]
-    fn wake_all(&self) {
-        self.wake.read().unwrap_or_else(PoisonError::into_inner).iter().for_each(|wake| wake());
-    }
-
-    /// Sets the listener for changes of keys that clients have read. Only the first call has an effect.
-    pub fn on_invalidation(&self, listener: Listener) {
-        self.settings.listening.begin(listener);
-    }
-
-    /// Returns how many keys have readers.
-    pub fn tracked_keys(&self) -> usize {
-        self.settings.listening.noted.load(Relaxed)
-    }
-
-    /// Sets the prefixes of the keys whose every change the listener wants.
-    pub fn follow_prefixes(&self, prefixes: PrefixMap<()>) {
-        self.settings.listening.follow(prefixes);
-    }
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store")
-            .field("origin", &self.origin())
-            .field("stripes", &self.stripes.len())
-            .finish_non_exhaustive()
-    }
-}
-
-/// A locked stripe. When the guard is dropped, readers that wait for news of the log are woken.
-#[derive(Debug)]
-pub struct StripeGuard<'a> {
-    stripe: MutexGuard<'a, Stripe>,
-    /// Declared after the lock, so that it is dropped after the lock.
-    waker: Waker<'a>,
-}
-
-impl Deref for StripeGuard<'_> {
-    type Target = Stripe;
-
-    #[inline]
-    fn deref(&self) -> &Stripe {
-        &self.stripe
-    }
-}
-
-impl DerefMut for StripeGuard<'_> {
-    #[inline]
-    fn deref_mut(&mut self) -> &mut Stripe {
-        &mut self.stripe
-    }
-}
-
-impl Drop for StripeGuard<'_> {
-    #[inline(always)]
-    fn drop(&mut self) {
-        self.stripe.end_joint();
-        self.stripe.end_writer();
-        if self.stripe.unpacked.capacity() > 0 {
-            free(&mut self.stripe.unpacked);
-        }
-        self.waker.is_due = self.stripe.take_news();
-    }
-}
-
-/// Frees a buffer. Kept out of line, so that unlocking a stripe saves no registers.
-#[cold]
-#[inline(never)]
-fn free(buffer: &mut impl Default) {
-    std::mem::take(buffer);
-}
-
-/// When dropped, wakes the readers that wait for news, if there is any.
-#[derive(Debug)]
-struct Waker<'a> {
-    store: &'a Store,
-    is_due: bool,
-}
-
-impl Drop for Waker<'_> {
-    #[inline]
-    fn drop(&mut self) {
-        if self.is_due {
-            self.store.wake_all();
-        }
-    }
-}

@@ -10,7 +10,7 @@ use std::sync::atomic::{
 
 use clock::Time;
 
-use super::{evict::Usage, news::News, readers::Listening, s3fifo::Order};
+use super::memory::news::News;
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -105,6 +105,17 @@ pub enum Sabotage {
     ForgetsWhileCopied,
 }
 
+/// What the access bits of entries mean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Usage {
+    /// The time of the last use.
+    Time = 0,
+    /// A place in the queues of S3-FIFO.
+    Queues = 1,
+    /// How often the entry was used.
+    Frequency = 2,
+}
+
 /// The settings and totals that all stripes share.
 #[derive(Debug)]
 pub struct Settings {
@@ -116,7 +127,6 @@ pub struct Settings {
     usage: AtomicU8,
     /// How often the policy or `usage` has changed.
     pub(super) policy_version: AtomicU32,
-    pub(super) order: Order,
     /// The shortest value that is compressed, in bytes.
     compress_from: AtomicUsize,
     samples: AtomicUsize,
@@ -140,8 +150,6 @@ pub struct Settings {
     /// The other regions, with one bit for each id.
     peers: AtomicU64,
     pub(super) prefixes_checksum: AtomicU64,
-    /// Is told when keys change that clients have read.
-    pub(super) listening: Listening,
     /// Whether a reader of the log waits for the next append.
     pub(super) news: News,
     /// Whether one waits for the next change that this region has stamped.
@@ -158,7 +166,6 @@ impl Default for Settings {
             policy: AtomicU8::new(EvictionPolicy::default() as u8),
             usage: AtomicU8::new(Usage::Time as u8),
             policy_version: AtomicU32::new(0),
-            order: Order::default(),
             compress_from: AtomicUsize::new(usize::MAX),
             samples: AtomicUsize::new(5),
             lfu_log_factor: AtomicU32::new(10),
@@ -175,7 +182,6 @@ impl Default for Settings {
             keeps_expired: AtomicBool::new(false),
             peers: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
-            listening: Listening::default(),
             news: News::new(),
             own_news: News::new(),
             #[cfg(feature = "sabotage")]
@@ -369,7 +375,7 @@ impl Settings {
         Time::from_ntp64(self.exchanged.load(Relaxed))
     }
 
-    /// Raises that time, after a [round](super::lives) of reports.
+    /// Raises that time, after a [round](crate::store::progress::lives) of reports.
     pub(super) fn raise_exchanged(&self, time: Time) {
         self.exchanged.fetch_max(time.ntp64(), Relaxed);
     }

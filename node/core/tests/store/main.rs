@@ -6,6 +6,7 @@ mod feeds;
 mod fills;
 mod forgetting;
 mod laws;
+mod layers;
 mod lives;
 mod losses;
 mod news;

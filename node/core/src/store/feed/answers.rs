@@ -1,4 +1,4 @@
-//! Answers: the values that the consumer has asked for because it [lacks](crate::store::lacks) them.
+//! Answers: the values that the consumer has asked for because it [lacks](crate::store::stripe::lacks) them.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,10 @@ use super::{Feed, FeedItem, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX},
     slot::{SLOTS, Slot},
-    store::{Stripe, entry::Entry, walk::News},
+    store::{
+        memory::entry::Entry,
+        stripe::{Stripe, walk::News},
+    },
 };
 
 /// The keys of one stripe that were asked for and not sent yet.

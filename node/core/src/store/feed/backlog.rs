@@ -8,8 +8,9 @@ use super::{Feed, Scope, lane::Lane};
 use crate::{
     limits::{PREFETCHED_KEYS, STRIPES_MAX},
     store::{
-        Address, Store,
-        log::{Item, LogPosition},
+        memory::log::{Item, LogPosition},
+        node::Store,
+        records::address::Address,
     },
 };
 

@@ -4,14 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 
-use super::{Cover, Scope, Vocabulary};
+use super::{Scope, Vocabulary, watermarks::Cover};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
-    store::{Flush, Seen, SeenTable, frontier::Matrix},
+    store::{
+        progress::{
+            frontier::Matrix,
+            seen::{Seen, SeenTable},
+        },
+        records::flush::Flush,
+    },
 };
 
 /// Returns whether a consumer stamps as `origin`, and therefore has all of its records. A consumer without a life
-/// stamps nothing: its name stands for all unlisted origins (see [`lives`](crate::store::lives)).
+/// stamps nothing: its name stands for all unlisted origins (see [`lives`](crate::store::progress::lives)).
 pub(super) fn is_stamped_by(consumer: Origin, origin: Origin) -> bool {
     origin == consumer && consumer.incarnation() != Incarnation::UNBORN
 }

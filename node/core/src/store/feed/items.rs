@@ -10,7 +10,16 @@ use clock::{Stamp, Time};
 use super::{FeedItem, Scope, Vocabulary, context::Context};
 use crate::{
     slot::Slot,
-    store::{Address, Kind, Reach, Record, Seen, State, Stripe, entry::Entry, expire::LATE_EXTENSION_MAX, walk::News},
+    store::{
+        memory::entry::Entry,
+        progress::seen::Seen,
+        records::{
+            address::Address,
+            prefixes::Reach,
+            record::{Kind, Record, State},
+        },
+        stripe::{Stripe, expire::LATE_EXTENSION_MAX, walk::News},
+    },
 };
 
 impl Context<'_> {

@@ -10,7 +10,11 @@ use clock::{Origin, Stamp, Time};
 use super::{FeedItem, answers::Asked, context::Context, scan::Scan};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
-    store::{Seen, SeenTable, Stripe, log::LogPosition},
+    store::{
+        memory::log::LogPosition,
+        progress::seen::{Seen, SeenTable},
+        stripe::Stripe,
+    },
 };
 
 /// The part of a cursor that walks one stripe.

@@ -24,9 +24,9 @@
 //! that a consumer costs, however slow it is, is this cursor.
 //!
 //! Before a watermark is emitted, everything is sent that this node has of origins that have ended, so the receiver may
-//! forget them ([`lives`](super::lives)). A consumer that receives the watermarks of all origins also receives the
-//! base, the time up to which all unlisted origins are seen. It is sent as the watermark of an origin that no record
-//! uses.
+//! forget them ([`lives`](crate::store::progress::lives)). A consumer that receives the watermarks of all origins also
+//! receives the base, the time up to which all unlisted origins are seen. It is sent as the watermark of an origin that
+//! no record uses.
 //!
 //! ```text
 //! lane       keeps the place in one stripe, and the slots that wait for a scan
@@ -40,8 +40,11 @@
 //! ```
 
 mod answers;
+pub(super) mod asker;
 mod backlog;
+pub(super) mod changes;
 mod context;
+pub(super) mod intake;
 mod items;
 mod lane;
 mod scan;
@@ -61,12 +64,16 @@ use self::{
     watermarks::Cover,
 };
 use super::{
-    Store,
-    doubt::Forgotten,
-    fills::Fill,
-    flush::Flush,
-    record::{Part, Record},
-    seen::{Seen, SeenTable},
+    node::Store,
+    progress::{
+        doubt::Forgotten,
+        seen::{Seen, SeenTable},
+    },
+    records::{
+        fill::Fill,
+        flush::Flush,
+        record::{Part, Record},
+    },
 };
 use crate::{
     limits::FEED_LOOKS_PER_POLL,
@@ -108,7 +115,7 @@ pub enum FeedItem<'a> {
     },
     /// The sender has other rules for key prefixes from here on. Before the first such item it has none.
     Prefixes {
-        /// The [checksum](super::Prefixes::checksum) of the rules.
+        /// The [checksum](crate::store::Prefixes::checksum) of the rules.
         checksum: u64,
     },
     /// The slots that are [owed](Store::owed) at the sender from here on. Only sent within a region.

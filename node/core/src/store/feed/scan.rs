@@ -32,11 +32,17 @@ use crate::{
     limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
     store::{
-        Address, Seen, SeenTable, Stripe,
-        entry::Entry,
-        log::LogPosition,
+        memory::{entry::Entry, log::LogPosition},
+        progress::seen::{Seen, SeenTable},
+        records::{
+            address::Address,
+            record::{Record, State},
+        },
         settings::Sabotage,
-        walk::{ScanPosition, Stretch},
+        stripe::{
+            Stripe,
+            walk::{ScanPosition, Stretch},
+        },
     },
 };
 
@@ -106,7 +112,12 @@ impl Lane {
         let Scan { slot, whole, seen: claimed, .. } = scan;
         self.reset.remove(&slot);
         if context.vocabulary == Vocabulary::All && context.scope == Scope::Everything {
-            stripe.lack_items(slot).for_each(|item| _ = emit(&item));
+            // A node that may take the slot over has to ask for the same keys. Those with a marker were sent already.
+            for part in stripe.lacking_parts(slot) {
+                let record = Record { key: part.key, stamp: part.stamp, state: State::Evicted };
+                let is_marker = part.life == part.stamp;
+                emit(&if is_marker { FeedItem::Record { slot, record } } else { FeedItem::Part { slot, part } });
+            }
         }
         if whole && context.vocabulary == Vocabulary::All && stripe.floor(slot) > Stamp::ZERO {
             let mut forgotten = stripe.forgotten(slot);

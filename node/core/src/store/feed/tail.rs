@@ -27,12 +27,14 @@ use crate::{
     },
     slot::Slot,
     store::{
-        SeenTable, Stripe,
-        doubt::bit,
-        entry::Entry,
-        log::{Item, LogPosition, Subject},
+        memory::{
+            entry::Entry,
+            log::{Item, LogPosition, Subject},
+        },
+        progress::seen::SeenTable,
+        records::regions::bit,
         settings::Sabotage,
-        walk::News,
+        stripe::{Stripe, walk::News},
     },
 };
 

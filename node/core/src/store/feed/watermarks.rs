@@ -14,7 +14,10 @@ use clock::{Incarnation, Origin, Stamp, Time};
 use super::{Feed, FeedItem, Scope, context::is_stamped_by};
 use crate::{
     slot::{SlotRange, SlotSet},
-    store::{Matrix, Store, same},
+    store::{
+        node::{Store, same},
+        progress::frontier::Matrix,
+    },
 };
 
 /// The slots that statements about an origin concern.

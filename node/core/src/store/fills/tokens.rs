@@ -16,7 +16,10 @@ use clock::{RegionId, Stamp, Time};
 use crate::{
     limits::{FILL_TOKEN_GRACE, FILL_TOKEN_VISITS, FILL_TOKENS_PER_KEY},
     slot::Slot,
-    store::{Address, Expiry, KeyHash},
+    store::records::{
+        address::{Address, KeyHash},
+        record::Expiry,
+    },
 };
 
 /// The keys of one stripe that are being filled.
@@ -31,54 +34,54 @@ pub(in crate::store) struct Tokens {
 
 /// The readers of a key that is being filled. Dropping it wakes those that wait.
 #[derive(Debug, Default)]
-pub(super) struct Filling {
+pub(in crate::store) struct Filling {
     /// The valid tokens, the newest last.
     grants: Vec<Grant>,
     /// When the filler may be replaced.
-    pub(super) deadline: Time,
+    deadline: Time,
     /// The bid of this region, until it has won or lost.
-    pub(super) bid: Option<Bid>,
+    bid: Option<Bid>,
     /// The earliest bid of another region.
-    pub(super) rival: Option<Bid>,
+    rival: Option<Bid>,
     /// The stamp and the key of the last bid of this region, for feeds.
     announced: Option<(Stamp, Box<[u8]>)>,
     /// By client.
-    pub(super) waiting: BTreeMap<u64, Waker>,
+    waiting: BTreeMap<u64, Waker>,
 }
 
 /// A token that was handed out.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Grant {
-    pub(super) token: Stamp,
-    pub(super) missed: Time,
+pub(in crate::store) struct Grant {
+    pub(in crate::store) token: Stamp,
+    pub(in crate::store) missed: Time,
     /// The end of the hold in which the miss lay.
-    pub(super) hold: Option<Expiry>,
+    pub(in crate::store) hold: Option<Expiry>,
 }
 
 /// The wish of a region to fill a key.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bid {
-    pub(super) stamp: Stamp,
+pub(in crate::store) struct Bid {
+    pub(in crate::store) stamp: Stamp,
     /// When the election is over.
-    pub(super) decided: Time,
+    pub(in crate::store) decided: Time,
     /// When its fill is overdue.
-    pub(super) deadline: Time,
+    pub(in crate::store) deadline: Time,
 }
 
 impl Tokens {
     /// The memory of one key, with one token and its share of a half-full node of the tree.
-    pub(super) const KEY_BYTES: usize = 2 * size_of::<(Address, Filling)>() + size_of::<Grant>();
+    pub(in crate::store) const KEY_BYTES: usize = 2 * size_of::<(Address, Filling)>() + size_of::<Grant>();
 
     pub(in crate::store) fn bytes(&self) -> usize {
         self.keys.len() * Self::KEY_BYTES + self.bid_bytes
     }
 
-    pub(super) fn find(&mut self, at: Address) -> Option<&mut Filling> {
+    pub(in crate::store) fn find(&mut self, at: Address) -> Option<&mut Filling> {
         self.keys.get_mut(&at)
     }
 
     /// Returns the readers of a key. Voids other keys first while the tokens take more than `bytes_max`.
-    pub(super) fn open(&mut self, at: Address, bytes_max: usize) -> &mut Filling {
+    pub(in crate::store) fn open(&mut self, at: Address, bytes_max: usize) -> &mut Filling {
         while self.bytes() > bytes_max {
             // The next in the order of slots and hashes is as good as a random one.
             let after = self.keys.range((Bound::Excluded(at), Bound::Unbounded));
@@ -89,7 +92,7 @@ impl Tokens {
     }
 
     /// Records a bid of this region.
-    pub(super) fn bid(&mut self, at: Address, key: &[u8], bid: Bid, bytes_max: usize) {
+    pub(in crate::store) fn bid(&mut self, at: Address, key: &[u8], bid: Bid, bytes_max: usize) {
         let filling = self.open(at, bytes_max);
         filling.bid = Some(bid);
         let former = filling.announced.replace((bid.stamp, key.into()));
@@ -104,7 +107,7 @@ impl Tokens {
     }
 
     /// Stops waiting for the fill of a region.
-    pub(super) fn forget_rival(&mut self, at: Address, region: RegionId) {
+    pub(in crate::store) fn forget_rival(&mut self, at: Address, region: RegionId) {
         if let Some(filling) = self.find(at)
             && filling.rival.take_if(|rival| rival.stamp.origin.region() == region).is_some()
         {
@@ -113,7 +116,7 @@ impl Tokens {
     }
 
     /// Voids the tokens of a key.
-    pub(super) fn void(&mut self, at: Address) {
+    pub(in crate::store) fn void(&mut self, at: Address) {
         if let Some(filling) = self.keys.remove(&at) {
             self.bid_bytes -= filling.announced.as_ref().map_or(0, |(_, key)| key.len());
         }
@@ -128,7 +131,7 @@ impl Tokens {
     }
 
     /// Voids some of the tokens that no reader is going to use.
-    pub(super) fn sweep(&mut self, now: Time) {
+    pub(in crate::store) fn sweep(&mut self, now: Time) {
         let rest = self.keys.range((self.hand.take().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         let visited: Vec<_> = rest.take(FILL_TOKEN_VISITS).map(|(at, filling)| (*at, filling.end())).collect();
         self.hand = visited.get(FILL_TOKEN_VISITS - 1).map(|(at, _)| *at);
@@ -137,8 +140,38 @@ impl Tokens {
 }
 
 impl Filling {
+    /// Returns until when a reader here, or a region with an earlier bid, fills the key.
+    pub(in crate::store) fn busy_until(&mut self, now: Time) -> Option<Time> {
+        if now < self.deadline {
+            return Some(self.deadline);
+        }
+        let is_open = |bid: &Bid| now < bid.deadline;
+        let wins = |rival: &Bid| self.bid.filter(is_open).is_none_or(|own| rival.stamp < own.stamp);
+        let rival = self.rival.filter(is_open).filter(wins)?;
+        self.bid = None;
+        Some(rival.deadline)
+    }
+
+    /// Returns the bid of this region, until it has won or lost.
+    pub(in crate::store) const fn bid(&self) -> Option<Bid> {
+        self.bid
+    }
+
+    /// Notes the bid of another region, unless an earlier one is open.
+    pub(in crate::store) fn note_rival(&mut self, bid: Bid, now: Time) {
+        let is_over = |former: Bid| former.deadline <= now || former.stamp.origin.region() == bid.stamp.origin.region();
+        if self.rival.is_none_or(|former| is_over(former) || bid.stamp < former.stamp) {
+            self.rival = Some(bid);
+        }
+    }
+
+    /// Wakes a client when the key is filled, or another reader may fill it.
+    pub(in crate::store) fn wake_later(&mut self, client: u64, waker: &Waker) {
+        self.waiting.insert(client, waker.clone());
+    }
+
     /// Names a reader the filler until `deadline`.
-    pub(super) fn grant(&mut self, grant: Grant, deadline: Time) {
+    pub(in crate::store) fn grant(&mut self, grant: Grant, deadline: Time) {
         if self.grants.len() == FILL_TOKENS_PER_KEY {
             self.grants.remove(0);
         }
@@ -150,7 +183,7 @@ impl Filling {
     }
 
     /// Takes a token back, if it is valid. If it is that of the filler, the next reader takes over at once.
-    pub(super) fn redeem(&mut self, token: Stamp) -> Option<Grant> {
+    pub(in crate::store) fn redeem(&mut self, token: Stamp) -> Option<Grant> {
         let place = self.grants.iter().position(|grant| grant.token == token)?;
         if place + 1 == self.grants.len() {
             (self.deadline, self.rival) = (self.grants[place].missed, None);

@@ -1,0 +1,439 @@
+//! The intake: the receiving end of a feed, the mirror image of `feed`.
+//!
+//! It passes every item to the stripe that the item concerns. Its main state is the set of keys in each slot that is
+//! being received whole, which decides what is dropped when that slot is complete. If the sender dies before that, the
+//! state is discarded: nothing was dropped yet, `seen` has not moved, and the next feed begins the slot again. A
+//! replica of a restamped primary keeps some more state (see `restamp`).
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use clock::{Now, Origin, RegionId, Stamp, Time};
+
+use super::FeedItem;
+use crate::{
+    limits::KEPT_MAX,
+    slot::{Slot, SlotRange, SlotSet},
+    store::{
+        memory::{entry::Entry, heap::HeapFull},
+        node::Store,
+        progress::seen::Seen,
+        records::{
+            address::Address,
+            record::{Kind, Outcome, Part, Record, State},
+        },
+        settings::Sabotage,
+        stripe::{
+            Stripe,
+            restamp::Restamping,
+            whole::{Kept, Source, Whole, WholeEnd},
+        },
+    },
+};
+
+/// The number of records by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OutcomeCounts {
+    /// Records that won.
+    pub applied: u64,
+    /// Records that were not newer than those held.
+    pub stale: u64,
+    /// Records at or under a floor, or of keys that take nothing from other regions.
+    pub refused: u64,
+}
+
+/// The intake for one source.
+#[derive(Debug, Default)]
+pub struct Intake {
+    /// The slots that are being received whole, with the keys received so far.
+    whole: BTreeMap<Slot, Whole>,
+    /// The slot of which the source has last said what it has seen, and that.
+    source_seen: Option<(Slot, Seen)>,
+    /// The slots that are accepted; `None` means all.
+    slots: Option<SlotSet>,
+    /// The stamp of the last record, until another item of a key arrives.
+    last_life: Option<Stamp>,
+    /// For each origin, the slots that statements about it concern; all, if the source named none.
+    covers: BTreeMap<Origin, Arc<SlotSet>>,
+    /// The last watermark, unless its slots have changed since. A busy source repeats it.
+    watermark: Option<Stamp>,
+    /// If the source began its current life by restamping: that life, and the keys of records that arrived since then
+    /// and look like replaced ones.
+    restamping: Option<(Restamping, Kept)>,
+    source: Source,
+    /// The region of the source, if it is another one.
+    region: Option<RegionId>,
+    /// Whether every value counts as asked for.
+    is_repair: bool,
+    /// The checksum of the source's rules for key prefixes, once it has sent anything.
+    prefixes: Option<u64>,
+    tally: OutcomeCounts,
+}
+
+impl Intake {
+    /// Creates an intake for a feed [of these slots](crate::store::Feed::of_slots).
+    pub fn of_slots(slots: SlotSet) -> Self {
+        Self { slots: Some(slots), ..Self::default() }
+    }
+
+    /// Creates an intake for what another region sends of these slots; `None` means all.
+    pub fn of_region(slots: Option<SlotSet>) -> Self {
+        Self { slots, source: Source::Region, ..Self::default() }
+    }
+
+    /// Names the region that sends. Values of third regions that it has evicted are then asked of others.
+    #[must_use]
+    pub fn sent_by(self, region: RegionId) -> Self {
+        Self { region: Some(region), ..self }
+    }
+
+    /// Creates an intake for what an operator copies from another region. Values that were seen before are wanted, too.
+    pub fn of_repair() -> Self {
+        Self { is_repair: true, ..Self::of_region(None) }
+    }
+
+    /// Creates an intake for what a replica returns to its primary, of these slots. The origin of a replica stands for
+    /// all unlisted origins, so its watermark is ignored.
+    pub fn of_returned(slots: SlotSet) -> Self {
+        Self { source: Source::Replica, ..Self::of_slots(slots) }
+    }
+
+    /// Creates an intake for a primary that began its life by this restamping. Replaced records give way to whatever
+    /// arrives.
+    pub fn of_restamped(restamping: Restamping) -> Self {
+        Self { restamping: Some((restamping, Kept::new())), ..Self::default() }
+    }
+
+    /// Drops the records that the source has replaced and did not send. Call it when the source has sent everything.
+    /// Returns the number of dropped records; `None` if the source was not restamped, or if this was done before.
+    pub fn drop_replaced(&mut self, store: &Store) -> Option<usize> {
+        let (restamping, kept) = self.restamping.take()?;
+        Some(store.drop_replaced(restamping, &kept))
+    }
+
+    /// Processes one item. `sender_seen` is what the sender had seen when it sent the item.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed, and `seen` does not claim the item.
+    pub fn take(&mut self, store: &Store, item: &FeedItem<'_>, sender_seen: &Seen, now: Now) -> Result<(), HeapFull> {
+        self.take_change(store, std::slice::from_ref(item), sender_seen, now)
+    }
+
+    /// Processes the items of one [change](super::changes::Changes), so that readers see either all of it or nothing.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; `seen` does not claim the items.
+    pub fn take_change(
+        &mut self,
+        store: &Store,
+        items: &[FeedItem<'_>],
+        sender_seen: &Seen,
+        now: Now,
+    ) -> Result<(), HeapFull> {
+        self.prefixes.get_or_insert(0);
+        let Some(first) = items.first().and_then(FeedItem::slot) else {
+            items.iter().for_each(|item| self.take_of_node(store, item));
+            return Ok(());
+        };
+        let has_room = items.iter().all(|item| item.stamp().is_none()) || store.make_room(now.wall).is_ok();
+        let mut stripe = store.lock(store.stripe_of(first));
+        for item in items {
+            // The data of a slot that was not requested would stay here without an owner.
+            if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
+                continue;
+            }
+            if item.stamp().is_some() {
+                self.give_way(&mut stripe, item);
+                self.take_change_of_key(&mut stripe, item, sender_seen, now, has_room)?;
+            } else {
+                self.take_of_slot(store, &mut stripe, item, now);
+            }
+        }
+        drop(stripe);
+        if self.restamping.as_ref().is_some_and(|(_, kept)| kept.len() > KEPT_MAX) {
+            // Missing records for a moment are better than unbounded memory.
+            self.drop_replaced(store);
+        }
+        Ok(())
+    }
+
+    /// Processes an item that is not about a single slot.
+    #[inline(never)]
+    fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
+        match item {
+            FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
+            FeedItem::Owed { slots } if self.source == Source::Original => {
+                store.set_owed(self.slots.as_ref().unwrap_or(&SlotSet::all()), slots);
+            }
+            FeedItem::Flush { slots, flush } => {
+                let accepted: Vec<_> =
+                    self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
+                for index in store.stripes_of(slots) {
+                    store.lock(index).flush(&accepted, *flush);
+                }
+            }
+            FeedItem::Speaks { origin, slots, .. } => {
+                let slots = self.slots.as_ref().map_or_else(|| slots.clone(), |of| Arc::new(slots.intersection(of)));
+                self.covers.insert(*origin, slots);
+                self.watermark = None;
+            }
+            FeedItem::Watermark { origin, time } if self.source != Source::Replica => {
+                let watermark = Stamp { time: *time, origin: *origin };
+                if self.watermark.replace(watermark) == Some(watermark) {
+                    return;
+                }
+                let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
+                if self.region.is_some_and(|sender| sender != origin.region()) {
+                    let slots = about.cloned().unwrap_or_else(SlotSet::all);
+                    if !slots.is_empty() && store.matrix().is_newly_relayed(*origin, &slots) {
+                        store.update_matrix(|matrix| matrix.note_relayed(*origin, &slots));
+                    }
+                }
+                let all = [SlotRange::ALL];
+                for slots in about.map_or(&all[..], SlotSet::ranges) {
+                    for index in store.stripes_of(slots) {
+                        store.lock(index).advance_seen(slots, *origin, *time);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Processes an item of one slot that changes no key.
+    #[inline(never)]
+    fn take_of_slot(&mut self, store: &Store, stripe: &mut Stripe, item: &FeedItem<'_>, now: Now) {
+        match item {
+            FeedItem::Bid { slot, key, stamp } => stripe.accept_bid(stripe.address(*slot, key), key, *stamp, now.wall),
+            FeedItem::SlotBegin { slot, whole } => {
+                self.whole.remove(slot);
+                if *whole {
+                    self.whole.insert(*slot, Whole::default());
+                }
+                if *whole && self.source == Source::Original {
+                    stripe.reset_fills(*slot);
+                }
+            }
+            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, seen.clone())),
+            FeedItem::SlotForgotten { slot, forgotten } => {
+                self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
+            }
+            FeedItem::SlotEnd { slot, floor, seen } => {
+                let whole = self.whole.remove(slot).unwrap_or_default();
+                if let Some(floor) = *floor {
+                    let end = WholeEnd { source: self.source, rules_agree: !self.prefixes_differ(store), floor, seen };
+                    stripe.finish_whole(*slot, &whole, end, &store.matrix());
+                }
+                stripe.finish_slot(*slot, seen);
+                if self.is_move() {
+                    stripe.finish_moved_fills(*slot);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Applies a record, a part or a fill, as far as its reach and the memory allow.
+    fn take_change_of_key(
+        &mut self,
+        stripe: &mut Stripe,
+        item: &FeedItem<'_>,
+        sender_seen: &Seen,
+        now: Now,
+        has_room: bool,
+    ) -> Result<(), HeapFull> {
+        let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
+        let outcome = match *item {
+            FeedItem::Record { slot, record } => {
+                self.note_kept(slot, record.key);
+                let at = stripe.address(slot, record.key);
+                let is_old = record.stamp.time <= stripe.settings.frontier();
+                let held = if is_old { self.make_way_for_old(stripe, at, &record) } else { None };
+                let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
+                let outcome = match if is_foreign {
+                    stripe.prefixes.rule(record.key).narrow(record, own)
+                } else {
+                    Some(record)
+                } {
+                    Some(record) if has_room => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
+                    Some(record) => stripe.apply_without_value(at, &record, sender_seen, now.wall, is_vouched)?,
+                    None => Outcome::Refused,
+                };
+                if outcome != Outcome::Refused && !stripe.lacks.is_empty() {
+                    stripe.note_answer(slot, &record);
+                }
+                if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
+                    let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
+                    stripe.note_marker(slot, &record, self.region.unwrap_or(unnamed), now.wall);
+                }
+                if self.reveals_gap(stripe, at, &record, outcome, held) {
+                    stripe.resend(at, now.wall);
+                }
+                self.last_life = Some(record.stamp);
+                outcome
+            }
+            FeedItem::Part { part, .. } if is_foreign && !stripe.prefixes.rule(part.key).shares_parts() => {
+                Outcome::Refused
+            }
+            FeedItem::Part { slot, part } => {
+                self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
+            }
+            FeedItem::Fill { slot, fill } => {
+                self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
+                let at = stripe.address(slot, fill.key);
+                return match (is_foreign, has_room) {
+                    (false, _) => stripe.copy_fill(at, &fill, has_room, now.wall),
+                    (true, true) => stripe.accept_fill(at, &fill, now.wall),
+                    (true, false) => Ok(()),
+                };
+            }
+            _ => return Ok(()),
+        };
+        self.count(outcome);
+        Ok(())
+    }
+
+    /// Applies a part, and notes its key if the value is missing.
+    #[inline(never)]
+    fn take_part(
+        &mut self,
+        stripe: &mut Stripe,
+        at: Address,
+        part: &Part<'_>,
+        now: Time,
+        has_room: bool,
+    ) -> Result<Outcome, HeapFull> {
+        let holds_life = self.last_life.take() == Some(part.life);
+        let holder = self.source_seen.as_ref().filter(|(slot, _)| holds_life && *slot == at.slot);
+        let outcome = match stripe.apply_part(at, part, now)? {
+            Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
+            outcome => outcome,
+        };
+        if has_room && (outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp)) {
+            stripe.note_lack(at, part, now);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns whether the source gives its slots to this node.
+    fn is_move(&self) -> bool {
+        self.source == Source::Original && self.slots.is_some()
+    }
+
+    /// Prepares for a record that lies behind the frontier. Returns the kind of what is held of its key.
+    ///
+    /// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its
+    /// original has forgotten it already, and then accepted a stranger's older value.
+    #[cold]
+    fn make_way_for_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Kind> {
+        let handle = stripe.find(at, record.key)?;
+        let held = Entry::at(&stripe.heap, handle).version();
+        let is_in_the_way = held.kind == Kind::Tombstone && held.stamp > record.stamp;
+        if self.source == Source::Original && is_in_the_way && held.stamp.time <= stripe.settings.frontier() {
+            stripe.forget_as(at.slot, handle, false);
+            return None;
+        }
+        Some(held.kind)
+    }
+
+    /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
+    /// seen. `held` is what it held before an [old record](Self::make_way_for_old).
+    #[inline]
+    fn reveals_gap(
+        &self,
+        stripe: &Stripe,
+        at: Address,
+        record: &Record<'_>,
+        outcome: Outcome,
+        held: Option<Kind>,
+    ) -> bool {
+        let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
+        match (self.source, outcome) {
+            // The regions may have forgotten its life.
+            (Source::Replica, Outcome::Applied) => true,
+            // The same record, returned to the giver of a slot that was copied before.
+            (Source::Original, Outcome::Applied) if self.is_move() => {
+                let origin = record.stamp.origin;
+                let is_own = origin.region() == stripe.hlc.origin().region();
+                is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
+            }
+            // A stranger's value has lost against a delete that some regions have forgotten by now.
+            (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
+                let is_stranger = || !stripe.has_seen_region(at.slot, record.stamp.origin.region());
+                let may_be_forgotten = |handle| {
+                    let winner = Entry::at(&stripe.heap, handle);
+                    winner.kind() == Kind::Tombstone && (is_old(winner.stamp()) || is_stranger())
+                };
+                stripe.is_news(at.slot, record.stamp) && stripe.find(at, record.key).is_some_and(may_be_forgotten)
+            }
+            // The same, if the delete arrives a second time after the value.
+            (Source::Region, Outcome::Applied) if record.state == State::Tombstone => {
+                held == Some(Kind::Value) && !stripe.is_news(at.slot, record.stamp)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
+    fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
+        if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
+            return false;
+        }
+        // A copy holds what its original holds.
+        self.source == Source::Original
+            || self.source_seen.as_ref().is_some_and(|(of, seen)| {
+                let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                // Any other value was evicted here, and would only take the place of another.
+                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
+                // The life was forgotten here before a replica there returned its last records.
+                let base = stripe.seen().of(slot).base();
+                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(|to| to > base);
+                let is_wanted =
+                    is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
+                *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
+            })
+    }
+
+    /// Returns whether the source has other rules about what leaves a region than this node.
+    pub fn prefixes_differ(&self, store: &Store) -> bool {
+        self.prefixes.is_some_and(|theirs| theirs != store.settings().prefixes_checksum())
+    }
+
+    /// Notes that the source has sent a key of a slot that is being received whole.
+    fn note_kept(&mut self, slot: Slot, key: &[u8]) {
+        if let Some(whole) = self.whole.get_mut(&slot) {
+            whole.kept.insert(key.into());
+        }
+    }
+
+    /// Returns the outcomes of the records so far.
+    pub const fn tally(&self) -> OutcomeCounts {
+        self.tally
+    }
+
+    /// Makes what a restamped source has replaced give way to an item.
+    fn give_way(&mut self, stripe: &mut Stripe, item: &FeedItem<'_>) {
+        let Some((restamping, kept)) = &mut self.restamping else { return };
+        match item {
+            FeedItem::Record { slot, record } => {
+                if !kept.contains(record.key) {
+                    stripe.remove_replaced(stripe.address(*slot, record.key), record, *restamping);
+                }
+                if restamping.has_replaced(record.stamp) {
+                    kept.insert(record.key.into());
+                }
+            }
+            FeedItem::Part { slot, part } => {
+                stripe.lower_replaced_part(stripe.address(*slot, part.key), part, *restamping);
+            }
+            _ => {}
+        }
+    }
+
+    const fn count(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Applied => self.tally.applied += 1,
+            Outcome::Stale => self.tally.stale += 1,
+            Outcome::Refused => self.tally.refused += 1,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! What the slots of a stripe have forgotten, and for which regions that counts: see
+//! [doubt](crate::store::progress::doubt).
+
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+
+use super::Stripe;
+use crate::{
+    slot::Slot,
+    store::{
+        progress::{
+            doubt::{Forgotten, all_of},
+            frontier::Matrix,
+            seen::Seen,
+        },
+        records::regions::bit,
+    },
+};
+
+impl Stripe {
+    /// Returns what a slot has forgotten.
+    pub(in crate::store) fn forgotten(&self, slot: Slot) -> Forgotten {
+        let table = self.table(slot);
+        let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
+        let [withheld, withheld_early] = table.withheld_floors;
+        Forgotten { latest, withheld, withheld_early, regions: table.floor_regions }
+    }
+
+    /// Returns whether the floor of a slot counts even for the records of strangers.
+    pub fn floor_counts_for_all(&self, slot: Slot) -> bool {
+        self.table(slot).floor_regions == u64::MAX
+    }
+
+    /// Returns whether a slot has seen anything of a region.
+    pub(in crate::store) fn has_seen_region(&self, slot: Slot, region: RegionId) -> bool {
+        let mut of_region = self.seen.origins().filter(|origin| origin.region() == region);
+        of_region.any(|origin| self.seen.at(slot, origin) > self.seen.at(slot, self.rest()))
+    }
+
+    /// Returns the floor that counts for a record with this stamp.
+    #[inline]
+    pub(super) fn floor_for(&self, slot: Slot, stamp: Stamp) -> Stamp {
+        let table = self.table(slot);
+        if table.floor_regions & bit(stamp.origin.region()) == 0 { Stamp::ZERO } else { table.floor }
+    }
+
+    /// Returns all that a slot is known to have seen, of each origin and of each region.
+    pub(in crate::store) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
+        let (listed, own) = (self.seen.of(slot), self.hlc.origin());
+        let mut seen = listed.clone();
+        // This covers the last records of lives that were cut short, for which no watermark ever comes.
+        seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
+        // An origin sends the records of its predecessors before its own watermark.
+        listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
+        if own.incarnation() != Incarnation::UNBORN {
+            seen.advance(own, self.hlc.last());
+            // Another region has sent what it has of this region's earlier lives.
+            if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
+                seen.advance(all_of(own.region()), self.hlc.last());
+            }
+        }
+        seen
+    }
+
+    /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
+    /// concerned, and as far as those of this region are.
+    pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, matrix: &Matrix) -> [Seen; 2] {
+        let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
+        let own_region = all_of(own.region());
+        if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
+            // That node has records of this life, so it has sent what it had of earlier ones.
+            seen.advance(own_region, Time::MAX);
+        }
+        let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
+        let mut for_own = seen.clone();
+        for (origin, _) in forgotten.latest.iter() {
+            // A region of which nothing was ever seen has forgotten without waiting for this one: it is a stranger.
+            if is_other_region(origin) && seen.at(origin) == Time::ZERO {
+                for_own.advance(origin, Time::MAX);
+            }
+        }
+        [seen, for_own]
+    }
+
+    /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
+    pub(super) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
+        let (own, region) = (self.hlc.origin().region(), stamp.origin.region());
+        let members = self.settings.peers() | bit(own);
+        let (origin, regions) = if is_early {
+            (stamp.origin, u64::MAX)
+        } else {
+            // This node has passed on the records of a region that is no member.
+            (all_of(if members & bit(region) == 0 { own } else { region }), members | self.acquaintances(slot, members))
+        };
+        self.graveyard.forgotten.advance_slot(slot, origin, stamp.time);
+        let table = self.table_mut(slot);
+        table.floor_regions |= regions;
+        if is_withheld {
+            table.raise_withheld_floors([stamp.time, if is_early { stamp.time } else { Time::ZERO }]);
+        }
+    }
+
+    /// Returns the regions other than `members` of which a slot has had anything.
+    fn acquaintances(&self, slot: Slot, members: u64) -> u64 {
+        let mut regions = 0;
+        for table in [&self.seen, &self.heard] {
+            let others = table.origins().filter(|origin| members & bit(origin.region()) == 0);
+            others
+                .filter(|origin| table.at(slot, *origin) > Time::ZERO)
+                .for_each(|origin| regions |= bit(origin.region()));
+        }
+        // It is unknown to which regions the lives belonged that are no longer listed.
+        if self.heard.at(slot, self.rest()).max(self.seen.at(slot, self.rest())) > Time::ZERO {
+            u64::MAX
+        } else {
+            regions
+        }
+    }
+
+    /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
+    pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
+        forgotten.latest.iter().for_each(|(origin, time)| self.graveyard.forgotten.advance_slot(slot, origin, time));
+        let table = self.table_mut(slot);
+        table.raise_withheld_floors([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
+        table.floor_regions |= forgotten.regions;
+    }
+
+    /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it: up
+    /// to `exchanged`. So the list of origins stays short.
+    pub(in crate::store) fn fold_forgotten(&mut self, exchanged: Time) {
+        let forgotten = &mut self.graveyard.forgotten;
+        let is_over = |origin: &Origin| *origin != all_of(origin.region()) && forgotten.maximum(*origin) <= exchanged;
+        for origin in forgotten.origins().filter(is_over).collect::<Vec<_>>() {
+            if let Some(times) = forgotten.unlist(origin) {
+                forgotten.join_column(all_of(origin.region()), &times);
+            }
+        }
+    }
+}

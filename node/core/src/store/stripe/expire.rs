@@ -1,0 +1,153 @@
+//! Expiry: expired values make room.
+//!
+//! A value is a miss for every reader once the millisecond of its expiry is over; a read drops it on the way. A sweep
+//! finds the values that are not read. There is no second index of expiries, which costs Redis half as much again per
+//! key: each slot only stores a time before which nothing in it expires, and the sweep visits the slots whose time has
+//! come. The caller limits how many entries a sweep visits. Values that it does not reach remain misses and are dropped
+//! in a later round.
+//!
+//! Expiry is local, like eviction: every region does it by its own clock, and nothing is sent.
+//!
+//! Another region may have extended a value just before its expiry, and that change may still be in transit. The change
+//! contains the new expiry but not the value, so the value must still be here when the change arrives. An expired value
+//! is a miss at once, but its memory is kept until the frontier has passed its expiry, or for [`LATE_EXTENSION_MAX`] if
+//! that comes first.
+
+use std::time::Duration;
+
+use clock::Time;
+
+use super::Stripe;
+use crate::{
+    slot::Slot,
+    store::{
+        memory::{
+            entry::Entry,
+            table::{Bucket, NEVER},
+        },
+        records::{
+            address::Address,
+            record::{Expiry, Kind},
+        },
+    },
+};
+
+/// The longest time for which an expired value is kept in case that another region has extended it: many times the
+/// delay between two regions, and short compared with a cut.
+///
+/// Policy: after that the value is dropped. If an extension arrives later, the value is [sent again](super::lacks).
+pub(in crate::store) const LATE_EXTENSION_MAX: Duration = Duration::from_secs(10);
+
+/// The result of a sweep.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Swept {
+    /// The number of entries examined.
+    pub visited: usize,
+    /// The number of expired values that were dropped.
+    pub expired: usize,
+    /// Whether every slot whose time had come was swept.
+    pub complete: bool,
+}
+
+/// The position at which the sweep continues.
+#[derive(Debug)]
+pub(super) struct SweepHand {
+    table: usize,
+    /// Where in that table, if the walk over it has begun.
+    bucket: Option<Bucket>,
+    /// The earliest expiry among the values that the walk has passed.
+    due_ms: u64,
+    /// When the previous round over all slots began, and when this one did, in milliseconds since the Unix epoch.
+    rounds_ms: [u64; 2],
+}
+
+impl SweepHand {
+    pub(in crate::store) const fn new() -> Self {
+        Self { table: 0, bucket: None, due_ms: NEVER, rounds_ms: [0; 2] }
+    }
+}
+
+impl Stripe {
+    /// Returns whether an expired value cannot have been extended any more, or the time to wait for an extension is
+    /// over.
+    pub(super) fn is_expired_for_good(&self, slot: Slot, held: Entry<'_>, expiry: Expiry, now_ms: u64) -> bool {
+        if self.settings.keeps_expired() {
+            return false;
+        }
+        // A region that has just begun has seen nothing of the others yet.
+        let is_alone = !self.settings.has_peers() && self.seen().origins().next().is_none();
+        let after = Time::from_unix_ms(expiry.unix_ms() + 1);
+        let settled = held.is_fill() || is_alone || self.is_behind_frontier(slot, after);
+        settled || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
+    }
+
+    /// Drops expired values, slot by slot, until `visits_max` entries were examined. The next call continues there,
+    /// even in the middle of a slot.
+    pub fn sweep(&mut self, now: Time, visits_max: usize) -> Swept {
+        let mut swept = Swept::default();
+        let now_ms = now.unix_ms();
+        if self.census.volatile == 0 {
+            return Swept { complete: true, ..swept };
+        }
+        // One more than a full round, since the hand may start in the middle of a slot.
+        for _ in 0..=self.tables.len() {
+            if swept.visited >= visits_max {
+                return swept;
+            }
+            let due = self.tables[self.sweep.table].due_ms < now_ms;
+            if due || self.sweep.bucket.is_some() {
+                self.sweep_slot(now_ms, visits_max, &mut swept);
+            }
+            if self.sweep.bucket.is_none() {
+                self.sweep.table = (self.sweep.table + 1) % self.tables.len();
+                if self.sweep.table == 0 {
+                    self.sweep.rounds_ms = [self.sweep.rounds_ms[1], now_ms];
+                }
+            }
+        }
+        swept.complete = self.sweep.bucket.is_none();
+        swept
+    }
+
+    fn sweep_slot(&mut self, now_ms: u64, visits_max: usize, swept: &mut Swept) {
+        let index = self.sweep.table;
+        let Some(slot) = self.slots.at(index) else { return };
+        let from = self.sweep.bucket.unwrap_or_else(|| {
+            // A write during a pause of the walk lowers this time again.
+            self.tables[index].due_ms = NEVER;
+            self.tables[index].first_bucket()
+        });
+        let (heap, mut due_ms, mut ended) = (&self.heap, self.sweep.due_ms, Vec::new());
+        // Values that stay, but that no reader gets any more.
+        let mut hidden = Vec::new();
+        self.sweep.bucket = self.tables[index].walk(from, |handle| {
+            swept.visited += 1;
+            let held = Entry::at(heap, handle);
+            match held.expiry().filter(|_| held.kind() == Kind::Value) {
+                Some(expiry) if expiry.has_passed(now_ms) && self.is_expired_for_good(slot, held, expiry, now_ms) => {
+                    ended.push(handle)
+                }
+                Some(expiry) => {
+                    due_ms = due_ms.min(expiry.unix_ms());
+                    if expiry.has_passed(now_ms) && !expiry.has_passed(self.sweep.rounds_ms[0]) {
+                        hidden.push(handle);
+                    }
+                }
+                None => {}
+            }
+            swept.visited < visits_max
+        });
+        self.sweep.due_ms = if self.sweep.bucket.is_some() { due_ms } else { NEVER };
+        if self.sweep.bucket.is_none() {
+            let table = &mut self.tables[index];
+            table.due_ms = table.due_ms.min(due_ms);
+        }
+        hidden.into_iter().for_each(|handle| self.note_change(slot, handle));
+        swept.expired += ended.len();
+        self.counters.expired += ended.len() as u64;
+        for handle in ended {
+            let at = Address { slot, hash: self.hash_of(handle) };
+            self.drop_value(at, handle);
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! Walks over a stripe for its readers: the feed's scan and tail, and SCAN.
+//!
+//! Each call holds the stripe's lock for a bounded time and returns where to continue.
+
+use clock::{Stamp, Time};
+
+use super::Stripe;
+use crate::{
+    limits::{PREFETCHED_KEYS, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
+    slot::Slot,
+    store::{
+        memory::{
+            entry::Entry,
+            log::{Item, LogPosition, Subject},
+            table::{Bucket, SlotTable},
+        },
+        progress::seen::Seen,
+        records::{
+            address::{Address, KeyHash},
+            record::{Kind, Record},
+        },
+        settings::Sabotage,
+    },
+};
+
+/// The position of a scan within one slot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ScanPosition(Bucket);
+
+impl ScanPosition {
+    /// Packs the position into the low 40 bits of a number, for [`Stripe::scan_keys`].
+    ///
+    /// Only eight bits of the segment's layout are kept. A segment whose layout has changed 256 times since then looks
+    /// unchanged. That is good enough for SCAN, but not for a feed.
+    pub const fn to_bits(self) -> u64 {
+        ((self.0.layout & 0xff) as u64) << 32 | self.0.index as u64
+    }
+
+    /// Unpacks a result of [`to_bits`](Self::to_bits). Any number is a valid position, although perhaps a useless one.
+    pub const fn from_bits(bits: u64) -> Self {
+        Self(Bucket { layout: (bits >> 32) as u32 & 0xff, index: bits as u32 })
+    }
+}
+
+/// How much of a slot is visited during one hold of the lock.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Stretch {
+    pub(in crate::store) entries: usize,
+    pub(in crate::store) bytes: usize,
+}
+
+/// The parts of an entry that are news to a consumer.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct News {
+    /// Whether the life is news.
+    pub(in crate::store) life: bool,
+    /// Whether the change within the life is news.
+    pub(in crate::store) part: bool,
+}
+
+impl News {
+    /// The life and its part.
+    pub(in crate::store) const ALL: Self = Self { life: true, part: true };
+}
+
+impl Stripe {
+    /// Visits a stretch of a slot's entries from `from` on. `visit` returns the bytes that it took. Returns where to
+    /// continue, or `None` when the slot is done.
+    pub(in crate::store) fn scan_slot(
+        &self,
+        slot: Slot,
+        from: ScanPosition,
+        most: Stretch,
+        mut visit: impl FnMut(Entry<'_>) -> usize,
+    ) -> Option<ScanPosition> {
+        let (table, mut from) = (self.table(slot), from.0);
+        let (mut visits, mut bytes) = (0, 0);
+        let has_room = |visits, bytes| visits < most.entries && bytes < most.bytes;
+        while has_room(visits, bytes) {
+            // Each entry is a cache miss, so several are loaded at once.
+            let mut loaded = visits;
+            table.walk(from, |handle| {
+                self.heap.prefetch(handle);
+                loaded += 1;
+                loaded < visits + 2 * PREFETCHED_KEYS
+            });
+            from = table.walk(from, |handle| {
+                let held = Entry::at(&self.heap, handle);
+                bytes += if self.is_flushed(slot, held) { 0 } else { visit(held) };
+                visits += 1;
+                visits < loaded && has_room(visits, bytes)
+            })?;
+        }
+        Some(ScanPosition(from))
+    }
+
+    /// Visits the records of a slot that all regions share, from `from` on, each as of its latest change, until `visit`
+    /// returns `false` or `budget` entries were examined; reduces `budget` by their number. Returns where to continue,
+    /// or `None` when the slot is done. If a segment has changed its layout, the walk starts that segment again.
+    pub fn walk_records(
+        &self,
+        slot: Slot,
+        from: ScanPosition,
+        budget: &mut usize,
+        mut visit: impl FnMut(&Record<'_>) -> bool,
+    ) -> Option<ScanPosition> {
+        let table = self.table(slot);
+        let stopped = table.walk(table.recall(from.0), |handle| {
+            *budget = budget.saturating_sub(1);
+            let held = Entry::at(&self.heap, handle);
+            let is_shared =
+                !held.is_fill() && !self.is_flushed(slot, held) && self.prefixes.rule(held.key()).is_everywhere();
+            (!is_shared || visit(&held.plain(&mut Vec::new()).as_of_newest())) && *budget > 0
+        });
+        stopped.map(ScanPosition)
+    }
+
+    /// Returns the first position of a slot.
+    pub(in crate::store) fn scan_start(&self, slot: Slot) -> ScanPosition {
+        ScanPosition(self.table(slot).first_bucket())
+    }
+
+    /// Visits the keys of a slot that hold a value at `now`, until `visit` returns `false` or `budget`
+    /// entries were examined, including those without a value; reduces `budget` by their number. Returns where to
+    /// continue, or `None` when the slot is done. Every key that is present throughout a scan is visited at least once.
+    pub fn scan_keys(
+        &self,
+        slot: Slot,
+        from: ScanPosition,
+        now: Time,
+        budget: &mut usize,
+        mut visit: impl FnMut(&[u8]) -> bool,
+    ) -> Option<ScanPosition> {
+        let now_ms = now.unix_ms();
+        let table = self.table(slot);
+        let stopped = table.walk(table.recall(from.0), |handle| {
+            *budget = budget.saturating_sub(1);
+            let held = Entry::at(&self.heap, handle);
+            (!self.is_visible(slot, held, now_ms) || visit(held.key())) && *budget > 0
+        });
+        stopped.map(ScanPosition)
+    }
+
+    /// Returns the keys of a slot that hold a value or a fill, even one that no reader sees.
+    pub fn keys_with_values(&self, slot: Slot) -> impl Iterator<Item = &[u8]> {
+        let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
+        entries.filter(move |entry| entry.kind() == Kind::Value && !self.is_flushed(slot, *entry)).map(Entry::key)
+    }
+
+    /// Visits the keys whose entries are too large for a page of the heap, with the bytes that each takes, from the
+    /// place `from` on. Returns where to continue.
+    pub fn scan_large(&self, from: usize, now: Time, mut visit: impl FnMut(&[u8], usize)) -> Option<usize> {
+        let (handles, next) = self.heap.large_blocks(from..from + SCAN_ENTRIES_PER_HOLD);
+        for handle in handles {
+            let held = Entry::at(&self.heap, handle);
+            if self.is_visible(Slot::of(held.key()), held, now.unix_ms()) {
+                visit(held.key(), self.heap.block_size(handle));
+            }
+        }
+        next
+    }
+
+    /// Returns a key that `is_wanted` and holds a value at `now`, chosen by 64 random bits with nearly equal
+    /// probability. `None` if there is no such value.
+    ///
+    /// First a slot is chosen, weighted by its number of values, then a bucket, and the first value from there on is
+    /// taken. A key behind a gap has a somewhat greater probability, but gaps depend on hashes and not on the keys.
+    pub fn random_key(&self, random: u64, now: Time, is_wanted: impl Fn(&[u8]) -> bool) -> Option<&[u8]> {
+        let now_ms = now.unix_ms();
+        let values = self.census.values.max(1) as u64;
+        let (mut rest, random) = (random % values, random / values);
+        let drawn = self.tables.iter().position(|table| {
+            let (values, before) = (u64::from(table.values), rest);
+            rest = rest.saturating_sub(values);
+            before < values
+        })?;
+        let mut found = None;
+        let mut look = |table: &SlotTable, from| {
+            table.walk(from, |handle| {
+                let held = Entry::at(&self.heap, handle);
+                let key = held.key();
+                found = (is_wanted(key) && self.is_visible(Slot::of(key), held, now_ms)).then_some(key);
+                found.is_none()
+            });
+            found
+        };
+        // Searches to the end of the chosen slot, and if nothing is left there, all slots of the stripe.
+        let (before, after) = self.tables.split_at(drawn);
+        look(&after[0], after[0].bucket(random))
+            .or_else(|| after.iter().chain(before).find_map(|table| look(table, table.first_bucket())))
+    }
+
+    /// Returns whether an entry is a value that a client would get.
+    fn is_visible(&self, slot: Slot, entry: Entry<'_>, now_ms: u64) -> bool {
+        entry.is_readable(now_ms) && !self.is_flushed(slot, entry)
+    }
+
+    /// Returns whether a slot may hold a record newer than `since`.
+    pub(in crate::store) fn has_newer(&self, slot: Slot, since: Time) -> bool {
+        self.table(slot).newest > since
+    }
+
+    /// Returns the position after the change that the log has at `position`, in the item `first`.
+    ///
+    /// The items of a change have one stamp. What has arrived from another node in one run is passed on as one change,
+    /// too: its items are consecutive and of one slot. Items with this node's own stamps may lie between them, also
+    /// several that only ask to send something again.
+    #[inline]
+    pub(in crate::store) fn change_end(&self, position: LogPosition, first: Item) -> LogPosition {
+        let has_arrived = |item: Item| {
+            item.stamp().origin != self.hlc.origin()
+                || matches!(item.subject(), Subject::Regained(_) | Subject::Reset(_))
+        };
+        let (mut end, mut last) = (position.next(), first);
+        while let Some(item) = self.log.item(end) {
+            let is_of_run = || item.slot() == last.slot() && end.distance(position) < RUN_KEYS_MAX as u64;
+            if !(item.stamp() == last.stamp() || (has_arrived(item) || has_arrived(last)) && is_of_run()) {
+                break;
+            }
+            (end, last) = (end.next(), item);
+        }
+        end
+    }
+
+    /// Returns the records and fills at an address, except those that a flush has ended.
+    #[inline]
+    pub(in crate::store) fn entries_at(&self, at: Address) -> impl Iterator<Item = Entry<'_>> {
+        let entries = self.table(at.slot).with_hash(at.hash).map(|handle| Entry::at(&self.heap, handle));
+        entries.filter(move |held| KeyHash::of(&self.hasher, held.key()) == at.hash && !self.is_flushed(at.slot, *held))
+    }
+
+    /// Visits the records at an address whose latest change has this stamp, except those that a flush has ended.
+    #[inline(always)]
+    pub(in crate::store) fn visit_changed<'s>(&'s self, at: Address, stamp: Stamp, mut visit: impl FnMut(Entry<'s>)) {
+        self.table(at.slot).visit_with_hash(
+            at.hash,
+            #[inline(always)]
+            |handle| {
+                let held = Entry::at(&self.heap, handle);
+                let is_named =
+                    held.newest() == stamp && !held.is_fill() && KeyHash::of(&self.hasher, held.key()) == at.hash;
+                if is_named && !self.is_flushed(at.slot, held) {
+                    visit(held);
+                }
+            },
+        );
+    }
+
+    /// Returns whether the record or the fill that an item of the log names is still as the item left it.
+    pub(in crate::store) fn is_current(&self, item: Item) -> bool {
+        let is_named = |held: Entry<'_>| held.is_fill() == item.address().is_none() && held.newest() == item.stamp();
+        item.subject().address().is_none_or(|at| self.entries_at(at).any(is_named))
+    }
+
+    /// Returns whether the record that an item of the log names may have been forgotten.
+    pub(in crate::store) fn is_forgotten(&self, item: Item) -> bool {
+        let Some(at) = item.address().filter(|at| item.stamp() <= self.floor(at.slot)) else { return false };
+        // Only the exact stamp counts: a newer one might belong to another key with this hash.
+        !self.entries_at(at).any(|held| !held.is_fill() && [held.stamp(), held.newest()].contains(&item.stamp()))
+    }
+
+    /// Returns the current records that an item of the log may name, each with the parts of it that are news.
+    /// `comes_again` returns whether a stamp is in the scope of the reader, so that its own item will name it.
+    pub(in crate::store) fn resolve(
+        &self,
+        item: Item,
+        comes_again: impl Fn(Stamp) -> bool,
+    ) -> impl Iterator<Item = (Entry<'_>, News)> {
+        let records = item.address().into_iter().flat_map(|at| self.entries_at(at)).filter(|held| !held.is_fill());
+        records.filter_map(move |held| {
+            let (life, part) = (held.stamp(), held.end().map(|end| end.stamp));
+            let is_due = |stamp| stamp <= item.stamp() || !comes_again(stamp);
+            // An item later than the life names a part of it, if there is one at least as late. The life has its own,
+            // earlier item.
+            let names_part = life < item.stamp() && part.is_some_and(|part| part >= item.stamp());
+            let news = News { life: is_due(life) && !names_part, part: part.is_some_and(is_due) };
+            (news.life || news.part).then_some((held, news))
+        })
+    }
+
+    /// Returns whether a scan sends a record to a consumer that has seen `since`.
+    pub(in crate::store) fn is_wanted(&self, stamp: Stamp, whole: bool, since: &Seen) -> bool {
+        let foreign = stamp.origin.region() != self.hlc.origin().region();
+        if foreign && self.settings.is_sabotaged(Sabotage::OriginScan) {
+            return false;
+        }
+        whole || stamp.time > since.at(stamp.origin)
+    }
+}
