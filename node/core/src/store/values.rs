@@ -159,9 +159,14 @@ impl Stripe {
         if self.touch(handle, now).is_fill() {
             return self.set_fill_expiry(at, key, handle, expiry, now).map(|()| true);
         }
-        let held = Entry::at(&self.heap, handle).newest();
-        let stamp = self.issue(at.slot, held, now);
+        let held = Entry::at(&self.heap, handle);
+        let (newest, former) = (held.newest(), held.expiry());
+        let stamp = self.issue(at.slot, newest, now);
         self.set_end(at, handle, End { expiry, stamp })?;
+        if former.is_some_and(|former| former.has_passed(stamp.time.unix_ms())) {
+            // The wall clock has gone back. A replica may have dropped the value before that.
+            self.note_regained(at, now);
+        }
         self.counters.writes += 1;
         Ok(true)
     }
