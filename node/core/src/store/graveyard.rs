@@ -26,8 +26,8 @@ use std::collections::VecDeque;
 use clock::{Stamp, Time};
 
 use super::{
-    progress::seen::SeenTable,
-    records::address::{Address, KeyHash},
+    progress::SeenTable,
+    records::{Address, KeyHash},
 };
 use crate::slot::{Slot, SlotRange, SlotSet};
 

@@ -45,56 +45,24 @@ mod settings;
 mod stripe;
 mod tracking;
 
-pub(crate) use self::node::prefetch::prefetch_in;
+pub(crate) use self::node::prefetch_in;
 pub use self::{
-    compare::{
-        digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
-        rows::{Rows, RowsRead},
-    },
-    eviction::{access::Access, values::Eviction},
+    compare::{Digest, Digests, Parts, Portion, Rows, RowsRead, bucket_of, content_of},
+    eviction::{Access, Eviction},
     feed::{
         Feed, FeedItem, Polled, Scope, Vocabulary,
         asker::Asker,
         changes::Changes,
         intake::{Intake, OutcomeCounts},
     },
-    memory::{
-        census::{Census, Counters, Share},
-        heap::HeapFull,
-        log::LogPosition,
-    },
-    node::{
-        Store, StoreOptions,
-        guard::StripeGuard,
-        room::OutOfMemory,
-        token::{ParseTokenError, Token},
-        wait::{Reached, Wait},
-    },
-    progress::{
-        doubt::Forgotten,
-        frontier::{Claim, Matrix},
-        lives::Forgetting,
-        seen::{Seen, SeenTable},
-    },
+    memory::{Census, Counters, HeapFull, LogPosition, Share},
+    node::{OutOfMemory, ParseTokenError, Reached, Store, StoreOptions, StripeGuard, Token, Wait},
+    progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable},
     records::{
-        address::{Address, KeyHash},
-        conflicts::{Conflict, Ledger},
-        fill::{Fill, Terms},
-        flush::Flush,
-        prefixes::{Prefixes, Reach, Rule},
-        record::{
-            Change, Expiry, Kind, Life, Outcome, Part, PartOutcome, Record, State, Version, merge, merge_part,
-            merge_where_partial,
-        },
+        Address, Change, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,
+        Prefixes, Reach, Record, Rule, State, Terms, Version, merge, merge_part, merge_where_partial,
     },
     settings::{EvictionPolicy, Sabotage, Settings, Usage},
-    stripe::{
-        Stripe,
-        expire::Swept,
-        lookup::{Asking, Computed, Freshness, Lookup},
-        restamp::{Ahead, Restamping},
-        values::{Found, Present},
-        walk::ScanPosition,
-    },
+    stripe::{Ahead, Asking, Computed, Found, Freshness, Lookup, Present, Restamping, ScanPosition, Stripe, Swept},
     tracking::{Invalidation, Listener, NotedKey},
 };

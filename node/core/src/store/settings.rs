@@ -10,7 +10,7 @@ use std::sync::atomic::{
 
 use clock::Time;
 
-use super::memory::news::News;
+use super::memory::News;
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

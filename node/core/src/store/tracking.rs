@@ -23,7 +23,7 @@ use std::{
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use super::{memory::free, records::address::KeyHash};
+use super::{memory::free, records::KeyHash};
 use crate::{database::Database, limits::NOTES_PER_HOLD, prefix_map::PrefixMap, slot::Slot};
 
 /// A change of a key that clients have to be told about.

@@ -35,8 +35,8 @@ use crate::{
     slot::{Slot, SlotRange},
     store::{
         node::Store,
-        records::record::{Expiry, Record, State},
-        stripe::{Stripe, walk::ScanPosition},
+        records::{Expiry, Record, State},
+        stripe::{ScanPosition, Stripe},
     },
 };
 

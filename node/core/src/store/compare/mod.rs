@@ -1,4 +1,9 @@
 //! Comparing the data of two regions.
 
-pub(super) mod digest;
-pub(super) mod rows;
+mod digest;
+mod rows;
+
+pub use self::{
+    digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
+    rows::{Rows, RowsRead},
+};

@@ -14,7 +14,7 @@ use super::digest::bucket_of;
 use crate::{
     limits::{DIGEST_ENTRIES_PER_CALL, ROWS_BYTES_PER_CALL, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
-    store::{node::Store, progress::seen::Seen, records::record::Record, stripe::walk::ScanPosition},
+    store::{node::Store, progress::Seen, records::Record, stripe::ScanPosition},
 };
 
 /// A selection of rows.

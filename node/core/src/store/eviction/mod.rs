@@ -5,22 +5,19 @@
 
 pub(super) mod access;
 mod pool;
-pub(super) mod s3fifo;
-pub(super) mod values;
+mod s3fifo;
+mod values;
 
 use std::sync::{Arc, atomic::Ordering::Acquire};
 
 use clock::Time;
 
-use self::{
-    access::Random,
-    pool::Pool,
-    s3fifo::{Order, Queues},
-    values::{Choice, Values},
-};
+pub use self::{access::Access, values::Eviction};
+use self::{access::Random, pool::Pool, s3fifo::Queues, values::Choice};
+pub(super) use self::{s3fifo::Order, values::Values};
 use super::{
-    memory::{entry::Entry, heap::Handle},
-    records::{address::Address, prefixes::Prefixes},
+    memory::{Entry, Handle},
+    records::{Address, Prefixes},
     settings::{Settings, Usage},
 };
 use crate::slot::SlotRange;

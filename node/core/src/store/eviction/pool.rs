@@ -15,8 +15,8 @@ use crate::{
     limits::{EVICTION_POOL, EVICTION_VISITS_MAX},
     slot::Slot,
     store::{
-        memory::{entry::Entry, table::Bucket},
-        records::address::{Address, KeyHash},
+        memory::{Bucket, Entry},
+        records::{Address, KeyHash},
         settings::{EvictionPolicy, Settings},
     },
 };

@@ -5,17 +5,8 @@ use foldhash::fast::FixedState;
 use crate::{
     slot::{Slot, SlotRange},
     store::{
-        memory::{
-            census::Census,
-            entry::Entry,
-            heap::{Handle, Heap},
-            table::SlotTable,
-        },
-        records::{
-            address::{Address, KeyHash},
-            prefixes::Prefixes,
-            record::Kind,
-        },
+        memory::{Census, Entry, Handle, Heap, SlotTable},
+        records::{Address, KeyHash, Kind, Prefixes},
         settings::Settings,
     },
 };

@@ -7,8 +7,8 @@ use crate::{
     limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX},
     slot::{SLOTS, Slot},
     store::{
-        memory::entry::Entry,
-        stripe::{Stripe, walk::News},
+        memory::Entry,
+        stripe::{News, Stripe},
     },
 };
 

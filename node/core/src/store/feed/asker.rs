@@ -7,7 +7,7 @@ use clock::{RegionId, Time};
 use crate::{
     limits::{LACK_BYTES_PER_POLL, LACK_VISITS_PER_POLL},
     slot::Slot,
-    store::{node::Store, stripe::lacks::LackKey},
+    store::{node::Store, stripe::LackKey},
 };
 
 /// The place of one link among the keys that a node lacks.

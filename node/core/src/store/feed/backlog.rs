@@ -8,9 +8,9 @@ use super::{Feed, Scope, lane::Lane};
 use crate::{
     limits::{PREFETCHED_KEYS, STRIPES_MAX},
     store::{
-        memory::log::{Item, LogPosition},
+        memory::{Item, LogPosition},
         node::Store,
-        records::address::Address,
+        records::Address,
     },
 };
 

@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use super::FeedItem;
 use crate::{
     limits::PREFETCHED_KEYS,
-    store::{node::Store, records::address::Address},
+    store::{node::Store, records::Address},
 };
 
 /// Finds the changes in a feed, which have to be applied at once: consecutive items of one slot, which lead from one

@@ -8,11 +8,8 @@ use super::{Scope, Vocabulary, watermarks::Cover};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
-        progress::{
-            frontier::Matrix,
-            seen::{Seen, SeenTable},
-        },
-        records::flush::Flush,
+        progress::{Matrix, Seen, SeenTable},
+        records::Flush,
     },
 };
 

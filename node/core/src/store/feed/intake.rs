@@ -14,19 +14,12 @@ use crate::{
     limits::KEPT_MAX,
     slot::{Slot, SlotRange, SlotSet},
     store::{
-        memory::{entry::Entry, heap::HeapFull},
+        memory::{Entry, HeapFull},
         node::Store,
-        progress::seen::Seen,
-        records::{
-            address::Address,
-            record::{Kind, Outcome, Part, Record, State},
-        },
+        progress::Seen,
+        records::{Address, Kind, Outcome, Part, Record, State},
         settings::Sabotage,
-        stripe::{
-            Stripe,
-            restamp::Restamping,
-            whole::{Kept, Source, Whole, WholeEnd},
-        },
+        stripe::{Kept, Restamping, Source, Stripe, Whole, WholeEnd},
     },
 };
 

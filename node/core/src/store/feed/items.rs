@@ -11,14 +11,10 @@ use super::{FeedItem, Scope, Vocabulary, context::Context};
 use crate::{
     slot::Slot,
     store::{
-        memory::entry::Entry,
-        progress::seen::Seen,
-        records::{
-            address::Address,
-            prefixes::Reach,
-            record::{Kind, Record, State},
-        },
-        stripe::{Stripe, expire::LATE_EXTENSION_MAX, walk::News},
+        memory::Entry,
+        progress::Seen,
+        records::{Address, Kind, Reach, Record, State},
+        stripe::{LATE_EXTENSION_MAX, News, Stripe},
     },
 };
 

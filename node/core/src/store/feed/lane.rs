@@ -11,8 +11,8 @@ use super::{FeedItem, answers::Asked, context::Context, scan::Scan};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
-        memory::log::LogPosition,
-        progress::seen::{Seen, SeenTable},
+        memory::LogPosition,
+        progress::{Seen, SeenTable},
         stripe::Stripe,
     },
 };

@@ -65,15 +65,8 @@ use self::{
 };
 use super::{
     node::Store,
-    progress::{
-        doubt::Forgotten,
-        seen::{Seen, SeenTable},
-    },
-    records::{
-        fill::Fill,
-        flush::Flush,
-        record::{Part, Record},
-    },
+    progress::{Forgotten, Seen, SeenTable},
+    records::{Fill, Flush, Part, Record},
 };
 use crate::{
     limits::FEED_LOOKS_PER_POLL,

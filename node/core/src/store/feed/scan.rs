@@ -32,17 +32,11 @@ use crate::{
     limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
     store::{
-        memory::{entry::Entry, log::LogPosition},
-        progress::seen::{Seen, SeenTable},
-        records::{
-            address::Address,
-            record::{Record, State},
-        },
+        memory::{Entry, LogPosition},
+        progress::{Seen, SeenTable},
+        records::{Address, Record, State},
         settings::Sabotage,
-        stripe::{
-            Stripe,
-            walk::{ScanPosition, Stretch},
-        },
+        stripe::{ScanPosition, Stretch, Stripe},
     },
 };
 

@@ -27,14 +27,11 @@ use crate::{
     },
     slot::Slot,
     store::{
-        memory::{
-            entry::Entry,
-            log::{Item, LogPosition, Subject},
-        },
-        progress::seen::SeenTable,
-        records::regions::bit,
+        memory::{Entry, Item, LogPosition, Subject},
+        progress::SeenTable,
+        records::bit,
         settings::Sabotage,
-        stripe::{Stripe, walk::News},
+        stripe::{News, Stripe},
     },
 };
 

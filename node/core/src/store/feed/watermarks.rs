@@ -16,7 +16,7 @@ use crate::{
     slot::{SlotRange, SlotSet},
     store::{
         node::{Store, same},
-        progress::frontier::Matrix,
+        progress::Matrix,
     },
 };
 

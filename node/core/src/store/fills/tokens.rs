@@ -16,10 +16,7 @@ use clock::{RegionId, Stamp, Time};
 use crate::{
     limits::{FILL_TOKEN_GRACE, FILL_TOKEN_VISITS, FILL_TOKENS_PER_KEY},
     slot::Slot,
-    store::records::{
-        address::{Address, KeyHash},
-        record::Expiry,
-    },
+    store::records::{Address, Expiry, KeyHash},
 };
 
 /// The keys of one stripe that are being filled.

@@ -10,7 +10,7 @@
 //! The table has a fixed capacity; `segments` decides when it is replaced.
 
 use super::{cpu, heap::Handle};
-use crate::store::records::address::KeyHash;
+use crate::store::records::KeyHash;
 
 /// Buckets per line.
 pub(in crate::store) const WAYS: usize = 12;

@@ -18,8 +18,8 @@ use super::cpu;
 use crate::{
     slot::{SLOTS, Slot},
     store::{
-        progress::seen::Seen,
-        records::address::{Address, KeyHash},
+        progress::Seen,
+        records::{Address, KeyHash},
     },
 };
 

@@ -1,14 +1,27 @@
 //! Where the entries of a stripe lie: the heap, the tables that find them, the log of their changes, and their counts.
 
-pub(super) mod census;
+mod census;
 pub(super) mod cpu;
 pub(super) mod entry;
-pub(super) mod heap;
+mod heap;
 mod lines;
-pub(super) mod log;
-pub(super) mod news;
+mod log;
+mod news;
 mod segments;
-pub(super) mod table;
+mod table;
+
+pub use self::{
+    census::{Census, Counters, Share},
+    heap::HeapFull,
+    log::LogPosition,
+};
+pub(super) use self::{
+    entry::{End, Entry},
+    heap::{Handle, Heap},
+    log::{Item, Log, Subject},
+    news::News,
+    table::{Bucket, NEVER, SlotTable},
+};
 
 /// Frees a buffer. Kept out of line, so that unlocking a stripe saves no registers.
 #[cold]

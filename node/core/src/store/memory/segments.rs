@@ -22,7 +22,7 @@ use super::{
     heap::Handle,
     lines::{Lines, WAYS},
 };
-use crate::store::records::address::KeyHash;
+use crate::store::records::KeyHash;
 
 /// The number of buckets at which a table is split instead of doubled. It holds 2,688 entries. In a node with
 /// forty million keys most slots stay below that and need no directory.

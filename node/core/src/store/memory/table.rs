@@ -19,7 +19,7 @@ use super::{
     heap::{Handle, Heap},
     segments::{PREFIX_BITS, Segment, Segments},
 };
-use crate::store::records::address::KeyHash;
+use crate::store::records::KeyHash;
 
 /// The value of `due_ms` if no entry of the slot expires.
 pub(in crate::store) const NEVER: u64 = u64::MAX;

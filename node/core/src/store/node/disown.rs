@@ -9,7 +9,7 @@
 use clock::{Now, Origin, Time};
 
 use super::Store;
-use crate::store::progress::seen::SeenTable;
+use crate::store::progress::SeenTable;
 
 impl Store {
     /// Returns what this node has seen, slot by slot, of all origins but its own.

@@ -9,7 +9,7 @@ use crate::{
     database::Database,
     limits::SWEEP_VISITS,
     slot::SlotSet,
-    store::{records::flush::Flush, stripe::Stripe},
+    store::{records::Flush, stripe::Stripe},
 };
 
 impl Store {

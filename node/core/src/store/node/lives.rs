@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clock::{Incarnation, Origin, Time};
 
 use super::Store;
-use crate::store::progress::{frontier::Matrix, lives::Forgetting, seen::Seen};
+use crate::store::progress::{Forgetting, Matrix, Seen};
 
 impl Store {
     /// Raises the base of `seen` if too many ended lives are listed. `seen` is what this node has seen in all slots,

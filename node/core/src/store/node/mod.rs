@@ -2,18 +2,18 @@
 
 mod disown;
 mod flush;
-pub(super) mod guard;
+mod guard;
 mod lives;
 mod moves;
 mod owed;
 mod owned_keys;
-pub(super) mod prefetch;
+mod prefetch;
 mod progress;
-pub(super) mod restamp;
+mod restamp;
 mod returns;
-pub(super) mod room;
-pub(super) mod token;
-pub(super) mod wait;
+mod room;
+mod token;
+mod wait;
 
 use std::{
     collections::BTreeMap,
@@ -28,19 +28,18 @@ use std::{
 use clock::{Hlc, Incarnation, Now, Origin, Stamp, Time};
 use foldhash::fast::FixedState;
 
-use self::guard::StripeGuard;
+pub(crate) use self::prefetch::prefetch_in;
+pub use self::{
+    guard::StripeGuard,
+    room::OutOfMemory,
+    token::{ParseTokenError, Token},
+    wait::{Reached, Wait},
+};
 use super::{
-    eviction::s3fifo::Order,
-    memory::{
-        census::{Census, Counters},
-        log::LogPosition,
-    },
-    progress::frontier::{Claim, Matrix},
-    records::{
-        address::{Address, KeyHash},
-        conflicts::Ledger,
-        prefixes::Prefixes,
-    },
+    eviction::Order,
+    memory::{Census, Counters, LogPosition},
+    progress::{Claim, Matrix},
+    records::{Address, KeyHash, Ledger, Prefixes},
     settings::Settings,
     stripe::{Shared, Stripe},
     tracking::{Listener, Listening},

@@ -1,7 +1,7 @@
 //! The number of keys that clients see at a node: those of the slots that it owns. It also holds the keys of slots that
 //! are moving to it, and for a moment those of slots that it has given away.
 
-use crate::{database::Database, keyspace::Keyspace, slot::SlotSet, store::memory::census::Share};
+use crate::{database::Database, keyspace::Keyspace, slot::SlotSet, store::memory::Share};
 
 /// The values of each database.
 type Shares = [Share; Database::COUNT];

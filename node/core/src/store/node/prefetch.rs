@@ -13,7 +13,7 @@ use std::sync::MutexGuard;
 use super::Store;
 use crate::{
     limits::{PREFETCH_FROM_BYTES, PREFETCHED_KEYS, STRIPES_MAX},
-    store::{records::address::Address, stripe::Stripe},
+    store::{records::Address, stripe::Stripe},
 };
 
 impl Store {

@@ -12,7 +12,7 @@ use clock::{Now, Origin, RegionId, Time};
 use super::Store;
 use crate::{
     slot::{SlotRange, SlotSet},
-    store::progress::seen::{Seen, SeenTable},
+    store::progress::{Seen, SeenTable},
 };
 
 impl Store {

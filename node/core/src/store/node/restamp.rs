@@ -54,10 +54,7 @@
 use clock::Time;
 
 use super::Store;
-use crate::store::stripe::{
-    restamp::{Ahead, Restamping, horizon},
-    whole::Kept,
-};
+use crate::store::stripe::{Ahead, Kept, Restamping, horizon};
 
 impl Store {
     /// Returns how much data lies in the future.

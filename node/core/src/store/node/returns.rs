@@ -11,7 +11,7 @@ use clock::{Now, Stamp, Time};
 use super::Store;
 use crate::{
     slot::SlotSet,
-    store::{memory::entry::Entry, progress::seen::SeenTable},
+    store::{memory::Entry, progress::SeenTable},
 };
 
 /// For calls that must not advance the clocks of the stripes.

@@ -7,7 +7,7 @@ use clock::Time;
 use super::Store;
 use crate::{
     limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX},
-    store::{eviction::values::Eviction, settings::Usage},
+    store::{eviction::Eviction, settings::Usage},
 };
 
 /// Memory is full, and the eviction policy allows nothing to be dropped.

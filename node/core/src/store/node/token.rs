@@ -37,7 +37,7 @@ use super::Store;
 use crate::{
     limits::{TOKEN_PAIRS_MAX, TOKEN_RANGES_MAX},
     slot::{SlotRange, SlotSet},
-    store::progress::{frontier::Matrix, lives::Forgetting},
+    store::progress::{Forgetting, Matrix},
 };
 
 /// Longer than the clocks of two primaries may differ.

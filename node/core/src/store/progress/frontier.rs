@@ -34,7 +34,7 @@ use clock::{Incarnation, Origin, RegionId, Time};
 use super::{lives::Forgetting, relayed::Relayed, seen::Seen};
 use crate::{
     slot::{SLOTS, Slot, SlotSet},
-    store::records::regions::bit,
+    store::records::bit,
 };
 
 /// The slots that an origin claims to speak for.

@@ -1,8 +1,16 @@
 //! How far each node has seen the others, and what may therefore be forgotten.
 
 mod column;
-pub(super) mod doubt;
-pub(super) mod frontier;
-pub(super) mod lives;
+mod doubt;
+mod frontier;
+mod lives;
 mod relayed;
-pub(super) mod seen;
+mod seen;
+
+pub(super) use self::doubt::all_of;
+pub use self::{
+    doubt::Forgotten,
+    frontier::{Claim, Matrix},
+    lives::Forgetting,
+    seen::{Seen, SeenTable},
+};

@@ -1,9 +1,22 @@
 //! What is stored and sent, and the rules that decide between two versions. Nothing here knows where it is kept.
 
-pub(super) mod address;
-pub(super) mod conflicts;
-pub(super) mod fill;
-pub(super) mod flush;
-pub(super) mod prefixes;
-pub(super) mod record;
-pub(super) mod regions;
+mod address;
+mod conflicts;
+mod fill;
+mod flush;
+mod prefixes;
+mod record;
+mod regions;
+
+pub(super) use self::regions::bit;
+pub use self::{
+    address::{Address, KeyHash},
+    conflicts::{Conflict, Ledger},
+    fill::{Fill, Terms},
+    flush::Flush,
+    prefixes::{Prefixes, Reach, Rule},
+    record::{
+        Change, Expiry, Kind, Life, Outcome, Part, PartOutcome, Record, State, Version, merge, merge_part,
+        merge_where_partial,
+    },
+};

@@ -13,17 +13,11 @@ use super::Stripe;
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
-        memory::{
-            entry::{self, End, Entry},
-            heap::{Handle, HeapFull},
-            log::Item,
-        },
-        progress::seen::Seen,
+        memory::{End, Entry, Handle, HeapFull, Item, entry},
+        progress::Seen,
         records::{
-            address::Address,
-            record::{
-                Change, Expiry, Kind, Outcome, Part, PartOutcome, Record, State, merge, merge_part, merge_where_partial,
-            },
+            Address, Change, Expiry, Kind, Outcome, Part, PartOutcome, Record, State, merge, merge_part,
+            merge_where_partial,
         },
         settings::Sabotage,
     },

@@ -5,12 +5,8 @@ use crate::{
     database::Database,
     slot::Slot,
     store::{
-        memory::{
-            census::{Census, Counters, Share},
-            entry::Entry,
-            heap::Handle,
-        },
-        records::record::Kind,
+        memory::{Census, Counters, Entry, Handle, Share},
+        records::Kind,
     },
 };
 

@@ -11,7 +11,7 @@
 use super::Stripe;
 use crate::{
     slot::Slot,
-    store::{memory::entry::Entry, records::address::KeyHash},
+    store::{memory::Entry, records::KeyHash},
 };
 
 impl Stripe {

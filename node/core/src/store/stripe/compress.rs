@@ -8,11 +8,8 @@ use super::Stripe;
 use crate::{
     limits::COMPRESSED_BYTES_MAX,
     store::{
-        memory::{
-            entry::{self, Entry},
-            heap::Handle,
-        },
-        records::{address::Address, record::Kind},
+        memory::{Entry, Handle, entry},
+        records::{Address, Kind},
     },
 };
 

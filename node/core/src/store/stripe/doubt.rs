@@ -7,12 +7,8 @@ use super::Stripe;
 use crate::{
     slot::Slot,
     store::{
-        progress::{
-            doubt::{Forgotten, all_of},
-            frontier::Matrix,
-            seen::Seen,
-        },
-        records::regions::bit,
+        progress::{Forgotten, Matrix, Seen, all_of},
+        records::bit,
     },
 };
 

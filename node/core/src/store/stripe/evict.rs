@@ -4,12 +4,9 @@ use clock::Time;
 
 use super::Stripe;
 use crate::store::{
-    eviction::{
-        Evictor,
-        values::{Eviction, Values},
-    },
-    memory::heap::Handle,
-    records::address::Address,
+    eviction::{Eviction, Evictor, Values},
+    memory::Handle,
+    records::Address,
 };
 
 impl Stripe {

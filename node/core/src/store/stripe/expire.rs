@@ -21,14 +21,8 @@ use super::Stripe;
 use crate::{
     slot::Slot,
     store::{
-        memory::{
-            entry::Entry,
-            table::{Bucket, NEVER},
-        },
-        records::{
-            address::Address,
-            record::{Expiry, Kind},
-        },
+        memory::{Bucket, Entry, NEVER},
+        records::{Address, Expiry, Kind},
     },
 };
 

@@ -9,17 +9,8 @@ use crate::{
     slot::Slot,
     store::{
         eviction::access,
-        memory::{
-            entry::{self, Entry},
-            heap::{Handle, HeapFull},
-            log::Item,
-        },
-        records::{
-            address::Address,
-            fill::Fill,
-            prefixes::{Prefixes, Reach},
-            record::{Expiry, Outcome},
-        },
+        memory::{Entry, Handle, HeapFull, Item, entry},
+        records::{Address, Expiry, Fill, Outcome, Prefixes, Reach},
         settings::Sabotage,
     },
 };

@@ -23,14 +23,8 @@ use crate::{
     limits::SCAN_ENTRIES_PER_HOLD,
     slot::{Slot, SlotRange, SlotSet},
     store::{
-        memory::{
-            census::Share,
-            entry::Entry,
-            heap::Handle,
-            log::Item,
-            table::{Bucket, SlotTable},
-        },
-        records::{address::Address, flush::Flush},
+        memory::{Bucket, Entry, Handle, Item, Share, SlotTable},
+        records::{Address, Flush},
     },
 };
 

@@ -9,11 +9,8 @@ use crate::{
     slot::{Slot, SlotSet},
     store::{
         graveyard::Grave,
-        memory::{entry::Entry, heap::Handle},
-        records::{
-            address::Address,
-            record::{Kind, Record, State},
-        },
+        memory::{Entry, Handle},
+        records::{Address, Kind, Record, State},
         settings::Sabotage,
     },
 };

@@ -27,16 +27,9 @@ use crate::{
     limits::{LACK_ATTEMPTS_MAX, LACK_BYTES_MAX, LACK_KEY_BYTES_MAX, LACK_RETRY},
     slot::{SLOTS, Slot},
     store::{
-        memory::{
-            entry::{End, Entry},
-            heap::{Handle, HeapFull},
-        },
-        progress::seen::Seen,
-        records::{
-            address::Address,
-            record::{Change, Expiry, Kind, Part, Record, State},
-            regions::bit,
-        },
+        memory::{End, Entry, Handle, HeapFull},
+        progress::Seen,
+        records::{Address, Change, Expiry, Kind, Part, Record, State, bit},
     },
 };
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use clock::{Incarnation, Origin, Time};
 
 use super::Stripe;
-use crate::store::progress::seen::Seen;
+use crate::store::progress::Seen;
 
 impl Stripe {
     /// Returns the origin that stands for all unlisted origins. No record uses it.

@@ -14,16 +14,8 @@ use crate::{
     slot::SLOTS,
     store::{
         fills::tokens::{Bid, Grant, Tokens},
-        memory::{
-            entry::Entry,
-            heap::{Handle, HeapFull},
-            log::Item,
-        },
-        records::{
-            address::Address,
-            fill::{Fill, Terms},
-            record::Expiry,
-        },
+        memory::{Entry, Handle, HeapFull, Item},
+        records::{Address, Expiry, Fill, Terms},
     },
 };
 

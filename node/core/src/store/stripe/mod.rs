@@ -10,25 +10,25 @@
 //! - The log has an item for every stamp that was installed, of lives and of parts. Items that the log drops are
 //!   remembered as lost.
 
-pub(super) mod apply;
+mod apply;
 mod census;
 mod compact;
 mod compress;
 mod doubt;
 mod evict;
-pub(super) mod expire;
+mod expire;
 mod fills;
-pub(super) mod flush;
+mod flush;
 mod forget;
-pub(super) mod lacks;
+mod lacks;
 mod lives;
-pub(super) mod lookup;
-pub(super) mod resend;
-pub(super) mod restamp;
+mod lookup;
+mod resend;
+mod restamp;
 mod tracking;
-pub(super) mod values;
-pub(super) mod walk;
-pub(super) mod whole;
+mod values;
+mod walk;
+mod whole;
 
 use std::{
     mem::take,
@@ -38,29 +38,28 @@ use std::{
 use clock::{Hlc, Stamp, Time};
 use foldhash::fast::FixedState;
 
+pub(super) use self::{
+    expire::LATE_EXTENSION_MAX,
+    lacks::LackKey,
+    restamp::horizon,
+    walk::{News, Stretch},
+    whole::{Kept, Source, Whole, WholeEnd},
+};
 use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends};
+pub use self::{
+    expire::Swept,
+    lookup::{Asking, Computed, Freshness, Lookup},
+    restamp::{Ahead, Restamping},
+    values::{Found, Present},
+    walk::ScanPosition,
+};
 use super::{
-    eviction::{
-        Evictor,
-        access::{self, Access},
-        s3fifo::Order,
-    },
+    eviction::{Access, Evictor, Order, access},
     fills::Fills,
     graveyard::Graveyard,
-    memory::{
-        census::{Census, Counters},
-        entry::{self, Entry},
-        heap::{Handle, Heap, HeapFull},
-        log::{Item, Log, LogPosition},
-        table::{NEVER, SlotTable},
-    },
-    progress::seen::SeenTable,
-    records::{
-        address::{Address, KeyHash},
-        conflicts::Ledger,
-        prefixes::Prefixes,
-        record::{Expiry, Kind, Record, State},
-    },
+    memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, NEVER, SlotTable, entry},
+    progress::SeenTable,
+    records::{Address, Expiry, KeyHash, Kind, Ledger, Prefixes, Record, State},
     settings::Settings,
     tracking::{Listening, Readers},
 };

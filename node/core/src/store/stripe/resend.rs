@@ -11,7 +11,7 @@ use clock::{Incarnation, Stamp, Time};
 use super::Stripe;
 use crate::{
     slot::{Slot, SlotSet},
-    store::{memory::log::Item, records::address::Address},
+    store::{memory::Item, records::Address},
 };
 
 /// What a stripe has to send again.

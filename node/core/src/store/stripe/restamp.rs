@@ -7,15 +7,8 @@ use crate::{
     limits::RESTAMP_HORIZON,
     slot::Slot,
     store::{
-        memory::{
-            entry::{self, Entry},
-            heap::Handle,
-            log::Item,
-        },
-        records::{
-            address::{Address, KeyHash},
-            record::{Kind, Part, Record},
-        },
+        memory::{Entry, Handle, Item, entry},
+        records::{Address, KeyHash, Kind, Part, Record},
     },
 };
 

@@ -4,8 +4,8 @@ use super::Stripe;
 use crate::{
     slot::Slot,
     store::{
-        memory::{entry::Entry, heap::Handle},
-        records::{address::Address, record::Kind},
+        memory::{Entry, Handle},
+        records::{Address, Kind},
         tracking::NotedKey,
     },
 };

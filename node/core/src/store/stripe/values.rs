@@ -6,14 +6,8 @@ use clock::{Stamp, Time};
 
 use super::Stripe;
 use crate::store::{
-    memory::{
-        entry::{self, End, Entry},
-        heap::{Handle, HeapFull},
-    },
-    records::{
-        address::Address,
-        record::{Expiry, Kind, Record, State},
-    },
+    memory::{End, Entry, Handle, HeapFull, entry},
+    records::{Address, Expiry, Kind, Record, State},
     settings::Sabotage,
 };
 

@@ -9,16 +9,9 @@ use crate::{
     limits::{PREFETCHED_KEYS, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
     store::{
-        memory::{
-            entry::Entry,
-            log::{Item, LogPosition, Subject},
-            table::{Bucket, SlotTable},
-        },
-        progress::seen::Seen,
-        records::{
-            address::{Address, KeyHash},
-            record::{Kind, Record},
-        },
+        memory::{Bucket, Entry, Item, LogPosition, SlotTable, Subject},
+        progress::Seen,
+        records::{Address, KeyHash, Kind, Record},
         settings::Sabotage,
     },
 };

@@ -20,14 +20,9 @@ use super::Stripe;
 use crate::{
     slot::Slot,
     store::{
-        memory::{entry::Entry, heap::Handle, log::Item},
-        progress::{doubt::Forgotten, frontier::Matrix, seen::Seen},
-        records::{
-            address::Address,
-            prefixes::Reach,
-            record::{Kind, Part},
-            regions::bit,
-        },
+        memory::{Entry, Handle, Item},
+        progress::{Forgotten, Matrix, Seen},
+        records::{Address, Kind, Part, Reach, bit},
         settings::Sabotage,
     },
 };

@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::store::records::address::Address;
+use crate::store::records::Address;
 
 /// Ghosts per bucket: one cache line.
 const WAYS: usize = 16;

@@ -35,8 +35,8 @@ use super::{
 use crate::{
     limits::{EVICTION_DEFERRALS_MAX, STRIPES_MAX, TICKETS_PER_HOLD},
     store::{
-        memory::{entry, heap::Handle, table::Bucket},
-        records::{address::Address, record::Kind},
+        memory::{Bucket, Handle, entry},
+        records::{Address, Kind},
         settings::Usage,
     },
 };

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::{
     slot::Slot,
-    store::records::address::{Address, KeyHash},
+    store::records::{Address, KeyHash},
 };
 
 /// Tickets per chunk: 3 KiB.

@@ -36,10 +36,7 @@ use super::{
     cpu,
     heap::{Handle, Heap},
 };
-use crate::store::records::{
-    fill::{Fill, Terms},
-    record::{Change, Expiry, Kind, Life, Part, Record, State, Version},
-};
+use crate::store::records::{Change, Expiry, Fill, Kind, Life, Part, Record, State, Terms, Version};
 
 const KIND_MASK: u8 = 0b0000_0011;
 /// The kind of a value that is compressed with LZ4.

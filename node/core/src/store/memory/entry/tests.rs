@@ -6,7 +6,7 @@ use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 use super::{End, Entry, replace, replace_in_place, restamp_in_place, set_end, set_stamp, store, touch, value_mut};
 use crate::store::{
     memory::heap::Heap,
-    records::record::{Expiry, Record, State},
+    records::{Expiry, Record, State},
 };
 
 fn stamp(time: u64) -> Stamp {

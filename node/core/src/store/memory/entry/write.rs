@@ -8,10 +8,7 @@ use super::{
 };
 use crate::store::{
     memory::heap::{Handle, Heap, HeapFull},
-    records::{
-        fill::{Fill, Terms},
-        record::{Change, Expiry, Kind, Part, Record, State},
-    },
+    records::{Change, Expiry, Fill, Kind, Part, Record, State, Terms},
 };
 
 /// Writes `record` to a new block.
