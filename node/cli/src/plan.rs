@@ -1,6 +1,6 @@
 //! `meridian plan`: estimates the nodes, memory, cores and bandwidth that a load needs.
 //!
-//! The constants are measured; the bench `plan` compares the estimate with a lab. `node/CAPACITY.md` explains the
+//! The constants are measured; the bench `plan` compares the estimate with a lab. `docs/capacity.md` explains the
 //! model.
 
 use std::{

@@ -6,7 +6,7 @@
 //! ```
 //! Each `NAME.u32.zst` in the folder is a trace: the little-endian number of an object for each request.
 //! `NAME.sizes.u32.zst` has their sizes. Three synthetic loads are always replayed. Each run has room for 1 % or 10 %
-//! of the objects. With a folder, the bench writes `hit_ratios.svg` beside its source. It needs `zstd`.
+//! of the objects. With a folder, the bench writes `docs/hit_ratios.svg`. It needs `zstd`.
 //!
 //! The policies of Redis count seconds and minutes, so a fast replay would be unfair to them. They run in the store,
 //! with a virtual clock by which each trace takes an hour.
@@ -63,7 +63,7 @@ fn main() -> Result<()> {
         }
     }
     if folder.is_some() {
-        fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/hit_ratios/hit_ratios.svg"), plot::draw(&rows))?;
+        fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/hit_ratios.svg"), plot::draw(&rows))?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Hot keys, large keys and the planning of capacity, as `node/CAPACITY.md` describes them.
+//! Hot keys, large keys and the planning of capacity, as `docs/capacity.md` describes them.
 
 use std::{collections::HashMap, process::Command};
 

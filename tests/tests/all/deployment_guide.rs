@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{DEADLINE, Deployment, meanwhile, until, with_deployment};
 use redis::{Commands, cluster::ClusterClient};
 
-const GUIDE: &str = include_str!("../../../config/README.md");
+const GUIDE: &str = include_str!("../../../docs/deploy.md");
 
 const CLUSTER_STATUS: &str = "meridian cluster status --config meridian/eu-west/node-1/node.toml";
 const CHECK: &str = "meridian config check meridian/*/*/*.toml";

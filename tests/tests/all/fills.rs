@@ -1,4 +1,4 @@
-//! Fills, reach and stampedes with real processes, and the examples of `node/CACHING.md`.
+//! Fills, reach and stampedes with real processes, and the examples of `docs/caching.md`.
 //!
 //! The promise itself is checked in virtual time: `node/core/tests/store/fills`.
 

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use meridian_tests::{ChildProcess, Lab, meridian, note, until, with_lab};
 
 /// The page with more to try in the lab of the README.
-const LAB: &str = "node/LAB.md";
+const LAB: &str = "docs/lab.md";
 
 /// A command of the README and its expected output.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@
 //! oracle detects it. The verdict says how much each oracle has judged, because an oracle without anything to judge
 //! proves nothing.
 //!
-//! | oracle | what it checks (the numbers are those of the promises in `node/CLIENTS.md`) |
+//! | oracle | what it checks (the numbers are those of the promises in `docs/consistency.md`) |
 //! |---|---|
 //! | [`written`] | every value that is read was written by a client, as a whole |
 //! | [`monotone`] | 3: in a region a key never goes back to an older stamp |
