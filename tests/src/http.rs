@@ -23,7 +23,7 @@ fn agent() -> &'static Agent {
 ///
 /// # Errors
 /// If there is no answer, or its status is not 2xx.
-pub(crate) fn read_text(url: &str) -> Result<String> {
+pub fn read_text(url: &str) -> Result<String> {
     let response = agent().get(url).call().with_context(|| format!("GET {url}"))?;
     response.into_body().read_to_string().with_context(|| format!("GET {url}"))
 }
@@ -31,7 +31,7 @@ pub(crate) fn read_text(url: &str) -> Result<String> {
 /// Sends a `GET` request and returns the JSON body.
 ///
 /// # Errors
-/// As for `read_text`, and if the body is not the expected JSON.
+/// As for [`read_text`], and if the body is not the expected JSON.
 pub fn read_json<T: DeserializeOwned>(url: &str) -> Result<T> {
     serde_json::from_str(&read_text(url)?).with_context(|| format!("GET {url}"))
 }

@@ -47,7 +47,7 @@ pub use client::{Client, Failure, check_redirections_alone};
 pub use clients::{is_missing, node_js, python};
 pub use deployment::{Deployment, with_deployment};
 pub use entries::{Entry, delete, entries, set, until_same_entries};
-pub use http::read_json;
+pub use http::{read_json, read_text};
 pub use keys::{KEY, Keys};
 pub use lab::{Lab, of_one_node, with_lab};
 pub use load::{Load, Promise, Written};

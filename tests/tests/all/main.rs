@@ -22,6 +22,7 @@ mod late_writes;
 mod linearizable;
 mod linked_clusters;
 mod losses;
+mod manual;
 mod membership;
 mod package;
 mod pressure;
