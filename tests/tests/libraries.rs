@@ -26,7 +26,7 @@ use self::{Access::*, Expected::Lacks, Language::*};
 /// either.
 const IN_SCRIPT: &str = "Unknown Redis command called from script";
 
-/// What was tried, and what is expected of it.
+/// What was tried, and what is expected of it. Keep the tables in `docs/clients.md` the same.
 #[rustfmt::skip]
 const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "Django cache", PLAIN),

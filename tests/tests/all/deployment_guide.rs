@@ -1,13 +1,20 @@
 //! Follows the deployment guide and the pages of alerts through growth and outages. Every command that the program
 //! prints is run as it is.
 
-use std::{fs, os::unix::net::UnixDatagram, sync::Mutex, time::Duration};
+use std::{
+    fs,
+    os::unix::net::UnixDatagram,
+    sync::{LazyLock, Mutex},
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{DEADLINE, Deployment, meanwhile, until, with_deployment};
 use redis::{Commands, cluster::ClusterClient};
 
-const GUIDE: &str = include_str!("../../../docs/deploy.md");
+/// The guide, with each command on one line.
+static GUIDE: LazyLock<String> =
+    LazyLock::new(|| include_str!("../../../docs/deploy.md").split("\\\n").map(str::trim_start).collect());
 
 const CLUSTER_STATUS: &str = "meridian cluster status --config meridian/eu-west/node-1/node.toml";
 const CHECK: &str = "meridian config check meridian/*/*/*.toml";
