@@ -182,6 +182,8 @@ fn free_port() -> Result<u16> {
 
 /// Returns the commands in the blocks marked `console`, with their expected output.
 fn steps(readme: &str) -> Vec<Step> {
+    // A command continues after a backslash at the end of its line.
+    let readme: String = readme.split("\\\n").map(str::trim_start).collect();
     let mut steps: Vec<Step> = Vec::new();
     let mut inside = false;
     for line in readme.lines() {
