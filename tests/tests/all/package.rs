@@ -63,6 +63,7 @@ impl Root {
             "usr/share/bash-completion/completions/meridian",
             "usr/share/doc/meridian/config/prometheus/alerts/MeridianLinkDown.md",
             "usr/share/doc/meridian/config/grafana/meridian.json",
+            "usr/share/doc/meridian/docs/deploy.md",
             "usr/share/doc/meridian/third-party.gz",
             "etc/meridian/node.toml",
         ] {
@@ -70,6 +71,7 @@ impl Root {
         }
         let page = "usr/share/doc/meridian/alerts/MeridianLinkDown.md";
         ensure!(root.path(page).exists(), "the link to the alert pages is broken");
+        root.has_all_that_the_manual_links_to()?;
         // The libraries that the program depends on, at their paths on this machine.
         let libraries = succeed(Command::new("ldd").arg(root.path("usr/bin/meridian")))?;
         for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
@@ -83,6 +85,22 @@ impl Root {
 
     fn path(&self, file: &str) -> PathBuf {
         self.0.path().join(file)
+    }
+
+    fn has_all_that_the_manual_links_to(&self) -> Result<()> {
+        let documents = self.path("usr/share/doc/meridian");
+        let mut pages = vec![documents.join("README.md"), documents.join("CHANGELOG.md")];
+        for entry in fs::read_dir(documents.join("docs"))? {
+            pages.push(entry?.path());
+        }
+        for page in pages {
+            let text = fs::read_to_string(&page)?;
+            let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+            for target in targets.filter(|target| !target.is_empty() && !target.contains("://")) {
+                ensure!(page.with_file_name(target).exists(), "{} links to the missing {target}", page.display());
+            }
+        }
+        Ok(())
     }
 
     /// Returns a command that sees only this root file system.
