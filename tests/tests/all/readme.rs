@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use meridian_tests::{ChildProcess, Lab, meridian, note, until, with_lab};
 
 /// The page with more to try in the lab of the README.
-const LAB: &str = "node/LAB.md";
+const LAB: &str = "docs/lab.md";
 
 /// A command of the README and its expected output.
 #[derive(Clone, Debug)]
@@ -182,6 +182,8 @@ fn free_port() -> Result<u16> {
 
 /// Returns the commands in the blocks marked `console`, with their expected output.
 fn steps(readme: &str) -> Vec<Step> {
+    // A command continues after a backslash at the end of its line.
+    let readme: String = readme.split("\\\n").map(str::trim_start).collect();
     let mut steps: Vec<Step> = Vec::new();
     let mut inside = false;
     for line in readme.lines() {
