@@ -28,7 +28,7 @@ use std::{mem, sync::Arc, time::Duration};
 use arc_swap::Guard;
 use node_core::{
     cluster::{Access, ClusterMap, Role, Route, Routing, common_slot},
-    command_table::{Command, CommandId, Flags, KeySpec},
+    command_table::{Command, CommandId, Flags},
     keyspace::KnownKey,
     resp::Args,
     slot::{Slot, SlotRange},
@@ -107,7 +107,8 @@ impl<'w> Routed<'w> {
         let access = self.access(session, writes);
         let decided = if command.id == CommandId::Exec {
             self.decide_on_transaction(session, access)
-        } else if let ([KeySpec { first: 1, last: 0, .. }], Some((key, at))) = (command.keys, known)
+        } else if command.has_only_first_key
+            && let Some((key, at)) = known
             && std::ptr::eq(key, &args[1])
         {
             self.decide_on_slot(Some(at.slot), access)

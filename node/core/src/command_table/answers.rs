@@ -3,9 +3,11 @@
 //! The reply types are those of Redis 7.0 in both protocols, including which aggregate is a set and which an array. The
 //! order is that of the table; Redis guarantees none.
 
+use std::slice;
+
 use super::{
     Categories, Command, CommandId, TABLE, find_full, identify,
-    keys::{self, KeySpec},
+    keys::{self, Begin, Find, KeyIndexes, KeySpec},
     syntax::{self, Argument, Kind},
 };
 use crate::{
@@ -50,7 +52,7 @@ fn some_infos(names: Args<'_>, reply: &mut Reply<'_>) {
 }
 
 /// Writes a row in the form of COMMAND INFO.
-fn info(command: &Command, reply: &mut Reply<'_>) {
+pub(super) fn info(command: &Command, reply: &mut Reply<'_>) {
     reply.array(10);
     reply.text(command.name);
     reply.integer(command.arity.into());
@@ -79,24 +81,35 @@ fn key_spec(spec: &KeySpec, reply: &mut Reply<'_>) {
     reply.text("flags");
     words(spec.flags.iter(), reply);
     reply.text("begin_search");
-    if spec.counted {
-        // The search begins at the count, and the keys follow it.
-        typed_spec("index", &[("index", i64::from(spec.first) - 1)], reply);
-        reply.text("find_keys");
-        return typed_spec("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", spec.step.into())], reply);
+    match spec.begin {
+        Begin::Index(index) => typed_spec("index", &[("index", index.into())], reply),
+        Begin::Keyword { word, from } => {
+            begin_spec("keyword", 2, reply);
+            ["keyword", word, "startfrom"].into_iter().for_each(|text| reply.text(text));
+            reply.integer(from.into());
+        }
     }
-    typed_spec("index", &[("index", spec.first.into())], reply);
     reply.text("find_keys");
-    let range = [("lastkey", spec.last.into()), ("keystep", spec.step.into()), ("limit", 0)];
-    typed_spec("range", &range, reply);
+    let step = ("keystep", spec.step.into());
+    match spec.find {
+        Find::Range { last, limit } => {
+            typed_spec("range", &[("lastkey", last.into()), step, ("limit", limit.into())], reply);
+        }
+        Find::Counted => typed_spec("keynum", &[("keynumidx", 0), ("firstkey", 1), step], reply),
+    }
 }
 
-fn typed_spec(kind: &str, fields: &[(&str, i64)], reply: &mut Reply<'_>) {
+/// Writes a part of a key specification, up to its fields.
+fn begin_spec(kind: &str, fields: usize, reply: &mut Reply<'_>) {
     reply.map(2);
     reply.text("type");
     reply.text(kind);
     reply.text("spec");
-    reply.map(fields.len());
+    reply.map(fields);
+}
+
+fn typed_spec(kind: &str, fields: &[(&str, i64)], reply: &mut Reply<'_>) {
+    begin_spec(kind, fields.len(), reply);
     for &(name, value) in fields {
         reply.text(name);
         reply.integer(value);
@@ -188,7 +201,7 @@ fn key_list(args: Args<'_>, reply: &mut Reply<'_>, with_flags: bool) {
     }
     reply.array(command.key_indexes(args).count());
     for spec in command.keys {
-        for key in spec.indexes(args).filter_map(|index| args.get(index)) {
+        for key in KeyIndexes::new(slice::from_ref(spec), args).filter_map(|index| args.get(index)) {
             if with_flags {
                 reply.array(2);
             }

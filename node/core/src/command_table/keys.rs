@@ -1,114 +1,143 @@
-//! The positions of the keys in a request.
+//! The positions of the keys in a request, in the terms of Redis's key specifications.
 //!
-//! Most commands have their keys at fixed positions: one key, a few, or all arguments from some position on, perhaps
-//! with other arguments between them. Those positions follow from the number of arguments. Scripts state how many keys
-//! follow.
+//! A specification says where the search for a run of keys [begins](Begin), and how the keys are [found](Find) from
+//! there. A request that does not fit a specification has none of its keys; the command refuses it later.
+
+use std::ops::Range;
 
 use crate::{number, resp::Args};
 
-/// A run of keys, in the terms of Redis's key specifications ("begin search: index", "find keys: range").
+/// A run of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeySpec {
-    /// The index of the first key; the command's name is at 0.
-    pub first: u8,
-    /// The last key: 0 if there is only the first, -1 if the keys continue to the last argument.
-    pub last: i8,
+    pub(super) begin: Begin,
+    pub(super) find: Find,
     /// The distance from one key to the next.
-    pub step: u8,
-    /// Whether the argument before the first key states how many keys follow.
-    pub counted: bool,
+    pub(super) step: u8,
     /// What the command does with the keys, in Redis's terms: `RO`, `RW`, `OW` or `RM`, then `access`, `update`,
     /// `insert`, `delete`.
     pub flags: &'static [&'static str],
 }
 
+/// Where the search for keys begins. The command's name has the index 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Begin {
+    /// At this index.
+    Index(u8),
+    /// After the first argument from the index `from` on that is `word`, in any case.
+    Keyword { word: &'static str, from: u8 },
+}
+
+/// Which arguments are keys, from the beginning of the search on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Find {
+    /// Those up to `last`: 0 is the beginning, -1 the last argument, -2 the one before. With a `limit` of 2 or more, a
+    /// negative `last` counts from the end of the first of that many equal parts.
+    Range { last: i8, limit: u8 },
+    /// The first argument states how many keys follow it.
+    Counted,
+}
+
 impl KeySpec {
     /// Specifies one key.
-    pub(super) const fn one(first: u8, flags: &'static [&'static str]) -> Self {
-        Self { first, last: 0, step: 1, counted: false, flags }
+    pub const fn one(index: u8, flags: &'static [&'static str]) -> Self {
+        Self::range(index, 0, flags)
     }
 
     /// Specifies every `step`th argument, beginning with the first after the name.
-    pub(super) const fn every(step: u8, flags: &'static [&'static str]) -> Self {
-        Self { first: 1, last: -1, step, counted: false, flags }
+    pub const fn every(step: u8, flags: &'static [&'static str]) -> Self {
+        Self { step, ..Self::range(1, -1, flags) }
+    }
+
+    /// Specifies the arguments from the index `first` to `last`: 0 is the first of them, -1 the last argument, -2 the
+    /// one before.
+    pub const fn range(first: u8, last: i8, flags: &'static [&'static str]) -> Self {
+        Self { begin: Begin::Index(first), find: Find::Range { last, limit: 0 }, step: 1, flags }
     }
 
     /// Specifies as many keys from `first` on as the argument before them states.
-    pub(super) const fn counted(first: u8, flags: &'static [&'static str]) -> Self {
-        Self { first, last: -1, step: 1, counted: true, flags }
+    pub const fn counted(first: u8, flags: &'static [&'static str]) -> Self {
+        Self { begin: Begin::Index(first - 1), find: Find::Counted, step: 1, flags }
     }
 
-    /// Returns the index after the last argument that may be a key.
-    #[inline]
-    fn end(&self, args: Args<'_>) -> usize {
-        if self.counted { self.counted_end(args) } else { args.len() }
+    /// Specifies the first half of the arguments after `word`, which is searched from the index `from` on.
+    pub const fn half_after(word: &'static str, from: u8, flags: &'static [&'static str]) -> Self {
+        Self { begin: Begin::Keyword { word, from }, find: Find::Range { last: -1, limit: 2 }, step: 1, flags }
     }
 
-    /// Returns the index after the last counted key. A request whose count is wrong has no keys; it is refused later.
-    fn counted_end(&self, args: Args<'_>) -> usize {
-        let first = usize::from(self.first);
-        let count = args.get(first - 1).and_then(number::parse_i64).and_then(|count| usize::try_from(count).ok());
-        count.and_then(|count| count.checked_add(first)).filter(|end| *end <= args.len()).unwrap_or(0)
-    }
-
-    /// Returns the indexes of these keys in a request.
-    pub(super) fn indexes(&self, args: Args<'_>) -> impl Iterator<Item = usize> + use<> {
-        let (first, end) = (usize::from(self.first), self.end(args));
-        let end = if self.last < 0 { end } else { end.min(first + 1) };
-        (first..end.max(first)).step_by(usize::from(self.step))
+    /// Returns the indexes from the first key to the last.
+    fn span(&self, args: Args<'_>) -> Option<Range<usize>> {
+        let begin = match self.begin {
+            Begin::Index(index) => usize::from(index),
+            Begin::Keyword { word, from } => {
+                let is_word = |argument: &[u8]| argument.eq_ignore_ascii_case(word.as_bytes());
+                usize::from(from) + args.from(from.into()).iter().position(is_word)? + 1
+            }
+        };
+        let rest = args.from(begin);
+        match self.find {
+            Find::Range { last, limit } => {
+                let length = match usize::try_from(last) {
+                    Ok(last) => rest.len().min(last + 1),
+                    Err(_) if limit > 1 => (rest.len() / usize::from(limit) + 1).checked_add_signed(last.into())?,
+                    Err(_) => (rest.len() + 1).checked_add_signed(last.into())?,
+                };
+                Some(begin..begin + length)
+            }
+            Find::Counted => {
+                let count = usize::try_from(number::parse_i64(rest.get(0)?)?).ok()?;
+                let length = count.checked_mul(self.step.into()).filter(|length| *length < rest.len())?;
+                Some(begin + 1..begin + 1 + length)
+            }
+        }
     }
 }
 
-/// Indexes of keys among the arguments of a request, in order.
+/// Indexes of keys among the arguments of a request, in the order of their specifications.
 #[derive(Clone, Debug)]
-pub struct KeyIndexes {
-    specs: &'static [KeySpec],
-    arguments: usize,
-    /// The next index of the first spec.
-    next: usize,
+pub struct KeyIndexes<'a> {
+    args: Args<'a>,
+    /// The specifications after the current one.
+    specs: &'a [KeySpec],
+    /// What is left of the current one.
+    left: Range<usize>,
+    step: u8,
 }
 
-impl KeyIndexes {
+impl<'a> KeyIndexes<'a> {
     #[inline]
-    pub(super) fn new(specs: &'static [KeySpec], args: Args<'_>) -> Self {
-        // A command with counted keys has no others.
-        Self::within(specs, specs.first().map_or(0, |spec| spec.end(args)))
-    }
-
-    /// Returns the indexes before `arguments`.
-    #[inline]
-    fn within(specs: &'static [KeySpec], arguments: usize) -> Self {
-        let next = specs.first().map_or(0, |spec| usize::from(spec.first));
-        Self { specs, arguments, next }
+    pub(super) fn new(specs: &'a [KeySpec], args: Args<'a>) -> Self {
+        Self { args, specs, left: 0..0, step: 1 }
     }
 }
 
-impl Iterator for KeyIndexes {
+impl Iterator for KeyIndexes<'_> {
     type Item = usize;
 
     #[inline]
     fn next(&mut self) -> Option<usize> {
-        let (spec, rest) = self.specs.split_first()?;
-        let index = self.next;
-        if index >= self.arguments {
-            self.specs = &[];
-            return None;
+        while self.left.is_empty() {
+            let spec = self.specs.split_off_first()?;
+            (self.left, self.step) = (spec.span(self.args).unwrap_or_default(), spec.step);
         }
-        self.next += usize::from(spec.step);
-        if spec.last >= 0 {
-            *self = Self::within(rest, self.arguments);
-        }
+        let index = self.left.start;
+        self.left.start += usize::from(self.step);
         Some(index)
     }
 }
 
+/// Returns whether the first argument after the name is the only key.
+pub(super) const fn is_only_first(specs: &[KeySpec]) -> bool {
+    matches!(specs, [KeySpec { begin: Begin::Index(1), find: Find::Range { last: 0, .. }, .. }])
+}
+
 /// Returns the three numbers that older clients, without support for key specifications, use to find keys: first, last,
-/// step.
+/// step. They cover only keys at fixed positions.
 pub(super) fn first_last_step(specs: &[KeySpec]) -> (i64, i64, i64) {
-    let (Some(first), Some(last)) = (specs.first(), specs.last()) else { return (0, 0, 0) };
-    if first.counted {
-        return (0, 0, 0);
-    }
-    let last_key = if last.last < 0 { -1 } else { i64::from(last.first) };
-    (i64::from(first.first), last_key, i64::from(first.step))
+    let fixed = specs.iter().filter_map(|spec| {
+        let (Begin::Index(first), Find::Range { last, .. }) = (spec.begin, spec.find) else { return None };
+        let (first, last) = (i64::from(first), i64::from(last));
+        Some((first, if last < 0 { last } else { first + last }, i64::from(spec.step)))
+    });
+    fixed.reduce(|(first, _, step), (_, last, _)| (first, last, step)).unwrap_or_default()
 }

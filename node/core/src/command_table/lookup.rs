@@ -1,18 +1,18 @@
 //! Finds the row of a command by the name that the client sent, in a few nanoseconds.
 //!
 //! A name is read as two words of eight bytes, its first and its last (they overlap if it is shorter than sixteen
-//! bytes), with the bit set that distinguishes lower from upper case. Since the names in the table consist only of
-//! letters, two names with the same words and the same length are the same name, ignoring case. So hashing takes one
-//! multiplication and comparing takes three comparisons, without a loop over bytes.
+//! bytes), with the bit set that distinguishes lower from upper case. Two names of up to sixteen letters with the same
+//! words and the same length are the same name, ignoring case. So hashing takes one multiplication and comparing takes
+//! three comparisons, without a loop over bytes. Only the few [other names](is_odd) are compared byte by byte as well.
 //!
-//! The index is built at compile time. A quarter of its places is in use, so nearly every name is found at its first
-//! place. The index contains only containers and plain commands; the few subcommands of a container are searched
-//! linearly.
+//! The index is built at compile time. It grows with the table and most of its places are free, so nearly every name is
+//! found at its first place. It contains only containers and plain commands; the few subcommands of a container are
+//! searched linearly.
 
-use super::{Command, Flags, TABLE};
+use super::{Command, TABLE};
 
 /// The number of places in the index; a power of two.
-const PLACES: usize = 512;
+const PLACES: usize = (2 * TABLE.len()).next_power_of_two();
 /// An odd constant without structure (2^64 divided by the golden ratio).
 const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
 /// In each byte, the bit that distinguishes lower from upper case.
@@ -20,14 +20,14 @@ const CASE_BITS: u64 = 0x2020_2020_2020_2020;
 /// The longest name for which two words of eight bytes contain every byte.
 const NAME_BYTES_MAX: usize = 16;
 /// Marks a place without a command.
-const FREE: u8 = u8::MAX;
+const FREE: u16 = u16::MAX;
 
 /// For each place, the row of a command, or [`FREE`].
-static INDEX: [u8; PLACES] = index();
+static INDEX: [u16; PLACES] = index();
 /// The name of each row. Those of subcommands are never used.
 static NAMES: [Name; TABLE.len()] = names();
 
-const _: () = assert!(TABLE.len() < FREE as usize && TABLE.len() * 2 < PLACES, "the index must grow with the table");
+const _: () = assert!(TABLE.len() < FREE as usize, "a place must be able to name every row");
 
 /// A name without regard to case.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,9 +64,7 @@ pub fn find(text: &[u8]) -> Option<&'static Command> {
         }
         if NAMES[usize::from(row)] == name {
             let found = &TABLE[usize::from(row)];
-            // Only the names of such commands have characters that are not letters, and other bytes may pass for these.
-            let is_plain = !found.flags.contains(Flags::MOVABLEKEYS);
-            return (is_plain || found.name.as_bytes().eq_ignore_ascii_case(text)).then_some(found);
+            return (!found.has_odd_name || found.name.as_bytes().eq_ignore_ascii_case(text)).then_some(found);
         }
         place = (place + 1) % PLACES;
     }
@@ -97,31 +95,26 @@ const fn names() -> [Name; TABLE.len()] {
     names
 }
 
-const fn index() -> [u8; PLACES] {
+const fn index() -> [u16; PLACES] {
     let mut index = [FREE; PLACES];
     let mut row = 0;
     while row < TABLE.len() {
         let name = TABLE[row].name.as_bytes();
-        assert!(
-            name.len() <= NAME_BYTES_MAX && (is_lower_case(name) || TABLE[row].flags.contains(Flags::MOVABLEKEYS)),
-            "names in the index must be short and consist of letters, or be compared as a whole"
-        );
         let mut place = Name::new(name).place();
         while index[place] != FREE {
             place = (place + 1) % PLACES;
         }
-        index[place] = row as u8;
+        index[place] = row as u16;
         row += 1 + TABLE[row].subcommand_count as usize;
     }
     index
 }
 
-const fn is_lower_case(mut name: &[u8]) -> bool {
-    while let [first, rest @ ..] = name {
-        if !first.is_ascii_lowercase() {
-            return false;
-        }
-        name = rest;
+/// Returns whether other bytes may pass for a name: it is long, or has characters that are not letters.
+pub(super) const fn is_odd(name: &str) -> bool {
+    let mut rest = name.as_bytes();
+    while let [b'a'..=b'z', after @ ..] = rest {
+        rest = after;
     }
-    true
+    !rest.is_empty() || name.len() > NAME_BYTES_MAX
 }

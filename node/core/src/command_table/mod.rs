@@ -58,7 +58,13 @@ pub struct Command {
     pub summary: &'static str,
     /// The number of rows after this one that are its subcommands.
     subcommand_count: u8,
+    /// Whether the module `lookup` has to compare the name byte by byte.
+    has_odd_name: bool,
+    /// Whether the first argument after the name is the only key.
+    pub has_only_first_key: bool,
 }
+
+const _: () = assert!(size_of::<Command>() <= 128, "a row takes two cache lines, and a shift finds it");
 
 /// The reason why a request cannot be executed at all.
 #[derive(Clone, Copy, Debug)]
@@ -165,6 +171,7 @@ impl Command {
             (Flags::READONLY, Categories::READ),
             (Flags::ADMIN, Categories::ADMIN.with(Categories::DANGEROUS)),
             (Flags::FAST, Categories::FAST),
+            (Flags::BLOCKING, Categories::BLOCKING),
         ] {
             // Redis does not count scripts that only read among the reading commands.
             if self.is(flag) && !(is_script && flag == Flags::READONLY) {
@@ -176,7 +183,7 @@ impl Command {
 
     /// Returns the indexes of the keys in a request for this command.
     #[inline]
-    pub fn key_indexes(&self, args: Args<'_>) -> KeyIndexes {
+    pub fn key_indexes<'a>(&self, args: Args<'a>) -> KeyIndexes<'a> {
         KeyIndexes::new(self.keys, args)
     }
 
@@ -278,6 +285,8 @@ bits!(Flags {
     PUBSUB = 16 "pubsub",
     /// Not allowed in scripts.
     NOSCRIPT = 4 "noscript",
+    /// May wait for a key.
+    BLOCKING = 17 "blocking",
     /// Runs while the node is still receiving its data.
     LOADING = 5 "loading",
     /// Runs on a replica that has lost its primary.
@@ -304,7 +313,7 @@ bits!(Flags {
 
 /// ACL categories, as a set of bits. The names are those of Redis, without the `@`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Categories(u16);
+pub struct Categories(u32);
 
 bits!(Categories {
     /// Keys of any type.
@@ -313,8 +322,24 @@ bits!(Categories {
     READ = 1 "read",
     /// Writes keys.
     WRITE = 2 "write",
+    /// Sets.
+    SET = 12 "set",
+    /// Sorted sets.
+    SORTEDSET = 13 "sortedset",
+    /// Lists.
+    LIST = 14 "list",
+    /// Hashes.
+    HASH = 15 "hash",
     /// Strings.
     STRING = 3 "string",
+    /// Strings as bits.
+    BITMAP = 16 "bitmap",
+    /// Strings as HyperLogLogs.
+    HYPERLOGLOG = 17 "hyperloglog",
+    /// Sorted sets as places.
+    GEO = 18 "geo",
+    /// Streams.
+    STREAM = 19 "stream",
     /// Channels.
     PUBSUB = 11 "pubsub",
     /// For operators.
@@ -323,6 +348,8 @@ bits!(Categories {
     FAST = 5 "fast",
     /// Everything that is not fast.
     SLOW = 6 "slow",
+    /// May wait for a key.
+    BLOCKING = 20 "blocking",
     /// Requires care.
     DANGEROUS = 7 "dangerous",
     /// The connection itself.
@@ -338,6 +365,22 @@ bits!(Categories {
 pub enum Group {
     /// Strings.
     String,
+    /// Hashes.
+    Hash,
+    /// Lists.
+    List,
+    /// Sets.
+    Set,
+    /// Sorted sets.
+    SortedSet,
+    /// Streams.
+    Stream,
+    /// Strings as bits.
+    Bitmap,
+    /// Strings as HyperLogLogs.
+    Hyperloglog,
+    /// Sorted sets as places.
+    Geo,
     /// Keys of any type.
     Generic,
     /// The connection.
@@ -363,6 +406,14 @@ impl Group {
     pub const fn name(self) -> &'static str {
         match self {
             Self::String => "string",
+            Self::Hash => "hash",
+            Self::List => "list",
+            Self::Set => "set",
+            Self::SortedSet => "sorted-set",
+            Self::Stream => "stream",
+            Self::Bitmap => "bitmap",
+            Self::Hyperloglog => "hyperloglog",
+            Self::Geo => "geo",
             Self::Generic => "generic",
             Self::Connection => "connection",
             Self::Server => "server",

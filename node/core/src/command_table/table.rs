@@ -5,7 +5,7 @@
 //! module `syntax`) and a summary. The variants of [`CommandId`] number the rows, so a row is found by its id without a
 //! search.
 
-use super::{Categories, Command, Flags, Group, keys::KeySpec};
+use super::{Categories, Command, Flags, Group, KeySpec, keys, lookup};
 
 const NO_KEYS: &[KeySpec] = &[];
 const READ: &[KeySpec] = &[KeySpec::one(1, &["RO", "access"])];
@@ -60,7 +60,7 @@ macro_rules! table {
     )*) => {
         /// The id of a command: its index in [`TABLE`], without gaps. Containers and subcommands have one each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[repr(u8)]
+        #[repr(u16)]
         pub enum CommandId {
             $(#[doc = $summary] $id,)*
         }
@@ -79,6 +79,8 @@ macro_rules! table {
             syntax: $syntax,
             summary: $summary,
             subcommand_count: 0,
+            has_odd_name: lookup::is_odd($name),
+            has_only_first_key: keys::is_only_first($keys),
         }),*];
     };
 }

@@ -2,7 +2,11 @@
 
 use proptest::prelude::{any, proptest};
 
-use super::{Command, CommandId, KeySpec, Rejection, TABLE, answer, find, keys, resolve, write_help};
+use super::{
+    Categories, Command, CommandId, Flags, KeySpec, Rejection, TABLE, answer, answers, find,
+    keys::{self, Begin, Find},
+    lookup, resolve, write_help,
+};
 use crate::resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder};
 
 /// The output of `COMMAND` of Redis 7.0.15 for the commands that are also in our table: name, arity, flags,
@@ -41,10 +45,16 @@ fn row_as_redis_shows_it(command: &Command) -> String {
     let list = |words: Vec<String>| if words.is_empty() { "-".to_owned() } else { words.join(",") };
     let spec = |spec: &KeySpec| {
         let flags = spec.flags.join("+");
-        if spec.counted {
-            return format!("{}:keynum:{}:{flags}", spec.first - 1, spec.step);
-        }
-        format!("{}:{}:{}:{flags}", spec.first, spec.last, spec.step)
+        let begin = match spec.begin {
+            Begin::Index(index) => index.to_string(),
+            Begin::Keyword { word, from } => format!("{word}@{from}"),
+        };
+        let find = match spec.find {
+            Find::Range { last, limit: 0 } => last.to_string(),
+            Find::Range { last, limit } => format!("{last}/{limit}"),
+            Find::Counted => "keynum".to_owned(),
+        };
+        format!("{begin}:{find}:{}:{flags}", spec.step)
     };
     let (first, last, step) = keys::first_last_step(command.keys);
     format!(
@@ -67,6 +77,66 @@ fn rows_agree_with_redis() {
             assert_eq!(row_as_redis_shows_it(command), line);
         }
     }
+}
+
+/// Returns rows for BLPOP, ZUNIONSTORE and XREAD.
+fn rows_of_other_types() -> [Command; 3] {
+    const POP: &[KeySpec] = &[KeySpec::range(1, -2, &["RW", "access", "delete"])];
+    const UNITE: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::counted(3, &["RO", "access"])];
+    const READ: &[KeySpec] = &[KeySpec::half_after("STREAMS", 1, &["RO", "access"])];
+    let row = |name, arity, flags: [Flags; 3], extra_categories, keys| {
+        let flags = flags.into_iter().fold(Flags::NONE, Flags::with);
+        Command { name, arity, flags, extra_categories, keys, ..*Command::of(CommandId::Rename) }
+    };
+    [
+        row("blpop", -3, [Flags::WRITE, Flags::NOSCRIPT, Flags::BLOCKING], Categories::LIST, POP),
+        row("zunionstore", -4, [Flags::WRITE, Flags::DENYOOM, Flags::MOVABLEKEYS], Categories::SORTEDSET, UNITE),
+        row("xread", -4, [Flags::READONLY, Flags::BLOCKING, Flags::MOVABLEKEYS], Categories::STREAM, READ),
+    ]
+}
+
+#[test]
+fn rows_can_describe_commands_on_other_types_as_redis_does() {
+    let rows = rows_of_other_types();
+    let expected = [
+        "blpop -3 write,noscript,blocking 1:-2:1 write,list,slow,blocking - 1:-2:1:RW+access+delete",
+        "zunionstore -4 write,denyoom,movablekeys 1:1:1 write,sortedset,slow - 1:0:1:OW+update,2:keynum:1:RO+access",
+        "xread -4 readonly,blocking,movablekeys 0:0:0 read,stream,slow,blocking - STREAMS@1:-1/2:1:RO+access",
+    ];
+    assert_eq!(rows.each_ref().map(row_as_redis_shows_it), expected);
+
+    let mut info = Vec::new();
+    answers::info(&rows[2], &mut Reply::new(&mut info, Protocol::Resp3));
+    let info = String::from_utf8(info).unwrap().replace("\r\n", " ");
+    let spec = "$12 begin_search %2 $4 type $7 keyword $4 spec %2 $7 keyword $7 STREAMS $9 startfrom :1 \
+                $9 find_keys %2 $4 type $5 range $4 spec %3 $7 lastkey :-1 $7 keystep :1 $5 limit :2 ";
+    assert!(info.contains(spec), "{info}");
+}
+
+#[test]
+fn keys_are_found_before_a_timeout_after_a_count_and_after_a_keyword() {
+    let [blpop, zunionstore, xread] = &rows_of_other_types();
+    for (command, line, keys) in [
+        (blpop, "blpop a 0", &["a"][..]),
+        (blpop, "blpop a b c 1.5", &["a", "b", "c"]),
+        (blpop, "blpop", &[]),
+        (zunionstore, "zunionstore to 2 a b weights 1 2", &["to", "a", "b"]),
+        (zunionstore, "zunionstore to 3 a b", &["to"]),
+        (zunionstore, "zunionstore to x a", &["to"]),
+        (xread, "xread streams a 0", &["a"]),
+        (xread, "xread count 1 block 0 STREAMS a streams 0 $", &["a", "streams"]),
+        (xread, "xread count 1 streams", &[]),
+        (xread, "xread count 1 a 0", &[]),
+    ] {
+        let args = request(line);
+        let found: Vec<&[u8]> = command.keys_of(args.as_args()).collect();
+        assert_eq!(found, keys.iter().map(|key| key.as_bytes()).collect::<Vec<_>>(), "{line}");
+    }
+}
+
+#[test]
+fn long_names_and_names_with_other_characters_are_compared_as_a_whole() {
+    assert_eq!(["zremrangebyscore", "georadiusbymember", "bitfield_ro"].map(lookup::is_odd), [false, true, true]);
 }
 
 #[test]
