@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use clock::Stamp;
 use node_core::{
-    command::is_of_whole_keyspace,
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
     keyspace::Keyspace,
@@ -82,7 +81,7 @@ impl Transaction {
 pub(crate) fn may_touch_any_key(command: &Command) -> bool {
     let is_plain = command.group == Group::Connection
         || matches!(command.id, CommandId::ConfigGet | CommandId::ConfigSet | CommandId::Time);
-    is_of_whole_keyspace(command.id) || command.is(Flags::NO_MANDATORY_KEYS) || (command.keys.is_empty() && !is_plain)
+    command.is(Flags::ALL_KEYS) || command.is(Flags::NO_MANDATORY_KEYS) || (command.keys.is_empty() && !is_plain)
 }
 
 /// Returns whether a command locks stripes itself, so that it cannot run while a transaction or a script holds them.
@@ -311,7 +310,7 @@ fn run(
         tracking::note_reads(&worker.server, session, command, args, keyspace);
     }
     let began = worker.ticks.raw();
-    let done = command::execute(command.id, Context { worker, session, args, keyspace, reply });
+    let done = command::execute(command, Context { worker, session, args, keyspace, reply });
     worker.note_inner_call(session, command, args, began, done.as_ref().err());
     if let Err(failure) = done {
         reply.error(failure);

@@ -25,12 +25,13 @@ mod words;
 use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
 
 use node_core::{
-    command::{Call, CommandError},
-    command_table::{self, Command, CommandId},
+    command::{Call, CommandError, ShellCommand, execute_hot},
+    command_table::{self, Command, Flags},
     keyspace::Keyspace,
     resp::{Args, Reply},
 };
 
+use self::cluster::in_cluster;
 pub(crate) use self::{
     cache::{FILLING, FillWait},
     connection::{NODE, not_authenticated},
@@ -111,33 +112,42 @@ impl From<String> for Failure {
 ///
 /// # Errors
 /// [`Failure`], which becomes the reply.
-// Two places call this function, and transactions are the rare one. Without the attribute, the compiler inlines it into
-// neither.
+// Without the attribute, the compiler inlines this function into none of its callers.
 #[inline(always)]
-pub(crate) fn execute(id: CommandId, call: Context<'_, '_, '_>) -> Done {
-    // Taken apart, so that a command on keys never has a `Context` in memory.
+pub(crate) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
+    // Taken apart, so that a hot command never has a `Context` in memory.
     let Context { worker, session, args, keyspace, reply } = call;
-    let on_keys = node_core::command::execute(
-        id,
-        &mut Call {
-            args,
-            keyspace,
-            reply,
-            value_bytes_max: worker.server.parameters.bulk_bytes_max.load(Relaxed) as usize,
-            random: if id == CommandId::Randomkey { rand::random() } else { 0 },
-            database: session.database,
-        },
-    );
-    match on_keys {
+    let (value_bytes_max, database) = (value_bytes_max(worker), session.database);
+    match execute_hot(command.id, &mut Call { args, keyspace, reply, value_bytes_max, random: 0, database }) {
         Some(done) => Ok(done?),
-        None => execute_here(id, Context { worker, session, args, keyspace, reply }),
+        None => execute_rare(command, Context { worker, session, args, keyspace, reply }),
     }
 }
 
-/// Executes a command of this crate. Each row of the command table has an arm here or in the core, so a command without
-/// an implementation does not compile.
-fn execute_here(id: CommandId, call: Context<'_, '_, '_>) -> Done {
-    use CommandId as C;
+#[inline(never)]
+fn execute_rare(command: &Command, call: Context<'_, '_, '_>) -> Done {
+    let mut in_core = Call {
+        args: call.args,
+        keyspace: call.keyspace,
+        reply: call.reply,
+        value_bytes_max: value_bytes_max(call.worker),
+        random: if command.is(Flags::RANDOM) { rand::random() } else { 0 },
+        database: call.session.database,
+    };
+    match node_core::command::execute(command.id, &mut in_core) {
+        Ok(done) => Ok(done?),
+        Err(id) => execute_here(id, command, call),
+    }
+}
+
+#[inline(always)]
+fn value_bytes_max(worker: &Worker) -> usize {
+    worker.server.parameters.bulk_bytes_max.load(Relaxed) as usize
+}
+
+/// Executes a command of this crate. A row of the command table that says `in shell` does not compile without an arm.
+fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) -> Done {
+    use ShellCommand as C;
     match id {
         C::Ping => connection::ping(call),
         C::Echo => connection::echo(call),
@@ -217,37 +227,35 @@ fn execute_here(id: CommandId, call: Context<'_, '_, '_>) -> Done {
         C::DebugSleep => server::debug_sleep(call),
         C::DebugObject => server::debug_object(call),
         C::DebugSetActiveExpire => server::debug_set_active_expire(call),
-        C::Asking
-        | C::ClusterAddslots
+        C::ClusterKeyslot => cluster::slots::keyslot(call),
+        C::ClusterCountkeysinslot => cluster::slots::countkeysinslot(call),
+        C::ClusterGetkeysinslot => cluster::slots::getkeysinslot(call),
+        C::Asking => cluster::set_mode(call, |mode| mode.asking = true),
+        C::Readonly => cluster::set_mode(call, |mode| mode.readonly = true),
+        C::Readwrite => cluster::set_mode(call, |mode| mode.readonly = false),
+        C::ClusterSlots => in_cluster(call, cluster::topology::slots),
+        C::ClusterShards => in_cluster(call, cluster::topology::shards),
+        C::ClusterNodes => in_cluster(call, cluster::nodes::nodes),
+        C::ClusterReplicas | C::ClusterSlaves => in_cluster(call, cluster::nodes::replicas),
+        C::ClusterInfo => in_cluster(call, cluster::state::info),
+        C::ClusterMyid => in_cluster(call, cluster::state::myid),
+        C::ClusterMyshardid => in_cluster(call, cluster::state::myshardid),
+        C::ClusterLinks => in_cluster(call, cluster::state::links),
+        C::ClusterCountFailureReports => in_cluster(call, cluster::state::count_failure_reports),
+        C::ClusterFailover => in_cluster(call, cluster::orders::failover),
+        C::ClusterAddslots
         | C::ClusterAddslotsrange
         | C::ClusterBumpepoch
-        | C::ClusterCountFailureReports
-        | C::ClusterCountkeysinslot
         | C::ClusterDelslots
         | C::ClusterDelslotsrange
-        | C::ClusterFailover
         | C::ClusterFlushslots
         | C::ClusterForget
-        | C::ClusterGetkeysinslot
-        | C::ClusterHelp
-        | C::ClusterInfo
-        | C::ClusterKeyslot
-        | C::ClusterLinks
         | C::ClusterMeet
-        | C::ClusterMyid
-        | C::ClusterMyshardid
-        | C::ClusterNodes
-        | C::ClusterReplicas
         | C::ClusterReplicate
         | C::ClusterReset
         | C::ClusterSaveconfig
         | C::ClusterSetConfigEpoch
-        | C::ClusterSetslot
-        | C::ClusterShards
-        | C::ClusterSlaves
-        | C::ClusterSlots
-        | C::Readonly
-        | C::Readwrite => cluster::execute(id, call),
+        | C::ClusterSetslot => in_cluster(call, |_, _| cluster::orders::refused(command)),
         C::RegionStatus => region::status(call),
         C::RegionLag => region::lag(call),
         C::RegionWait => region::wait(call),
@@ -275,94 +283,8 @@ fn execute_here(id: CommandId, call: Context<'_, '_, '_>) -> Done {
         | C::CommandHelp
         | C::CommandInfo
         | C::CommandList => {
-            command_table::answer(Command::of(id), call.args, call.reply);
+            command_table::answer(command, call.args, call.reply);
             Ok(())
         }
-        C::CacheHelp => help(C::Cache, call),
-        C::ClientHelp => help(C::Client, call),
-        C::ConfigHelp => help(C::Config, call),
-        C::DebugHelp => help(C::Debug, call),
-        C::HotkeysHelp => help(C::Hotkeys, call),
-        C::LatencyHelp => help(C::Latency, call),
-        C::MemoryHelp => help(C::Memory, call),
-        C::RegionHelp => help(C::Region, call),
-        C::FunctionHelp => help(C::Function, call),
-        C::ScriptHelp => help(C::Script, call),
-        C::SlowlogHelp => help(C::Slowlog, call),
-        // The table requires a subcommand for these, and each subcommand has a row of its own.
-        C::Cache
-        | C::Client
-        | C::Cluster
-        | C::Config
-        | C::Debug
-        | C::Function
-        | C::Hotkeys
-        | C::Latency
-        | C::Memory
-        | C::Object
-        | C::Region
-        | C::Script
-        | C::Slowlog => Err(Failure::SYNTAX),
-        C::Append
-        | C::CacheLargest
-        | C::CacheMset
-        | C::CacheRelease
-        | C::CacheSet
-        | C::CacheSetnull
-        | C::Copy
-        | C::Dbsize
-        | C::Decr
-        | C::Decrby
-        | C::Del
-        | C::Exists
-        | C::Expire
-        | C::Expireat
-        | C::Expiretime
-        | C::Flushall
-        | C::Flushdb
-        | C::Get
-        | C::Getdel
-        | C::Getex
-        | C::Getrange
-        | C::Getset
-        | C::Incr
-        | C::Incrby
-        | C::Incrbyfloat
-        | C::Keys
-        | C::MemoryUsage
-        | C::Mget
-        | C::Move
-        | C::Mset
-        | C::Msetnx
-        | C::ObjectEncoding
-        | C::ObjectFreq
-        | C::ObjectHelp
-        | C::ObjectIdletime
-        | C::ObjectRefcount
-        | C::Persist
-        | C::Pexpire
-        | C::Pexpireat
-        | C::Pexpiretime
-        | C::Psetex
-        | C::Pttl
-        | C::Randomkey
-        | C::Rename
-        | C::Renamenx
-        | C::Scan
-        | C::Set
-        | C::Setex
-        | C::Setnx
-        | C::Setrange
-        | C::Strlen
-        | C::Substr
-        | C::Touch
-        | C::Ttl
-        | C::Type
-        | C::Unlink => unreachable!("the core executes the commands on keys"),
     }
-}
-
-fn help(container: CommandId, call: Context<'_, '_, '_>) -> Done {
-    command_table::write_help(Command::of(container), call.reply);
-    Ok(())
 }

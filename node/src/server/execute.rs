@@ -24,7 +24,6 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::Now;
 use node_core::{
-    command::is_of_whole_keyspace,
     command_table::{self, Command, CommandId, Flags, Group},
     keyspace::{Keyspace, KnownKey},
     resp::{Args, ArgsBuf, Reply, request::is_http},
@@ -194,7 +193,7 @@ impl Worker {
         }
         let mut reply = Reply::new(output, session.protocol);
         let context = Context { worker: self, session, args, keyspace: &mut keyspace, reply: &mut reply };
-        if let Err(failure) = command::execute(command.id, context) {
+        if let Err(failure) = command::execute(command, context) {
             if matches!(failure, Failure::Waits) {
                 return Flow::Wait;
             }
@@ -430,7 +429,7 @@ impl Worker {
         if transaction::queues(session, command) {
             return None;
         }
-        let needs_all = |command: &Command| is_of_whole_keyspace(command.id) || command.group == Group::Region;
+        let needs_all = |command: &Command| command.is(Flags::ALL_KEYS) || command.group == Group::Region;
         let is_exec = command.id == CommandId::Exec;
         if needs_all(command) || is_exec && transaction::queued(session).any(|(command, _)| needs_all(command)) {
             return Some(delayed(session, Delay::Script));

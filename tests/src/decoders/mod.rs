@@ -146,9 +146,9 @@ pub fn commands(bytes: &[u8]) {
             };
             match execute(command.id, &mut call) {
                 // This is not a command on keys.
-                None => continue,
-                Some(Ok(())) => {}
-                Some(Err(error)) => {
+                Err(_) => continue,
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => {
                     assert_eq!(reply.buffered(), 0, "part of a reply precedes an error");
                     reply.error(error);
                 }

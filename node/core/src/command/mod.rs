@@ -13,10 +13,11 @@
 //! stripes one after the other, in its own order.
 //!
 //! In a transaction the shell holds everything that the commands will touch: the stripes of their keys, or all stripes
-//! if [`is_of_whole_keyspace`] is true for any command. Every command here works both ways: it locks stripes itself, or
-//! uses those that are held already.
+//! if any command has [`Flags::ALL_KEYS`]. Every command here works both ways: it locks stripes itself, or uses those
+//! that are held already.
 //!
 //! # How to write a command
+//! - Add a row to the [command table](crate::command_table) that names its function. Nothing else lists commands.
 //! - Parse all arguments before touching the store: a syntax error changes nothing.
 //! - A command that reads writes its reply while the stripe is locked, straight from the heap into the connection's
 //!   buffer. A command that writes replies after the last step that can fail, so that no partial reply precedes an
@@ -28,6 +29,7 @@ pub mod cache;
 pub mod error;
 pub mod expire;
 pub mod get;
+pub mod help;
 pub mod incr;
 pub mod key;
 pub mod keyspace_wide;
@@ -45,7 +47,7 @@ pub mod ttl;
 pub use error::CommandError;
 
 use crate::{
-    command_table::{self, Command, CommandId},
+    command_table::{CommandId, Flags, TABLE, implementations},
     database::Database,
     keyspace::Keyspace,
     number,
@@ -63,7 +65,7 @@ pub struct Call<'c, 's, 'r> {
     /// The longest value that a command may create, in bytes: `proto-max-bulk-len`.
     /// [`VALUE_BYTES_MAX`](crate::limits::VALUE_BYTES_MAX) is the upper limit.
     pub value_bytes_max: usize,
-    /// 64 random bits, generated for this call. Only RANDOMKEY uses them.
+    /// 64 random bits, generated for this call if the command has [`Flags::RANDOM`].
     pub random: u64,
     /// The database for commands that do not name keys. Keys in `args` are [as they are
     /// stored](Database::request).
@@ -76,93 +78,51 @@ pub struct Call<'c, 's, 'r> {
 /// them. The error means that a stripe's heap has no names left for blocks: there are 16 GiB of small entries.
 pub type Done = Result<(), CommandError>;
 
-/// Executes a command on keys. Returns `None`, and does nothing, for other commands, which the shell handles.
-#[inline(always)]
-pub fn execute(id: CommandId, call: &mut Call<'_, '_, '_>) -> Option<Done> {
-    Some(match id {
-        CommandId::Get => get::get(call),
-        CommandId::Set => set::set(call),
-        CommandId::Mget => get::mget(call),
-        CommandId::Getdel => get::getdel(call),
-        CommandId::Getex => get::getex(call),
-        CommandId::Setnx => set::setnx(call),
-        CommandId::Setex => set::setex(call),
-        CommandId::Psetex => set::psetex(call),
-        CommandId::Getset => set::getset(call),
-        CommandId::Mset => mset::mset(call),
-        CommandId::Msetnx => mset::msetnx(call),
-        CommandId::Strlen => substring::strlen(call),
-        CommandId::Getrange | CommandId::Substr => substring::getrange(call),
-        CommandId::Setrange => substring::setrange(call),
-        CommandId::Append => substring::append(call),
-        CommandId::Incr => incr::incr(call),
-        CommandId::Decr => incr::decr(call),
-        CommandId::Incrby => incr::incrby(call),
-        CommandId::Decrby => incr::decrby(call),
-        CommandId::Incrbyfloat => incr::incrbyfloat(call),
-        CommandId::Del | CommandId::Unlink => key::del(call),
-        CommandId::Exists => key::exists(call),
-        CommandId::Touch => key::touch(call),
-        CommandId::Type => key::type_of(call),
-        CommandId::Rename => rename::rename(call),
-        CommandId::Renamenx => rename::renamenx(call),
-        CommandId::Copy => rename::copy(call),
-        CommandId::Expire => expire::expire(call),
-        CommandId::Pexpire => expire::pexpire(call),
-        CommandId::Expireat => expire::expireat(call),
-        CommandId::Pexpireat => expire::pexpireat(call),
-        CommandId::Ttl => ttl::ttl(call),
-        CommandId::Pttl => ttl::pttl(call),
-        CommandId::Expiretime => ttl::expiretime(call),
-        CommandId::Pexpiretime => ttl::pexpiretime(call),
-        CommandId::Persist => ttl::persist(call),
-        _ => return execute_rare(id, call),
-    })
-}
-
-/// Executes the commands that are too rare to be inlined.
-fn execute_rare(id: CommandId, call: &mut Call<'_, '_, '_>) -> Option<Done> {
-    Some(match id {
-        CommandId::CacheSet => cache::set(call),
-        CommandId::CacheSetnull => cache::setnull(call),
-        CommandId::CacheMset => cache::mset(call),
-        CommandId::CacheRelease => cache::release(call),
-        CommandId::CacheLargest => keyspace_wide::largest(call),
-        CommandId::Scan => scan::scan(call),
-        CommandId::Keys => scan::keys(call),
-        CommandId::Randomkey => keyspace_wide::randomkey(call),
-        CommandId::Dbsize => keyspace_wide::dbsize(call),
-        CommandId::Flushall => keyspace_wide::flushall(call),
-        CommandId::Flushdb => keyspace_wide::flushdb(call),
-        CommandId::Move => rename::move_to(call),
-        CommandId::ObjectEncoding => object::encoding(call),
-        CommandId::ObjectFreq => object::freq(call),
-        CommandId::ObjectIdletime => object::idletime(call),
-        CommandId::ObjectRefcount => object::refcount(call),
-        CommandId::ObjectHelp => {
-            command_table::write_help(Command::of(CommandId::Object), call.reply);
-            Ok(())
+/// Defines the calls of all commands, from the rows of the command table.
+macro_rules! dispatch {
+    (
+        hot: [$($hot:ident => $hot_function:path,)*]
+        others: [$($other:ident => $function:path,)*]
+        shell: [$($shell:ident in shell,)*]
+    ) => {
+        /// A command that needs a connection or the server, so that the shell executes it.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum ShellCommand {
+            $(#[doc = concat!("[`CommandId::", stringify!($shell), "`]")] $shell,)*
         }
-        CommandId::MemoryUsage => object::memory_usage(call),
-        _ => return None,
-    })
+
+        /// Executes a command.
+        ///
+        /// # Errors
+        /// The command, if the shell has to execute it; nothing happened.
+        pub fn execute(id: CommandId, call: &mut Call<'_, '_, '_>) -> Result<Done, ShellCommand> {
+            match id {
+                $(CommandId::$hot => Ok($hot_function(call)),)*
+                $(CommandId::$other => Ok($function(call)),)*
+                $(CommandId::$shell => Err(ShellCommand::$shell),)*
+            }
+        }
+
+        /// As [`execute`] for the frequent commands, inlined. Returns `None`, and does nothing, for all others.
+        #[inline(always)]
+        pub fn execute_hot(id: CommandId, call: &mut Call<'_, '_, '_>) -> Option<Done> {
+            Some(match id {
+                $(CommandId::$hot => $hot_function(call),)*
+                _ => return None,
+            })
+        }
+
+        const _: () = assert!(
+            !Flags::NONE$(.with(TABLE[CommandId::$hot as usize].flags))*.contains(Flags::RANDOM),
+            "hot commands get no random bits"
+        );
+
+        #[cfg(test)]
+        const IN_SHELL: &[CommandId] = &[$(CommandId::$shell),*];
+    };
 }
 
-/// Returns whether a command touches keys that its arguments do not name. A transaction with such a command has to hold
-/// all stripes.
-pub const fn is_of_whole_keyspace(id: CommandId) -> bool {
-    matches!(
-        id,
-        CommandId::Scan
-            | CommandId::Keys
-            | CommandId::Randomkey
-            | CommandId::Dbsize
-            | CommandId::Flushdb
-            | CommandId::Flushall
-            | CommandId::Swapdb
-            | CommandId::CacheLargest
-    )
-}
+implementations!(dispatch);
 
 fn integer(text: &[u8]) -> Result<i64, CommandError> {
     number::parse_i64(text).ok_or(CommandError::NotAnInteger)
@@ -172,35 +132,15 @@ fn integer(text: &[u8]) -> Result<i64, CommandError> {
 mod tests {
     use proptest::prelude::{Strategy, any, prop_assert, prop_oneof, proptest};
 
-    use super::{is_of_whole_keyspace, testing::Server};
+    use super::{IN_SHELL, testing::Server};
     use crate::{
-        command_table::{Command, CommandId, Flags, TABLE},
+        command_table::{Command, Flags, TABLE},
         resp::ArgsBuf,
     };
 
     /// Returns whether [`execute`](super::execute) executes the command: those on keys and on the whole keyspace.
     fn is_ours(command: &Command) -> bool {
-        let other = [
-            CommandId::Swapdb,
-            CommandId::Watch,
-            CommandId::CacheGet,
-            CommandId::CacheMget,
-            CommandId::DebugObject,
-            CommandId::ObjectHelp,
-            CommandId::RegionFetch,
-            CommandId::RegionMerge,
-            CommandId::RegionVersion,
-            CommandId::RegionWatch,
-            CommandId::Eval,
-            CommandId::EvalRo,
-            CommandId::Evalsha,
-            CommandId::EvalshaRo,
-            CommandId::Fcall,
-            CommandId::FcallRo,
-        ];
-        !command.is_container()
-            && !other.contains(&command.id)
-            && (!command.keys.is_empty() || is_of_whole_keyspace(command.id))
+        !IN_SHELL.contains(&command.id) && (!command.keys.is_empty() || command.is(Flags::ALL_KEYS))
     }
 
     fn argument() -> impl Strategy<Value = Vec<u8>> {
@@ -242,7 +182,7 @@ mod tests {
 
     #[test]
     fn commands_on_the_whole_keyspace_name_no_keys() {
-        for command in TABLE.iter().filter(|command| is_of_whole_keyspace(command.id)) {
+        for command in TABLE.iter().filter(|command| command.is(Flags::ALL_KEYS)) {
             assert!(command.keys.is_empty(), "{}", command.name);
         }
     }

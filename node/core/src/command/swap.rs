@@ -8,9 +8,9 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use super::{CommandError, Done, integer, is_of_whole_keyspace, rename::parse_database};
+use super::{CommandError, Done, integer, rename::parse_database};
 use crate::{
-    command_table::Command,
+    command_table::{Command, Flags},
     database::Database,
     keyspace::Keyspace,
     resp::Args,
@@ -76,7 +76,7 @@ impl Swap {
     pub fn prepare(&self, command: &Command, args: Args<'_>, keyspace: &mut Keyspace<'_>) -> Done {
         if !self.is_running() {
             Ok(())
-        } else if is_of_whole_keyspace(command.id) {
+        } else if command.is(Flags::ALL_KEYS) {
             self.finish(keyspace)
         } else {
             command.keys_of(args).try_for_each(|key| self.exchange(Slot::of(key), keyspace))

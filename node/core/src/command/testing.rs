@@ -1,16 +1,16 @@
 //! A server without sockets, for the tests of commands: it sends commands and compares their replies.
 //!
 //! It has two stores and executes every command on both: on one store as a separate command, on the other as a
-//! transaction would, holding the stripes that the command table and [`is_of_whole_keyspace`] require. So every test of
-//! a command also shows that the command works both ways, and that it touches no other stripes.
+//! transaction would, holding the stripes that the command table requires. So every test of a command also shows that
+//! the command works both ways, and that it touches no other stripes.
 
 use std::time::Duration;
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 
-use super::{Call, execute, is_of_whole_keyspace};
+use super::{Call, execute};
 use crate::{
-    command_table::resolve,
+    command_table::{Flags, resolve},
     database::Database,
     keyspace::Keyspace,
     limits::VALUE_BYTES_MAX,
@@ -131,7 +131,7 @@ impl Server {
 /// Holds the stripes that a transaction with only this request holds.
 fn hold(args: Args<'_>, keyspace: &mut Keyspace<'_>) {
     match resolve(args) {
-        Ok(command) if is_of_whole_keyspace(command.id) => keyspace.hold_all(),
+        Ok(command) if command.is(Flags::ALL_KEYS) => keyspace.hold_all(),
         Ok(command) => _ = keyspace.hold(command.keys_of(args)),
         Err(_) => {}
     }

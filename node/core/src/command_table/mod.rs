@@ -2,8 +2,7 @@
 //!
 //! The module `table` has one row for each command and subcommand, with its arity, its flags, the positions of its keys
 //! and the data that COMMAND replies. All code that has to identify a command, check whether it may run, or find its
-//! slots uses this table. The *effect* of a command is a `match` over [`CommandId`], so a row without an implementation
-//! does not compile.
+//! slots uses this table. A row also names the implementation of its command, and does not compile without one.
 //!
 //! The rows agree with `COMMAND INFO` of Redis 7.0, the reference for names, arity, flags and keys, since smart clients
 //! route by them. A test compares the rows with Redis's output. The table also has later commands that clients use when
@@ -22,6 +21,7 @@ mod table;
 pub use answers::{answer, write_help};
 pub use keys::{KeyIndexes, KeySpec};
 pub use lookup::find;
+pub(crate) use table::implementations;
 pub use table::{CommandId, TABLE};
 
 use crate::resp::{Args, Reply};
@@ -310,6 +310,14 @@ bits!(Flags {
     /// Runs even while a script is busy.
     ALLOW_BUSY = 12 "allow_busy",
 });
+
+/// Flags that Redis does not have. COMMAND does not show them.
+impl Flags {
+    /// Touches keys that its arguments do not name. A transaction with such a command has to hold all stripes.
+    pub const ALL_KEYS: Self = Self(1 << 30);
+    /// Needs [random bits](crate::command::Call::random).
+    pub const RANDOM: Self = Self(1 << 31);
+}
 
 /// ACL categories, as a set of bits. The names are those of Redis, without the `@`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,12 @@
 //! tips; then the first version with the command, its complexity, its arguments (the notation is described in the
 //! module `syntax`) and a summary. The variants of [`CommandId`] number the rows, so a row is found by its id without a
 //! search.
+//!
+//! A row ends with its implementation:
+//! - `=> file::function`: a function in [`crate::command`].
+//! - `hot => file::function`: the same for a frequent command, whose call is part of the server's loop.
+//! - `in shell`: the command needs a connection or the server. It is a variant of
+//!   [`ShellCommand`](crate::command::ShellCommand), which the shell matches.
 
 use super::{Categories, Command, Flags, Group, KeySpec, keys, lookup};
 
@@ -56,7 +62,8 @@ macro_rules! table {
     ($(
         $id:ident $name:literal $arity:literal [$($flag:ident)*] [$($category:ident)*]
         $group:ident $keys:ident $tips:ident
-            $since:literal $complexity:literal $syntax:literal $summary:literal;
+            $since:literal $complexity:literal $syntax:literal $summary:literal
+            $(in $shell:ident)? $(hot => $hot:path)? $(=> $function:path)?;
     )*) => {
         /// The id of a command: its index in [`TABLE`], without gaps. Containers and subcommands have one each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -82,6 +89,18 @@ macro_rules! table {
             has_odd_name: lookup::is_odd($name),
             has_only_first_key: keys::is_only_first($keys),
         }),*];
+
+        /// Calls the macro `$define` with the ids and implementations of the rows, by their kind.
+        macro_rules! implementations {
+            ($define:ident) => {
+                $define! {
+                    hot: [$($($id => $hot,)?)*]
+                    others: [$($($id => $function,)?)*]
+                    shell: [$($($id in $shell,)?)*]
+                }
+            };
+        }
+        pub(crate) use implementations;
     };
 }
 
@@ -122,536 +141,556 @@ table! {
     // Strings.
     Append "append" 3 [WRITE DENYOOM FAST] [STRING] String EXTEND NO_TIPS
         "2.0.0" "O(N), where N is the length of the result" "key:key value"
-        "Appends to the value of a key, and creates the key if it does not exist";
+        "Appends to the value of a key, and creates the key if it does not exist" hot => substring::append;
     Decr "decr" 2 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
-        "1.0.0" "O(1)" "key:key" "Subtracts one from the integer at a key; an absent key counts as 0";
+        "1.0.0" "O(1)" "key:key" "Subtracts one from the integer at a key; an absent key counts as 0" hot => incr::decr;
     Decrby "decrby" 3 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
-        "1.0.0" "O(1)" "key:key decrement:integer" "Subtracts from the integer at a key; an absent key counts as 0";
+        "1.0.0" "O(1)" "key:key decrement:integer" "Subtracts from the integer at a key; an absent key counts as 0"
+        hot => incr::decrby;
     Get "get" 2 [READONLY FAST] [STRING] String READ NO_TIPS
-        "1.0.0" "O(1)" "key:key" "Returns the value of a key";
+        "1.0.0" "O(1)" "key:key" "Returns the value of a key" hot => get::get;
     Getdel "getdel" 2 [WRITE FAST] [STRING] String TAKE NO_TIPS
-        "6.2.0" "O(1)" "key:key" "Returns the value of a key and deletes the key";
+        "6.2.0" "O(1)" "key:key" "Returns the value of a key and deletes the key" hot => get::getdel;
     Getex "getex" -2 [WRITE FAST] [STRING] String MODIFY NO_TIPS
         "6.2.0" "O(1)" "key:key [expiration=(EX seconds:integer | PX milliseconds:integer | \
             EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | PERSIST)]"
-        "Returns the value of a key and sets or removes its expiry";
+        "Returns the value of a key and sets or removes its expiry" hot => get::getex;
     Getrange "getrange" 4 [READONLY] [STRING] String READ NO_TIPS
         "2.4.0" "O(N), where N is the length of the result" "key:key start:integer end:integer"
-        "Returns a part of the value of a key";
+        "Returns a part of the value of a key" hot => substring::getrange;
     Getset "getset" 3 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
-        "1.0.0" "O(1)" "key:key value" "Sets the value of a key and returns the one it had";
+        "1.0.0" "O(1)" "key:key value" "Sets the value of a key and returns the one it had" hot => set::getset;
     Incr "incr" 2 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
-        "1.0.0" "O(1)" "key:key" "Adds one to the integer at a key; an absent key counts as 0";
+        "1.0.0" "O(1)" "key:key" "Adds one to the integer at a key; an absent key counts as 0" hot => incr::incr;
     Incrby "incrby" 3 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
-        "1.0.0" "O(1)" "key:key increment:integer" "Adds to the integer at a key; an absent key counts as 0";
+        "1.0.0" "O(1)" "key:key increment:integer" "Adds to the integer at a key; an absent key counts as 0"
+        hot => incr::incrby;
     Incrbyfloat "incrbyfloat" 3 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
-        "2.6.0" "O(1)" "key:key increment:double" "Adds to the number at a key; an absent key counts as 0";
+        "2.6.0" "O(1)" "key:key increment:double" "Adds to the number at a key; an absent key counts as 0"
+        hot => incr::incrbyfloat;
     Mget "mget" -2 [READONLY FAST] [STRING] String READ_ALL SPLIT
-        "1.0.0" "O(N), where N is the number of keys" "key:key..." "Returns the values of several keys";
+        "1.0.0" "O(N), where N is the number of keys" "key:key..." "Returns the values of several keys"
+        hot => get::mget;
     Mset "mset" -3 [WRITE DENYOOM] [STRING] String PUT_PAIRS SPLIT_ALL_OK
-        "1.0.1" "O(N), where N is the number of keys" "key_value=(key:key value)..." "Sets several keys";
+        "1.0.1" "O(N), where N is the number of keys" "key_value=(key:key value)..." "Sets several keys"
+        hot => mset::mset;
     Msetnx "msetnx" -3 [WRITE DENYOOM] [STRING] String PUT_NEW_PAIRS SPLIT_MIN
         "1.0.1" "O(N), where N is the number of keys" "key_value=(key:key value)..."
-        "Sets several keys if none of them exists";
+        "Sets several keys if none of them exists" hot => mset::msetnx;
     Psetex "psetex" 4 [WRITE DENYOOM] [STRING] String PUT NO_TIPS
-        "2.6.0" "O(1)" "key:key milliseconds:integer value" "Sets a key and its time to live in milliseconds";
+        "2.6.0" "O(1)" "key:key milliseconds:integer value" "Sets a key and its time to live in milliseconds"
+        hot => set::psetex;
     Set "set" -3 [WRITE DENYOOM] [STRING] String PUT_OR_GET NO_TIPS
         "1.0.0" "O(1)" "key:key value [condition=(NX | XX)] [GET] \
             [expiration=(EX seconds:integer | PX milliseconds:integer | \
             EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | KEEPTTL)]"
-        "Sets the value of a key, whatever it held before";
+        "Sets the value of a key, whatever it held before" hot => set::set;
     Setex "setex" 4 [WRITE DENYOOM] [STRING] String PUT NO_TIPS
-        "2.0.0" "O(1)" "key:key seconds:integer value" "Sets a key and its time to live in seconds";
+        "2.0.0" "O(1)" "key:key seconds:integer value" "Sets a key and its time to live in seconds" hot => set::setex;
     Setnx "setnx" 3 [WRITE DENYOOM FAST] [STRING] String PUT_NEW NO_TIPS
-        "1.0.0" "O(1)" "key:key value" "Sets a key if it does not exist";
+        "1.0.0" "O(1)" "key:key value" "Sets a key if it does not exist" hot => set::setnx;
     Setrange "setrange" 4 [WRITE DENYOOM] [STRING] String PATCH NO_TIPS
         "2.2.0" "O(N), where N is the length of the result" "key:key offset:integer value"
-        "Overwrites a part of the value of a key, and fills a gap with zero bytes";
+        "Overwrites a part of the value of a key, and fills a gap with zero bytes" hot => substring::setrange;
     Strlen "strlen" 2 [READONLY FAST] [STRING] String LOOK NO_TIPS
-        "2.2.0" "O(1)" "key:key" "Returns the length of the value of a key, in bytes";
+        "2.2.0" "O(1)" "key:key" "Returns the length of the value of a key, in bytes" hot => substring::strlen;
     Substr "substr" 4 [READONLY] [STRING] String READ NO_TIPS
         "1.0.0" "O(N), where N is the length of the result" "key:key start:integer end:integer"
-        "Returns a part of the value of a key; the former name of GETRANGE";
+        "Returns a part of the value of a key; the former name of GETRANGE" hot => substring::getrange;
 
     // Keys of any type.
     Copy "copy" -3 [WRITE DENYOOM] [KEYSPACE] Generic DUPLICATE NO_TIPS
         "6.2.0" "O(1)" "source:key destination:key [DB destination-db:integer] [REPLACE]"
-        "Copies the value of a key to another key";
+        "Copies the value of a key to another key" hot => rename::copy;
     Del "del" -2 [WRITE] [KEYSPACE] Generic REMOVE_ALL SPLIT_SUM
-        "1.0.0" "O(N), where N is the number of keys" "key:key..." "Deletes keys";
+        "1.0.0" "O(N), where N is the number of keys" "key:key..." "Deletes keys" hot => key::del;
     Exists "exists" -2 [READONLY FAST] [KEYSPACE] Generic LOOK_ALL SPLIT_SUM
-        "1.0.0" "O(N), where N is the number of keys" "key:key..." "Returns how many of the keys exist";
+        "1.0.0" "O(N), where N is the number of keys" "key:key..." "Returns how many of the keys exist"
+        hot => key::exists;
     Expire "expire" -3 [WRITE FAST] [KEYSPACE] Generic PATCH NO_TIPS
         "1.0.0" "O(1)" "key:key seconds:integer [condition=(NX | XX | GT | LT)]"
-        "Sets the time to live of a key, in seconds";
+        "Sets the time to live of a key, in seconds" hot => expire::expire;
     Expireat "expireat" -3 [WRITE FAST] [KEYSPACE] Generic PATCH NO_TIPS
         "1.2.0" "O(1)" "key:key unix-time-seconds:unix-time [condition=(NX | XX | GT | LT)]"
-        "Sets the expiry of a key, as a Unix time in seconds";
+        "Sets the expiry of a key, as a Unix time in seconds" hot => expire::expireat;
     Expiretime "expiretime" 2 [READONLY FAST] [KEYSPACE] Generic READ NO_TIPS
-        "7.0.0" "O(1)" "key:key" "Returns the expiry of a key, as a Unix time in seconds";
-    Keys "keys" 2 [READONLY] [KEYSPACE DANGEROUS] Generic NO_KEYS SHARDS_ORDER_VARIES
+        "7.0.0" "O(1)" "key:key" "Returns the expiry of a key, as a Unix time in seconds" hot => ttl::expiretime;
+    Keys "keys" 2 [READONLY ALL_KEYS] [KEYSPACE DANGEROUS] Generic NO_KEYS SHARDS_ORDER_VARIES
         "1.0.0" "O(N), where N is the number of keys of the node" "pattern:pattern"
-        "Returns all keys that match a pattern";
+        "Returns all keys that match a pattern" => scan::keys;
     Move "move" 3 [WRITE FAST] [KEYSPACE] Generic MODIFY NO_TIPS
-        "1.0.0" "O(1)" "key:key db:integer" "Moves a key to another database";
+        "1.0.0" "O(1)" "key:key db:integer" "Moves a key to another database" => rename::move_to;
     Object "object" -2 [] [] Generic NO_KEYS NO_TIPS
-        "2.2.3" "Depends on the subcommand" "" "Shows how a key is stored";
+        "2.2.3" "Depends on the subcommand" "" "Shows how a key is stored" => help::container;
     ObjectEncoding "object|encoding" 3 [READONLY] [KEYSPACE] Generic LOOK_SECOND VARIES
-        "2.2.3" "O(1)" "key:key" "Returns the form in which the value of a key is stored";
+        "2.2.3" "O(1)" "key:key" "Returns the form in which the value of a key is stored" => object::encoding;
     ObjectFreq "object|freq" 3 [READONLY] [KEYSPACE] Generic LOOK_SECOND VARIES
-        "4.0.0" "O(1)" "key:key" "Returns how often a key is used, on a logarithmic scale";
+        "4.0.0" "O(1)" "key:key" "Returns how often a key is used, on a logarithmic scale" => object::freq;
     ObjectHelp "object|help" 2 [LOADING STALE] [KEYSPACE] Generic NO_KEYS NO_TIPS
-        "6.2.0" "O(1)" "" "Prints this help";
+        "6.2.0" "O(1)" "" "Prints this help" => help::help;
     ObjectIdletime "object|idletime" 3 [READONLY] [KEYSPACE] Generic LOOK_SECOND VARIES
-        "2.2.3" "O(1)" "key:key" "Returns the seconds since a key was last used";
+        "2.2.3" "O(1)" "key:key" "Returns the seconds since a key was last used" => object::idletime;
     ObjectRefcount "object|refcount" 3 [READONLY] [KEYSPACE] Generic LOOK_SECOND VARIES
-        "2.2.3" "O(1)" "key:key" "Returns the number of references to the value of a key";
+        "2.2.3" "O(1)" "key:key" "Returns the number of references to the value of a key" => object::refcount;
     Persist "persist" 2 [WRITE FAST] [KEYSPACE] Generic PATCH NO_TIPS
-        "2.2.0" "O(1)" "key:key" "Removes the expiry of a key";
+        "2.2.0" "O(1)" "key:key" "Removes the expiry of a key" hot => ttl::persist;
     Pexpire "pexpire" -3 [WRITE FAST] [KEYSPACE] Generic PATCH NO_TIPS
         "2.6.0" "O(1)" "key:key milliseconds:integer [condition=(NX | XX | GT | LT)]"
-        "Sets the time to live of a key, in milliseconds";
+        "Sets the time to live of a key, in milliseconds" hot => expire::pexpire;
     Pexpireat "pexpireat" -3 [WRITE FAST] [KEYSPACE] Generic PATCH NO_TIPS
         "2.6.0" "O(1)" "key:key unix-time-milliseconds:unix-time [condition=(NX | XX | GT | LT)]"
-        "Sets the expiry of a key, as a Unix time in milliseconds";
+        "Sets the expiry of a key, as a Unix time in milliseconds" hot => expire::pexpireat;
     Pexpiretime "pexpiretime" 2 [READONLY FAST] [KEYSPACE] Generic READ NO_TIPS
-        "7.0.0" "O(1)" "key:key" "Returns the expiry of a key, as a Unix time in milliseconds";
+        "7.0.0" "O(1)" "key:key" "Returns the expiry of a key, as a Unix time in milliseconds" hot => ttl::pexpiretime;
     Pttl "pttl" 2 [READONLY FAST] [KEYSPACE] Generic READ VARIES
-        "2.6.0" "O(1)" "key:key" "Returns the time that a key has left to live, in milliseconds";
-    Randomkey "randomkey" 1 [READONLY] [KEYSPACE] Generic NO_KEYS SHARDS_VARY
-        "1.0.0" "O(1)" "" "Returns a random key";
+        "2.6.0" "O(1)" "key:key" "Returns the time that a key has left to live, in milliseconds" hot => ttl::pttl;
+    Randomkey "randomkey" 1 [READONLY ALL_KEYS RANDOM] [KEYSPACE] Generic NO_KEYS SHARDS_VARY
+        "1.0.0" "O(1)" "" "Returns a random key" => keyspace_wide::randomkey;
     Rename "rename" 3 [WRITE] [KEYSPACE] Generic MOVE NO_TIPS
-        "1.0.0" "O(1)" "key:key newkey:key" "Renames a key, and overwrites the key with the new name";
+        "1.0.0" "O(1)" "key:key newkey:key" "Renames a key, and overwrites the key with the new name"
+        hot => rename::rename;
     Renamenx "renamenx" 3 [WRITE FAST] [KEYSPACE] Generic MOVE_NEW NO_TIPS
-        "1.0.0" "O(1)" "key:key newkey:key" "Renames a key if no key has the new name";
-    Scan "scan" -2 [READONLY] [KEYSPACE] Generic NO_KEYS SCAN_TIPS
+        "1.0.0" "O(1)" "key:key newkey:key" "Renames a key if no key has the new name" hot => rename::renamenx;
+    Scan "scan" -2 [READONLY ALL_KEYS] [KEYSPACE] Generic NO_KEYS SCAN_TIPS
         "2.8.0" "O(1) for each call, O(N) for all N keys of the node"
-        "cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [TYPE type]" "Returns the keys, some at a time";
+        "cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [TYPE type]" "Returns the keys, some at a time"
+        => scan::scan;
     Touch "touch" -2 [READONLY FAST] [KEYSPACE] Generic LOOK_ALL SPLIT_SUM
         "3.2.1" "O(N), where N is the number of keys" "key:key..."
-        "Marks keys as used, and returns how many exist";
+        "Marks keys as used, and returns how many exist" hot => key::touch;
     Ttl "ttl" 2 [READONLY FAST] [KEYSPACE] Generic READ VARIES
-        "1.0.0" "O(1)" "key:key" "Returns the time that a key has left to live, in seconds";
+        "1.0.0" "O(1)" "key:key" "Returns the time that a key has left to live, in seconds" hot => ttl::ttl;
     Type "type" 2 [READONLY FAST] [KEYSPACE] Generic LOOK NO_TIPS
-        "1.0.0" "O(1)" "key:key" "Returns the type of the value of a key";
+        "1.0.0" "O(1)" "key:key" "Returns the type of the value of a key" hot => key::type_of;
     Unlink "unlink" -2 [WRITE FAST] [KEYSPACE] Generic REMOVE_ALL SPLIT_SUM
-        "4.0.0" "O(N), where N is the number of keys" "key:key..." "Deletes keys; the same as DEL here";
+        "4.0.0" "O(N), where N is the number of keys" "key:key..." "Deletes keys; the same as DEL here" hot => key::del;
     Wait "wait" 3 [NOSCRIPT] [CONNECTION] Generic NO_KEYS SHARDS_MIN
         "3.0.0" "O(1)" "numreplicas:integer timeout:integer"
-        "Waits until this many replicas have the writes of this connection";
+        "Waits until this many replicas have the writes of this connection" in shell;
 
     // The connection.
     Auth "auth" -2 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "1.0.0" "O(1)" "[username] password" "Authenticates the connection";
+        "1.0.0" "O(1)" "[username] password" "Authenticates the connection" in shell;
     Client "client" -2 [] [] Connection NO_KEYS NO_TIPS
-        "2.4.0" "Depends on the subcommand" "" "Shows and changes client connections";
+        "2.4.0" "Depends on the subcommand" "" "Shows and changes client connections" => help::container;
     ClientGetname "client|getname" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "2.6.9" "O(1)" "" "Returns the name of this connection";
+        "2.6.9" "O(1)" "" "Returns the name of this connection" in shell;
     ClientCaching "client|caching" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "6.0.0" "O(1)" "mode=(YES | NO)" "Includes or excludes the reads of the next command from tracking";
+        "6.0.0" "O(1)" "mode=(YES | NO)" "Includes or excludes the reads of the next command from tracking" in shell;
     ClientGetredir "client|getredir" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "6.0.0" "O(1)" "" "Returns the client that gets the invalidations of this connection";
+        "6.0.0" "O(1)" "" "Returns the client that gets the invalidations of this connection" in shell;
     ClientHelp "client|help" 2 [LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Prints this help";
+        "5.0.0" "O(1)" "" "Prints this help" => help::help;
     ClientId "client|id" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Returns the number of this connection";
+        "5.0.0" "O(1)" "" "Returns the number of this connection" in shell;
     ClientInfo "client|info" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS VARIES
-        "6.2.0" "O(1)" "" "Describes this connection";
+        "6.2.0" "O(1)" "" "Describes this connection" in shell;
     ClientKill "client|kill" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
         "2.4.0" "O(N), where N is the number of connections"
         "filter=(address | new-format=(ID client-id:integer | TYPE type=(NORMAL | MASTER | SLAVE | REPLICA | PUBSUB) | \
             USER username | ADDR address | LADDR address | SKIPME yes-no)...)"
-        "Closes connections";
+        "Closes connections" in shell;
     ClientList "client|list" -2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS VARIES
         "2.4.0" "O(N), where N is the number of connections"
-        "[TYPE type=(NORMAL | MASTER | REPLICA | PUBSUB)] [ID client-id:integer...]" "Describes connections";
+        "[TYPE type=(NORMAL | MASTER | REPLICA | PUBSUB)] [ID client-id:integer...]" "Describes connections" in shell;
     ClientNoEvict "client|no-evict" 3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "7.0.0" "O(1)" "enabled=(ON | OFF)" "Exempts this connection from being closed for memory";
+        "7.0.0" "O(1)" "enabled=(ON | OFF)" "Exempts this connection from being closed for memory" in shell;
     ClientNoTouch "client|no-touch" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "7.2.0" "O(1)" "enabled=(ON | OFF)" "Keeps the reads of this connection from counting as uses of keys";
+        "7.2.0" "O(1)" "enabled=(ON | OFF)" "Keeps the reads of this connection from counting as uses of keys" in shell;
     ClientPause "client|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "2.9.50" "O(1)" "timeout:integer [mode=(WRITE | ALL)]" "Suspends the processing of commands for a time";
+        "2.9.50" "O(1)" "timeout:integer [mode=(WRITE | ALL)]" "Suspends the processing of commands for a time"
+        in shell;
     ClientReply "client|reply" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "3.2.0" "O(1)" "on_off_skip=(ON | OFF | SKIP)" "Sets whether the server replies to this connection";
+        "3.2.0" "O(1)" "on_off_skip=(ON | OFF | SKIP)" "Sets whether the server replies to this connection" in shell;
     ClientSetinfo "client|setinfo" 4 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "7.2.0" "O(1)" "attr=(LIB-NAME libname | LIB-VER libver)" "Names the library behind this connection";
+        "7.2.0" "O(1)" "attr=(LIB-NAME libname | LIB-VER libver)" "Names the library behind this connection" in shell;
     ClientSetname "client|setname" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "2.6.9" "O(1)" "connection-name" "Names this connection";
+        "2.6.9" "O(1)" "connection-name" "Names this connection" in shell;
     ClientTracking "client|tracking" -3 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
         "6.0.0" "O(1)"
         "status=(ON | OFF) [REDIRECT client-id:integer] [PREFIX prefix]... [BCAST] [OPTIN] [OPTOUT] [NOLOOP]"
-        "Asks for invalidations of the keys that this connection reads";
+        "Asks for invalidations of the keys that this connection reads" in shell;
     ClientTrackinginfo "client|trackinginfo" 2 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "6.2.0" "O(1)" "" "Returns how this connection tracks its reads";
+        "6.2.0" "O(1)" "" "Returns how this connection tracks its reads" in shell;
     ClientUnblock "client|unblock" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "client-id:integer [timeout_error=(TIMEOUT | ERROR)]" "Unblocks a waiting connection";
+        "5.0.0" "O(1)" "client-id:integer [timeout_error=(TIMEOUT | ERROR)]" "Unblocks a waiting connection" in shell;
     ClientUnpause "client|unpause" 2 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "6.2.0" "O(N), where N is the number of waiting connections" "" "Ends what CLIENT PAUSE began";
+        "6.2.0" "O(N), where N is the number of waiting connections" "" "Ends what CLIENT PAUSE began" in shell;
     Echo "echo" 2 [LOADING STALE FAST] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "1.0.0" "O(1)" "message" "Returns its argument";
+        "1.0.0" "O(1)" "message" "Returns its argument" in shell;
     Hello "hello" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Connection NO_KEYS NO_TIPS
         "6.0.0" "O(1)"
         "[arguments=(protover:integer [AUTH username_password=(username password)] [SETNAME clientname])]"
-        "Agrees on the protocol, and describes the server";
+        "Agrees on the protocol, and describes the server" in shell;
     Ping "ping" -1 [FAST] [CONNECTION] Connection NO_KEYS SHARDS_ALL_OK
-        "1.0.0" "O(1)" "[message]" "Returns PONG, or its argument";
+        "1.0.0" "O(1)" "[message]" "Returns PONG, or its argument" in shell;
     Quit "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "1.0.0" "O(1)" "" "Closes the connection";
+        "1.0.0" "O(1)" "" "Closes the connection" in shell;
     Reset "reset" 1 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "6.2.0" "O(1)" "" "Resets the state of the connection";
+        "6.2.0" "O(1)" "" "Resets the state of the connection" in shell;
     Select "select" 2 [LOADING STALE FAST] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "1.0.0" "O(1)" "index:integer" "Chooses the database of this connection";
+        "1.0.0" "O(1)" "index:integer" "Chooses the database of this connection" in shell;
 
     // The server.
     CommandTable "command" -1 [LOADING STALE] [CONNECTION] Server NO_KEYS ORDER_VARIES
-        "2.8.13" "O(N), where N is the number of commands" "" "Describes the commands";
+        "2.8.13" "O(N), where N is the number of commands" "" "Describes the commands" in shell;
     CommandCount "command|count" 2 [LOADING STALE] [CONNECTION] Server NO_KEYS NO_TIPS
-        "2.8.13" "O(1)" "" "Returns the number of commands";
+        "2.8.13" "O(1)" "" "Returns the number of commands" in shell;
     CommandDocs "command|docs" -2 [LOADING STALE] [CONNECTION] Server NO_KEYS ORDER_VARIES
-        "7.0.0" "O(N), where N is the number of commands" "[command-name]..." "Documents commands";
+        "7.0.0" "O(N), where N is the number of commands" "[command-name]..." "Documents commands" in shell;
     CommandGetkeys "command|getkeys" -4 [LOADING STALE] [CONNECTION] Server NO_KEYS NO_TIPS
-        "2.8.13" "O(N), where N is the number of arguments" "command arg..." "Returns the keys of a request";
+        "2.8.13" "O(N), where N is the number of arguments" "command arg..." "Returns the keys of a request" in shell;
     CommandGetkeysandflags "command|getkeysandflags" -4 [LOADING STALE] [CONNECTION] Server NO_KEYS NO_TIPS
         "7.0.0" "O(N), where N is the number of arguments" "command arg..."
-        "Returns the keys of a request and what it does with each";
+        "Returns the keys of a request and what it does with each" in shell;
     CommandHelp "command|help" 2 [LOADING STALE] [CONNECTION] Server NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Prints this help";
+        "5.0.0" "O(1)" "" "Prints this help" in shell;
     CommandInfo "command|info" -2 [LOADING STALE] [CONNECTION] Server NO_KEYS ORDER_VARIES
         "2.8.13" "O(N), where N is the number of commands" "[command-name]..."
-        "Returns arity, flags and keys of commands";
+        "Returns arity, flags and keys of commands" in shell;
     CommandList "command|list" -2 [LOADING STALE] [CONNECTION] Server NO_KEYS ORDER_VARIES
         "7.0.0" "O(N), where N is the number of commands"
         "[FILTERBY filterby=(MODULE module-name | ACLCAT category | PATTERN pattern:pattern)]"
-        "Returns the names of commands";
+        "Returns the names of commands" in shell;
     Config "config" -2 [] [] Server NO_KEYS NO_TIPS
-        "2.0.0" "Depends on the subcommand" "" "Shows and changes the configuration";
+        "2.0.0" "Depends on the subcommand" "" "Shows and changes the configuration" => help::container;
     ConfigGet "config|get" -3 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
         "2.0.0" "O(N), where N is the number of parameters" "parameter..."
-        "Returns the parameters that match a pattern, and their values";
+        "Returns the parameters that match a pattern, and their values" in shell;
     ConfigHelp "config|help" 2 [LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Prints this help";
+        "5.0.0" "O(1)" "" "Prints this help" => help::help;
     ConfigResetstat "config|resetstat" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "2.0.0" "O(1)" "" "Sets the statistics of INFO to zero";
+        "2.0.0" "O(1)" "" "Sets the statistics of INFO to zero" in shell;
     ConfigRewrite "config|rewrite" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "2.8.0" "O(1)" "" "Writes the running configuration to its file";
+        "2.8.0" "O(1)" "" "Writes the running configuration to its file" in shell;
     ConfigSet "config|set" -4 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_ALL_OK
         "2.0.0" "O(N), where N is the number of parameters" "parameter_value=(parameter value)..."
-        "Changes parameters of the running server";
-    Dbsize "dbsize" 1 [READONLY FAST] [KEYSPACE] Server NO_KEYS SHARDS_SUM
-        "1.0.0" "O(1)" "" "Returns the number of keys of the node";
+        "Changes parameters of the running server" in shell;
+    Dbsize "dbsize" 1 [READONLY FAST ALL_KEYS] [KEYSPACE] Server NO_KEYS SHARDS_SUM
+        "1.0.0" "O(1)" "" "Returns the number of keys of the node" => keyspace_wide::dbsize;
     Debug "debug" -2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "1.0.0" "Depends on the subcommand" "" "Provides commands for tests of the server";
+        "1.0.0" "Depends on the subcommand" "" "Provides commands for tests of the server" => help::container;
     DebugHelp "debug|help" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Prints this help";
+        "5.0.0" "O(1)" "" "Prints this help" => help::help;
     DebugObject "debug|object" 3 [ADMIN NOSCRIPT LOADING STALE] [] Server LOOK_SECOND NO_TIPS
-        "1.0.0" "O(1)" "key:key" "Describes how a key is stored, its stamp included";
+        "1.0.0" "O(1)" "key:key" "Describes how a key is stored, its stamp included" in shell;
     DebugSetActiveExpire "debug|set-active-expire" 3 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "2.8.0" "O(1)" "enabled:integer" "Sets whether expired keys that are not read are searched for";
+        "2.8.0" "O(1)" "enabled:integer" "Sets whether expired keys that are not read are searched for" in shell;
     DebugSleep "debug|sleep" 3 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "2.6.0" "O(1)" "seconds:double" "Delays the reply";
-    Flushall "flushall" -1 [WRITE] [KEYSPACE DANGEROUS] Server NO_KEYS SHARDS_ALL_OK
-        "1.0.0" "O(N), where N is the number of keys of the node" "[async=(ASYNC | SYNC)]" "Deletes all keys";
-    Flushdb "flushdb" -1 [WRITE] [KEYSPACE DANGEROUS] Server NO_KEYS SHARDS_ALL_OK
+        "2.6.0" "O(1)" "seconds:double" "Delays the reply" in shell;
+    Flushall "flushall" -1 [WRITE ALL_KEYS] [KEYSPACE DANGEROUS] Server NO_KEYS SHARDS_ALL_OK
+        "1.0.0" "O(N), where N is the number of keys of the node" "[async=(ASYNC | SYNC)]" "Deletes all keys"
+        => keyspace_wide::flushall;
+    Flushdb "flushdb" -1 [WRITE ALL_KEYS] [KEYSPACE DANGEROUS] Server NO_KEYS SHARDS_ALL_OK
         "1.0.0" "O(N), where N is the number of keys of the node" "[async=(ASYNC | SYNC)]"
-        "Deletes all keys of the database";
+        "Deletes all keys of the database" => keyspace_wide::flushdb;
     Info "info" -1 [LOADING STALE] [DANGEROUS] Server NO_KEYS SHARDS_SPECIAL
-        "1.0.0" "O(1)" "[section]..." "Describes the state of the server";
+        "1.0.0" "O(1)" "[section]..." "Describes the state of the server" in shell;
     Latency "latency" -2 [] [] Server NO_KEYS NO_TIPS
-        "2.8.13" "Depends on the subcommand" "" "Shows latency events";
+        "2.8.13" "Depends on the subcommand" "" "Shows latency events" => help::container;
     LatencyDoctor "latency|doctor" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_SPECIAL
-        "2.8.13" "O(1)" "" "Explains the latency events";
+        "2.8.13" "O(1)" "" "Explains the latency events" in shell;
     LatencyGraph "latency|graph" 3 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_SPECIAL
-        "2.8.13" "O(1)" "event" "Draws the history of an event";
+        "2.8.13" "O(1)" "event" "Draws the history of an event" in shell;
     LatencyHelp "latency|help" 2 [LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "2.8.13" "O(1)" "" "Prints this help";
+        "2.8.13" "O(1)" "" "Prints this help" => help::help;
     LatencyHistogram "latency|histogram" -2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_SPECIAL
-        "7.0.0" "O(N), where N is the number of commands" "[command]..." "Returns how long commands took, cumulated";
+        "7.0.0" "O(N), where N is the number of commands" "[command]..." "Returns how long commands took, cumulated"
+        in shell;
     LatencyHistory "latency|history" 3 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_SPECIAL
-        "2.8.13" "O(1)" "event" "Returns when an event happened and how long it took";
+        "2.8.13" "O(1)" "event" "Returns when an event happened and how long it took" in shell;
     LatencyLatest "latency|latest" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_SPECIAL
-        "2.8.13" "O(1)" "" "Returns the latest occurrence of each event";
+        "2.8.13" "O(1)" "" "Returns the latest occurrence of each event" in shell;
     LatencyReset "latency|reset" -2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_ALL_OK
-        "2.8.13" "O(1)" "[event]..." "Deletes the history of events";
+        "2.8.13" "O(1)" "[event]..." "Deletes the history of events" in shell;
     Lolwut "lolwut" -1 [READONLY FAST] [] Server NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "[VERSION version:integer]" "Shows the version, and something to look at";
+        "5.0.0" "O(1)" "[VERSION version:integer]" "Shows the version, and something to look at" in shell;
     Memory "memory" -2 [] [] Server NO_KEYS NO_TIPS
-        "4.0.0" "Depends on the subcommand" "" "Shows memory usage";
+        "4.0.0" "Depends on the subcommand" "" "Shows memory usage" => help::container;
     MemoryDoctor "memory|doctor" 2 [] [] Server NO_KEYS SHARDS_SPECIAL
-        "4.0.0" "O(1)" "" "Explains problems with memory";
+        "4.0.0" "O(1)" "" "Explains problems with memory" in shell;
     MemoryHelp "memory|help" 2 [LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "4.0.0" "O(1)" "" "Prints this help";
+        "4.0.0" "O(1)" "" "Prints this help" => help::help;
     MemoryMallocStats "memory|malloc-stats" 2 [] [] Server NO_KEYS SHARDS_SPECIAL
-        "4.0.0" "Depends on the allocator" "" "Returns the statistics of the allocator";
+        "4.0.0" "Depends on the allocator" "" "Returns the statistics of the allocator" in shell;
     MemoryPurge "memory|purge" 2 [] [] Server NO_KEYS SHARDS_ALL_OK
-        "4.0.0" "Depends on the allocator" "" "Asks the allocator to release memory";
+        "4.0.0" "Depends on the allocator" "" "Asks the allocator to release memory" in shell;
     MemoryStats "memory|stats" 2 [] [] Server NO_KEYS SHARDS_SPECIAL
-        "4.0.0" "O(1)" "" "Returns details of the memory usage";
+        "4.0.0" "O(1)" "" "Returns details of the memory usage" in shell;
     MemoryUsage "memory|usage" -3 [READONLY] [] Server LOOK_SECOND NO_TIPS
-        "4.0.0" "O(1)" "key:key [SAMPLES count:integer]" "Returns the bytes that a key and its value take";
+        "4.0.0" "O(1)" "key:key [SAMPLES count:integer]" "Returns the bytes that a key and its value take"
+        => object::memory_usage;
     Role "role" 1 [NOSCRIPT LOADING STALE FAST] [ADMIN DANGEROUS] Server NO_KEYS NO_TIPS
-        "2.8.12" "O(1)" "" "Returns whether the node is a primary or a replica, and its replicas or primary";
+        "2.8.12" "O(1)" "" "Returns whether the node is a primary or a replica, and its replicas or primary" in shell;
     Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Server NO_KEYS NO_TIPS
-        "1.0.0" "O(1)" "[save=(NOSAVE | SAVE)] [NOW] [FORCE] [ABORT]" "Stops the server";
+        "1.0.0" "O(1)" "[save=(NOSAVE | SAVE)] [NOW] [FORCE] [ABORT]" "Stops the server" in shell;
     Slowlog "slowlog" -2 [] [] Server NO_KEYS NO_TIPS
-        "2.2.12" "Depends on the subcommand" "" "Shows slow commands";
+        "2.2.12" "Depends on the subcommand" "" "Shows slow commands" => help::container;
     SlowlogGet "slowlog|get" -2 [ADMIN LOADING STALE] [] Server NO_KEYS NODES_VARY
-        "2.2.12" "O(N), where N is the number of entries" "[count:integer]" "Returns the latest entries";
+        "2.2.12" "O(N), where N is the number of entries" "[count:integer]" "Returns the latest entries" in shell;
     SlowlogHelp "slowlog|help" 2 [LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "6.2.0" "O(1)" "" "Prints this help";
+        "6.2.0" "O(1)" "" "Prints this help" => help::help;
     SlowlogLen "slowlog|len" 2 [ADMIN LOADING STALE] [] Server NO_KEYS NODES_SUM
-        "2.2.12" "O(1)" "" "Returns the number of entries";
+        "2.2.12" "O(1)" "" "Returns the number of entries" in shell;
     SlowlogReset "slowlog|reset" 2 [ADMIN LOADING STALE] [] Server NO_KEYS NODES_ALL_OK
-        "2.2.12" "O(N), where N is the number of entries" "" "Deletes all entries";
-    Swapdb "swapdb" 3 [WRITE FAST] [KEYSPACE DANGEROUS] Server NO_KEYS NO_TIPS
+        "2.2.12" "O(N), where N is the number of entries" "" "Deletes all entries" in shell;
+    Swapdb "swapdb" 3 [WRITE FAST ALL_KEYS] [KEYSPACE DANGEROUS] Server NO_KEYS NO_TIPS
         "4.0.0" "O(N), where N is the number of keys in both databases" "index1:integer index2:integer"
-        "Exchanges the keys of two databases";
+        "Exchanges the keys of two databases" in shell;
     Time "time" 1 [LOADING STALE FAST] [] Server NO_KEYS VARIES
-        "2.6.0" "O(1)" "" "Returns the time of the server";
+        "2.6.0" "O(1)" "" "Returns the time of the server" in shell;
 
     // Transactions.
     Discard "discard" 1 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Transactions NO_KEYS NO_TIPS
-        "2.0.0" "O(N), where N is the number of queued commands" "" "Discards the queued commands of a transaction";
+        "2.0.0" "O(N), where N is the number of queued commands" "" "Discards the queued commands of a transaction"
+        in shell;
     Exec "exec" 1 [NOSCRIPT LOADING STALE SKIP_SLOWLOG] [TRANSACTION] Transactions NO_KEYS NO_TIPS
-        "1.2.0" "Depends on the queued commands" "" "Executes the queued commands of a transaction";
+        "1.2.0" "Depends on the queued commands" "" "Executes the queued commands of a transaction" in shell;
     Multi "multi" 1 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Transactions NO_KEYS NO_TIPS
-        "1.2.0" "O(1)" "" "Begins a transaction";
+        "1.2.0" "O(1)" "" "Begins a transaction" in shell;
     Unwatch "unwatch" 1 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Transactions NO_KEYS NO_TIPS
-        "2.2.0" "O(N), where N is the number of watched keys" "" "Stops watching all keys";
+        "2.2.0" "O(N), where N is the number of watched keys" "" "Stops watching all keys" in shell;
     Watch "watch" -2 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Transactions LOOK_ALL NO_TIPS
         "2.2.0" "O(N), where N is the number of keys" "key:key..."
-        "Cancels the next transaction if one of the keys changes before it";
+        "Cancels the next transaction if one of the keys changes before it" in shell;
 
     // Scripts and functions.
     Eval "eval" -3 [NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING] Scripting RUN NO_TIPS
-        "2.6.0" "Depends on the script" "script numkeys:integer [key:key]... [arg]..." "Runs a Lua script";
+        "2.6.0" "Depends on the script" "script numkeys:integer [key:key]... [arg]..." "Runs a Lua script" in shell;
     EvalRo "eval_ro" -3 [READONLY NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING]
         Scripting RUN_READING NO_TIPS
         "7.0.0" "Depends on the script" "script numkeys:integer [key:key]... [arg]..."
-        "Runs a Lua script that only reads";
+        "Runs a Lua script that only reads" in shell;
     Evalsha "evalsha" -3 [NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING] Scripting RUN NO_TIPS
         "2.6.0" "Depends on the script" "sha1 numkeys:integer [key:key]... [arg]..."
-        "Runs a Lua script that the node knows by its digest";
+        "Runs a Lua script that the node knows by its digest" in shell;
     EvalshaRo "evalsha_ro" -3 [READONLY NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING]
         Scripting RUN_READING NO_TIPS
         "7.0.0" "Depends on the script" "sha1 numkeys:integer [key:key]... [arg]..."
-        "Runs a Lua script that the node knows by its digest and that only reads";
+        "Runs a Lua script that the node knows by its digest and that only reads" in shell;
     Fcall "fcall" -3 [NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING] Scripting RUN NO_TIPS
         "7.0.0" "Depends on the function" "function numkeys:integer [key:key]... [arg]..."
-        "Calls a function of a library";
+        "Calls a function of a library" in shell;
     FcallRo "fcall_ro" -3 [READONLY NOSCRIPT STALE SKIP_MONITOR NO_MANDATORY_KEYS MOVABLEKEYS] [SCRIPTING]
         Scripting RUN_READING NO_TIPS
         "7.0.0" "Depends on the function" "function numkeys:integer [key:key]... [arg]..."
-        "Calls a function of a library that only reads";
+        "Calls a function of a library that only reads" in shell;
     Function "function" -2 [] [] Scripting NO_KEYS NO_TIPS
-        "7.0.0" "Depends on the subcommand" "" "Manages libraries of functions";
+        "7.0.0" "Depends on the subcommand" "" "Manages libraries of functions" => help::container;
     FunctionDelete "function|delete" 3 [WRITE NOSCRIPT] [SCRIPTING] Scripting NO_KEYS SHARDS_ALL_OK
-        "7.0.0" "O(1)" "library-name" "Deletes a library and its functions";
+        "7.0.0" "O(1)" "library-name" "Deletes a library and its functions" in shell;
     FunctionDump "function|dump" 2 [NOSCRIPT] [SCRIPTING] Scripting NO_KEYS NO_TIPS
-        "7.0.0" "O(N), where N is the number of libraries" "" "Returns all libraries, for FUNCTION RESTORE";
+        "7.0.0" "O(N), where N is the number of libraries" "" "Returns all libraries, for FUNCTION RESTORE" in shell;
     FunctionFlush "function|flush" -2 [WRITE NOSCRIPT] [SCRIPTING] Scripting NO_KEYS SHARDS_ALL_OK
-        "7.0.0" "O(N), where N is the number of libraries" "[async=(ASYNC | SYNC)]" "Deletes all libraries";
+        "7.0.0" "O(N), where N is the number of libraries" "[async=(ASYNC | SYNC)]" "Deletes all libraries" in shell;
     FunctionHelp "function|help" 2 [LOADING STALE] [SCRIPTING] Scripting NO_KEYS NO_TIPS
-        "7.0.0" "O(1)" "" "Prints this help";
+        "7.0.0" "O(1)" "" "Prints this help" => help::help;
     FunctionKill "function|kill" 2 [NOSCRIPT ALLOW_BUSY] [SCRIPTING] Scripting NO_KEYS SHARDS_ONE_OK
-        "7.0.0" "O(1)" "" "Ends a function that is running and has written nothing";
+        "7.0.0" "O(1)" "" "Ends a function that is running and has written nothing" in shell;
     FunctionList "function|list" -2 [NOSCRIPT] [SCRIPTING] Scripting NO_KEYS ORDER_VARIES
         "7.0.0" "O(N), where N is the number of functions" "[LIBRARYNAME library-name-pattern] [WITHCODE]"
-        "Returns the libraries and their functions";
+        "Returns the libraries and their functions" in shell;
     FunctionLoad "function|load" -3 [WRITE DENYOOM NOSCRIPT] [SCRIPTING] Scripting NO_KEYS SHARDS_ALL_OK
-        "7.0.0" "O(1), considering compilation time" "[REPLACE] function-code" "Adds a library";
+        "7.0.0" "O(1), considering compilation time" "[REPLACE] function-code" "Adds a library" in shell;
     FunctionRestore "function|restore" -3 [WRITE DENYOOM NOSCRIPT] [SCRIPTING] Scripting NO_KEYS SHARDS_ALL_OK
         "7.0.0" "O(N), where N is the number of libraries" "serialized-value [policy=(FLUSH | APPEND | REPLACE)]"
-        "Adds the libraries of a dump";
+        "Adds the libraries of a dump" in shell;
     FunctionStats "function|stats" 2 [NOSCRIPT ALLOW_BUSY] [SCRIPTING] Scripting NO_KEYS SHARDS_SPECIAL
-        "7.0.0" "O(1)" "" "Returns the function that is running, and how many there are";
+        "7.0.0" "O(1)" "" "Returns the function that is running, and how many there are" in shell;
     Script "script" -2 [] [] Scripting NO_KEYS NO_TIPS
-        "2.6.0" "Depends on the subcommand" "" "Manages the scripts that the node knows";
+        "2.6.0" "Depends on the subcommand" "" "Manages the scripts that the node knows" => help::container;
     ScriptDebug "script|debug" 3 [NOSCRIPT] [SCRIPTING] Scripting NO_KEYS NO_TIPS
-        "3.2.0" "O(1)" "mode=(YES | SYNC | NO)" "Refused except for NO: there is no debugger";
+        "3.2.0" "O(1)" "mode=(YES | SYNC | NO)" "Refused except for NO: there is no debugger" in shell;
     ScriptExists "script|exists" -3 [NOSCRIPT] [SCRIPTING] Scripting NO_KEYS SHARDS_ALL_KNOW
-        "2.6.0" "O(N), where N is the number of digests" "sha1..." "Returns which scripts the node knows";
+        "2.6.0" "O(N), where N is the number of digests" "sha1..." "Returns which scripts the node knows" in shell;
     ScriptFlush "script|flush" -2 [NOSCRIPT] [SCRIPTING] Scripting NO_KEYS NODES_ALL_OK
-        "2.6.0" "O(N), where N is the number of scripts" "[async=(ASYNC | SYNC)]" "Forgets all scripts";
+        "2.6.0" "O(N), where N is the number of scripts" "[async=(ASYNC | SYNC)]" "Forgets all scripts" in shell;
     ScriptHelp "script|help" 2 [LOADING STALE] [SCRIPTING] Scripting NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Prints this help";
+        "5.0.0" "O(1)" "" "Prints this help" => help::help;
     ScriptKill "script|kill" 2 [NOSCRIPT ALLOW_BUSY] [SCRIPTING] Scripting NO_KEYS SHARDS_ONE_OK
-        "2.6.0" "O(1)" "" "Ends a script that is running and has written nothing";
+        "2.6.0" "O(1)" "" "Ends a script that is running and has written nothing" in shell;
     ScriptLoad "script|load" 3 [NOSCRIPT STALE] [SCRIPTING] Scripting NO_KEYS NODES_ALL_OK
-        "2.6.0" "O(N), where N is the length of the script" "script" "Remembers a script, and returns its digest";
+        "2.6.0" "O(N), where N is the length of the script" "script" "Remembers a script, and returns its digest"
+        in shell;
 
     // The cluster of this region.
     Asking "asking" 1 [FAST] [CONNECTION] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "" "Announces a request that was redirected by ASK";
+        "3.0.0" "O(1)" "" "Announces a request that was redirected by ASK" in shell;
     Cluster "cluster" -2 [] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "Depends on the subcommand" "" "Shows the cluster of this region";
+        "3.0.0" "Depends on the subcommand" "" "Shows the cluster of this region" => help::container;
     ClusterAddslots "cluster|addslots" -3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "slot:integer..." "Refused: `meridian cluster create` gives slots to nodes";
+        "3.0.0" "O(1)" "slot:integer..." "Refused: `meridian cluster create` gives slots to nodes" in shell;
     ClusterAddslotsrange "cluster|addslotsrange" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "7.0.0" "O(1)" "range=(start-slot:integer end-slot:integer)..."
-        "Refused: `meridian cluster create` gives slots to nodes";
+        "Refused: `meridian cluster create` gives slots to nodes" in shell;
     ClusterBumpepoch "cluster|bumpepoch" 2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(1)" "" "Refused: the epoch counts the changes of the map";
+        "3.0.0" "O(1)" "" "Refused: the epoch counts the changes of the map" in shell;
     ClusterCountFailureReports "cluster|count-failure-reports" 3 [ADMIN STALE] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(N), where N is the number of reports" "node-id" "Returns how many nodes suspect a node";
+        "3.0.0" "O(N), where N is the number of reports" "node-id" "Returns how many nodes suspect a node" in shell;
     ClusterCountkeysinslot "cluster|countkeysinslot" 3 [STALE] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "slot:integer" "Returns the number of keys in a slot";
+        "3.0.0" "O(1)" "slot:integer" "Returns the number of keys in a slot" in shell;
     ClusterDelslots "cluster|delslots" -3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "slot:integer..." "Refused: `meridian cluster rebalance` moves slots";
+        "3.0.0" "O(1)" "slot:integer..." "Refused: `meridian cluster rebalance` moves slots" in shell;
     ClusterDelslotsrange "cluster|delslotsrange" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "7.0.0" "O(1)" "range=(start-slot:integer end-slot:integer)..."
-        "Refused: `meridian cluster rebalance` moves slots";
+        "Refused: `meridian cluster rebalance` moves slots" in shell;
     ClusterFailover "cluster|failover" -2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "[options=(FORCE | TAKEOVER)]" "Makes this replica the primary of its shard";
+        "3.0.0" "O(1)" "[options=(FORCE | TAKEOVER)]" "Makes this replica the primary of its shard" in shell;
     ClusterFlushslots "cluster|flushslots" 2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "" "Refused: `meridian cluster rebalance` moves slots";
+        "3.0.0" "O(1)" "" "Refused: `meridian cluster rebalance` moves slots" in shell;
     ClusterForget "cluster|forget" 3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "node-id" "Refused: `meridian cluster remove-node` removes a node";
+        "3.0.0" "O(1)" "node-id" "Refused: `meridian cluster remove-node` removes a node" in shell;
     ClusterGetkeysinslot "cluster|getkeysinslot" 4 [STALE] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(N), where N is the number of keys asked for" "slot:integer count:integer" "Returns keys of a slot";
+        "3.0.0" "O(N), where N is the number of keys asked for" "slot:integer count:integer" "Returns keys of a slot"
+        in shell;
     ClusterHelp "cluster|help" 2 [LOADING STALE] [] Cluster NO_KEYS NO_TIPS
-        "5.0.0" "O(1)" "" "Prints this help";
+        "5.0.0" "O(1)" "" "Prints this help" => help::help;
     ClusterInfo "cluster|info" 2 [STALE] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(1)" "" "Describes the state of the cluster";
+        "3.0.0" "O(1)" "" "Describes the state of the cluster" in shell;
     ClusterKeyslot "cluster|keyslot" 3 [STALE] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(N), where N is the length of the key" "key" "Returns the slot of a key";
+        "3.0.0" "O(N), where N is the length of the key" "key" "Returns the slot of a key" in shell;
     ClusterLinks "cluster|links" 2 [STALE] [] Cluster NO_KEYS VARIES
-        "7.0.0" "O(N), where N is the number of nodes" "" "Returns the connections to other nodes";
+        "7.0.0" "O(N), where N is the number of nodes" "" "Returns the connections to other nodes" in shell;
     ClusterMeet "cluster|meet" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "ip port:integer [cluster-bus-port:integer]"
-        "Refused: `meridian cluster add-node` adds a node";
+        "Refused: `meridian cluster add-node` adds a node" in shell;
     ClusterMyid "cluster|myid" 2 [STALE] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "" "Returns the id of this node";
+        "3.0.0" "O(1)" "" "Returns the id of this node" in shell;
     ClusterMyshardid "cluster|myshardid" 2 [STALE] [] Cluster NO_KEYS VARIES
-        "7.2.0" "O(1)" "" "Returns the id of this node's shard";
+        "7.2.0" "O(1)" "" "Returns the id of this node's shard" in shell;
     ClusterNodes "cluster|nodes" 2 [STALE] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(N), where N is the number of nodes" "" "Returns the nodes, one line for each";
+        "3.0.0" "O(N), where N is the number of nodes" "" "Returns the nodes, one line for each" in shell;
     ClusterReplicas "cluster|replicas" 3 [ADMIN STALE] [] Cluster NO_KEYS VARIES
-        "5.0.0" "O(N), where N is the number of replicas" "node-id" "Returns the replicas of a node";
+        "5.0.0" "O(N), where N is the number of replicas" "node-id" "Returns the replicas of a node" in shell;
     ClusterReplicate "cluster|replicate" 3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "node-id" "Refused: `meridian cluster add-node` assigns replicas to primaries";
+        "3.0.0" "O(1)" "node-id" "Refused: `meridian cluster add-node` assigns replicas to primaries" in shell;
     ClusterReset "cluster|reset" -2 [ADMIN NOSCRIPT STALE] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "[hard_soft=(HARD | SOFT)]" "Refused: `meridian cluster remove-node` removes a node";
+        "3.0.0" "O(1)" "[hard_soft=(HARD | SOFT)]" "Refused: `meridian cluster remove-node` removes a node" in shell;
     ClusterSaveconfig "cluster|saveconfig" 2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "" "Refused: the map is on disk before it takes effect";
+        "3.0.0" "O(1)" "" "Refused: the map is on disk before it takes effect" in shell;
     ClusterSetConfigEpoch "cluster|set-config-epoch" 3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "config-epoch:integer" "Refused: the epoch counts the changes of the map";
+        "3.0.0" "O(1)" "config-epoch:integer" "Refused: the epoch counts the changes of the map" in shell;
     ClusterSetslot "cluster|setslot" -4 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "slot:integer subcommand=(IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE)"
-        "Refused: `meridian cluster rebalance` moves slots";
+        "Refused: `meridian cluster rebalance` moves slots" in shell;
     ClusterShards "cluster|shards" 2 [STALE] [] Cluster NO_KEYS VARIES
-        "7.0.0" "O(N), where N is the number of nodes" "" "Returns the shards with their slots and nodes";
+        "7.0.0" "O(N), where N is the number of nodes" "" "Returns the shards with their slots and nodes" in shell;
     ClusterSlaves "cluster|slaves" 3 [ADMIN STALE] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(N), where N is the number of replicas" "node-id" "The former name of CLUSTER REPLICAS";
+        "3.0.0" "O(N), where N is the number of replicas" "node-id" "The former name of CLUSTER REPLICAS" in shell;
     ClusterSlots "cluster|slots" 2 [STALE] [] Cluster NO_KEYS VARIES
-        "3.0.0" "O(N), where N is the number of nodes" "" "Returns the runs of slots with their nodes";
+        "3.0.0" "O(N), where N is the number of nodes" "" "Returns the runs of slots with their nodes" in shell;
     Readonly "readonly" 1 [LOADING STALE FAST] [CONNECTION] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "" "Lets this connection read from a replica";
+        "3.0.0" "O(1)" "" "Lets this connection read from a replica" in shell;
     Readwrite "readwrite" 1 [LOADING STALE FAST] [CONNECTION] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "" "Ends the mode that READONLY began";
+        "3.0.0" "O(1)" "" "Ends the mode that READONLY began" in shell;
 
     // The other regions.
     Subscribe "subscribe" -2 [PUBSUB NOSCRIPT LOADING STALE] [PUBSUB] Pubsub NO_KEYS NO_TIPS
         "2.0.0" "O(N), where N is the number of channels" "channel..."
-        "Listens to __redis__:invalidate, which is the only channel";
+        "Listens to __redis__:invalidate, which is the only channel" in shell;
     Unsubscribe "unsubscribe" -1 [PUBSUB NOSCRIPT LOADING STALE] [PUBSUB] Pubsub NO_KEYS NO_TIPS
-        "2.0.0" "O(N), where N is the number of channels" "[channel ...]" "Stops listening to channels";
+        "2.0.0" "O(N), where N is the number of channels" "[channel ...]" "Stops listening to channels" in shell;
 
     Hotkeys "hotkeys" -2 [] [] Server NO_KEYS NO_TIPS
-        "8.6.0" "Depends on the subcommand" "" "Reports the keys that are used most";
+        "8.6.0" "Depends on the subcommand" "" "Reports the keys that are used most" => help::container;
     HotkeysGet "hotkeys|get" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS VARIES
-        "8.6.0" "O(1)" "" "Returns the keys with the most requests to this node in the last second";
+        "8.6.0" "O(1)" "" "Returns the keys with the most requests to this node in the last second" in shell;
     HotkeysHelp "hotkeys|help" 2 [LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "8.6.0" "O(1)" "" "Prints this help";
+        "8.6.0" "O(1)" "" "Prints this help" => help::help;
     HotkeysReset "hotkeys|reset" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "8.6.0" "O(1)" "" "Forgets the requests that were counted so far";
+        "8.6.0" "O(1)" "" "Forgets the requests that were counted so far" in shell;
 
     Cache "cache" -2 [] [] Cache NO_KEYS NO_TIPS
-        "0.2.0" "Depends on the subcommand" "" "Reads through the cache, with one filler and no old rows";
+        "0.2.0" "Depends on the subcommand" "" "Reads through the cache, with one filler and no old rows"
+        => help::container;
     CacheGet "cache|get" -3 [WRITE FAST] [STRING] Cache MODIFY_SECOND VARIES
         "0.2.0" "O(1)" "key:key [WAIT wait-ms:integer] [TIMEOUT timeout-ms:integer] [BETA factor:double]"
-        "Returns hit, stale or miss, the value, and a token if the caller has to fill the key";
+        "Returns hit, stale or miss, the value, and a token if the caller has to fill the key" in shell;
     CacheHelp "cache|help" 2 [LOADING STALE] [] Cache NO_KEYS NO_TIPS
-        "0.2.0" "O(1)" "" "Prints this help";
-    CacheLargest "cache|largest" -2 [READONLY ADMIN] [] Cache NO_KEYS SHARDS_VARY
+        "0.2.0" "O(1)" "" "Prints this help" => help::help;
+    CacheLargest "cache|largest" -2 [READONLY ADMIN ALL_KEYS] [] Cache NO_KEYS SHARDS_VARY
         "0.2.0" "O(N), where N is the number of keys over 2 KiB" "[count:integer]"
-        "Returns the keys of this node that take most memory";
+        "Returns the keys of this node that take most memory" => keyspace_wide::largest;
     CacheMget "cache|mget" -4 [WRITE MOVABLEKEYS] [STRING] Cache RUN VARIES
         "0.2.0" "O(N), where N is the number of keys"
         "numkeys:integer key:key... [WAIT wait-ms:integer] [TIMEOUT timeout-ms:integer] [BETA factor:double]"
-        "Returns what CACHE GET does for each key";
+        "Returns what CACHE GET does for each key" in shell;
     CacheMset "cache|mset" -6 [WRITE DENYOOM MOVABLEKEYS] [STRING] Cache RUN NO_TIPS
         "0.2.0" "O(N), where N is the number of keys"
         "numkeys:integer key:key... fill=(token value)... [expiration=(EX seconds:integer | PX milliseconds:integer \
          | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
-        "Fills several keys, each unless it has changed since its token was issued";
+        "Fills several keys, each unless it has changed since its token was issued" => cache::mset;
     CacheRelease "cache|release" 4 [WRITE FAST] [STRING] Cache MERGE_SECOND NO_TIPS
-        "0.2.0" "O(1)" "key:key token" "Gives a token back, so that another reader fills the key";
+        "0.2.0" "O(1)" "key:key token" "Gives a token back, so that another reader fills the key" => cache::release;
     CacheSet "cache|set" -5 [WRITE DENYOOM] [STRING] Cache MERGE_SECOND NO_TIPS
         "0.2.0" "O(1)"
         "key:key token value [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT \
          unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
-        "Fills a key, unless it has changed since the token was issued";
+        "Fills a key, unless it has changed since the token was issued" => cache::set;
     CacheSetnull "cache|setnull" -4 [WRITE DENYOOM] [STRING] Cache MERGE_SECOND NO_TIPS
         "0.2.0" "O(1)"
         "key:key token [expiration=(EX seconds:integer | PX milliseconds:integer | EXAT unix-time-seconds:unix-time \
          | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
-        "Notes that there is no row for a key, unless it has changed since the token was issued";
+        "Notes that there is no row for a key, unless it has changed since the token was issued" => cache::setnull;
 
     Region "region" -2 [] [] Region NO_KEYS NO_TIPS
-        "0.1.0" "Depends on the subcommand" "" "Manages the links to other regions";
+        "0.1.0" "Depends on the subcommand" "" "Manages the links to other regions" => help::container;
     RegionAdd "region|add" -4 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "name id:integer [address ...]"
-        "Links this region to another one, whose gateways are at these addresses";
+        "Links this region to another one, whose gateways are at these addresses" in shell;
     RegionAwait "region|await" 4 [NOSCRIPT] [CONNECTION] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "token timeout:integer"
-        "Waits until this region has seen all writes that a token from another region covers";
+        "Waits until this region has seen all writes that a token from another region covers" in shell;
     RegionConfirm "region|confirm" 5 [NOSCRIPT] [CONNECTION] Region NO_KEYS VARIES
         "0.3.0" "O(1)" "what=(REPLICAS | REGIONS | TOKEN) argument timeout:integer"
-        "Waits like WAIT, REGION WAIT or REGION AWAIT, but only for the slots of this node, and names these";
+        "Waits like WAIT, REGION WAIT or REGION AWAIT, but only for the slots of this node, and names these" in shell;
     RegionConflicts "region|conflicts" -2 [LOADING STALE] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of entries" "[what=(count:integer | RESET)]"
-        "Returns the latest writes that lost against a concurrent write, or deletes that list";
+        "Returns the latest writes that lost against a concurrent write, or deletes that list" in shell;
     RegionDigest "region|digest" -6 [READONLY ADMIN NO_MULTI] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of keys in the slots, some thousand at a time"
         "first-slot:integer last-slot:integer at-ms:integer cursor:integer [parts=(SPAN slots:integer | BUCKETS \
          buckets:integer)]"
-        "Returns digests of slots of this node, for a comparison with another region";
+        "Returns digests of slots of this node, for a comparison with another region" in shell;
     RegionFetch "region|fetch" 3 [READONLY ADMIN] [] Region LOOK_SECOND NO_TIPS
-        "0.1.0" "O(1)" "key:key" "Returns the record of a key: its stamp, its state, its expiry and its value";
+        "0.1.0" "O(1)" "key:key" "Returns the record of a key: its stamp, its state, its expiry and its value" in shell;
     RegionHelp "region|help" 2 [LOADING STALE] [] Region NO_KEYS NO_TIPS
-        "0.1.0" "O(1)" "" "Prints this help";
+        "0.1.0" "O(1)" "" "Prints this help" => help::help;
     RegionLag "region|lag" -2 [LOADING STALE] [] Region NO_KEYS VARIES
-        "0.1.0" "O(N), where N is the number of regions" "[region]" "Returns how far this region lags behind others";
+        "0.1.0" "O(N), where N is the number of regions" "[region]" "Returns how far this region lags behind others"
+        in shell;
     RegionLimit "region|limit" 4 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
-        "0.2.0" "O(1)" "name bytes-per-second:integer" "Limits the rate at which this region sends to another one";
+        "0.2.0" "O(1)" "name bytes-per-second:integer" "Limits the rate at which this region sends to another one"
+        in shell;
     RegionMerge "region|merge" -5 [WRITE ADMIN NO_MULTI] [] Region MERGE_SECOND NO_TIPS
         "0.1.0" "O(1)"
         "key:key stamp state=(TOMBSTONE | EVICTED | held=(VALUE value [PXAT unix-time-milliseconds:unix-time] \
          [LIFE life] [SEEN stamps]))"
-        "Merges a record as if another region had sent it";
+        "Merges a record as if another region had sent it" in shell;
     RegionPause "region|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
-        "0.2.0" "O(1)" "name [by]" "Pauses the links to a region, which remains a member";
+        "0.2.0" "O(1)" "name [by]" "Pauses the links to a region, which remains a member" in shell;
     RegionRemove "region|remove" 3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
-        "0.1.0" "O(1)" "name" "Removes a region for good; if it returns, it counts as a new one";
+        "0.1.0" "O(1)" "name" "Removes a region for good; if it returns, it counts as a new one" in shell;
     RegionRestamp "region|restamp" -2 [ADMIN NOSCRIPT NO_MULTI] [DANGEROUS] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of keys in slots that hold stamps of the future" "[dryrun=(DRYRUN)]"
-        "Gives new stamps to records whose stamps lie in the future, or counts them";
+        "Gives new stamps to records whose stamps lie in the future, or counts them" in shell;
     RegionResume "region|resume" 3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
-        "0.2.0" "O(1)" "name" "Resumes paused links";
+        "0.2.0" "O(1)" "name" "Resumes paused links" in shell;
     RegionRows "region|rows" -6 [READONLY ADMIN NO_MULTI] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of keys in the slot, some thousand at a time"
         "slot:integer cursor:integer buckets:integer bucket:integer..."
-        "Returns everything but the values of the keys in some buckets of a slot";
+        "Returns everything but the values of the keys in some buckets of a slot" in shell;
     RegionStatus "region|status" 2 [LOADING STALE] [] Region NO_KEYS VARIES
-        "0.1.0" "O(N), where N is the number of regions" "" "Describes the links to other regions";
+        "0.1.0" "O(N), where N is the number of regions" "" "Describes the links to other regions" in shell;
     RegionToken "region|token" 2 [] [CONNECTION] Region NO_KEYS VARIES
-        "0.1.0" "O(1)" "" "Returns a token that covers all writes of this connection";
+        "0.1.0" "O(1)" "" "Returns a token that covers all writes of this connection" in shell;
     RegionVersion "region|version" 3 [READONLY FAST] [] Region LOOK_SECOND NO_TIPS
-        "0.2.0" "O(1)" "key:key" "Returns the version of a key, for REGION WATCH; null if the key does not exist";
+        "0.2.0" "O(1)" "key:key" "Returns the version of a key, for REGION WATCH; null if the key does not exist"
+        in shell;
     RegionWait "region|wait" 4 [NOSCRIPT] [CONNECTION] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "numregions:integer timeout:integer"
-        "Waits until this many regions have the writes of this connection";
+        "Waits until this many regions have the writes of this connection" in shell;
     RegionWatch "region|watch" 4 [NOSCRIPT FAST NO_MULTI] [] Region LOOK_SECOND NO_TIPS
         "0.2.0" "O(1)" "key:key version"
-        "Cancels the next transaction if a key no longer has this version; an empty one stands for no key";
+        "Cancels the next transaction if a key no longer has this version; an empty one stands for no key" in shell;
 }

@@ -213,9 +213,9 @@ impl Host for Commands {
                     database: node_core::database::Database::FIRST,
                 };
                 match execute(command.id, &mut call) {
-                    Some(Ok(())) => {}
-                    Some(Err(error)) => reply.error(error),
-                    None => reply.error("ERR this command is not one of the store"),
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) => reply.error(error),
+                    Err(_) => reply.error("ERR this command is not one of the store"),
                 }
             }
         }

@@ -14,60 +14,37 @@
 //! A lone node returns the same error as Redis, which clients understand. Commands that only need a key or
 //! a slot still work, because slots are the same everywhere.
 
-mod nodes;
-mod orders;
-mod slots;
-mod state;
+pub(super) mod nodes;
+pub(super) mod orders;
+pub(super) mod slots;
+pub(super) mod state;
 #[cfg(test)]
 mod tests;
-mod topology;
+pub(super) mod topology;
 
 use std::sync::Arc;
 
-use node_core::{
-    cluster::{ClusterMap, NodeId},
-    command_table::{Command, CommandId},
-};
+use node_core::cluster::{ClusterMap, NodeId};
 
 use super::{Context, Done, Failure, words::utf8};
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, server::session::ClusterSession};
 
-/// Executes a subcommand of CLUSTER, or READONLY, READWRITE or ASKING.
-pub(super) fn execute(id: CommandId, call: Context<'_, '_, '_>) -> Done {
-    use CommandId as C;
-    match id {
-        C::ClusterHelp => return super::help(C::Cluster, call),
-        C::ClusterKeyslot => return slots::keyslot(call),
-        C::ClusterCountkeysinslot => return slots::countkeysinslot(call),
-        C::ClusterGetkeysinslot => return slots::getkeysinslot(call),
-        _ => {}
-    }
+/// Executes a command that only clients of a cluster may send.
+pub(super) fn in_cluster(call: Context<'_, '_, '_>, act: impl FnOnce(Context<'_, '_, '_>, &Cluster) -> Done) -> Done {
     let cluster = &call.worker.server.cluster;
     if !call.session.sees(cluster) {
         return Err(Failure::text("ERR This instance has cluster support disabled"));
     }
-    match id {
-        C::Asking => ok(call, |call| call.session.cluster.asking = true),
-        C::Readonly => ok(call, |call| call.session.cluster.readonly = true),
-        C::Readwrite => ok(call, |call| call.session.cluster.readonly = false),
-        C::ClusterSlots => topology::slots(call, cluster),
-        C::ClusterShards => topology::shards(call, cluster),
-        C::ClusterNodes => nodes::nodes(call, cluster),
-        C::ClusterReplicas | C::ClusterSlaves => nodes::replicas(call, cluster),
-        C::ClusterInfo => state::info(call, cluster),
-        C::ClusterMyid => state::myid(call, cluster),
-        C::ClusterMyshardid => state::myshardid(call, cluster),
-        C::ClusterLinks => state::links(call, cluster),
-        C::ClusterCountFailureReports => state::count_failure_reports(call, cluster),
-        C::ClusterFailover => orders::failover(call, cluster),
-        _ => orders::refused(Command::of(id)),
-    }
+    act(call, cluster)
 }
 
-fn ok(mut call: Context<'_, '_, '_>, change: impl FnOnce(&mut Context<'_, '_, '_>)) -> Done {
-    change(&mut call);
-    call.reply.ok();
-    Ok(())
+/// `ASKING`, `READONLY` and `READWRITE`
+pub(super) fn set_mode(call: Context<'_, '_, '_>, change: fn(&mut ClusterSession)) -> Done {
+    in_cluster(call, |call, _| {
+        change(&mut call.session.cluster);
+        call.reply.ok();
+        Ok(())
+    })
 }
 
 /// Finds the node that an argument names.

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// `CLUSTER NODES`
-pub(super) fn nodes(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn nodes(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let (map, over_tls) = (cluster.map(), call.session.over_tls);
     let mut text = String::new();
     for (id, node) in map.nodes() {
@@ -36,7 +36,7 @@ pub(super) fn nodes(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
 }
 
 /// `CLUSTER REPLICAS node-id`
-pub(super) fn replicas(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn replicas(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let (map, id) = node_of(cluster, &call.args[2])?;
     let Some((shard, _)) = map.shard_of(id).filter(|(_, shard)| shard.primary == id) else {
         return Err(Failure::text("ERR The specified node is not a master"));

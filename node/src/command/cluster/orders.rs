@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// `CLUSTER FAILOVER [FORCE | TAKEOVER]`
-pub(super) fn failover(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn failover(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let kind = match call.args.get(2) {
         None => FailoverKind::HandOver,
         Some(word) if is(word, "force") => FailoverKind::Force,
@@ -39,7 +39,7 @@ pub(super) fn failover(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
 }
 
 /// Returns the error of a refused command, which names the alternative.
-pub(super) fn refused(command: &Command) -> Done {
+pub(crate) fn refused(command: &Command) -> Done {
     use CommandId as C;
     let instead = match command.id {
         C::ClusterAddslots | C::ClusterAddslotsrange => {

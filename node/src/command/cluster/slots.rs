@@ -5,13 +5,13 @@ use node_core::{number, slot::Slot, store::ScanPosition};
 use crate::command::{Context, Done, Failure, words::slot};
 
 /// `CLUSTER KEYSLOT key`
-pub(super) fn keyslot(call: Context<'_, '_, '_>) -> Done {
+pub(crate) fn keyslot(call: Context<'_, '_, '_>) -> Done {
     call.reply.integer(Slot::of(&call.args[2]).number().into());
     Ok(())
 }
 
 /// `CLUSTER COUNTKEYSINSLOT slot`
-pub(super) fn countkeysinslot(call: Context<'_, '_, '_>) -> Done {
+pub(crate) fn countkeysinslot(call: Context<'_, '_, '_>) -> Done {
     let slot = slot(&call.args[2])?;
     let stripe = call.keyspace.store().stripe_of(slot);
     let count = call.keyspace.on_stripe(stripe, |stripe| stripe.count_values(slot));
@@ -20,7 +20,7 @@ pub(super) fn countkeysinslot(call: Context<'_, '_, '_>) -> Done {
 }
 
 /// `CLUSTER GETKEYSINSLOT slot count`. Returns keys of the client's database, as SCAN does.
-pub(super) fn getkeysinslot(call: Context<'_, '_, '_>) -> Done {
+pub(crate) fn getkeysinslot(call: Context<'_, '_, '_>) -> Done {
     let slot = slot(&call.args[2])?;
     let count = number::parse_i64(&call.args[3]).and_then(|count| usize::try_from(count).ok());
     let count = count.ok_or(Failure::text("ERR Invalid number of keys"))?;

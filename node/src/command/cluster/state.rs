@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// `CLUSTER INFO`
-pub(super) fn info(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn info(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let map = cluster.map();
     let slots = SlotCounts::of(&map, cluster);
     let serves = map.role(cluster.me) != Some(Role::Primary) || cluster.has_lease(call.keyspace.now().monotonic);
@@ -72,13 +72,13 @@ impl SlotCounts {
 }
 
 /// `CLUSTER MYID`
-pub(super) fn myid(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn myid(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     call.reply.text(&cluster.me.to_string());
     Ok(())
 }
 
 /// `CLUSTER MYSHARDID`
-pub(super) fn myshardid(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn myshardid(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let map = cluster.map();
     let (_, shard) = map.shard_of(cluster.me).ok_or(Failure::text("ERR this node is in no shard yet"))?;
     call.reply.text(&shard.label.to_string());
@@ -86,7 +86,7 @@ pub(super) fn myshardid(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
 }
 
 /// `CLUSTER LINKS`. Lists the connections of the bus: one in each direction for each connected node.
-pub(super) fn links(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn links(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let map = cluster.map();
     let others = map.nodes().map(|(id, _)| id).filter(|id| *id != cluster.me);
     let linked: Vec<_> =
@@ -117,7 +117,7 @@ fn link(direction: &str, node: &str, since_ms: u64, reply: &mut Reply<'_>) {
 }
 
 /// `CLUSTER COUNT-FAILURE-REPORTS node-id`
-pub(super) fn count_failure_reports(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn count_failure_reports(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let (_, id) = node_of(cluster, &call.args[2])?;
     call.reply.integer(cluster.observed(id).reports.into());
     Ok(())

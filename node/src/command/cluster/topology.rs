@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// `CLUSTER SLOTS`
-pub(super) fn slots(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn slots(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let (map, over_tls) = (cluster.map(), call.session.over_tls);
     let runs = runs(&map);
     call.reply.array(runs.len());
@@ -56,7 +56,7 @@ fn runs(map: &ClusterMap) -> Vec<(SlotRange, ShardId, &Shard)> {
 }
 
 /// `CLUSTER SHARDS`
-pub(super) fn shards(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
+pub(crate) fn shards(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     let map = cluster.map();
     call.reply.array(map.shards().len());
     for (id, shard) in map.shards() {

@@ -15,7 +15,7 @@ use std::{
 use clock::Now;
 use node_core::{
     cluster::{Access, Route},
-    command::{is_of_whole_keyspace, scan},
+    command::scan,
     command_table::{Command, CommandId, Flags, Rejection, resolve},
     database::Database,
     keyspace::Keyspace,
@@ -242,14 +242,14 @@ impl<'h, 's> Host<'h, 's> {
             keyspace: self.keyspace,
             reply: &mut Reply::new(reply, protocol),
         };
-        let done = command::execute(command.id, context);
+        let done = command::execute(command, context);
         worker.note_inner_call(self.session, command, args, began, done.as_ref().err());
         done
     }
 
     /// Makes sure that the script may touch what a command touches, and that it is held.
     fn reach(&mut self, command: &Command, args: Args<'_>) -> Result<(), Failure> {
-        if is_of_whole_keyspace(command.id) && (self.session.proxied.is_some() || self.session.is_node) {
+        if command.is(Flags::ALL_KEYS) && (self.session.proxied.is_some() || self.session.is_node) {
             // A client of the proxy means the keys of the whole region.
             let (wanted, owned) = (scan::slots_of(command.id, args), self.keyspace.store().owned());
             if owned.is_some_and(|owned| !wanted.iter().all(|slot| owned.contains(slot))) {

@@ -61,7 +61,6 @@ mod waits;
 
 use node_core::{
     cluster::common_slot,
-    command::is_of_whole_keyspace,
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
     keyspace::Keyspace,
@@ -239,7 +238,7 @@ impl Worker {
             }
             CommandId::Swapdb => return Plan::Here,
             CommandId::Info if args.len() != 2 || !args[1].eq_ignore_ascii_case(b"keyspace") => return Plan::Here,
-            id if id == CommandId::Info || is_of_whole_keyspace(id) => {
+            id if id == CommandId::Info || command.is(Flags::ALL_KEYS) => {
                 return alone(Request::survey(command, args, session.database));
             }
             _ => {}
@@ -280,7 +279,7 @@ impl Worker {
         }
         let queued = transaction::queued(session);
         let no = |failure| (Plan::No(failure), Vec::new());
-        if queued.clone().any(|(command, _)| is_of_whole_keyspace(command.id)) {
+        if queued.clone().any(|(command, _)| command.is(Flags::ALL_KEYS)) {
             return no(Failure::text(OF_ALL_NODES));
         }
         let slots: Vec<_> = queued.clone().flat_map(|(command, args)| command.keys_of(args)).map(Slot::of).collect();
