@@ -24,8 +24,7 @@ use node_core::{
 
 use crate::{
     command::{self, Context, Done, Failure},
-    server::{session::Session, worker::Worker},
-    tracking,
+    server::{call, session::Session, worker::Worker},
 };
 
 /// The queued commands and watched keys of a client.
@@ -283,8 +282,9 @@ pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
         return Ok(());
     }
     call.reply.array(transaction.queue.len());
+    let Context { worker, session, keyspace, reply, .. } = call;
     for (command, args) in &transaction.queue {
-        run(call.worker, call.session, command, args.as_args(), call.keyspace, call.reply);
+        call::inner(command, Context { worker, session, args: args.as_args(), keyspace, reply });
     }
     Ok(())
 }
@@ -292,27 +292,4 @@ pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
 fn has_changed(keyspace: &mut Keyspace<'_>, watched: &Watched) -> bool {
     let now = keyspace.now().wall;
     keyspace.on(&watched.key, |stripe, at| stripe.version(at, &watched.key, now)) != watched.version
-}
-
-/// Runs one command of the queue. If it fails, the error is its reply.
-fn run(
-    worker: &Worker,
-    session: &mut Session,
-    command: &'static Command,
-    args: Args<'_>,
-    keyspace: &mut Keyspace<'_>,
-    reply: &mut Reply<'_>,
-) {
-    if let Err(error) = worker.server.swap.prepare(command, args, keyspace) {
-        return reply.error(error);
-    }
-    if session.tracking.is_some() {
-        tracking::note_reads(&worker.server, session, command, args, keyspace);
-    }
-    let began = worker.ticks.raw();
-    let done = command::execute(command, Context { worker, session, args, keyspace, reply });
-    worker.note_inner_call(session, command, args, began, done.as_ref().err());
-    if let Err(failure) = done {
-        reply.error(failure);
-    }
 }

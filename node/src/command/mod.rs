@@ -108,7 +108,8 @@ impl From<String> for Failure {
     }
 }
 
-/// Executes a command from the command table. The number of its arguments is already checked.
+/// Executes a command from the command table. Only [`call`](crate::server::call) does so, after the number of
+/// arguments is checked.
 ///
 /// # Errors
 /// [`Failure`], which becomes the reply.

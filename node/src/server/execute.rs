@@ -1,4 +1,4 @@
-//! The path of a request from the parser to the command: whether it may run yet, and what is recorded about it.
+//! The path of a request from the parser to the [call](super::call) of its command: whether it may run yet.
 //!
 //! Clients can see the order of the checks, so it is that of Redis, with additions:
 //! 1. The command is unknown or malformed.
@@ -30,17 +30,16 @@ use node_core::{
 };
 
 use super::{
+    call,
     routed::Routed,
     session::{Delay, Replies, Session},
     worker::Worker,
 };
 use crate::{
     clients::Limit,
-    command::{self, Context, Failure, Waiting},
-    limits::SCRIPT_LONG,
+    command::{self, Failure, Waiting},
     pause::Paused,
     scripts::Obstacle,
-    slowlog,
     stats::{Run, SHORT_NANOS_MAX},
     tracking, transaction,
 };
@@ -73,17 +72,17 @@ pub(crate) enum Flow {
 
 /// One turn of a connection. The clocks are read at its start, and after a long call.
 pub(crate) struct Turn<'w> {
-    now: Now,
+    pub(super) now: Now,
     routed: Routed<'w>,
     /// When the last command ended, or the turn began.
-    ticks: u64,
+    pub(super) ticks: u64,
     /// Whether the persisted mark covers a write of this turn.
     covered: bool,
     /// From how many nanoseconds on a command is recorded by name.
-    note_from_nanos: u64,
+    pub(super) note_from_nanos: u64,
     key_bytes_max: usize,
     /// The calls that are not recorded yet.
-    run: Run<'w>,
+    pub(super) run: Run<'w>,
     _changes: tracking::Batch<'w>,
 }
 
@@ -159,7 +158,7 @@ impl Worker {
         }
         if session.transaction.is_some() && transaction::queues(session, command) {
             transaction::queue(self, session, command, args, &mut Reply::new(output, session.protocol));
-        } else if self.call(session, command, args, known, output, turn) == Flow::Wait {
+        } else if call::from_connection(self, session, command, args, known, output, turn) == Flow::Wait {
             return wait(session);
         }
         self.finish(session, output, start)
@@ -171,120 +170,12 @@ impl Worker {
         self.server.hot_keys.count(self.index, command.keys_of(args).filter(|_| session.authenticated))
     }
 
-    /// Calls a command that may run, and records its duration.
-    #[inline(always)]
-    fn call(
-        &self,
-        session: &mut Session,
-        command: &'static Command,
-        args: Args<'_>,
-        known: KnownKey<'_>,
-        output: &mut Vec<u8>,
-        turn: &mut Turn<'_>,
-    ) -> Flow {
-        let start = output.len();
-        session.client.note_command(command.id);
-        // Before the call, since the command may be one that reports the statistics.
-        turn.run.begin(command.id);
-        let mut keyspace = Keyspace::of_request(&self.server.store, turn.now, session.client.id, known);
-        let tracks = session.tracking.is_some();
-        if tracks {
-            tracking::note_reads(&self.server, session, command, args, &mut keyspace);
-        }
-        let mut reply = Reply::new(output, session.protocol);
-        let context = Context { worker: self, session, args, keyspace: &mut keyspace, reply: &mut reply };
-        if let Err(failure) = command::execute(command, context) {
-            if matches!(failure, Failure::Waits) {
-                return Flow::Wait;
-            }
-            // A command writes its reply last. If it fails, any part that it wrote is removed before the error.
-            output.truncate(start);
-            Reply::new(output, session.protocol).error(failure);
-        }
-        if tracks && !transaction::is_open(session) && command.group != Group::Connection {
-            session.caching = None;
-        }
-        let failed = output.get(start) == Some(&b'-');
-        let (began, ended) = (turn.ticks, self.ticks.raw());
-        turn.ticks = ended;
-        // Commands on keys never report the statistics, so their calls can be counted later, in batches.
-        if failed || command.keys.is_empty() || !turn.run.takes(ended.saturating_sub(began)) {
-            let nanos = self.ticks.delta_as_nanos(began, ended);
-            self.stats.note_call(command.id, nanos, failed);
-            if failed || nanos >= turn.note_from_nanos {
-                self.note(session, command, args, nanos, failed.then(|| &output[start..]), turn);
-            }
-            if nanos >= SCRIPT_LONG.as_nanos() as u64 {
-                self.catch_up(session, turn);
-            }
-        }
-        Flow::Next
-    }
-
-    /// Records a command of a transaction or a script, which `began` at this tick and has just ended.
-    pub(crate) fn note_inner_call(
-        &self,
-        session: &Session,
-        command: &'static Command,
-        args: Args<'_>,
-        began: u64,
-        failure: Option<&Failure>,
-    ) {
-        let nanos = self.ticks.delta_as_nanos(began, self.ticks.raw());
-        self.stats.note_call(command.id, nanos, failure.is_some());
-        if let Some(failure) = failure {
-            self.note_inner_error(command, failure);
-        }
-        if nanos >= self.server.parameters.note_from_nanos() {
-            slowlog::note(&self.server, &session.client, command, args, nanos, self.server.clock.now());
-        }
-    }
-
-    /// Records a command that a script was not allowed to call.
-    pub(crate) fn note_inner_refusal(&self, command: &Command, failure: &Failure) {
-        self.stats.note_rejected(command.id);
-        self.note_inner_error(command, failure);
-    }
-
-    fn note_inner_error(&self, command: &Command, failure: &Failure) {
-        let text = failure.to_string();
-        self.note_error(command, text.as_bytes());
-        self.counted_error.set(Some(text));
-    }
-
-    /// Counts an error, unless a script passes on that of its last command.
-    fn note_error(&self, command: &Command, error: &[u8]) {
-        let counted = self.counted_error.take().filter(|_| command.is(Flags::NO_MANDATORY_KEYS));
-        if counted.is_none_or(|counted| !error.strip_prefix(b"-").unwrap_or(error).starts_with(counted.as_bytes())) {
-            self.server.stats.note_error(error);
-        }
-    }
-
     /// Reads the clocks again after a long call. Otherwise the rest of a pipeline would set expiries in the past.
     #[cold]
-    fn catch_up(&self, session: &Session, turn: &mut Turn<'_>) {
+    pub(super) fn catch_up(&self, session: &Session, turn: &mut Turn<'_>) {
         turn.now = self.server.clock.now();
         turn.covered = self.server.mark.covers(turn.now.wall);
         session.client.note_active(turn.now.monotonic);
-    }
-
-    /// Records a call that was slow, or failed with this reply.
-    #[cold]
-    fn note(
-        &self,
-        session: &Session,
-        command: &'static Command,
-        args: Args<'_>,
-        nanos: u64,
-        failure: Option<&[u8]>,
-        turn: &Turn<'_>,
-    ) {
-        if let Some(failure) = failure {
-            self.note_error(command, failure);
-        }
-        if nanos >= turn.note_from_nanos {
-            slowlog::note(&self.server, &session.client, command, args, nanos, turn.now);
-        }
     }
 
     /// Decides whether a command may run.

@@ -1,7 +1,7 @@
 //! The server: the state that all threads of a node share, and the path of a request.
 //!
 //! ```text
-//! acceptor -> worker -> connection: read, parse -> worker::execute -> command or node_core::command -> reply, write
+//! acceptor -> worker -> connection: read, parse -> execute -> call -> command or node_core::command -> reply, write
 //! ```
 //!
 //! The acceptor hands each connection to the next worker in turn, and the connection stays there. A worker is an OS
@@ -10,6 +10,7 @@
 pub mod acceptor;
 pub mod aside;
 mod backlog;
+pub(crate) mod call;
 mod connection;
 pub(crate) mod execute;
 mod proxy;

@@ -81,6 +81,17 @@ impl<'a> Reply<'a> {
         self.out.len()
     }
 
+    /// Returns whether an error begins at byte `start` of the buffer.
+    #[inline]
+    pub fn is_error_at(&self, start: usize) -> bool {
+        self.out.get(start) == Some(&b'-')
+    }
+
+    /// Returns the buffer from byte `start` on.
+    pub fn since(&self, start: usize) -> &[u8] {
+        self.out.get(start..).unwrap_or_default()
+    }
+
     /// Removes everything after the first `len` bytes of the buffer.
     pub fn truncate(&mut self, len: usize) {
         self.out.truncate(len);

@@ -29,8 +29,8 @@ use crate::{
     command::{self, Context, Failure},
     limits::{SCRIPT_ARGUMENTS_MANY, SCRIPT_LONG, SCRIPT_STRIPE_MAX, TURN_PAUSE},
     scripts::{LongRun, Reach},
-    server::{session::Session, worker::Worker},
-    tracking, transaction,
+    server::{call, session::Session, worker::Worker},
+    transaction,
 };
 
 const NON_LOCAL: Failure = Failure::text("ERR Script attempted to access a non local key in a cluster node");
@@ -202,6 +202,7 @@ impl<'h, 's> Host<'h, 's> {
         matches!(self.outcome, Outcome::StartOver | Outcome::TooLong | Outcome::Risky)
     }
 
+    /// Calls a command and appends its reply. Returns an error, and appends nothing, if the script may not call it.
     fn execute(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) -> Result<(), Failure> {
         let command = resolve(args).map_err(|rejection| match rejection {
             Rejection::WrongArity(_) => Failure::text("ERR Wrong number of args calling Redis command from script"),
@@ -230,21 +231,9 @@ impl<'h, 's> Host<'h, 's> {
             }
             self.has_written = true;
         }
-        let (worker, began) = (self.worker, self.worker.ticks.raw());
-        worker.server.swap.prepare(command, args, self.keyspace)?;
-        if self.session.tracking.is_some() {
-            tracking::note_reads(&worker.server, self.session, command, args, self.keyspace);
-        }
-        let context = Context {
-            worker,
-            session: self.session,
-            args,
-            keyspace: self.keyspace,
-            reply: &mut Reply::new(reply, protocol),
-        };
-        let done = command::execute(command, context);
-        worker.note_inner_call(self.session, command, args, began, done.as_ref().err());
-        done
+        let (worker, reply) = (self.worker, &mut Reply::new(reply, protocol));
+        call::inner(command, Context { worker, session: self.session, args, keyspace: self.keyspace, reply });
+        Ok(())
     }
 
     /// Makes sure that the script may touch what a command touches, and that it is held.
@@ -393,10 +382,8 @@ fn may_call(args: Args<'_>) -> Option<bool> {
 
 impl script::Host for Host<'_, '_> {
     fn call(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) {
-        let start = reply.len();
         let done = if self.is_void() { Err(KEYS_IN_USE) } else { self.execute(args, protocol, reply) };
         if let Err(failure) = done {
-            reply.truncate(start);
             Reply::new(reply, protocol).error(failure);
         }
     }
