@@ -8,10 +8,12 @@
 //! What is written to a stripe while it is held is one change, with one stamp. So a replica or another region receives
 //! what it does to a slot as a whole.
 
+mod key;
 mod order;
 
 use clock::{Now, Stamp};
 
+pub use self::key::{Copied, Key, Type, Value, WrongType};
 use crate::{
     database::Database,
     limits::{PREFETCHED_KEYS, PREFETCHES_PER_HOLD, STRIPES_MAX},
@@ -58,7 +60,21 @@ impl<'s> Keyspace<'s> {
         self.store
     }
 
-    /// Calls `act` with the stripe of a key.
+    /// Calls `act` with a key, while its stripe is locked.
+    #[inline(always)]
+    pub fn with<T>(&mut self, key: &[u8], act: impl FnOnce(Key<'_>) -> T) -> T {
+        let now = self.now.wall;
+        self.on(key, |stripe, at| act(Key::new(stripe, at, key, now)))
+    }
+
+    /// As [`with`](Self::with), for a key whose address is known.
+    #[inline(always)]
+    pub fn with_at<T>(&mut self, key: &[u8], at: Address, act: impl FnOnce(Key<'_>) -> T) -> T {
+        let now = self.now.wall;
+        self.at(at, |stripe, at| act(Key::new(stripe, at, key, now)))
+    }
+
+    /// Calls `act` with the stripe of a key. A command reads values through [`with`](Self::with) instead.
     #[inline]
     pub fn on<T>(&mut self, key: &[u8], act: impl FnOnce(&mut Stripe, Address) -> T) -> T {
         let at = match self.known {

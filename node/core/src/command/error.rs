@@ -1,6 +1,9 @@
 //! The errors of commands, with the texts of Redis, since clients match on them.
 
-use crate::store::{HeapFull, OutOfMemory};
+use crate::{
+    keyspace::WrongType,
+    store::{HeapFull, OutOfMemory},
+};
 
 /// The reason why a command was not executed. It displays as Redis's reply, beginning with the error code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +44,9 @@ pub enum CommandError {
     /// An unknown option of EXPIRE, as spelled by the client. Bytes that are not UTF-8 are replaced.
     #[error("ERR Unsupported option {0}")]
     UnsupportedOption(String),
+    /// A key holds another type.
+    #[error(transparent)]
+    WrongType(#[from] WrongType),
     /// Memory is full and the eviction policy allows nothing to be dropped.
     #[error("OOM {0}.")]
     OutOfMemory(#[from] OutOfMemory),

@@ -15,30 +15,30 @@
 //! error.
 
 use super::{Call, CommandError, Done, expire::ExpiryForm};
-use crate::store::Expiry;
+use crate::{keyspace::WrongType, store::Expiry};
 
 /// `GET key`
 ///
 /// # Errors
-/// None; the arity is checked by the caller.
+/// [`CommandError::WrongType`].
 pub fn get(call: &mut Call<'_, '_, '_>) -> Done {
-    let (key, now) = (&call.args[1], call.keyspace.now().wall);
-    call.keyspace.on(key, |stripe, at| {
-        call.reply.bulk_or_null(stripe.read(at, key, now).map(|found| found.value));
-    });
+    call.keyspace.with(&call.args[1], |mut key| {
+        call.reply.bulk_or_null(key.read_string()?.map(|found| found.value));
+        Ok::<_, WrongType>(())
+    })?;
     Ok(())
 }
 
 /// `MGET key [key …]`
 ///
 /// # Errors
-/// None.
+/// None: a key of another type counts as absent.
 pub fn mget(call: &mut Call<'_, '_, '_>) -> Done {
-    let (keys, now) = (call.args.from(1), call.keyspace.now().wall);
+    let keys = call.args.from(1);
     call.reply.array(keys.len());
     for (key, at) in keys.iter().zip(call.keyspace.hold(keys.iter())) {
-        call.keyspace.at(at, |stripe, at| {
-            call.reply.bulk_or_null(stripe.read(at, key, now).map(|found| found.value));
+        call.keyspace.with_at(key, at, |mut key| {
+            call.reply.bulk_or_null(key.read_string().ok().flatten().map(|found| found.value));
         });
     }
     Ok(())
@@ -47,13 +47,12 @@ pub fn mget(call: &mut Call<'_, '_, '_>) -> Done {
 /// `GETDEL key`
 ///
 /// # Errors
-/// [`CommandError::HeapFull`]; nothing changed.
+/// [`CommandError::WrongType`], [`CommandError::HeapFull`]; nothing changed.
 pub fn getdel(call: &mut Call<'_, '_, '_>) -> Done {
-    let (key, now) = (&call.args[1], call.keyspace.now().wall);
-    let value = call.keyspace.on(key, |stripe, at| {
-        let value = stripe.read(at, key, now).map(|found| found.value.to_vec());
+    let value = call.keyspace.with(&call.args[1], |mut key| {
+        let value = key.read_string()?.map(|found| found.value.to_vec());
         if value.is_some() {
-            stripe.delete(at, key, now)?;
+            key.delete()?;
         }
         Ok::<_, CommandError>(value)
     })?;
@@ -64,20 +63,19 @@ pub fn getdel(call: &mut Call<'_, '_, '_>) -> Done {
 /// `GETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST]`
 ///
 /// # Errors
-/// [`CommandError::Syntax`]; for an existing key also an expiry that is not an integer or out of range; nothing
-/// changed.
+/// [`CommandError::Syntax`]; for an existing key also another type, or an expiry that is not an integer or out of
+/// range; nothing changed.
 pub fn getex(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now) = (call.args, call.keyspace.now());
-    let key = &args[1];
     let Some(change) = Change::parse(args.from(2))? else { return get(call) };
-    let value = call.keyspace.on(key, |stripe, at| {
-        let Some(found) = stripe.read(at, key, now.wall) else { return Ok(None) };
+    let value = call.keyspace.with(&args[1], |mut key| {
+        let Some(found) = key.read_string()? else { return Ok(None) };
         let expiry = change.resolve(now.unix_ms())?;
         let (unchanged, value) = (found.expiry == expiry, found.value.to_vec());
         if expiry.is_some_and(|expiry| expiry.is_in_the_past(now.unix_ms())) {
-            stripe.delete(at, key, now.wall)?;
+            key.delete()?;
         } else if !(unchanged && expiry.is_none()) {
-            stripe.set_expiry(at, key, expiry, now.wall)?;
+            key.set_expiry(expiry)?;
         }
         Ok::<_, CommandError>(Some(value))
     })?;

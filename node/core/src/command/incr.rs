@@ -16,7 +16,8 @@ use crate::{number::Float, store::Found};
 /// `INCR key`
 ///
 /// # Errors
-/// [`CommandError::NotAnInteger`], [`CommandError::Overflow`], [`CommandError::HeapFull`]; nothing changed.
+/// [`CommandError::NotAnInteger`], [`CommandError::Overflow`], [`CommandError::WrongType`],
+/// [`CommandError::HeapFull`]; nothing changed.
 pub fn incr(call: &mut Call<'_, '_, '_>) -> Done {
     add(call, 1)
 }
@@ -50,17 +51,17 @@ pub fn decrby(call: &mut Call<'_, '_, '_>) -> Done {
 /// `INCRBYFLOAT key increment`
 ///
 /// # Errors
-/// [`CommandError::NotAFloat`], [`CommandError::NotFinite`], [`CommandError::HeapFull`]; nothing changed.
+/// [`CommandError::NotAFloat`], [`CommandError::NotFinite`], [`CommandError::WrongType`],
+/// [`CommandError::HeapFull`]; nothing changed.
 pub fn incrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
-    let (args, now) = (call.args, call.keyspace.now().wall);
-    let key = &args[1];
+    let args = call.args;
     let float = |text: &[u8]| Float::parse(text).ok_or(CommandError::NotAFloat);
-    let sum = call.keyspace.on(key, |stripe, at| {
-        let found = stripe.peek(at, key, now);
+    let sum = call.keyspace.with(&call.args[1], |mut key| {
+        let found = key.peek_string()?;
         let expiry = found.and_then(|found| found.expiry);
         let value = float(found.map_or(b"0", |found| found.value))?;
         let sum = value.checked_add(float(&args[2])?).ok_or(CommandError::NotFinite)?.to_string();
-        stripe.write(at, key, sum.as_bytes(), expiry, now)?;
+        key.set_string(sum.as_bytes(), expiry)?;
         Ok::<_, CommandError>(sum)
     })?;
     call.reply.text(&sum);
@@ -68,12 +69,11 @@ pub fn incrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
 }
 
 fn add(call: &mut Call<'_, '_, '_>, increment: i64) -> Done {
-    let (key, now) = (&call.args[1], call.keyspace.now().wall);
-    let sum = call.keyspace.on(key, |stripe, at| {
-        let found = stripe.peek(at, key, now);
+    let sum = call.keyspace.with(&call.args[1], |mut key| {
+        let found = key.peek_string()?;
         let expiry = found.and_then(|found| found.expiry);
         let sum = value(found)?.checked_add(increment).ok_or(CommandError::Overflow)?;
-        stripe.write(at, key, itoa::Buffer::new().format(sum).as_bytes(), expiry, now)?;
+        key.set_string(itoa::Buffer::new().format(sum).as_bytes(), expiry)?;
         Ok::<_, CommandError>(sum)
     })?;
     call.reply.integer(sum);

@@ -12,7 +12,10 @@
 //! also delete a key that another region has just written.
 
 use super::{Call, CommandError, Done};
-use crate::store::{Address, Stripe};
+use crate::{
+    keyspace::Type,
+    store::{Address, Stripe},
+};
 
 /// `DEL key [key …]`, and UNLINK.
 ///
@@ -46,9 +49,8 @@ pub fn touch(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn type_of(call: &mut Call<'_, '_, '_>) -> Done {
-    let (key, now) = (&call.args[1], call.keyspace.now().wall);
-    let present = call.keyspace.on(key, |stripe, at| stripe.probe(at, key, now).is_some());
-    call.reply.simple(if present { "string" } else { "none" });
+    let held = call.keyspace.with(&call.args[1], |mut key| key.value_type());
+    call.reply.simple(held.map_or("none", Type::name));
     Ok(())
 }
 

@@ -19,6 +19,7 @@
 //! # How to write a command
 //! - Add a row to the [command table](crate::command_table) that names its function. Nothing else lists commands.
 //! - Parse all arguments before touching the store: a syntax error changes nothing.
+//! - Read values through a [`Key`](crate::keyspace::Key), which checks their type.
 //! - A command that reads writes its reply while the stripe is locked, straight from the heap into the connection's
 //!   buffer. A command that writes replies after the last step that can fail, so that no partial reply precedes an
 //!   error.

@@ -16,8 +16,9 @@
 
 use super::{Call, CommandError, Done, integer};
 use crate::{
+    keyspace::Value,
     number,
-    store::{Access, Address, Stripe, Usage},
+    store::{Access, Address, Found, Stripe, Usage},
 };
 
 /// The greatest length in bytes at which Redis stores a string in one block with its header.
@@ -28,8 +29,7 @@ const EMBEDDED_BYTES_MAX: usize = 44;
 /// # Errors
 /// None.
 pub fn encoding(call: &mut Call<'_, '_, '_>) -> Done {
-    let now = call.keyspace.now().wall;
-    let encoding = about(call, 2, |stripe, at, key| stripe.peek(at, key, now).map(|found| encoding_of(found.value)));
+    let encoding = call.keyspace.with(&call.args[2], |mut key| key.peek().map(encoding_of));
     call.reply.bulk_or_null(encoding.map(str::as_bytes));
     Ok(())
 }
@@ -108,7 +108,7 @@ fn reply_integer_or_null(call: &mut Call<'_, '_, '_>, number: Option<i64>) -> Do
     Ok(())
 }
 
-fn encoding_of(value: &[u8]) -> &'static str {
+fn encoding_of(Value::String(Found { value, .. }): Value<'_>) -> &'static str {
     if number::parse_i64(value).is_some() {
         "int"
     } else if value.len() <= EMBEDDED_BYTES_MAX {

@@ -11,7 +11,11 @@
 //! write of one key and a delete of the other, which may arrive at different times.
 
 use super::{Call, CommandError, Done, integer};
-use crate::{database::Database, keyspace::Keyspace, resp::Args, store::Expiry};
+use crate::{
+    database::Database,
+    keyspace::{Copied, Keyspace},
+    resp::Args,
+};
 
 const SAME_OBJECT: CommandError = CommandError::Other("source and destination objects are the same");
 
@@ -53,9 +57,8 @@ pub fn copy(call: &mut Call<'_, '_, '_>) -> Done {
     }
     call.keyspace.hold([source, destination].into_iter());
     let copied = match take_copy(call.keyspace, source) {
-        Some((value, expiry)) if replace || !is_present(call.keyspace, destination) => {
-            let now = call.keyspace.now().wall;
-            call.keyspace.on(destination, |stripe, at| stripe.write(at, destination, &value, expiry, now))?;
+        Some(taken) if replace || !is_present(call.keyspace, destination) => {
+            call.keyspace.with(destination, |mut key| key.put(&taken))?;
             true
         }
         _ => false,
@@ -101,24 +104,18 @@ fn move_value(call: &mut Call<'_, '_, '_>, only_if_absent: bool) -> Result<bool,
 }
 
 /// Writes what was taken from one key to another, and deletes the first.
-fn put_moved(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8], taken: &Taken) -> Result<(), CommandError> {
-    let ((value, expiry), now) = (taken, keyspace.now().wall);
-    keyspace.on(to, |stripe, at| stripe.write(at, to, value, *expiry, now))?;
-    keyspace.on(from, |stripe, at| stripe.delete(at, from, now))?;
+fn put_moved(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8], taken: &Copied) -> Result<(), CommandError> {
+    keyspace.with(to, |mut key| key.put(taken))?;
+    keyspace.with(from, |mut key| key.delete())?;
     Ok(())
 }
 
-/// A copy of a value, and its expiry.
-type Taken = (Vec<u8>, Option<Expiry>);
-
-fn take_copy(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Taken> {
-    let now = keyspace.now().wall;
-    keyspace.on(key, |stripe, at| stripe.peek(at, key, now).map(|found| (found.value.to_vec(), found.expiry)))
+fn take_copy(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Copied> {
+    keyspace.with(key, |mut key| key.copy())
 }
 
 fn is_present(keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {
-    let now = keyspace.now().wall;
-    keyspace.on(key, |stripe, at| stripe.probe(at, key, now).is_some())
+    keyspace.with(key, |mut key| key.probe().is_some())
 }
 
 /// Returns the database of the copy, if the client names one, and whether the copy may replace an existing value.

@@ -31,6 +31,7 @@ use crate::{
     command_table::CommandId,
     database::Database,
     glob::{self, Case},
+    keyspace::Type,
     limits::{SCAN_DILUTION_MAX, SCAN_ENTRIES_PER_HOLD, SCAN_ENTRIES_PER_KEY},
     resp::{Args, Reply},
     slot::{Slot, SlotRange, SlotSet},
@@ -262,7 +263,7 @@ impl<'a> Options<'a> {
                     count @ 1.. => parsed.count = usize::try_from(count).unwrap_or(usize::MAX),
                     _ => return Err(CommandError::Syntax),
                 },
-                b"type" => parsed.wants_strings = argument.eq_ignore_ascii_case(b"string"),
+                b"type" => parsed.wants_strings = argument.eq_ignore_ascii_case(Type::String.name().as_bytes()),
                 _ => return Err(CommandError::Syntax),
             }
         }

@@ -15,31 +15,27 @@
 use clock::Now;
 
 use super::{Call, CommandError, Done, expire::ExpiryForm};
-use crate::{
-    resp::Args,
-    store::{Address, Expiry, Stripe},
-};
+use crate::{keyspace::Key, resp::Args, store::Expiry};
 
 /// `SET key value [options]`
 ///
 /// # Errors
-/// [`CommandError::Syntax`], an expiry that is not an integer or out of range, [`CommandError::HeapFull`]; nothing
-/// changed.
+/// [`CommandError::Syntax`], an expiry that is not an integer or out of range, [`CommandError::HeapFull`], with GET
+/// also [`CommandError::WrongType`]; nothing changed.
 pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now) = (call.args, call.keyspace.now());
     if args.len() == 3 {
         // The most common form.
         let (key, value) = (&args[1], &args[2]);
-        call.keyspace.on(key, |stripe, at| stripe.write(at, key, value, None, now.wall))?;
+        call.keyspace.with(key, |mut key| key.set_string(value, None))?;
         call.reply.ok();
         return Ok(());
     }
     let options = Options::parse(args.from(3))?;
     let ending = options.ending.resolve("set", now)?;
-    let (key, value) = (&args[1], &args[2]);
-    let (old, stored) = call.keyspace.on(key, |stripe, at| {
-        let old = options.get.then(|| stripe.read(at, key, now.wall).map(|found| found.value.to_vec()));
-        let stored = store(stripe, at, key, value, options.condition, ending, now)?;
+    let (old, stored) = call.keyspace.with(&args[1], |mut key| {
+        let old = if options.get { Some(key.read_string()?.map(|found| found.value.to_vec())) } else { None };
+        let stored = store(key, &args[2], options.condition, ending, now)?;
         Ok::<_, CommandError>((old, stored))
     })?;
     match old {
@@ -57,9 +53,7 @@ pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn setnx(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now) = (call.args, call.keyspace.now());
     let (key, value) = (&args[1], &args[2]);
-    let stored = call
-        .keyspace
-        .on(key, |stripe, at| store(stripe, at, key, value, Some(Presence::Absent), Ending::Never, now))?;
+    let stored = call.keyspace.with(key, |key| store(key, value, Some(Presence::Absent), Ending::Never, now))?;
     call.reply.integer(i64::from(stored));
     Ok(())
 }
@@ -83,13 +77,11 @@ pub fn psetex(call: &mut Call<'_, '_, '_>) -> Done {
 /// `GETSET key value`
 ///
 /// # Errors
-/// [`CommandError::HeapFull`]; nothing changed.
+/// [`CommandError::WrongType`], [`CommandError::HeapFull`]; nothing changed.
 pub fn getset(call: &mut Call<'_, '_, '_>) -> Done {
-    let (args, now) = (call.args, call.keyspace.now().wall);
-    let (key, value) = (&args[1], &args[2]);
-    let old = call.keyspace.on(key, |stripe, at| {
-        let old = stripe.read(at, key, now).map(|found| found.value.to_vec());
-        stripe.write(at, key, value, None, now)?;
+    let old = call.keyspace.with(&call.args[1], |mut key| {
+        let old = key.read_string()?.map(|found| found.value.to_vec());
+        key.set_string(&call.args[2], None)?;
         Ok::<_, CommandError>(old)
     })?;
     call.reply.bulk_or_null(old.as_deref());
@@ -100,16 +92,14 @@ fn set_with_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static
     let (args, now) = (call.args, call.keyspace.now());
     let expiry = form.positive(&args[2], command, now.unix_ms())?;
     let (key, value) = (&args[1], &args[3]);
-    call.keyspace.on(key, |stripe, at| stripe.write(at, key, value, Some(expiry), now.wall))?;
+    call.keyspace.with(key, |mut key| key.set_string(value, Some(expiry)))?;
     call.reply.ok();
     Ok(())
 }
 
 /// Writes `value` if the condition holds. Returns whether it was written.
 fn store(
-    stripe: &mut Stripe,
-    at: Address,
-    key: &[u8],
+    mut key: Key<'_>,
     value: &[u8],
     condition: Option<Presence>,
     ending: Ending,
@@ -117,7 +107,7 @@ fn store(
 ) -> Result<bool, CommandError> {
     // Most writes do not depend on the existing value and skip this lookup.
     let looks = condition.is_some() || ending == Ending::Kept;
-    let held = if looks { stripe.probe(at, key, now.wall).map(|found| found.expiry) } else { None };
+    let held = if looks { key.probe().map(|found| found.expiry) } else { None };
     if condition.is_some_and(|wanted| (wanted == Presence::Present) != held.is_some()) {
         return Ok(false);
     }
@@ -127,9 +117,9 @@ fn store(
         Ending::At(expiry) => Some(expiry),
     };
     if expiry.is_some_and(|expiry| expiry.is_in_the_past(now.unix_ms())) {
-        stripe.delete(at, key, now.wall)?;
+        key.delete()?;
     } else {
-        stripe.write(at, key, value, expiry, now.wall)?;
+        key.set_string(value, expiry)?;
     }
     Ok(true)
 }

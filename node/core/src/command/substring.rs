@@ -21,10 +21,11 @@ use crate::limits::VALUE_BYTES_MAX;
 /// `STRLEN key`
 ///
 /// # Errors
-/// None.
+/// [`CommandError::WrongType`].
 pub fn strlen(call: &mut Call<'_, '_, '_>) -> Done {
-    let (key, now) = (&call.args[1], call.keyspace.now().wall);
-    let length = call.keyspace.on(key, |stripe, at| stripe.read(at, key, now).map_or(0, |found| found.value.len()));
+    let length = call
+        .keyspace
+        .with(&call.args[1], |mut key| key.read_string().map(|found| found.map_or(0, |found| found.value.len())))?;
     call.reply.count(length);
     Ok(())
 }
@@ -32,35 +33,35 @@ pub fn strlen(call: &mut Call<'_, '_, '_>) -> Done {
 /// `GETRANGE key start end`, and `SUBSTR`, its former name.
 ///
 /// # Errors
-/// [`CommandError::NotAnInteger`], even if the key is absent.
+/// [`CommandError::NotAnInteger`], even if the key is absent; [`CommandError::WrongType`].
 pub fn getrange(call: &mut Call<'_, '_, '_>) -> Done {
-    let (args, now) = (call.args, call.keyspace.now().wall);
-    let (key, start, end) = (&args[1], integer(&args[2])?, integer(&args[3])?);
-    call.keyspace.on(key, |stripe, at| {
-        let value = stripe.read(at, key, now).map_or(&[][..], |found| found.value);
+    let (start, end) = (integer(&call.args[2])?, integer(&call.args[3])?);
+    call.keyspace.with(&call.args[1], |mut key| {
+        let value = key.read_string()?.map_or(&[][..], |found| found.value);
         call.reply.bulk(part(value, start, end));
-    });
-    Ok(())
+        Ok(())
+    })
 }
 
 /// `SETRANGE key offset part`
 ///
 /// # Errors
 /// [`CommandError::NotAnInteger`], [`CommandError::OffsetOutOfRange`], [`CommandError::TooLong`],
-/// [`CommandError::HeapFull`]; nothing changed.
+/// [`CommandError::WrongType`], [`CommandError::HeapFull`]; nothing changed.
 pub fn setrange(call: &mut Call<'_, '_, '_>) -> Done {
-    let (args, now) = (call.args, call.keyspace.now().wall);
+    let args = call.args;
     let (key, part) = (&args[1], &args[3]);
     let offset = usize::try_from(integer(&args[2])?).map_err(|_| CommandError::OffsetOutOfRange)?;
     let bytes_max = value_bytes_max(call);
-    let length = call.keyspace.on(key, |stripe, at| {
+    let length = call.keyspace.with(key, |mut key| {
+        let length = key.string_length()?;
         if part.is_empty() {
-            return Ok(stripe.probe(at, key, now).map_or(0, |found| found.length));
+            return Ok(length);
         }
         if offset.saturating_add(part.len()) > bytes_max {
             return Err(CommandError::TooLong);
         }
-        Ok(stripe.overwrite(at, key, offset, part, now)?)
+        Ok(key.overwrite_string(offset, part)?)
     })?;
     call.reply.count(length);
     Ok(())
@@ -69,16 +70,16 @@ pub fn setrange(call: &mut Call<'_, '_, '_>) -> Done {
 /// `APPEND key part`
 ///
 /// # Errors
-/// [`CommandError::TooLong`], [`CommandError::HeapFull`]; nothing changed.
+/// [`CommandError::WrongType`], [`CommandError::TooLong`], [`CommandError::HeapFull`]; nothing changed.
 pub fn append(call: &mut Call<'_, '_, '_>) -> Done {
-    let (args, now) = (call.args, call.keyspace.now().wall);
+    let args = call.args;
     let (key, part, bytes_max) = (&args[1], &args[2], value_bytes_max(call));
-    let length = call.keyspace.on(key, |stripe, at| {
-        let end = stripe.probe(at, key, now).map_or(0, |found| found.length);
+    let length = call.keyspace.with(key, |mut key| {
+        let end = key.string_length()?;
         if end + part.len() > bytes_max {
             return Err(CommandError::TooLong);
         }
-        Ok(stripe.overwrite(at, key, end, part, now)?)
+        Ok(key.overwrite_string(end, part)?)
     })?;
     call.reply.count(length);
     Ok(())

@@ -12,7 +12,7 @@ use super::{CommandError, Done, integer, rename::parse_database};
 use crate::{
     command_table::{Command, Flags},
     database::Database,
-    keyspace::Keyspace,
+    keyspace::{Key, Keyspace},
     resp::Args,
     slot::{Slot, SlotSet},
 };
@@ -120,14 +120,13 @@ impl Swap {
             names.dedup();
             for name in names {
                 let keys = databases.map(|database| database.stored(&name));
-                let taken = [&keys[1], &keys[0]].map(|key| {
-                    stripe.peek(store.address_in(slot, key), key, now).map(|found| (found.value.to_vec(), found.expiry))
-                });
+                let taken =
+                    [&keys[1], &keys[0]].map(|key| Key::new(stripe, store.address_in(slot, key), key, now).copy());
                 for (key, taken) in keys.iter().zip(taken) {
-                    let at = store.address_in(slot, key);
+                    let mut key = Key::new(stripe, store.address_in(slot, key), key, now);
                     match taken {
-                        Some((value, expiry)) => stripe.write(at, key, &value, expiry, now).map(drop),
-                        None => stripe.delete(at, key, now).map(drop),
+                        Some(taken) => key.put(&taken),
+                        None => key.delete().map(drop),
                     }?;
                 }
             }

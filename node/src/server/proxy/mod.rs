@@ -185,8 +185,10 @@ impl Worker {
         if !routed.serves([key], false) {
             copied.answer(server.config.hotkeys.proxy_max_age, now, &mut reply);
         } else if !run.is_empty() && !server.scripts.is_any_long() {
-            Keyspace::new(&server.store, now)
-                .on(key, |stripe, at| reply.bulk_or_null(stripe.read(at, key, now.wall).map(|found| found.value)));
+            Keyspace::new(&server.store, now).with(key, |mut key| match key.read_string() {
+                Ok(found) => reply.bulk_or_null(found.map(|found| found.value)),
+                Err(error) => reply.error(error),
+            });
         }
         (!bytes.is_empty()).then_some(bytes)
     }

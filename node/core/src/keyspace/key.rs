@@ -1,0 +1,179 @@
+//! A key as commands see it: with a type.
+//!
+//! Commands read values only through [`Key`]. A method for one type fails with [`WrongType`] if the key holds another,
+//! and an absent key fits every type. Commands that take any type match on [`Value`], so a new type does not compile
+//! until they handle it. The store has only strings so far.
+
+use clock::Time;
+
+use crate::store::{Address, Expiry, Found, HeapFull, Present, Stripe};
+
+/// A key whose stripe is locked.
+pub struct Key<'k> {
+    stripe: &'k mut Stripe,
+    at: Address,
+    stored: &'k [u8],
+    now: Time,
+}
+
+/// The type of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Type {
+    /// Bytes, which may spell a number.
+    String,
+}
+
+/// A value of any type.
+#[derive(Clone, Copy, Debug)]
+pub enum Value<'a> {
+    /// A string.
+    String(Found<'a>),
+}
+
+/// A value of any type and its expiry, on the way to another key.
+#[derive(Clone, Debug)]
+pub struct Copied {
+    string: Vec<u8>,
+    expiry: Option<Expiry>,
+}
+
+/// A key holds another type than the command works on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
+pub struct WrongType;
+
+/// For every type.
+impl<'k> Key<'k> {
+    /// Creates the view of the key that is `stored` at `at`, as of `now`.
+    #[inline(always)]
+    pub(crate) const fn new(stripe: &'k mut Stripe, at: Address, stored: &'k [u8], now: Time) -> Self {
+        Self { stripe, at, stored, now }
+    }
+
+    /// Returns what is known of the value without reading it. Records no access.
+    #[inline]
+    pub fn probe(&mut self) -> Option<Present> {
+        self.stripe.probe(self.at, self.stored, self.now)
+    }
+
+    /// Returns the type of the value. Records no access.
+    #[inline]
+    pub fn value_type(&mut self) -> Option<Type> {
+        self.probe().map(Type::of)
+    }
+
+    /// Returns the value for a client: counts a hit or a miss, and records the access.
+    #[inline(always)]
+    pub fn read(&mut self) -> Option<Value<'_>> {
+        self.stripe.read(self.at, self.stored, self.now).map(Value::String)
+    }
+
+    /// Returns the value. Records no access.
+    #[inline]
+    pub fn peek(&mut self) -> Option<Value<'_>> {
+        self.stripe.peek(self.at, self.stored, self.now).map(Value::String)
+    }
+
+    /// Returns a copy of the value. Records no access.
+    pub fn copy(&mut self) -> Option<Copied> {
+        self.peek().map(|Value::String(found)| Copied { string: found.value.to_vec(), expiry: found.expiry })
+    }
+
+    /// Replaces the value, whatever its type, by a copy.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub fn put(&mut self, copied: &Copied) -> Result<(), HeapFull> {
+        self.set_string(&copied.string, copied.expiry)
+    }
+
+    /// Changes when the value expires. Returns whether there is a value.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline]
+    pub fn set_expiry(&mut self, expiry: Option<Expiry>) -> Result<bool, HeapFull> {
+        self.stripe.set_expiry(self.at, self.stored, expiry, self.now)
+    }
+
+    /// Deletes the key in every region. Returns whether there was a value here.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline]
+    pub fn delete(&mut self) -> Result<bool, HeapFull> {
+        self.stripe.delete(self.at, self.stored, self.now)
+    }
+}
+
+/// For strings.
+impl Key<'_> {
+    /// As [`read`](Self::read), for a string.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    #[inline(always)]
+    pub fn read_string(&mut self) -> Result<Option<Found<'_>>, WrongType> {
+        self.read().map(Value::string).transpose()
+    }
+
+    /// As [`peek`](Self::peek), for a string.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    #[inline]
+    pub fn peek_string(&mut self) -> Result<Option<Found<'_>>, WrongType> {
+        self.peek().map(Value::string).transpose()
+    }
+
+    /// Returns the length of a string in bytes; 0 if the key is absent. Records no access.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    #[inline]
+    pub fn string_length(&mut self) -> Result<usize, WrongType> {
+        let Some(present) = self.probe() else { return Ok(0) };
+        if Type::of(present) == Type::String { Ok(present.length) } else { Err(WrongType) }
+    }
+
+    /// Replaces the value, whatever its type, by a string.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline(always)]
+    pub fn set_string(&mut self, string: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
+        self.stripe.write(self.at, self.stored, string, expiry, self.now).map(drop)
+    }
+
+    /// Overwrites a string from `offset` on, and fills a gap with zeros. Returns the new length in bytes. The caller
+    /// has checked the type, with [`string_length`](Self::string_length).
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline]
+    pub fn overwrite_string(&mut self, offset: usize, bytes: &[u8]) -> Result<usize, HeapFull> {
+        self.stripe.overwrite(self.at, self.stored, offset, bytes, self.now)
+    }
+}
+
+impl Type {
+    const fn of(_: Present) -> Self {
+        Self::String
+    }
+
+    /// Returns the name that TYPE replies.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::String => "string",
+        }
+    }
+}
+
+impl<'a> Value<'a> {
+    #[inline(always)]
+    const fn string(self) -> Result<Found<'a>, WrongType> {
+        match self {
+            Self::String(found) => Ok(found),
+        }
+    }
+}
