@@ -5,7 +5,6 @@
 //! Redis.
 
 use std::{
-    cell::Cell,
     sync::Arc,
     task::{Wake, Waker},
     time::Duration,
@@ -15,6 +14,7 @@ use node_core::command::cache::Read;
 use tokio::{sync::Notify, time::timeout};
 
 use super::{Context, Done, Failure};
+use crate::server::wait::Asked;
 
 /// What the proxy of another node is told instead of waiting here. Its few connections must stay free for the fill.
 pub(crate) const FILLING: &str = "FILLING another reader fills the key";
@@ -23,8 +23,8 @@ pub(crate) const FILLING: &str = "FILLING another reader fills the key";
 pub(crate) struct FillWait {
     /// When the reader gives up, in monotonic time.
     deadline: Duration,
-    /// The longest time until the next try; taken when the reader begins to sleep.
-    pause: Cell<Option<Duration>>,
+    /// The longest time until the next try.
+    pause: Duration,
     changed: Arc<Changed>,
 }
 
@@ -38,17 +38,16 @@ impl Wake for Changed {
 }
 
 impl FillWait {
-    /// Returns the sleep until the next try; `None` if the last try was delayed for another reason.
-    pub(crate) fn take_sleep(&self) -> Option<impl Future<Output = ()>> {
-        let pause = self.pause.take()?;
-        Some(async move { _ = timeout(pause, self.changed.0.notified()).await })
+    /// Sleeps until a key has changed, or the pause is over.
+    pub(crate) async fn until_changed(&self) {
+        _ = timeout(self.pause, self.changed.0.notified()).await;
     }
 }
 
 /// `CACHE GET key [options]` and `CACHE MGET numkeys key [key …] [options]`
 pub(super) fn get(Context { session, args, keyspace, reply, .. }: Context<'_, '_, '_>) -> Done {
     let (read, now) = (Read::parse(args)?, keyspace.now());
-    let deadline = session.fill_wait.take().map_or(now.monotonic + read.wait, |wait| wait.deadline);
+    let deadline = session.wait.take_fill().map_or(now.monotonic + read.wait, |wait| wait.deadline);
     let patience = deadline.saturating_sub(now.monotonic);
     if !patience.is_zero() && !keyspace.is_holding() {
         keyspace.hold(read.keys.iter());
@@ -58,7 +57,7 @@ pub(super) fn get(Context { session, args, keyspace, reply, .. }: Context<'_, '_
             }
             let (changed, pause) = (Arc::<Changed>::default(), until.since(now.wall).min(patience));
             read.wake_after_fills(keyspace, session.client.id, &Waker::from(changed.clone()));
-            session.fill_wait = Some(Box::new(FillWait { deadline, pause: Cell::new(Some(pause)), changed }));
+            session.wait.ask(Asked::Fill(Box::new(FillWait { deadline, pause, changed })));
             return Err(Failure::Waits);
         }
     }

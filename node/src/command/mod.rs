@@ -7,6 +7,7 @@ mod cache;
 mod client;
 mod cluster;
 mod config;
+mod confirmation;
 mod connection;
 mod info;
 mod latency;
@@ -19,7 +20,6 @@ mod slowlog;
 mod subscribe;
 mod swapdb;
 mod tracking;
-mod waiting;
 mod words;
 
 use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
@@ -34,11 +34,11 @@ use node_core::{
 use self::cluster::in_cluster;
 pub(crate) use self::{
     cache::{FILLING, FillWait},
+    confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},
     region::stamp,
     script::{Runtime, go_aside, has_queued_long, only_reads},
     subscribe::refusal_to_subscriber,
-    waiting::{Question, Waiting},
     words::utf8,
 };
 use crate::{

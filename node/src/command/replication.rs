@@ -19,7 +19,7 @@ use crate::{cluster::Cluster, memory, server::Server};
 /// `WAIT numreplicas timeout`, after the wait is over. In a transaction it does not wait, as in Redis.
 pub(super) fn wait(call: Context<'_, '_, '_>) -> Done {
     let (question, _) = Question::parse(CommandId::Wait, call.args)?;
-    let waiting = call.session.waiting.take();
+    let waiting = call.session.wait.take_confirmation();
     if call.server().cluster.is_replica() {
         return Err(Failure::text("ERR WAIT cannot be used with replica instances."));
     }

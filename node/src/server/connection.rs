@@ -16,6 +16,10 @@
 //! would ([`REQUESTS_PER_REPLY_BYTE`]). At `client-query-buffer-limit` or `maxmemory-clients` it stops reading, which
 //! slows a client that reads slowly. A client that reads nothing for [`STALL_MAX`] there is closed.
 //!
+//! # Waits
+//! Whatever a request [waits](super::wait) for, the connection goes on sending replies and messages, and watches for
+//! the end of its client ([`Wire::attend`]).
+//!
 //! # Ends
 //! A connection ends when the client closes it, breaks the protocol or quits, or when another part of the node
 //! [closes](crate::clients::Client::close) it. After an error the node drops what the client still sends, since a
@@ -26,7 +30,7 @@
 use std::{
     future::poll_fn,
     io, mem,
-    pin::Pin,
+    pin::{Pin, pin},
     rc::Rc,
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
@@ -42,8 +46,9 @@ use tokio_util::io::poll_read_buf;
 use super::{
     backlog::Backlog,
     requests::{Next, Pending, Requests},
-    session::{Delay, Session},
+    session::Session,
     stream::Stream,
+    wait::Reason,
     worker::Worker,
 };
 use crate::{
@@ -85,7 +90,7 @@ impl Connection {
             (output, next) = match next {
                 Next::Read => poll_fn(|cx| self.poll_turn(cx, &worker)).await?,
                 Next::Execute => self.requests.execute_pending(&worker),
-                Next::Wait if self.requests.session.delay == Delay::Aside => {
+                Next::Wait if self.requests.session.wait.reason == Reason::Aside => {
                     Box::pin(self.execute_aside(&worker)).await?
                 }
                 Next::Wait => (Vec::new(), Box::pin(self.wait(&worker)).await?),
@@ -178,41 +183,18 @@ impl Connection {
         }
     }
 
-    /// Waits until the next request may be executed, and sends messages meanwhile. A client that has asked to wait is
-    /// given up when it closes its socket.
+    /// Waits until the next request may be tried again.
     async fn wait(&mut self, worker: &Worker) -> io::Result<Next> {
-        let (wire, Requests { session, pending, .. }) = (&mut self.wire, &mut self.requests);
-        let (client, has_asked) = (wire.client.clone(), session.fill_wait.is_some() || session.waiting.is_some());
-        let bytes_max = pending.len() + READ_BYTES;
-        let ended = poll_fn(|cx| {
-            while wire.poll_send(cx, worker)?.is_ready()
-                && let Some(mail) = client.take_mail()
-            {
-                wire.backlog.push(mail);
-            }
-            if has_asked {
-                let reads = |_: &Wire, pending: &Pending| pending.len() < bytes_max && worker.server.clients.has_room();
-                wire.read_ahead(cx, pending, worker, reads);
-            }
-            if client.is_closing() || has_asked && wire.has_ended {
-                Poll::Ready(Ok(Next::Close))
-            } else {
-                Poll::Pending
-            }
-        });
-        client.set_blocked(true);
-        let next = tokio::select! {
-            biased;
-            () = until_executable(worker, session) => Ok(Next::Execute),
-            ended = ended => ended,
-        };
-        client.set_blocked(false);
-        next
+        let Requests { session, pending, .. } = &mut self.requests;
+        let watched = session.wait.ends_with_socket().then_some(pending);
+        let until = pin!(session.wait.until_next_try(worker));
+        self.wire.wait(worker, watched, until).await
     }
 
-    /// Has the next request executed by the worker for scripts that may take long.
+    /// Has the next request executed by the worker for scripts that may take long. Messages wait for its reply, as in
+    /// any turn: an invalidation must not overtake the value that it is about.
     async fn execute_aside(&mut self, worker: &Worker) -> io::Result<(Vec<u8>, Next)> {
-        self.requests.session.delay = Delay::default();
+        self.requests.session.wait.reason = Reason::default();
         let client = self.wire.client.clone();
         let lent = mem::replace(&mut self.requests, Requests::new(Session::new(client.clone(), false)));
         client.set_blocked(true);
@@ -238,6 +220,50 @@ impl Connection {
 }
 
 impl Wire {
+    /// [Attends](Self::attend) to the socket of a client that counts as blocked.
+    async fn wait(
+        &mut self,
+        worker: &Worker,
+        watched: Option<&mut Pending>,
+        until: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<Next> {
+        self.client.set_blocked(true);
+        let next = self.attend(worker, watched, until).await;
+        self.client.set_blocked(false);
+        next
+    }
+
+    /// Sends replies and messages until `until` is ready, or the client is closed.
+    ///
+    /// With the client's `watched` requests it also gives up when the client closes its socket. To see that, it reads
+    /// ahead by up to [`READ_BYTES`].
+    async fn attend(
+        &mut self,
+        worker: &Worker,
+        mut watched: Option<&mut Pending>,
+        mut until: Pin<&mut impl Future<Output = ()>>,
+    ) -> io::Result<Next> {
+        let bytes_max = watched.as_ref().map_or(0, |pending| pending.len() + READ_BYTES);
+        let reads = |_: &Self, pending: &Pending| pending.len() < bytes_max && worker.server.clients.has_room();
+        poll_fn(|cx| {
+            // First, since a wait may consist of many that are over at once.
+            while (self.backlog.is_empty() || self.poll_send(cx, worker)?.is_ready())
+                && let Some(mail) = self.client.take_mail()
+            {
+                self.backlog.push(mail);
+            }
+            if until.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Ok(Next::Execute));
+            }
+            let has_left = watched.as_mut().is_some_and(|pending| {
+                self.read_ahead(cx, pending, worker, reads);
+                self.has_ended
+            });
+            if has_left || self.client.is_closing() { Poll::Ready(Ok(Next::Close)) } else { Poll::Pending }
+        })
+        .await
+    }
+
     /// Reads behind the bytes that are pending. Returns how many have arrived.
     fn poll_read_more(
         &mut self,
@@ -341,20 +367,6 @@ impl Wire {
 /// Waits until a client has to be closed, which wakes the task of its connection.
 async fn until_closing(client: &Client) {
     poll_fn(|_| if client.is_closing() { Poll::Ready(()) } else { Poll::Pending }).await;
-}
-
-/// Waits until the reason to delay the next request may have passed.
-async fn until_executable(worker: &Worker, session: &mut Session) {
-    if let Some(sleep) = session.fill_wait.as_ref().and_then(|wait| wait.take_sleep()) {
-        return sleep.await;
-    }
-    let server = &worker.server;
-    match (mem::take(&mut session.delay), &mut session.waiting) {
-        (Delay::Pause, _) => server.pause.until_over(|| server.clock.now().monotonic).await,
-        (Delay::Script | Delay::Aside, _) => server.scripts.until_next_look().await,
-        (Delay::Node, Some(waiting)) => waiting.until_over(worker, server.clock.now().monotonic).await,
-        (Delay::Node, None) => server.until_writable().await,
-    }
 }
 
 /// Lets the other ready connections have their turns first.

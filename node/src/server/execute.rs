@@ -32,12 +32,13 @@ use node_core::{
 use super::{
     call,
     routed::Routed,
-    session::{Delay, Replies, Session},
+    session::{Replies, Session},
+    wait::{Asked, Reason},
     worker::Worker,
 };
 use crate::{
     clients::Limit,
-    command::{self, Failure, Waiting},
+    command::{self, Confirmation, Failure},
     pause::Paused,
     scripts::Obstacle,
     stats::{Run, SHORT_NANOS_MAX},
@@ -64,7 +65,7 @@ pub(crate) enum Flow {
     Next,
     /// Closes once the reply is written.
     Close,
-    /// Waits until this same request may run: a pause, the clock or the fill of another reader delays it.
+    /// Waits until this same request may run: see [`wait`](super::wait).
     Wait,
     /// Forwards the requests that have collected for other nodes, then repeats this one.
     Forward,
@@ -263,8 +264,8 @@ impl Worker {
                 Some(why) => session.refusal = Some(Failure::from(why)),
             }
         }
-        if Waiting::is_for(command) && self.must_wait(session, command, args) {
-            return Admission::Later;
+        if Confirmation::is_for(command) && self.must_wait(session, command, args) {
+            return delayed(session, Reason::Asked);
         }
         match self.server.pause.scope() {
             Paused::Nothing => Admission::Yes,
@@ -273,7 +274,7 @@ impl Worker {
             }
             // Otherwise no client could end the pause.
             _ if command.id == CommandId::ClientUnpause => Admission::Yes,
-            _ => delayed(session, Delay::Pause),
+            _ => delayed(session, Reason::Pause),
         }
     }
 
@@ -309,7 +310,7 @@ impl Worker {
         let stripes = if needs_all { u64::MAX } else { keyspace.stripes_of(command.keys_of(args)) };
         let busy_after = Duration::from_millis(self.server.parameters.busy_ms.load(Relaxed));
         Some(match self.server.scripts.obstacle(stripes, now.monotonic, busy_after)? {
-            Obstacle::Wait => delayed(session, Delay::Script),
+            Obstacle::Wait => delayed(session, Reason::Script),
             Obstacle::Busy(failure) => Admission::No(failure),
         })
     }
@@ -323,7 +324,7 @@ impl Worker {
         let needs_all = |command: &Command| command.is(Flags::ALL_KEYS) || command.group == Group::Region;
         let is_exec = command.id == CommandId::Exec;
         if needs_all(command) || is_exec && transaction::queued(session).any(|(command, _)| needs_all(command)) {
-            return Some(delayed(session, Delay::Script));
+            return Some(delayed(session, Reason::Swap));
         }
         let prepared = self.server.swap.prepare(command, args, &mut Keyspace::new(&self.server.store, now));
         prepared.err().map(|error| Admission::No(error.into()))
@@ -334,10 +335,12 @@ impl Worker {
     fn must_wait(&self, session: &mut Session, command: &Command, args: Args<'_>) -> bool {
         // Read again, because the turn may have begun long before the writes that the command waits for.
         let now = self.server.clock.now().monotonic;
-        if session.waiting.is_none() {
-            session.waiting = Waiting::begin(&self.server, session, command, args, now).map(Box::new);
-        }
-        session.waiting.as_mut().is_some_and(|waiting| !waiting.is_over(&self.server, now))
+        let begin = |session: &Session| Confirmation::begin(&self.server, session, command, args, now).map(Box::new);
+        let Some(mut confirmation) = session.wait.take_confirmation().or_else(|| begin(session)) else { return false };
+        let is_over = confirmation.is_over(&self.server, now);
+        // The command replies with what it has reached.
+        session.wait.asked = Some(Asked::Confirmation(confirmation));
+        !is_over
     }
 
     /// Completes a refused request, whose reply begins at `start`.
@@ -354,7 +357,7 @@ impl Worker {
         }
         self.server.stats.note_error(&output[start..]);
         transaction::spoil(session);
-        (session.waiting, session.fill_wait) = (None, None);
+        session.wait.asked = None;
         self.finish(session, output, start)
     }
 
@@ -377,8 +380,8 @@ impl Worker {
     }
 }
 
-const fn delayed(session: &mut Session, why: Delay) -> Admission {
-    session.delay = why;
+const fn delayed(session: &mut Session, why: Reason) -> Admission {
+    session.wait.reason = why;
     Admission::Later
 }
 

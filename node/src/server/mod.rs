@@ -23,6 +23,7 @@ mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tls;
+pub(crate) mod wait;
 pub mod worker;
 
 use std::{

@@ -7,14 +7,8 @@ use std::{
 
 use node_core::{database::Database, resp::Protocol};
 
-use super::proxy::Proxied;
-use crate::{
-    clients::Client,
-    cluster::Cluster,
-    command::{Failure, FillWait, Waiting},
-    tracking::Mode,
-    transaction::Transaction,
-};
+use super::{proxy::Proxied, wait::Wait};
+use crate::{clients::Client, cluster::Cluster, command::Failure, tracking::Mode, transaction::Transaction};
 
 /// Which replies a client wants, as set by CLIENT REPLY.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,20 +33,6 @@ impl Replies {
             Self::On | Self::Skip => Self::On,
         }
     }
-}
-
-/// Why a request is not executed yet, if the client has not asked to wait.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Delay {
-    /// Its slot is held, or the persisted mark does not cover the present time.
-    #[default]
-    Node,
-    /// Clients are paused.
-    Pause,
-    /// A script holds its stripes, or it needs all keys while SWAPDB is carried out.
-    Script,
-    /// It has to be executed [aside](super::aside).
-    Aside,
 }
 
 /// The cluster state of a connection.
@@ -87,8 +67,8 @@ pub(crate) struct Session {
     pub(crate) caching: Option<bool>,
     /// Why the node refuses writes of the script that is about to run.
     pub(crate) refusal: Option<Failure>,
-    /// Why the next request has to wait, until its connection has seen that.
-    pub(crate) delay: Delay,
+    /// What the next request waits for.
+    pub(crate) wait: Wait,
     pub(crate) replies: Replies,
     pub(crate) over_tls: bool,
     pub(crate) cluster: ClusterSession,
@@ -96,10 +76,6 @@ pub(crate) struct Session {
     pub(crate) proxied: Option<Box<Proxied>>,
     /// The open transaction and the watched keys. Boxed, since few clients have any.
     pub(crate) transaction: Option<Box<Transaction>>,
-    /// What a command such as WAIT waits for.
-    pub(crate) waiting: Option<Box<Waiting>>,
-    /// The wait of CACHE GET, from its first try until its reply.
-    pub(crate) fill_wait: Option<Box<FillWait>>,
     /// Whether the connection ends after the reply to this command.
     pub(crate) closing: bool,
 }
@@ -115,14 +91,12 @@ impl Session {
             tracking: None,
             caching: None,
             refusal: None,
-            delay: Delay::default(),
+            wait: Wait::default(),
             replies: Replies::default(),
             over_tls: false,
             cluster: ClusterSession::default(),
             proxied: None,
             transaction: None,
-            waiting: None,
-            fill_wait: None,
             closing: false,
         }
     }

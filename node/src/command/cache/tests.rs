@@ -72,7 +72,7 @@ async fn reader_waits_until_the_filler_gives_up_or_fills() {
     let read = "CACHE GET k WAIT 3600000 TIMEOUT 3600000";
     let sleeps_until = |reader: &mut Client<'_>, filler: &mut Client<'_>, request: String| {
         assert_eq!(reader.turn(read), (Vec::new(), Flow::Wait));
-        let mut sleep = Box::pin(reader.session.fill_wait.as_ref().unwrap().take_sleep().unwrap());
+        let mut sleep = Box::pin(reader.session.wait.until_next_try(&worker));
         assert_eq!(sleep.as_mut().now_or_never(), None);
         filler.gives(&[(&request, ":1")]);
         assert_eq!(sleep.now_or_never(), Some(()));

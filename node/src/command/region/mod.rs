@@ -93,7 +93,7 @@ pub(super) fn await_token(call: Context<'_, '_, '_>) -> Done {
 
 fn reply_to_wait(call: Context<'_, '_, '_>, id: CommandId) -> Done {
     Question::parse(id, call.args)?;
-    let waiting = call.session.waiting.take();
+    let waiting = call.session.wait.take_confirmation();
     refuse_replica(&call)?;
     call.reply.count(waiting.map_or(0, |mut waiting| waiting.reached(&call.worker.server)));
     Ok(())
@@ -103,7 +103,7 @@ fn reply_to_wait(call: Context<'_, '_, '_>, id: CommandId) -> Done {
 /// the regions as bits, and the first and the last slot of each run that the answer is about.
 pub(super) fn confirm(call: Context<'_, '_, '_>) -> Done {
     Question::parse(CommandId::RegionConfirm, call.args)?;
-    let confirmed = call.session.waiting.take().map(|waiting| waiting.confirmed(&call.worker.server));
+    let confirmed = call.session.wait.take_confirmation().map(|waiting| waiting.confirmed(&call.worker.server));
     let (reached, slots) = confirmed.unwrap_or((Reached::NONE, SlotSet::new()));
     call.reply.array(2 + 2 * slots.ranges().len());
     call.reply.count(reached.count());

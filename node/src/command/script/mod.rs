@@ -34,10 +34,7 @@ use self::{
 use super::{Context, Done, Failure};
 use crate::{
     scripts::{Reach, Unkillable},
-    server::{
-        session::{Delay, Session},
-        worker::Worker,
-    },
+    server::{session::Session, wait::Reason, worker::Worker},
     transaction,
 };
 
@@ -146,7 +143,7 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
 
 /// Has the present request executed again, by the worker for long scripts.
 pub(crate) const fn go_aside(session: &mut Session) -> Failure {
-    session.delay = Delay::Aside;
+    session.wait.reason = Reason::Aside;
     Failure::Waits
 }
 

@@ -152,7 +152,7 @@ impl Worker {
                     transaction::forget(session);
                 }
                 session.client.note_command(command.id);
-                session.fill_wait = None;
+                session.wait.asked = None;
                 session.replies = session.replies.after_command();
                 Some(Admission::Forwarded)
             }

@@ -28,9 +28,9 @@ use crate::{
     server::{Server, session::Session, worker::Worker},
 };
 
-/// The wait of a client.
+/// The wait of a client for replicas or regions.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct Confirmation {
     question: Question,
     wait: Wait,
     /// Whether another node asks, which looks after slots that have moved by itself.
@@ -50,7 +50,7 @@ pub(crate) enum Question {
     Token(Token),
 }
 
-impl Waiting {
+impl Confirmation {
     /// Returns whether a command may have to wait.
     pub(crate) fn is_for(command: &Command) -> bool {
         use CommandId as C;
