@@ -45,6 +45,7 @@ use tokio_util::io::poll_read_buf;
 
 use super::{
     backlog::Backlog,
+    proxy::Proxied,
     requests::{Next, Pending, Requests},
     session::Session,
     stream::Stream,
@@ -94,7 +95,7 @@ impl Connection {
                     Box::pin(self.execute_aside(&worker)).await?
                 }
                 Next::Wait => (Vec::new(), Box::pin(self.wait(&worker)).await?),
-                Next::Forward => self.forward(&worker).await,
+                Next::Forward => self.forward(&worker).await?,
                 Next::Close | Next::Refuse => break,
             };
             if output.is_empty() {
@@ -205,17 +206,25 @@ impl Connection {
     }
 
     /// Forwards the collected requests to other nodes, and returns the replies.
-    async fn forward(&mut self, worker: &Worker) -> (Vec<u8>, Next) {
-        let (client, mut output) = (&self.wire.client, worker.take_output());
-        tokio::select! {
-            () = worker.forward(&mut self.requests.session, &mut output) => {}
-            () = until_closing(client) => return (Vec::new(), Next::Close),
-        }
+    async fn forward(&mut self, worker: &Worker) -> io::Result<(Vec<u8>, Next)> {
+        let (wire, Requests { session, pending, .. }) = (&mut self.wire, &mut self.requests);
+        let (may_wait, mut output) = (session.proxied.as_deref().is_some_and(Proxied::may_wait), worker.take_output());
+        let next = {
+            let mut done = pin!(worker.forward(session, &mut output));
+            // Only the other nodes know whether it has to wait. Their silence shows it.
+            if !may_wait {
+                wire.attend(worker, None, done).await?
+            } else if Box::pin(timeout(WAIT_CHECK_INTERVAL, done.as_mut())).await.is_ok() {
+                Next::Execute
+            } else {
+                Box::pin(wire.wait(worker, Some(pending), done)).await?
+            }
+        };
         if output.len() > worker.server.parameters.output_bytes_max() {
-            client.close_at(Limit::Output);
-            return (Vec::new(), Next::Close);
+            wire.client.close_at(Limit::Output);
+            return Ok((Vec::new(), Next::Close));
         }
-        (output, Next::Execute)
+        Ok((if next == Next::Close { Vec::new() } else { output }, next))
     }
 }
 

@@ -72,7 +72,7 @@ impl Wait {
     /// The node's own delays end by themselves, and a client cannot foresee them. So a write that it sends just before
     /// it closes is still carried out.
     pub(super) fn ends_with_socket(&self) -> bool {
-        self.asked.is_some()
+        self.asked.is_some() || self.reason == Reason::Pause
     }
 
     /// Sleeps until the reason may have passed.

@@ -160,6 +160,18 @@ fn an_empty_node_is_full_under_a_limit_of_one_byte() {
 }
 
 #[test]
+fn a_paused_client_may_leave_and_its_request_is_dropped() {
+    let (mut operator, mut writer, _server) = one_worker();
+    operator.ask("CLIENT PAUSE 60000 WRITE", &[], b"+OK\r\n");
+    writer.request("SET k v", &[]);
+    until("it waits", || field(&operator.info("clients"), "blocked_clients") == "1");
+    drop(writer);
+    until("it is gone", || field(&operator.info("clients"), "connected_clients") == "1");
+    operator.ask("CLIENT UNPAUSE", &[], b"+OK\r\n");
+    operator.ask("GET k", &[], b"$-1\r\n");
+}
+
+#[test]
 fn a_client_that_waits_for_a_fill_gets_its_invalidations_and_may_leave() {
     let (mut filler, mut waiter, _server) = one_worker();
     let blocked = |client: &mut Raw| field(&client.info("clients"), "blocked_clients");

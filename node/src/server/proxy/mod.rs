@@ -117,6 +117,11 @@ impl Proxied {
         !self.run.is_empty()
     }
 
+    /// Returns whether the run is a request that asks to wait. Such a request is alone in its run.
+    pub(super) fn may_wait(&self) -> bool {
+        matches!(&self.run[..], [request] if request.patience.is_some() || matches!(request.join, Join::Waited(_)))
+    }
+
     fn take_run(&mut self) -> Vec<Request> {
         self.run_bytes = 0;
         std::mem::take(&mut self.run)
