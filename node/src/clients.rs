@@ -9,7 +9,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{
             AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
             Ordering::{AcqRel, Acquire, Relaxed, Release},
@@ -21,7 +21,7 @@ use std::{
 
 use node_core::command_table::{Command, CommandId, TABLE};
 
-use crate::limits::{OUTBOX_BYTES_MAX, STALL_MAX};
+use crate::{limits::STALL_MAX, outbox::Outbox};
 
 /// All clients of a node.
 #[derive(Debug, Default)]
@@ -181,6 +181,8 @@ pub(crate) enum Limit {
     Output,
     #[error("closing the connection: the buffers of all clients exceed maxmemory-clients")]
     AllClients,
+    #[error("closing the connection: too many messages wait for the client")]
+    Outbox,
 }
 
 /// The registration of a client. Dropping it removes the client, however its connection ends.
@@ -233,11 +235,11 @@ pub(crate) struct Client {
     buffers: Arc<Buffers>,
     pub(crate) no_evict: AtomicBool,
     pub(crate) no_touch: AtomicBool,
-    /// Whether the client waits for the end of a pause, or for the clock.
+    /// Whether the client has a request that [waits](crate::server::wait).
     pub(crate) blocked: AtomicBool,
     labels: Mutex<Labels>,
     /// Messages that are not replies. The connection sends them between two turns.
-    outbox: Mutex<Vec<u8>>,
+    outbox: Mutex<Outbox>,
     has_mail: AtomicBool,
     closing: AtomicBool,
     /// The limit at which the client is closed, if it is one.
@@ -358,21 +360,25 @@ impl Client {
         self.blocked.store(blocked, Relaxed);
     }
 
-    /// Sends a message that is not a reply, unless it repeats the last one. If too many wait, `summary` replaces them
-    /// all.
-    pub(crate) fn post(&self, message: &[u8], summary: impl FnOnce() -> Vec<u8>) {
-        let mut outbox = self.outbox.lock().unwrap_or_else(PoisonError::into_inner);
-        if outbox.ends_with(message) {
-            return;
-        }
-        if outbox.len() + message.len() > OUTBOX_BYTES_MAX {
-            *outbox = summary();
-        } else {
-            outbox.extend_from_slice(message);
-        }
-        drop(outbox);
+    /// Sends a message that is neither a reply nor an invalidation. Closes the connection if too many wait.
+    pub(crate) fn post(&self, message: &[u8]) {
+        let fits = self.outbox().push(message);
+        if fits { self.announce_mail() } else { _ = self.close_at(Limit::Outbox) }
+    }
+
+    /// Sends an invalidation, unless it repeats the last message. If too many wait, that `of_all` keys replaces them.
+    pub(crate) fn post_invalidation(&self, message: &[u8], of_all: impl FnOnce() -> Vec<u8>) {
+        self.outbox().push_invalidation(message, of_all);
+        self.announce_mail();
+    }
+
+    fn announce_mail(&self) {
         self.has_mail.store(true, Release);
         self.wake();
+    }
+
+    fn outbox(&self) -> MutexGuard<'_, Outbox> {
+        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the messages that were posted since the last call.
@@ -382,7 +388,7 @@ impl Client {
             return None;
         }
         self.has_mail.store(false, Relaxed);
-        Some(std::mem::take(&mut *self.outbox.lock().unwrap_or_else(PoisonError::into_inner)))
+        Some(self.outbox().take())
     }
 
     /// Closes the connection after its current turn. Returns `false` if that was already requested.

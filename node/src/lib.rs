@@ -18,6 +18,7 @@ pub mod links;
 pub mod mark;
 pub mod memory;
 pub mod names;
+mod outbox;
 pub mod parameters;
 pub mod pause;
 mod prefixes;

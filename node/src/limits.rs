@@ -130,7 +130,8 @@ pub const REFILL_CONTACT_MAX: Duration = Duration::from_secs(3);
 /// How long it waits while other regions send its data. Policy: it is ready, and the rest arrives later.
 pub const REFILL_MAX: Duration = Duration::from_secs(600);
 
-/// Invalidations that wait for one client. Policy: one that concerns all keys replaces them.
+/// Messages that wait for one client. Policy: an invalidation of all keys replaces the other invalidations; any other
+/// message closes the connection.
 pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
 
 /// Changed keys that a turn collects for the clients that follow their prefixes. Policy: they are sent at once.

@@ -177,8 +177,11 @@ fn send(clients: &Clients, reader: u64, mode: &Mode, keys: Option<&[&[u8]]>) {
     let protocol = Protocol::from_version(receiver.protocol.load(Relaxed).into()).unwrap_or_default();
     let has_channel = mode.redirect.is_some() && receiver.id == wanted && receiver.is_subscribed.load(Relaxed);
     if protocol == Protocol::Resp3 || has_channel {
-        let lost = (receiver.id != wanted).then_some(wanted);
-        receiver.post(&message(protocol, lost, keys), || message(protocol, lost, None));
+        if receiver.id == wanted {
+            receiver.post_invalidation(&message(protocol, None, keys), || message(protocol, None, None));
+        } else {
+            receiver.post(&message(protocol, Some(wanted), None));
+        }
     }
 }
 

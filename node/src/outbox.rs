@@ -1,0 +1,90 @@
+//! The messages for one client that are not replies, until its connection sends them.
+//!
+//! An invalidation may be merged with others: a repetition says nothing new, and one about all keys covers the rest.
+//! Every other message is kept as it is. See [`OUTBOX_BYTES_MAX`] for the limit.
+
+use crate::limits::OUTBOX_BYTES_MAX;
+
+/// Encoded messages in their order.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    bytes: Vec<u8>,
+    /// From here on there are only invalidations.
+    invalidations: usize,
+    /// Where the last message begins, if it is an invalidation; else the end.
+    last_invalidation: usize,
+}
+
+impl Outbox {
+    /// Adds a message that is not an invalidation. Returns `false`, and adds nothing, if there is no room.
+    pub(crate) fn push(&mut self, message: &[u8]) -> bool {
+        let fits = self.has_room(message);
+        if fits {
+            self.bytes.extend_from_slice(message);
+            (self.invalidations, self.last_invalidation) = (self.bytes.len(), self.bytes.len());
+        }
+        fits
+    }
+
+    /// Adds an invalidation, unless it repeats the last message. If there is no room, the one `of_all` keys replaces it
+    /// and the invalidations directly before it.
+    pub(crate) fn push_invalidation(&mut self, message: &[u8], of_all: impl FnOnce() -> Vec<u8>) {
+        if self.bytes[self.last_invalidation..] == *message {
+            return;
+        }
+        if self.has_room(message) {
+            self.last_invalidation = self.bytes.len();
+            self.bytes.extend_from_slice(message);
+        } else {
+            self.last_invalidation = self.invalidations;
+            self.bytes = [&self.bytes[..self.invalidations], &of_all()].concat();
+        }
+    }
+
+    /// Removes all messages, and returns them.
+    pub(crate) fn take(&mut self) -> Vec<u8> {
+        std::mem::take(self).bytes
+    }
+
+    fn has_room(&self, message: &[u8]) -> bool {
+        self.bytes.len() + message.len() <= OUTBOX_BYTES_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{OUTBOX_BYTES_MAX, Outbox};
+
+    fn invalidate(outbox: &mut Outbox, message: &[u8]) {
+        outbox.push_invalidation(message, || b"all ".to_vec());
+    }
+
+    #[test]
+    fn only_a_repeated_invalidation_is_dropped() {
+        let mut outbox = Outbox::default();
+        (0..2).for_each(|_| invalidate(&mut outbox, b"key "));
+        (0..2).for_each(|_| assert!(outbox.push(b"news ")));
+        invalidate(&mut outbox, b"key ");
+        assert_eq!(outbox.take(), b"key news news key ");
+        invalidate(&mut outbox, b"key ");
+        assert_eq!(outbox.take(), b"key ");
+    }
+
+    #[test]
+    fn invalidation_that_equals_the_end_of_another_is_kept() {
+        let mut outbox = Outbox::default();
+        invalidate(&mut outbox, b"monkey ");
+        invalidate(&mut outbox, b"key ");
+        assert_eq!(outbox.take(), b"monkey key ");
+    }
+
+    #[test]
+    fn full_outbox_merges_invalidations_and_refuses_other_messages() {
+        let (mut outbox, large) = (Outbox::default(), vec![b'x'; OUTBOX_BYTES_MAX]);
+        assert!(outbox.push(b"news "));
+        invalidate(&mut outbox, b"key ");
+        invalidate(&mut outbox, &large);
+        assert!(!outbox.push(&large));
+        assert_eq!(outbox.take(), b"news all ");
+    }
+}
