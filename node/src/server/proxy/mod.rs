@@ -61,7 +61,6 @@ mod waits;
 
 use node_core::{
     cluster::common_slot,
-    command::is_of_whole_keyspace,
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
     keyspace::Keyspace,
@@ -118,6 +117,11 @@ impl Proxied {
         !self.run.is_empty()
     }
 
+    /// Returns whether the run is a request that asks to wait. Such a request is alone in its run.
+    pub(super) fn may_wait(&self) -> bool {
+        matches!(&self.run[..], [request] if request.patience.is_some() || matches!(request.join, Join::Waited(_)))
+    }
+
     fn take_run(&mut self) -> Vec<Request> {
         self.run_bytes = 0;
         std::mem::take(&mut self.run)
@@ -153,7 +157,7 @@ impl Worker {
                     transaction::forget(session);
                 }
                 session.client.note_command(command.id);
-                session.fill_wait = None;
+                session.wait.asked = None;
                 session.replies = session.replies.after_command();
                 Some(Admission::Forwarded)
             }
@@ -186,8 +190,10 @@ impl Worker {
         if !routed.serves([key], false) {
             copied.answer(server.config.hotkeys.proxy_max_age, now, &mut reply);
         } else if !run.is_empty() && !server.scripts.is_any_long() {
-            Keyspace::new(&server.store, now)
-                .on(key, |stripe, at| reply.bulk_or_null(stripe.read(at, key, now.wall).map(|found| found.value)));
+            Keyspace::new(&server.store, now).with(key, |mut key| match key.read_string() {
+                Ok(found) => reply.bulk_or_null(found.map(|found| found.value)),
+                Err(error) => reply.error(error),
+            });
         }
         (!bytes.is_empty()).then_some(bytes)
     }
@@ -239,7 +245,7 @@ impl Worker {
             }
             CommandId::Swapdb => return Plan::Here,
             CommandId::Info if args.len() != 2 || !args[1].eq_ignore_ascii_case(b"keyspace") => return Plan::Here,
-            id if id == CommandId::Info || is_of_whole_keyspace(id) => {
+            id if id == CommandId::Info || command.is(Flags::ALL_KEYS) => {
                 return alone(Request::survey(command, args, session.database));
             }
             _ => {}
@@ -280,7 +286,7 @@ impl Worker {
         }
         let queued = transaction::queued(session);
         let no = |failure| (Plan::No(failure), Vec::new());
-        if queued.clone().any(|(command, _)| is_of_whole_keyspace(command.id)) {
+        if queued.clone().any(|(command, _)| command.is(Flags::ALL_KEYS)) {
             return no(Failure::text(OF_ALL_NODES));
         }
         let slots: Vec<_> = queued.clone().flat_map(|(command, args)| command.keys_of(args)).map(Slot::of).collect();
