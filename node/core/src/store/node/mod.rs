@@ -9,7 +9,7 @@ mod owed;
 mod owned_keys;
 mod prefetch;
 mod progress;
-mod restamp;
+pub(super) mod restamp;
 mod returns;
 mod room;
 mod token;

@@ -1,9 +1,9 @@
 //! How far each node has seen the others, and what may therefore be forgotten.
 
 mod column;
-mod doubt;
+pub(super) mod doubt;
 mod frontier;
-mod lives;
+pub(super) mod lives;
 mod relayed;
 mod seen;
 
