@@ -6,7 +6,7 @@
 //! ```
 //!
 //! All stripes are held from the first check to the last write, so no client in this region sees a part of the changes.
-//! In the other regions each key arrives separately: atomicity across keys is limited to the region.
+//! At replicas and in other regions the keys of one slot arrive together, and different slots may arrive separately.
 
 use super::{Call, CommandError, Done};
 use crate::{keyspace::Keyspace, resp::Args};

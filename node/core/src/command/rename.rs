@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Both keys are held, so no client in this region sees the value twice or not at all. For the other regions this is a
-//! write of one key and a delete of the other, which may arrive at different times.
+//! write of one key and a delete of the other, which may arrive at different times unless they share a slot.
 
 use super::{Call, CommandError, Done, integer};
 use crate::{

@@ -266,7 +266,7 @@ table! {
         "4.0.0" "O(N), where N is the number of keys" "key:key..." "Deletes keys; the same as DEL here" hot => key::del;
     Wait "wait" 3 [NOSCRIPT] [CONNECTION] Generic NO_KEYS SHARDS_MIN
         "3.0.0" "O(1)" "numreplicas:integer timeout:integer"
-        "Waits until this many replicas have the writes of this connection" in shell;
+        "Waits until this many replicas have the earlier writes of this node" in shell;
 
     // The connection.
     Auth "auth" -2 [NOSCRIPT LOADING STALE FAST NO_AUTH ALLOW_BUSY] [CONNECTION] Connection NO_KEYS NO_TIPS
@@ -296,7 +296,7 @@ table! {
     ClientNoEvict "client|no-evict" 3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
         "7.0.0" "O(1)" "enabled=(ON | OFF)" "Exempts this connection from being closed for memory" in shell;
     ClientNoTouch "client|no-touch" 3 [NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
-        "7.2.0" "O(1)" "enabled=(ON | OFF)" "Keeps the reads of this connection from counting as uses of keys" in shell;
+        "7.2.0" "O(1)" "enabled=(ON | OFF)" "Accepted, but has no effect" in shell;
     ClientPause "client|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [CONNECTION] Connection NO_KEYS NO_TIPS
         "2.9.50" "O(1)" "timeout:integer [mode=(WRITE | ALL)]" "Suspends the processing of commands for a time"
         in shell;
@@ -362,7 +362,7 @@ table! {
     ConfigResetstat "config|resetstat" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
         "2.0.0" "O(1)" "" "Sets the statistics of INFO to zero" in shell;
     ConfigRewrite "config|rewrite" 2 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
-        "2.8.0" "O(1)" "" "Writes the running configuration to its file" in shell;
+        "2.8.0" "O(1)" "" "Refused: edit the file instead" in shell;
     ConfigSet "config|set" -4 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NODES_ALL_OK
         "2.0.0" "O(N), where N is the number of parameters" "parameter_value=(parameter value)..."
         "Changes parameters of the running server" in shell;
@@ -535,7 +535,7 @@ table! {
         "7.0.0" "O(1)" "range=(start-slot:integer end-slot:integer)..."
         "Refused: `meridian cluster rebalance` moves slots" in shell;
     ClusterFailover "cluster|failover" -2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "[options=(FORCE | TAKEOVER)]" "Makes this replica the primary of its shard" in shell;
+        "3.0.0" "O(1)" "[options=(FORCE | TAKEOVER)]" "Makes this replica the primary; both options are refused" in shell;
     ClusterFlushslots "cluster|flushslots" 2 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
         "3.0.0" "O(1)" "" "Refused: `meridian cluster rebalance` moves slots" in shell;
     ClusterForget "cluster|forget" 3 [ADMIN STALE NO_ASYNC_LOADING] [] Cluster NO_KEYS NO_TIPS
@@ -683,13 +683,13 @@ table! {
     RegionStatus "region|status" 2 [LOADING STALE] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of regions" "" "Describes the links to other regions" in shell;
     RegionToken "region|token" 2 [] [CONNECTION] Region NO_KEYS VARIES
-        "0.1.0" "O(1)" "" "Returns a token that covers all writes of this connection" in shell;
+        "0.1.0" "O(1)" "" "Returns a token that covers the earlier writes of this node" in shell;
     RegionVersion "region|version" 3 [READONLY FAST] [] Region LOOK_SECOND NO_TIPS
         "0.2.0" "O(1)" "key:key" "Returns the version of a key, for REGION WATCH; null if the key does not exist"
         in shell;
     RegionWait "region|wait" 4 [NOSCRIPT] [CONNECTION] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "numregions:integer timeout:integer"
-        "Waits until this many regions have the writes of this connection" in shell;
+        "Waits until this many regions have the earlier writes of this node" in shell;
     RegionWatch "region|watch" 4 [NOSCRIPT FAST NO_MULTI] [] Region LOOK_SECOND NO_TIPS
         "0.2.0" "O(1)" "key:key version"
         "Cancels the next transaction if a key no longer has this version; an empty one stands for no key" in shell;

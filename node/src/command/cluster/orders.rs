@@ -31,7 +31,7 @@ pub(crate) fn failover(call: Context<'_, '_, '_>, cluster: &Cluster) -> Done {
     }
     let primary = map.shard_of(cluster.me).and_then(|(_, shard)| map.node(shard.primary));
     if kind == FailoverKind::HandOver && primary.is_none_or(|primary| primary.health == Health::Failed) {
-        return Err(Failure::text("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE"));
+        return Err(Failure::text("ERR Master is down or failed, and the voters replace it by themselves"));
     }
     cluster.request_failover(kind).map_err(|refused| Failure::from(refused.to_string()))?;
     call.reply.ok();

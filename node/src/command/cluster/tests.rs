@@ -307,7 +307,7 @@ fn manual_failover_requires_a_replica() {
     map.apply(&MapCommand::Failed { node: node(0, 0), run: Run(1) }).unwrap();
     let replica = worker_of(cluster(map, node(0, 1)));
     Client::of(&replica).gives(&[
-        ("CLUSTER FAILOVER", "-ERR Master is down or failed, please use CLUSTER FAILOVER FORCE"),
+        ("CLUSTER FAILOVER", "-ERR Master is down or failed, and the voters replace it by themselves"),
         ("CLUSTER FAILOVER FORCE", refused),
     ]);
 }
