@@ -217,6 +217,13 @@ pub const MARK_OVERDUE: Duration = Duration::from_secs(2);
 /// afterwards.
 pub const RUN_REQUESTS_MAX: usize = 256;
 
+/// The same for the first run of a client, whose replies may have any size. A later run may be this many times as long
+/// as the one before.
+pub const RUN_REQUESTS_FIRST: usize = 4;
+
+/// Bytes of replies that a run should have. Policy: the next run is shorter.
+pub const RUN_REPLY_BYTES: usize = 1024 * 1024;
+
 /// Bytes of requests that the proxy collects before it forwards them. A larger request is forwarded on its own.
 pub const RUN_BYTES_MAX: usize = 256 * 1024;
 

@@ -13,6 +13,7 @@
 //! - a run that has taken [`SCRIPT_LONG`] and written nothing, which begins again there;
 //! - a run that is about to make its first write, if it is the first run of a function, has very many arguments, or
 //!   has called KEYS or SCAN. It begins again there, too;
+//! - every transaction with a script;
 //! - the runs after a long one, and after one that has listed keys and written.
 //!
 //! Other workers let requests for the stripes of such a run wait instead of blocking, and refuse them with BUSY once it

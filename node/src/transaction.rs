@@ -259,7 +259,8 @@ pub(crate) fn unwatch(call: Context<'_, '_, '_>) -> Done {
 /// `EXEC`
 pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
     let has_scripts = queued_flags(call.session).contains(Flags::NO_MANDATORY_KEYS) && can_execute(call.session);
-    if has_scripts && call.worker.has_aside() && command::has_queued_long(call.worker, call.session) {
+    if has_scripts && call.worker.has_aside() {
+        // A script that turns out to be long could not begin again there, as it does outside a transaction.
         return Err(command::go_aside(call.session));
     }
     let Some(transaction) = call.session.transaction.take_if(|transaction| transaction.open) else {
@@ -285,6 +286,7 @@ pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
     let Context { worker, session, keyspace, reply, .. } = call;
     for (command, args) in &transaction.queue {
         call::inner(command, Context { worker, session, args: args.as_args(), keyspace, reply });
+        reply.drop_excess();
     }
     Ok(())
 }

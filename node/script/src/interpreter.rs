@@ -279,6 +279,7 @@ impl Interpreter {
                 Err(_) => Err(failure::of_script(stack, name)),
             };
             stack.truncate(slots.count);
+            context.session.shrink();
             (result, context.memory_used().saturating_sub(memory))
         });
         if memory_added > GARBAGE_BYTES_KEPT {

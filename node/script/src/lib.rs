@@ -49,4 +49,5 @@ pub use host::{Host, LogLevel};
 pub use interpreter::Interpreter;
 pub use library::{Function, Library};
 pub use limits::Limits;
+pub use lua::memory_in_use;
 pub use script::{Script, ScriptFlags};

@@ -50,6 +50,7 @@ fn run_command(stack: &mut Stack<'_>) -> std::result::Result<bool, Raise> {
     bytes.clear();
     let protocol = context.session.protocol.get();
     context.with_host(|host| host.call(arguments.as_args(), protocol, &mut bytes)).ok_or(Raise::Ended)?;
+    stack.check_memory(bytes.len())?;
     reply::push(stack, &bytes)?;
     Ok(bytes.first() != Some(&b'-'))
 }
@@ -62,7 +63,11 @@ fn read_arguments(stack: &Stack<'_>, arguments: &mut ArgsBuf) -> std::result::Re
     }
     for slot in 1..=stack.top() {
         match stack.value(slot) {
-            Value::Text(text) => arguments.push(text),
+            Value::Text(text) => {
+                // Each argument is a copy, even if all are one string of Lua.
+                stack.check_memory(arguments.size() + text.len())?;
+                arguments.push(text);
+            }
             Value::Number(number) => {
                 let mut text = Vec::with_capacity(32);
                 write_general(number, ARGUMENT_PRECISION, &mut text);

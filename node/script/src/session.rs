@@ -31,6 +31,10 @@ impl Session {
         self.random.reset();
         self.json.borrow_mut().reset();
         self.raised_at.take();
+    }
+
+    /// Frees the buffers that a run has made large.
+    pub(crate) fn shrink(&self) {
         if self.arguments.borrow().memory() > BUFFER_BYTES_KEPT {
             self.arguments.take();
         }

@@ -37,7 +37,7 @@ pub(crate) use self::{
     confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},
     region::stamp,
-    script::{Runtime, go_aside, has_queued_long, only_reads},
+    script::{Runtime, go_aside, only_reads, stays_with_its_keys},
     subscribe::refusal_to_subscriber,
     words::utf8,
 };

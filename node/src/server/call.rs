@@ -48,7 +48,7 @@ pub(super) fn from_connection(
     // Before the call, since the command may be one that reports the statistics.
     turn.run.begin(command.id);
     let keyspace = &mut Keyspace::of_request(&worker.server.store, turn.now, session.client.id, known);
-    let reply = &mut Reply::new(output, session.protocol);
+    let reply = &mut Reply::new(output, session.protocol).up_to(worker.server.parameters.output_bytes_max());
     call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn))
 }
 

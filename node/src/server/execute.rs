@@ -49,7 +49,7 @@ use crate::{
 const FOLLOWS_ONLY: &str = "READONLY This region only follows the others and takes no writes (node.read_only).";
 
 /// Each key would have to be written again, and other nodes and regions would see the exchange key by key.
-const NO_SWAP: &str = "ERR SWAPDB is only possible on a single node without links to other regions";
+pub(super) const NO_SWAP: &str = "ERR SWAPDB is only possible on a single node without links to other regions";
 
 /// Returns the error for writes while the clock is outvoted.
 fn outvoted(max_drift: Duration) -> String {
@@ -305,8 +305,10 @@ impl Worker {
         }
         let keyspace = Keyspace::new(&self.server.store, now);
         // An eviction may need any stripe.
-        let needs_all =
-            transaction::may_touch_any_key(command) || command.is(Flags::DENYOOM) && self.server.store.is_full();
+        let is_script = command.is(Flags::NO_MANDATORY_KEYS);
+        let may_evict = (is_script || command.is(Flags::DENYOOM)) && self.server.store.is_full();
+        let stays = is_script && command::stays_with_its_keys(self, command, args);
+        let needs_all = may_evict || transaction::may_touch_any_key(command) && !stays;
         let stripes = if needs_all { u64::MAX } else { keyspace.stripes_of(command.keys_of(args)) };
         let busy_after = Duration::from_millis(self.server.parameters.busy_ms.load(Relaxed));
         Some(match self.server.scripts.obstacle(stripes, now.monotonic, busy_after)? {

@@ -30,12 +30,13 @@ fn one_worker() -> (Raw, Raw, Server) {
 
 #[test]
 fn an_endless_script_silences_no_connection_of_its_worker() {
-    for case in ["first run", "later run", "transaction", "function"] {
+    for case in ["first run", "later run", "transaction", "later transaction", "function"] {
         let (mut runner, mut other, _server) = one_worker();
-        match case {
-            "later run" => runner.ask("EVAL", &[LOOP, b"1", b"k", b"1"], b":1\r\n"),
-            "transaction" => runner.ask("MULTI", &[], b"+OK\r\n"),
-            _ => {}
+        if case.starts_with("later") {
+            runner.ask("EVAL", &[LOOP, b"1", b"k", b"1"], b":1\r\n");
+        }
+        if case.ends_with("transaction") {
+            runner.ask("MULTI", &[], b"+OK\r\n");
         }
         if case == "function" {
             let library = b"#!lua name=l\nredis.register_function('f', function() while true do end end)";
@@ -44,7 +45,7 @@ fn an_endless_script_silences_no_connection_of_its_worker() {
         } else {
             runner.request("EVAL", &[LOOP, b"1", b"k", b"1e18"]);
         }
-        if case == "transaction" {
+        if case.ends_with("transaction") {
             runner.ask("EXEC", &[], b"+QUEUED\r\n");
         }
         until(case, || answer(&mut other, "DBSIZE").starts_with("-BUSY"));
@@ -52,7 +53,7 @@ fn an_endless_script_silences_no_connection_of_its_worker() {
         other.request("EVAL", &[b"return 1", b"0"]);
         assert!(other.line().starts_with("-BUSY"), "{case}");
         other.ask(if case == "function" { "FUNCTION KILL" } else { "SCRIPT KILL" }, &[], b"+OK\r\n");
-        if case == "transaction" {
+        if case.ends_with("transaction") {
             runner.expect(b"*1\r\n");
         }
         assert!(runner.line().starts_with("-ERR Script killed by user"), "{case}");
@@ -88,6 +89,21 @@ fn a_long_script_that_has_written_silences_no_connection_of_its_worker() {
         other.ask("ECHO end", &[], b"$3\r\nend\r\n");
         runner.expect(b":1\r\n");
     }
+}
+
+#[test]
+fn scripts_on_other_keys_run_beside_an_endless_one() {
+    let (mut runner, mut other, _server) = one_worker();
+    let count = b"return redis.call('INCR', KEYS[1])";
+    runner.ask("EVAL", &[LOOP, b"1", b"k", b"1"], b":1\r\n");
+    // A busy machine may make a run look long.
+    (1..=50).for_each(|run| other.ask("EVAL", &[count, b"1", b"a"], format!(":{run}\r\n").as_bytes()));
+    runner.request("EVAL", &[LOOP, b"1", b"k", b"1e18"]);
+    until("the script is busy", || answer(&mut other, "EXISTS k").starts_with("-BUSY"));
+    other.ask("EVAL", &[count, b"1", b"a"], b":51\r\n");
+    other.request("EVAL", &[count, b"1", b"k"]);
+    assert!(other.line().starts_with("-BUSY"));
+    other.ask("SCRIPT KILL", &[], b"+OK\r\n");
 }
 
 #[test]

@@ -37,6 +37,9 @@ pub fn mget(call: &mut Call<'_, '_, '_>) -> Done {
     let keys = call.args.from(1);
     call.reply.array(keys.len());
     for (key, at) in keys.iter().zip(call.keyspace.hold(keys.iter())) {
+        if call.reply.is_too_large() {
+            break;
+        }
         call.keyspace.with_at(key, at, |mut key| {
             call.reply.bulk_or_null(key.read_string().ok().flatten().map(|found| found.value));
         });

@@ -51,6 +51,7 @@ impl Protocol {
 pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
+    bytes_max: usize,
 }
 
 /// The start of an array whose length is not known yet. It has to be passed to [`Reply::end_array`].
@@ -63,7 +64,26 @@ pub struct OpenArray {
 impl<'a> Reply<'a> {
     /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Self { out, protocol }
+        Self { out, protocol, bytes_max: usize::MAX }
+    }
+
+    /// Sets how much the buffer may hold. A command whose reply can be far larger than the data stops beyond that, so
+    /// the caller has to check [`is_too_large`](Self::is_too_large), and must not send such a reply.
+    #[must_use]
+    #[inline]
+    pub const fn up_to(self, bytes_max: usize) -> Self {
+        Self { bytes_max, ..self }
+    }
+
+    /// Returns whether the buffer holds more than it may.
+    #[inline]
+    pub const fn is_too_large(&self) -> bool {
+        self.out.len() > self.bytes_max
+    }
+
+    /// Drops what is beyond the limit, except for one byte that shows it.
+    pub fn drop_excess(&mut self) {
+        self.out.truncate(self.bytes_max.saturating_add(1));
     }
 
     /// Returns the current protocol.

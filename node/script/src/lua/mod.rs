@@ -24,6 +24,7 @@ mod state;
 mod tables;
 mod walk;
 
+pub use self::state::memory_in_use;
 pub(crate) use self::{
     calls::Position,
     originals::{Library, Original},

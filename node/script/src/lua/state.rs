@@ -14,6 +14,7 @@ use std::{
     mem,
     panic::{self, AssertUnwindSafe},
     ptr::{self, NonNull},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 use mlua_sys::{
@@ -31,6 +32,10 @@ const BYTES_PER_CHECK: usize = 64 << 20;
 const SHORT_BYTES_MAX: usize = 4 << 10;
 /// The alignment of Lua's objects: that of pointers and doubles.
 const ALIGNMENT: usize = 8;
+/// The step in which a state adds its memory to [`ALL_BYTES`], so that threads rarely share that line.
+const COUNTED_STEP_BYTES: usize = 64 << 10;
+
+static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 unsafe extern "C-unwind" {
     /// Makes the collector keep the memory under a ceiling, and sets the second allocator. `build.rs` adds it to Lua.
@@ -69,6 +74,22 @@ struct Memory {
     strict: Cell<bool>,
     /// The number of bytes that were allocated, read or written since the host was asked.
     since_check: Cell<usize>,
+}
+
+impl Memory {
+    #[inline]
+    fn set_used(&self, used: usize) {
+        let [before, after] = [self.used.replace(used), used].map(|bytes| bytes & !(COUNTED_STEP_BYTES - 1));
+        if before != after {
+            ALL_BYTES.fetch_add(after.wrapping_sub(before), Relaxed);
+        }
+    }
+}
+
+/// Returns the memory that all interpreters of the process use, in bytes, also while they run. Each is rounded down to
+/// 64 KiB.
+pub fn memory_in_use() -> usize {
+    ALL_BYTES.load(Relaxed)
 }
 
 impl State {
@@ -280,14 +301,14 @@ unsafe extern "C" fn allocate(context: *mut c_void, block: *mut c_void, old: usi
             (0, 0) => return ptr::null_mut(),
             (0, _) => alloc::alloc(layout(new)),
             (_, 0) => {
-                memory.used.set(used);
+                memory.set_used(used);
                 alloc::dealloc(block.cast(), layout(old));
                 return ptr::null_mut();
             }
             _ => alloc::realloc(block.cast(), layout(old), new),
         };
         if !allocated.is_null() {
-            memory.used.set(used);
+            memory.set_used(used);
         } else if !is_strict {
             alloc::handle_alloc_error(layout(new));
         }

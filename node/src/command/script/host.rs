@@ -27,7 +27,7 @@ use script::{LogLevel, ScriptFlags};
 use super::Given;
 use crate::{
     command::{self, Context, Failure},
-    limits::{SCRIPT_ARGUMENTS_MANY, SCRIPT_LONG, SCRIPT_STRIPE_MAX, TURN_PAUSE},
+    limits::{SCRIPT_ARGUMENTS_MANY, SCRIPT_LONG, SCRIPT_MEMORY_MAX, SCRIPT_STRIPE_MAX, TURN_PAUSE},
     scripts::{LongRun, Reach},
     server::{call, session::Session, worker::Worker},
     transaction,
@@ -231,8 +231,12 @@ impl<'h, 's> Host<'h, 's> {
             }
             self.has_written = true;
         }
-        let (worker, reply) = (self.worker, &mut Reply::new(reply, protocol));
+        let (worker, reply) = (self.worker, &mut Reply::new(reply, protocol).up_to(SCRIPT_MEMORY_MAX));
         call::inner(command, Context { worker, session: self.session, args, keyspace: self.keyspace, reply });
+        if reply.is_too_large() {
+            reply.truncate(0);
+            return Err(Failure::text("ERR the reply is larger than the memory of a script"));
+        }
         Ok(())
     }
 

@@ -33,6 +33,7 @@ use self::{
 };
 use super::{Context, Done, Failure};
 use crate::{
+    limits::SCRIPT_ARGUMENTS_MANY,
     scripts::{Reach, Unkillable},
     server::{session::Session, wait::Reason, worker::Worker},
     transaction,
@@ -133,7 +134,8 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
             return Ok(done?);
         }
         reply.truncate(start);
-        if outcome != Outcome::StartOver {
+        // Beside a long script, this worker would block on the other stripes.
+        if outcome != Outcome::StartOver || worker.has_aside() && worker.server.scripts.is_any_long() {
             return Err(go_aside(session));
         }
         keyspace.release();
@@ -147,12 +149,12 @@ pub(crate) const fn go_aside(session: &mut Session) -> Failure {
     Failure::Waits
 }
 
-/// Returns whether EXEC would run a script that may take long.
-pub(crate) fn has_queued_long(worker: &Worker, session: &Session) -> bool {
-    let mut runtime = worker.scripts.borrow_mut();
-    let mut programs =
-        transaction::queued(session).filter_map(|(command, args)| runtime.program(&worker.server, command, args));
-    programs.any(|program| program.may_be_long())
+/// Returns whether the script of a request is expected to be short, and to touch only the keys that it is given.
+#[cold]
+pub(crate) fn stays_with_its_keys(worker: &Worker, command: &Command, args: Args<'_>) -> bool {
+    let program = worker.scripts.borrow_mut().program(&worker.server, command, args);
+    args.len() <= SCRIPT_ARGUMENTS_MANY
+        && program.is_some_and(|program| !program.may_be_long() && program.reached().get() == Reach::Keys)
 }
 
 /// Returns whether all scripts of a request, or of the transaction that it executes, say that they only read.

@@ -40,8 +40,8 @@ pub(super) struct Queued {
 }
 
 impl Request {
-    /// Creates the request for a transaction of these commands, each with the database that it has to run in. At least
-    /// one has keys.
+    /// Creates the request for a transaction of these commands, each with the database that it has to run in.
+    /// Without any key it goes to the owner of the first slot.
     ///
     /// # Errors
     /// If the keys of a command lie in several slots and it cannot be divided.

@@ -78,6 +78,8 @@ impl Worker {
         }
         let is_written = |slot| has_written || run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
+        let answers = run.iter().flat_map(|request| &request.parts).filter_map(|part| part.answer.as_ref());
+        proxied.note_replies(run.len(), answers.map(|answer| answer.bytes.len()).sum());
         for request in &run {
             request.watch_keys(session);
             request.select_database(session);

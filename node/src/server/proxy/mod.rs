@@ -74,23 +74,30 @@ use self::{
     waits::Written,
 };
 use super::{
-    execute::Admission,
+    execute::{Admission, NO_SWAP},
     routed::Routed,
     session::{Replies, Session},
     worker::Worker,
 };
 use crate::{
     command::Failure,
-    limits::{RUN_BYTES_MAX, RUN_REQUESTS_MAX},
+    limits::{RUN_BYTES_MAX, RUN_REPLY_BYTES, RUN_REQUESTS_FIRST, RUN_REQUESTS_MAX},
     transaction,
 };
 
 /// The state of a client of the proxy.
-#[derive(Default)]
 pub(crate) struct Proxied {
     run: Vec<Request>,
     run_bytes: usize,
+    /// How many requests the next run may have.
+    requests_max: usize,
     written: Written,
+}
+
+impl Default for Proxied {
+    fn default() -> Self {
+        Self { run: Vec::new(), run_bytes: 0, requests_max: RUN_REQUESTS_FIRST, written: Written::default() }
+    }
 }
 
 /// How a request is handled.
@@ -127,9 +134,16 @@ impl Proxied {
         std::mem::take(&mut self.run)
     }
 
+    /// Fits the next run to the size of the last one's replies. All replies of a run are held at once.
+    fn note_replies(&mut self, requests: usize, bytes: usize) {
+        let fitting = RUN_REPLY_BYTES * requests / bytes.max(1);
+        let tried = self.requests_max.max(RUN_REQUESTS_FIRST * requests);
+        self.requests_max = fitting.min(tried).clamp(1, RUN_REQUESTS_MAX);
+    }
+
     /// Returns whether a request fits into the current run.
     fn has_room(&self, request: &Request, alone: bool) -> bool {
-        let is_full = self.run.len() >= RUN_REQUESTS_MAX || self.run_bytes + request.size() > RUN_BYTES_MAX;
+        let is_full = self.run.len() >= self.requests_max || self.run_bytes + request.size() > RUN_BYTES_MAX;
         // Nothing follows a request that has to be alone.
         self.run.last().is_none_or(|last| !(alone || is_full || last.is_alone()))
     }
@@ -243,7 +257,7 @@ impl Worker {
             CommandId::FunctionDump | CommandId::FunctionList if routed.is_replica() => {
                 return alone(Request::on_slot(SlotRange::ALL.first, args, false));
             }
-            CommandId::Swapdb => return Plan::Here,
+            CommandId::Swapdb => return Plan::No(Failure::text(NO_SWAP)),
             CommandId::Info if args.len() != 2 || !args[1].eq_ignore_ascii_case(b"keyspace") => return Plan::Here,
             id if id == CommandId::Info || command.is(Flags::ALL_KEYS) => {
                 return alone(Request::survey(command, args, session.database));
@@ -290,7 +304,8 @@ impl Worker {
             return no(Failure::text(OF_ALL_NODES));
         }
         let slots: Vec<_> = queued.clone().flat_map(|(command, args)| command.keys_of(args)).map(Slot::of).collect();
-        if slots.is_empty() {
+        let needs_primary = routed.is_replica() && queued.clone().any(|(command, _)| is_script(command));
+        if slots.is_empty() && !needs_primary {
             return (Plan::Here, slots);
         }
         // Also tells whether a command has keys of several slots that must lie in one.
@@ -302,7 +317,7 @@ impl Worker {
             |(command, args): (&Command, Args<'_>)| command.keys_of(args).all(|key| routed.serves([key], writes));
         let watches = transaction::watched(session).next().is_some();
         let watches_here = transaction::watched(session).all(|(key, _)| routed.serves([key], false));
-        if !session.has_run() && watches_here && queued.clone().all(serves) {
+        if !session.has_run() && !needs_primary && watches_here && queued.clone().all(serves) {
             return (Plan::Here, slots);
         }
         match request {

@@ -177,6 +177,36 @@ fn script_lists_all_keys_of_a_pattern_or_changes_nothing() {
 }
 
 #[test]
+fn pipeline_of_large_replies_is_forwarded_in_bounded_memory() {
+    with_lab(&LAB, |lab| {
+        let replica = &lab.regions[0].nodes[2];
+        let (mut proxy, value) = (lab.connect_to_proxy(replica)?, vec![b'x'; 2 << 20]);
+        cmd("SET").arg("key").arg(&value).exec(&mut proxy)?;
+        proxy.send_packed_command(&cmd("GET").arg("key").get_packed_command().repeat(150))?;
+        for _ in 0..150 {
+            ensure!(matches!(proxy.recv_response()?, redis::Value::BulkString(read) if read == value));
+        }
+        let status = fs::read_to_string(format!("/proc/{}/status", replica.pid))?;
+        let peak =
+            status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB")).context("no peak")?;
+        ensure!(peak.trim().parse::<u32>()? < 200 * 1_024, "the node has held {peak} KiB");
+        Ok(())
+    });
+}
+
+#[test]
+fn proxy_of_a_replica_answers_a_transaction_with_a_script_without_keys() {
+    with_lab(&LAB, |lab| {
+        let replica = &lab.regions[0].nodes[2];
+        until_follows(replica)?;
+        let mut proxy = lab.connect_to_proxy(replica)?;
+        let replies: [u32; 1] = redis::pipe().atomic().cmd("EVAL").arg("return 7").arg(0).query(&mut proxy)?;
+        ensure!(replies == [7]);
+        Ok(())
+    });
+}
+
+#[test]
 fn flush_misses_no_slot_that_moves() {
     with_lab(&[&LAB[..], &["--replicas=0"]].concat(), |lab| {
         let mut proxy = lab.connect_to_proxy(lab.region("us-east"))?;
