@@ -70,6 +70,9 @@ const ENTRIES_SHARE_MIN: usize = 2;
 /// more than that.
 const EVICTION_STEP_BYTES: usize = 256 * 1024;
 
+/// How much of the excess the next write may evict after a limit was lowered.
+const EVICTED_AT_ONCE_BYTES: usize = 4 * EVICTION_STEP_BYTES;
+
 /// The time limits of a round for compacting, for moving and for evicting, each. Policy: the next round continues.
 const TEND_MAX: Duration = Duration::from_millis(10);
 
@@ -152,38 +155,39 @@ impl MemoryLimiter {
         let value_max = if limit == 0 { usize::MAX } else { limit };
         server.clients.limit_buffers(buffers_max, value_max, server.clock.now().monotonic);
         // A worker on the same core would wait until the round has ended. Near the limit, memory matters more.
-        let is_calm = limit == 0 || entries_max(limit, process::resident_bytes() as usize, 0) == limit;
+        let is_calm = limit == 0 || entries_max(limit, counted_bytes(), 0) == limit;
         let mut rest = Rests::new(is_calm);
         let has_compacted = compact(server.store.stripes(), TEND_MAX, |index| {
             rest.take();
             server.store.lock(index).compact()
         });
         self.has_compacted |= has_compacted;
-        self.follow_limit(limit, server.store.settings().used_bytes(), has_compacted);
+        let (used, is_evicting) = (server.store.settings().used_bytes(), server.store.settings().entries_max() > limit);
+        self.follow_limit(limit, used, has_compacted || is_evicting);
         self.move_together(server, &mut rest);
         give_back();
         if limit != 0 {
             use_small_pages();
+            let yielded = || entries_max(limit, counted_bytes(), server.clients.buffer_bytes());
             if self.lowering.is_some() {
-                // If the policy does not allow evictions, writes are refused.
+                // The first step.
                 _ = server.store.make_room(now);
-            } else {
-                enforce_limit(limit, server, now);
             }
+            evict_to(if self.lowering.is_some() { limit } else { yielded() }, server, now);
         }
         has_compacted || self.to_move > 0 || self.lowering.is_some() || !is_calm
     }
 
-    /// Takes the next step after a limit was lowered, given the bytes that entries use, and whether this round
-    /// has emptied pages.
-    fn follow_limit(&mut self, limit: usize, used: usize, has_compacted: bool) {
+    /// Takes the next step after a limit was lowered, given the bytes that entries use, and whether entries are
+    /// still being evicted or their pages emptied.
+    fn follow_limit(&mut self, limit: usize, used: usize, is_shrinking: bool) {
         let before = mem::replace(&mut self.limit, limit);
         self.lowering = match self.lowering {
             _ if limit == 0 => None,
             _ if limit < before || before == 0 => {
                 Some(Lowering::Compacting(process::resident_bytes() as usize / COMPACTED_PER_ROUND_MIN))
             }
-            Some(Lowering::Compacting(rounds @ 1..)) if has_compacted => Some(Lowering::Compacting(rounds - 1)),
+            Some(Lowering::Compacting(rounds @ 1..)) if is_shrinking => Some(Lowering::Compacting(rounds - 1)),
             Some(Lowering::Compacting(_)) => {
                 self.to_move = used;
                 Some(Lowering::Moving)
@@ -196,10 +200,7 @@ impl MemoryLimiter {
     /// Moves a part of the heap, if moving all of it once is worthwhile.
     fn move_together(&mut self, server: &Server, rest: &mut Rests) {
         let used = server.store.settings().used_bytes();
-        self.note_overhead(
-            (process::resident_bytes() as usize).saturating_sub(used + server.clients.buffer_bytes()),
-            used,
-        );
+        self.note_overhead(counted_bytes().saturating_sub(used + server.clients.buffer_bytes()), used);
         let (began, mut moved) = (Instant::now(), 0);
         while self.to_move > 0 && moved < MOVED_PER_ROUND && began.elapsed() < TEND_MAX {
             rest.take();
@@ -284,10 +285,22 @@ pub fn log_records(config: &Memory) -> u64 {
     config.log_records.min(1 << fitting.ilog2())
 }
 
+/// Returns the part of the resident set that counts against the limit. Lua has a limit of its own.
+fn counted_bytes() -> usize {
+    (process::resident_bytes() as usize).saturating_sub(script::memory_in_use())
+}
+
+/// Sets the limit while the node runs. Housekeeping evicts a large excess in steps, so that no write waits for it.
+pub(crate) fn set_limit(server: &Server, limit: usize) {
+    let settings = server.store.settings();
+    let first_step = settings.used_bytes().saturating_sub(EVICTED_AT_ONCE_BYTES);
+    settings.set_limits(limit, if limit == 0 { 0 } else { limit.max(first_step) });
+}
+
 /// Returns whether the resident set is further over the limit than where it settles.
 pub fn is_pressing(server: &Server) -> bool {
     let limit = server.store.settings().max_memory();
-    limit != 0 && entries_max(limit, process::resident_bytes() as usize, 0) <= limit / ENTRIES_SHARE_MIN
+    limit != 0 && entries_max(limit, counted_bytes(), 0) <= limit / ENTRIES_SHARE_MIN
 }
 
 /// Returns unused memory at once, for `MEMORY PURGE`.
@@ -331,9 +344,8 @@ fn use_small_pages() {
 }
 
 /// Sets the limit for entries, and evicts the excess.
-fn enforce_limit(limit: usize, server: &Server, now: Time) {
+fn evict_to(wanted: usize, server: &Server, now: Time) {
     let settings = server.store.settings();
-    let wanted = entries_max(limit, process::resident_bytes() as usize, server.clients.buffer_bytes());
     let (began, mut entries_max) = (Instant::now(), settings.entries_max());
     // No steps are needed down to the present memory use.
     entries_max = entries_max.min(settings.used_bytes().max(wanted));

@@ -53,8 +53,13 @@ impl Process {
 
     /// Returns the resident set size, in bytes.
     fn resident(&self) -> usize {
+        self.bytes("VmRSS:")
+    }
+
+    /// Returns a size in the kernel's status of the process, in bytes.
+    fn bytes(&self, name: &str) -> usize {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
         line.trim().strip_suffix(" kB").unwrap().parse::<usize>().unwrap() * 1024
     }
 }
@@ -150,6 +155,51 @@ fn a_lowered_limit_returns_memory_and_keeps_more_than_the_least_share() {
     until("memory is returned", || process.resident() < LIMIT + PROCESS_BYTES);
     let kept: usize = field(&client.info("memory"), "used_memory_dataset").parse().unwrap();
     assert!(kept > LIMIT / 2, "{} MiB are left", kept / MIB);
+}
+
+#[test]
+fn a_lowered_limit_returns_the_memory_of_large_values_and_no_write_evicts_them_all() {
+    let process = Process::start("maxmemory_policy = \"allkeys-random\"");
+    let (mut client, value) = (process.connect(), vec![b'x'; 100_000]);
+    (0..3_000).for_each(|key| client.ask(&format!("SET {key}"), &[&value], b"+OK\r\n"));
+    client.send(b"CONFIG SET maxmemory 50mb\r\nSET one more\r\nDBSIZE\r\n");
+    let left: usize = client.lines(3)[2][1..].parse().unwrap();
+    assert!(left > 1_000, "{left} keys are left");
+    until("memory is returned", || process.resident() < 55 * MIB + PROCESS_BYTES);
+}
+
+#[test]
+fn one_value_that_is_named_many_times_takes_bounded_memory() {
+    let process = Process::start("[limits]\nproto_max_bulk_len = \"2MiB\"\nclient_output_buffer_limit = \"64MiB\"");
+    let mut client = process.connect();
+    client.ask("SET k", &[&vec![b'x'; MIB]], b"+OK\r\n");
+    for (word, command) in [("redis.call('GET', 'k')", "EXISTS"), ("'k'", "MGET")] {
+        let script = format!(
+            "local w, t = {word}, {{}} for i = 1, 7000 do t[i] = w end return redis.call('{command}', unpack(t))"
+        );
+        client.request("EVAL", &[script.as_bytes(), b"0"]);
+        assert!(client.line().contains("memory"), "{command}");
+    }
+    for requests in
+        [format!("MGET{}\r\n", " k".repeat(7_000)), format!("MULTI\r\n{}EXEC\r\n", "GET k\r\n".repeat(3_000))]
+    {
+        let mut greedy = process.connect();
+        greedy.send(requests.as_bytes());
+        greedy.read_to_end();
+    }
+    assert!(process.bytes("VmHWM:") < 1_024 * MIB, "{} MiB", process.bytes("VmHWM:") / MIB);
+    until("memory is returned", || process.resident() < 2 * PROCESS_BYTES);
+}
+
+#[test]
+fn memory_of_lua_evicts_no_key() {
+    let process = Process::start("maxmemory = \"64MiB\"\nmaxmemory_policy = \"allkeys-lru\"");
+    let (mut client, value) = (process.connect(), vec![b'x'; 10_000]);
+    (0..3_400).for_each(|key| client.ask(&format!("SET {key}"), &[&value], b"+OK\r\n"));
+    let script = b"local t = {} for i = 1, 150000 do t[i] = ('x'):rep(1000) .. i end \
+                   local began = os.clock() while os.clock() < began + 1 do end return 1";
+    client.ask("EVAL", &[script, b"0"], b":1\r\n");
+    client.ask("DBSIZE", &[], b":3400\r\n");
 }
 
 #[test]

@@ -56,7 +56,7 @@ const PARAMETERS: &[Parameter] = &[
             |text| text.parse().map_or(Err("argument must be a memory value"), memory::limit).map(drop),
             |server, text| {
                 if let Ok(Ok(limit)) = text.parse().map(memory::limit) {
-                    server.store.settings().set_max_memory(limit);
+                    memory::set_limit(server, limit);
                 }
             },
         ),

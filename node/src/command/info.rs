@@ -209,7 +209,7 @@ fn memory(text: &mut Text<'_>) {
         ("allocator_resident", &resident),
         ("total_system_memory", &machine),
         ("total_system_memory_human", &human(machine)),
-        ("used_memory_lua", &0),
+        ("used_memory_lua", &script::memory_in_use()),
         ("used_memory_scripts", &server.scripts.size().1),
         ("number_of_cached_scripts", &server.scripts.size().0),
         ("maxmemory", &limit),

@@ -200,10 +200,15 @@ impl Settings {
     /// Sets the memory limit in bytes; zero means no limit. Entries may use all of it until
     /// [`set_entries_max`](Self::set_entries_max) sets a lower value.
     pub fn set_max_memory(&self, bytes: usize) {
+        self.set_limits(bytes, bytes);
+    }
+
+    /// Sets the memory limit, and how much entries may use for now.
+    pub fn set_limits(&self, bytes: usize, entries_max: usize) {
         if (self.max_memory.swap(bytes, Relaxed) == 0) != (bytes == 0) {
             self.note_policy();
         }
-        self.entries_max.store(bytes, Relaxed);
+        self.entries_max.store(entries_max, Relaxed);
     }
 
     /// Returns the bytes that entries, tables and tombstones may use: the memory limit less what is needed for other

@@ -1,6 +1,6 @@
 //! Gives memory back: empties sparse pages, and moves pages so that the allocator can release what they leave.
 
-use super::{CLASSES, Handle, Heap, PAGE, ROUNDED_MAX};
+use super::{CLASSES, Handle, Heap, PAGE};
 use crate::store::memory::cpu;
 
 /// The number of pages of a class that [`Heap::compact`] examines to find the one to empty. Policy: other pages are
@@ -14,6 +14,9 @@ const FREE_SHARE: usize = 10;
 /// Pages are examined again only when the idle memory in pages has grown by this fraction (one part in so many) of the
 /// memory in use.
 const IDLE_GROWTH: usize = 64;
+
+/// The greatest block that the allocator places in a group with others, in bytes: mimalloc's large pages hold eight.
+const GROUPED_MAX: usize = 512 * 1024;
 
 impl Heap {
     /// Empties one sparse page, if the other pages of its class have enough free blocks, and gives it back to the
@@ -81,8 +84,8 @@ impl Heap {
     /// through all of them. Handles do not change.
     ///
     /// A general allocator places blocks of one size side by side, and returns such a group to the system as a whole.
-    /// The moved blocks fill up existing groups, and the groups that they leave become empty. A block with its own
-    /// memory pages is not moved. Examining a block that is not moved counts as one cache line.
+    /// The moved blocks fill up existing groups, and the groups that they leave become empty. A block that is
+    /// in no group is not moved. Examining a block that is not moved counts as one cache line.
     pub(in crate::store) fn renew(&mut self, bytes_max: usize) {
         let (mut bytes, count) = (0, self.pages.len() + self.large.len());
         for _ in 0..count {
@@ -92,7 +95,7 @@ impl Heap {
                 bytes += page.bytes.len().max(cpu::LINE);
             } else {
                 let block = &mut self.large[self.renewed - self.pages.len()];
-                if block.capacity() > ROUNDED_MAX {
+                if block.capacity() > GROUPED_MAX {
                     bytes += cpu::LINE;
                     continue;
                 }

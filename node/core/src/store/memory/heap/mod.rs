@@ -29,8 +29,8 @@ const PAGE: usize = 16 * 1024;
 const PAGE_MIN: usize = 512;
 /// A new page has room for one block per this many blocks of its class.
 const BLOCKS_PER_NEW_BLOCK: usize = 8;
-/// The greatest size that general allocators round up to a size class, in bytes. A larger block has its own memory
-/// pages, and pages that it does not touch cost nothing.
+/// The greatest size that is rounded up to a size class of the allocator, in bytes. In a larger block, the memory pages
+/// that the rounding adds are not touched, and cost nothing.
 const ROUNDED_MAX: usize = 64 * 1024;
 /// The smallest block, in bytes.
 const BLOCK_MIN: usize = 8;
