@@ -16,11 +16,11 @@
 //! and reports [`HighWater::persisted`]. Without the sync, a machine that crashes and returns with its clock set back
 //! would start below its earlier stamps.
 //!
-//! # Lives
+//! # Incarnations
 //! The mark keeps stamps unique over time, but it does not restore lost memory. A region that restarts empty under its
 //! old name would claim to have `seen` records that it lost, and no region would send them again. So **a node that
-//! restarts with an empty memory takes the next incarnation** ([`State::next_life`]), and persists it before it issues
-//! or announces anything.
+//! restarts with an empty memory takes the next incarnation** ([`State::next_incarnation`]), and persists it before it
+//! issues or announces anything.
 //!
 //! File access is deliberately left to the caller. It decides whether a missing file means a first start or a lost
 //! disk. A damaged file is an error, never a first start.
@@ -89,7 +89,7 @@ impl HighWater {
 pub struct State {
     /// No stamp above this one was issued.
     pub mark: Time,
-    /// The life in which the node issued its stamps.
+    /// The incarnation in which the node issued its stamps.
     pub incarnation: Incarnation,
 }
 
@@ -121,7 +121,7 @@ impl State {
     ///
     /// Persist it before anything is issued or announced under it.
     #[must_use]
-    pub const fn next_life(self) -> Self {
+    pub const fn next_incarnation(self) -> Self {
         Self { incarnation: self.incarnation.next(), ..self }
     }
 
@@ -260,9 +260,9 @@ mod tests {
     }
 
     #[test]
-    fn next_life_keeps_the_mark() {
+    fn next_incarnation_keeps_the_mark() {
         let state = State { mark: START, incarnation: Incarnation::new(1023) };
-        assert_eq!(state.next_life(), State { mark: START, incarnation: Incarnation::new(0) });
+        assert_eq!(state.next_incarnation(), State { mark: START, incarnation: Incarnation::new(0) });
     }
 
     #[test]

@@ -164,7 +164,7 @@ mod tests {
         IssueAboveLast { now: Time },
         Observe(Time),
         Watermark(Time),
-        NextLife,
+        NextIncarnation,
     }
 
     /// Times close to one another, where counters carry and steps collide, or any time up to `end`.
@@ -179,7 +179,7 @@ mod tests {
             2 => time(end).prop_map(|now| Step::IssueAboveLast { now }),
             2 => time(end).prop_map(Step::Observe),
             1 => time(end).prop_map(Step::Watermark),
-            1 => Just(Step::NextLife),
+            1 => Just(Step::NextIncarnation),
         ];
         proptest::collection::vec(step, 1..200)
     }
@@ -200,7 +200,7 @@ mod tests {
                 hlc.watermark(now);
                 None
             }
-            Step::NextLife => {
+            Step::NextIncarnation => {
                 let origin = hlc.origin();
                 hlc.set_origin(Origin::new(origin.region(), origin.incarnation().next()));
                 None
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn new_life_continues_above_the_old_one() {
+    fn new_incarnation_continues_above_the_old_one() {
         let mut hlc = hlc();
         let old = hlc.issue(NOON, Time::ZERO);
         hlc.set_origin(origin(256));

@@ -16,8 +16,9 @@
 //!
 //! # Why ten bytes
 //! Every entry and every record has a stamp. The eight bytes of [`Time`] give a resolution below a nanosecond until
-//! 2106. The two bytes of [`Origin`] break ties, and name the *life* of the region that issued the stamp, which is the
-//! key of `seen` vectors. A 16-byte id, as uhlc has it, would more than double the size without more information.
+//! 2106. The two bytes of [`Origin`] break ties, and name the *incarnation* of the region that issued the stamp, which
+//! is the key of `seen` vectors. A 16-byte id, as uhlc has it, would more than double the size without more
+//! information.
 //!
 //! # What can go wrong, and the protection against it
 //! - **The clock drifts.** [`Anchor`] checks the counter against the system clock every second and slews.
@@ -36,7 +37,8 @@
 //! - **A replica is promoted** that has not seen all writes of the former primary. It starts at [`promotion_start`],
 //!   above every stamp that the former primary can have issued.
 //! - **Issued writes are lost**, by an empty restart or by a failover to a replica that lags. The region then takes the
-//!   next [`Incarnation`]. Stamps of the former life belong to another origin, whose records can be requested again.
+//!   next [`Incarnation`]. Stamps of the former incarnation belong to another origin, whose records can be requested
+//!   again.
 //!
 //! # Modules
 //! Pure, with time as an argument:

@@ -4,8 +4,8 @@
 //! and then by origin if two regions write in the same tick. That order alone decides every conflict in Meridian, so
 //! every region reaches the same result.
 //!
-//! An [`Origin`] is not a region but one *life* of a region: six bits of region, ten of incarnation. A region that
-//! resumes with less data than it had (after an empty restart, or a failover to a lagging replica) must take a new
+//! An [`Origin`] is not a region but one *incarnation* of a region: six bits of region, ten of incarnation. A region
+//! that resumes with less data than it had (after an empty restart, or a failover to a lagging replica) must take a new
 //! incarnation. Otherwise it would claim, under its old name, to have seen records that it lost, and no region would
 //! send them again.
 //!
@@ -68,18 +68,19 @@ impl From<RegionId> for u8 {
 #[error("region id {0} is outside 1..=63")]
 pub struct InvalidRegionId(pub u8);
 
-/// One life of a region: 10 bits, incremented each time the region resumes with less data than it had.
+/// One incarnation of a region: 10 bits, incremented each time the region resumes with less data than it had.
 ///
-/// The count wraps after 1,023 lives, so serial-number arithmetic (RFC 1982) decides which of two incarnations is
-/// younger. That is correct as long as the two are at most 511 lives apart.
+/// The count wraps after 1,023 incarnations, so serial-number arithmetic (RFC 1982) decides which of two incarnations
+/// is younger. That is correct as long as the two are at most 511 incarnations apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(from = "u16", into = "u16")]
 pub struct Incarnation(u16);
 
 impl Incarnation {
-    /// The first life of a region that has no memory of an earlier one.
+    /// The first incarnation of a region that has no memory of an earlier one.
     pub const FIRST: Self = Self(0);
-    /// The life of a node that issues no stamps: a replica, before it gets a life of its own. No stamp has it.
+    /// The incarnation of a node that issues no stamps: a replica, before it gets an incarnation of its own. No stamp
+    /// has it.
     pub const UNBORN: Self = Self(Self::MASK);
     /// The number of distinct values.
     pub const COUNT: u16 = 1 << Self::BITS;
@@ -96,21 +97,21 @@ impl Incarnation {
         self.0
     }
 
-    /// Returns the next life, which is never [`UNBORN`](Self::UNBORN).
+    /// Returns the next incarnation, which is never [`UNBORN`](Self::UNBORN).
     #[must_use]
     pub const fn next(self) -> Self {
         let next = Self::new(self.0.wrapping_add(1));
         if next.0 == Self::UNBORN.0 { Self::FIRST } else { next }
     }
 
-    /// Returns whether this life came after `other`.
+    /// Returns whether this incarnation came after `other`.
     pub const fn is_after(self, other: Self) -> bool {
         let ahead = self.0.wrapping_sub(other.0) & Self::MASK;
         ahead != 0 && ahead < (1 << (Self::BITS - 1))
     }
 
-    /// Same as [`is_after`](Self::is_after), if the two are less than 256 lives apart. Returns `None` otherwise: the
-    /// caller may have missed a few hundred lives, and should compare when each life began.
+    /// Same as [`is_after`](Self::is_after), if the two are less than 256 incarnations apart. Returns `None` otherwise:
+    /// the caller may have missed a few hundred incarnations, and should compare when each incarnation began.
     pub const fn is_surely_after(self, other: Self) -> Option<bool> {
         const SURE: u16 = Incarnation::COUNT / 4;
         match self.0.wrapping_sub(other.0) & Self::MASK {
@@ -134,12 +135,12 @@ impl From<Incarnation> for u16 {
     }
 }
 
-/// The issuer of stamps: a region in one of its lives. Two bytes, with the region in the high six bits.
+/// The issuer of stamps: a region in one of its incarnations. Two bytes, with the region in the high six bits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin(u16);
 
 impl Origin {
-    /// Returns the origin of `region` in the life `incarnation`.
+    /// Returns the origin of `region` in this incarnation.
     pub const fn new(region: RegionId, incarnation: Incarnation) -> Self {
         Self((region.number() as u16) << Incarnation::BITS | incarnation.number())
     }
@@ -165,7 +166,7 @@ impl Origin {
         RegionId((self.0 >> Incarnation::BITS) as u8)
     }
 
-    /// Returns the life of the region.
+    /// Returns the incarnation of the region.
     pub const fn incarnation(self) -> Incarnation {
         Incarnation::new(self.0)
     }
@@ -303,8 +304,11 @@ mod tests {
 
     #[test]
     fn bytes_sort_as_stamps_do() {
-        let stamps = [(1, 1, 0), (1, 1, 256), (1, 2, 0), (2, 1, 0), (1 << 40, 1, 0)]
-            .map(|(time, region, life)| Stamp { time: Time::from_ntp64(time), origin: origin(region, life) });
+        let stamps =
+            [(1, 1, 0), (1, 1, 256), (1, 2, 0), (2, 1, 0), (1 << 40, 1, 0)].map(|(time, region, incarnation)| Stamp {
+                time: Time::from_ntp64(time),
+                origin: origin(region, incarnation),
+            });
         for pair in stamps.windows(2) {
             assert!(pair[0] < pair[1] && pair[0].to_bytes() < pair[1].to_bytes());
             assert_eq!(Stamp::from_bytes(pair[0].to_bytes()), Ok(pair[0]));
@@ -314,8 +318,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn stamp_survives_the_round_trip_as_text(time: u64, region in 1..64_u8, life in 0..1_024_u16) {
-            let stamp = Stamp { time: Time::from_ntp64(time), origin: origin(region, life) };
+        fn stamp_survives_the_round_trip_as_text(time: u64, region in 1..64_u8, incarnation in 0..1_024_u16) {
+            let stamp = Stamp { time: Time::from_ntp64(time), origin: origin(region, incarnation) };
             prop_assert_eq!(stamp.to_string().parse(), Ok(stamp));
         }
     }

@@ -33,8 +33,8 @@ use crate::{
 /// Events on which the process must act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GatewayEvent {
-    /// A peer knows a younger life of this region, or another process in the same life: the region's memory of its
-    /// incarnations was lost. The process continues in a later incarnation than `by`.
+    /// A peer knows a younger incarnation of this region, or another process in the same incarnation: the region's
+    /// memory of its incarnations was lost. The process continues in a later incarnation than `by`.
     Superseded {
         /// The origin that the peer knows.
         by: Origin,
@@ -114,7 +114,7 @@ impl Gateway {
         let local_addr = listener.local_addr().map_err(listen)?;
         let credentials = Arc::new(Credentials::new(&options.name, tls::LINK, &options.tls)?);
         let streams = Arc::new(Streams::new(&options.name, &options.peers, options.links, store, clock, host));
-        streams.begin_life();
+        streams.begin_incarnation();
         let shutdown = CancellationToken::new();
         let (started, has_started) = mpsc::sync_channel(1);
         let body = {

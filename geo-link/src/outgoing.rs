@@ -1,4 +1,4 @@
-//! The sending end of a stream: dials a peer and sends it the store's writes, during one life of the store.
+//! The sending end of a stream: dials a peer and sends it the store's writes, during one incarnation of the store.
 //!
 //! Each peer has its own task and its own feed, so a slow or unreachable peer does not affect the others; its feed is
 //! just not polled. This module reports to the operator what happens on the stream.
@@ -106,7 +106,7 @@ fn sender_options(region: &Region) -> SenderOptions {
         reconnect_max: options.reconnect_max,
         timeout: options.timeout,
         frame_bytes_max: options.frame_bytes_max,
-        // Greater than the epochs of earlier processes that sent the writes of this life.
+        // Greater than the epochs of earlier processes that sent the writes of this incarnation.
         epoch: region.now().wall.unix_ms(),
         ..SenderOptions::new(&region.name, origin, birth)
     }

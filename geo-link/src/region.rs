@@ -117,13 +117,13 @@ impl Region {
     }
 
     /// Notes that no streams end at this store. The status then lists no links, instead of reporting them as down.
-    pub(crate) fn end_life(&self) {
+    pub(crate) fn end_incarnation(&self) {
         self.is_end.store(false, Relaxed);
     }
 
-    /// Starts a new life of the store, in which other regions report their state again. A store that has data of other
-    /// regions needs no clone.
-    pub(crate) fn begin_life(&self) {
+    /// Starts a new incarnation of the store, in which other regions report their state again. A store that has data of
+    /// other regions needs no clone.
+    pub(crate) fn begin_incarnation(&self) {
         self.is_end.store(true, Relaxed);
         let peers = self.peers.all();
         let ids = peers.iter().map(|peer| peer.peer.id);
@@ -181,8 +181,8 @@ impl Region {
         (origin, self.store.matrix().birth(origin))
     }
 
-    /// Returns whether the store has everything that the other regions had when its life began. Without peers that is
-    /// the case at once.
+    /// Returns whether the store has everything that the other regions had when its incarnation began. Without peers
+    /// that is the case at once.
     pub fn is_complete(&self) -> bool {
         self.links(|links| {
             links.follow_owned(&self.store);
@@ -195,10 +195,10 @@ impl Region {
         self.is_complete() && self.links(|links| links.has_everything(&self.store))
     }
 
-    /// Handles a peer's report of a younger life of this region, or of another process in the same life.
+    /// Handles a peer's report of a younger incarnation of this region, or of another process in the same incarnation.
     pub(crate) fn superseded(&self, by: Origin) {
         if by.region() == self.store.origin().region() {
-            tracing::warn!(%by, own = %self.store.origin(), "a peer knows another life of this region");
+            tracing::warn!(%by, own = %self.store.origin(), "a peer knows another incarnation of this region");
             self.host.on_event(GatewayEvent::Superseded { by });
         }
     }
@@ -389,7 +389,7 @@ fn ids(peers: &[Peer]) -> impl Iterator<Item = RegionId> {
     peers.iter().map(|peer| peer.id)
 }
 
-/// Adds these regions to the matrix, and marks their retired lives.
+/// Adds these regions to the matrix, and marks their retired incarnations.
 fn count_in(matrix: &mut Matrix, peers: &[Peer]) {
     for peer in peers {
         matrix.set_member(peer.id, true);

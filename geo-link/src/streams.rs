@@ -38,19 +38,19 @@ impl Streams {
         host: impl Host,
     ) -> Self {
         let region = Arc::new(Region::new(region, peers, links, store, clock, Box::new(host)));
-        region.end_life();
+        region.end_incarnation();
         Self { region, turned_away: RejectedConnections::default() }
     }
 
-    /// Starts a life of the store as a primary, in which other regions report their state again. Call this while no
-    /// stream is open.
-    pub fn begin_life(&self) {
-        self.region.begin_life();
+    /// Starts an incarnation of the store as a primary, in which other regions report their state again. Call this
+    /// while no stream is open.
+    pub fn begin_incarnation(&self) {
+        self.region.begin_incarnation();
     }
 
-    /// Ends the store's life as a primary. Call this after all streams have ended.
-    pub fn end_life(&self) {
-        self.region.end_life();
+    /// Ends the store's incarnation as a primary. Call this after all streams have ended.
+    pub fn end_incarnation(&self) {
+        self.region.end_incarnation();
     }
 
     /// Returns the state of the links of this node's slots, and of the peers.
@@ -58,7 +58,7 @@ impl Streams {
         &self.region
     }
 
-    /// Sends the store's writes to each other region, during its current life, until `ending`. `way` creates the
+    /// Sends the store's writes to each other region, during its current incarnation, until `ending`. `way` creates the
     /// connector for a region.
     pub async fn send<C>(&self, way: impl Fn(&Peer) -> C, ending: &CancellationToken)
     where

@@ -108,7 +108,7 @@ fn region_that_restarts_empty_is_refilled() {
     kobe.wait_complete();
     drop(kyoto);
     osaka.set("meanwhile", "4");
-    let kyoto = lab.start_with("kyoto", Start { life: 1, ..Start::default() });
+    let kyoto = lab.start_with("kyoto", Start { incarnation: 1, ..Start::default() });
     assert_eq!(kyoto.get("from:kyoto"), None);
     kyoto.wait_complete();
     for (key, value) in [("from:kyoto", "1"), ("from:osaka", "2"), ("from:kobe", "3"), ("meanwhile", "4")] {
@@ -125,7 +125,7 @@ fn region_without_peers_is_complete_at_once() {
 }
 
 #[test]
-fn second_process_in_the_same_life_is_superseded() {
+fn second_process_in_the_same_incarnation_is_superseded() {
     let lab = Lab::new(["rome", "milan"]);
     let (rome, milan) = (lab.start("rome"), lab.start("milan"));
     milan.wait_complete();

@@ -105,9 +105,9 @@ impl Cluster {
         let clock = Arc::new(OsClock::with_offset(clock::Offset::ZERO));
         let peers: Vec<_> = REGIONS.iter().filter(|other| **other != name).map(|other| peer(other)).collect();
         let ends = bounds.iter().skip(1).copied().chain([16_384]);
-        let primaries = bounds.iter().zip(ends).enumerate().map(|(life, (first, end))| {
+        let primaries = bounds.iter().zip(ends).enumerate().map(|(incarnation, (first, end))| {
             let store = Arc::new(Store::new(&StoreOptions {
-                origin: Origin::new(id(name), Incarnation::new(life as u16)),
+                origin: Origin::new(id(name), Incarnation::new(incarnation as u16)),
                 start: clock.now().wall,
                 peers: peers.iter().map(|peer| peer.id).collect(),
                 stripes: 4,

@@ -38,7 +38,7 @@ pub struct Links {
     opened: OnceLock<config::Gateway>,
     refilling: Mutex<Refilling>,
     rejoin: Mutex<Rejoin>,
-    /// Notified when a peer refuses this node's life.
+    /// Notified when a peer refuses this node's incarnation.
     pub refused: Notify,
 }
 
@@ -149,7 +149,7 @@ impl Links {
         self.with(|region| region.refresh_metrics(now));
     }
 
-    /// Locks what this node knows of peers that refuse its life.
+    /// Locks what this node knows of peers that refuse its incarnation.
     pub fn rejoin(&self) -> MutexGuard<'_, Rejoin> {
         self.rejoin.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -198,8 +198,8 @@ impl Links {
         let by = self.rejoin().refused_by(now, own.incarnation());
         if let Some(by) = by.map(|by| Origin::new(own.region(), by)) {
             return Err(format!(
-                "writes do not leave this region: a peer refuses its life {own}, because it knows {by}; the node \
-                 will continue in a new life"
+                "writes do not leave this region: a peer refuses its incarnation {own}, because it knows {by}; \
+                 the node will continue in a new incarnation"
             ));
         }
         if !self.refilling().is_over() {

@@ -14,8 +14,8 @@
 //! From there a stamp only counts up, by at most 4 ns per write. To use up the margin, 2.5 million writes would have to
 //! be stamped one above the other between two rounds, which are 100 ms apart.
 //!
-//! When a region is restamped, its stamps start again at an earlier time, in a new life. The mark then goes back as
-//! well; otherwise the next start would begin in the future again.
+//! When a region is restamped, its stamps start again at an earlier time, in a new incarnation. The mark then goes back
+//! as well; otherwise the next start would begin in the future again.
 //!
 //! So the check always comes before the write, and no reply or record has to be held back afterwards.
 //!

@@ -54,7 +54,7 @@ pub const GREETING_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Policy: the link ends.
 pub const SMALL_FRAME_BYTES_MAX: usize = 64 * 1024;
 
-/// The most origins that are sent in a row or a table of `seen`: more than four lives of every region.
+/// The most origins that are sent in a row or a table of `seen`: more than four incarnations of every region.
 ///
 /// Policy: further origins are omitted. The peer then takes them for less seen than they are, which is safe.
 pub const ORIGINS_MAX: usize = 256;

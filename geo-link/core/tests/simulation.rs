@@ -44,7 +44,7 @@ const LASTING: u32 = 100;
 /// A region, with everything that a node keeps around its store.
 struct Region {
     index: usize,
-    life: u16,
+    incarnation: u16,
     /// The error of its clock: within the tolerance (`offset`), and beyond it (`ahead`).
     offset: Offset,
     ahead: Duration,
@@ -53,10 +53,10 @@ struct Region {
     /// Streams are identified by the index of their wire.
     links: Links<usize>,
     senders: BTreeMap<usize, Outgoing>,
-    /// The stamps of this life's writes to lasting keys.
+    /// The stamps of this incarnation's writes to lasting keys.
     written: Vec<(u32, Stamp)>,
-    /// The stamps of the lasting keys that every other region held when this life began. The region must have them once
-    /// it is complete.
+    /// The stamps of the lasting keys that every other region held when this incarnation began. The region must have
+    /// them once it is complete.
     owed: Vec<(u32, Stamp)>,
 }
 
@@ -94,9 +94,9 @@ fn region_id(index: usize) -> RegionId {
 }
 
 impl Region {
-    fn new(index: usize, life: u16, offset: Offset, count: usize, log_records: usize, now: Duration) -> Self {
+    fn new(index: usize, incarnation: u16, offset: Offset, count: usize, log_records: usize, now: Duration) -> Self {
         let born = Now { wall: wall(now, offset), monotonic: now };
-        let origin = Origin::new(region_id(index), Incarnation::new(life));
+        let origin = Origin::new(region_id(index), Incarnation::new(incarnation));
         let others = (0..count).filter(|other| *other != index);
         let store = Store::new(&StoreOptions {
             origin,
@@ -115,7 +115,7 @@ impl Region {
         };
         Self {
             index,
-            life,
+            incarnation,
             offset,
             ahead: Duration::ZERO,
             links: Links::new(&store, others.clone().map(region_id), RefillOptions::default(), HEARTBEAT, born),
@@ -345,17 +345,18 @@ impl World {
         }
     }
 
-    /// Restarts a region: it loses its data and begins its next life.
+    /// Restarts a region: it loses its data and begins its next incarnation.
     fn restart(&mut self, index: usize) {
         for wire in 0..self.wires.len() {
             if self.wires[wire].from == index || self.wires[wire].to == index {
                 self.lose(wire);
             }
         }
-        let Region { life, offset, .. } = self.regions[index];
-        // Advances the time so that all stamps of the earlier life lie in the past.
+        let Region { incarnation, offset, .. } = self.regions[index];
+        // Advances the time so that all stamps of the earlier incarnation lie in the past.
         self.now += Duration::from_millis(10);
-        self.regions[index] = Region::new(index, life + 1, offset, self.regions.len(), self.log_records, self.now);
+        self.regions[index] =
+            Region::new(index, incarnation + 1, offset, self.regions.len(), self.log_records, self.now);
         // Regions that were still empty at a restart owe one another nothing.
         self.regions.iter_mut().for_each(|region| region.owed.clear());
         let others = || self.regions.iter().filter(|region| region.index != index);

@@ -180,7 +180,7 @@ pub(crate) struct Lab {
 
 /// The options for starting a region.
 pub(crate) struct Start {
-    pub(crate) life: u16,
+    pub(crate) incarnation: u16,
     pub(crate) log_records: usize,
     pub(crate) clock_offset: Offset,
     pub(crate) links: LinkOptions,
@@ -191,7 +191,7 @@ pub(crate) struct Start {
 impl Default for Start {
     fn default() -> Self {
         Self {
-            life: 0,
+            incarnation: 0,
             log_records: 1 << 16,
             clock_offset: Offset::ZERO,
             links: fast_links(),
@@ -233,7 +233,7 @@ impl Lab {
         let clock = Arc::new(OsClock::with_offset(start.clock_offset));
         let others: Vec<_> = self.names.iter().copied().filter(|other| *other != name).collect();
         let store = Arc::new(Store::new(&StoreOptions {
-            origin: Origin::new(self.id(name), Incarnation::new(start.life)),
+            origin: Origin::new(self.id(name), Incarnation::new(start.incarnation)),
             start: clock.now().wall,
             peers: others.iter().map(|other| self.id(other)).collect(),
             stripes: 4,

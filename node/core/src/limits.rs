@@ -24,8 +24,8 @@ pub const RESTAMP_HORIZON: Duration = Duration::from_secs(10);
 /// that have since arrived with slots from another shard.
 pub const KEPT_MAX: usize = 100_000;
 
-/// The start of a restamped life's clock lies this many times the allowed drift past a correct clock. A primary that
-/// was just promoted in another region stamps past its own drift, and its clock may itself be ahead by as much.
+/// The start of a restamped incarnation's clock lies this many times the allowed drift past a correct clock. A primary
+/// that was just promoted in another region stamps past its own drift, and its clock may itself be ahead by as much.
 pub const RESTAMP_DRIFTS: u32 = 2;
 
 /// Entries that SCAN visits for each key that its COUNT asks for; then it replies with the keys it has found. SCAN

@@ -82,7 +82,7 @@ pub(crate) const ASIDE_THREADS_MAX: usize = 16;
 /// How long a node counts its keys for an introduction. Policy: it gives the last number.
 pub(crate) const CENSUS_MAX: Duration = Duration::from_millis(250);
 
-/// How often a primary that other regions refuse checks whether its next life is due.
+/// How often a primary that other regions refuse checks whether its next incarnation is due.
 pub(crate) const REJOIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a stopping primary waits before it asks or tries again: longer than the bus rests after a failure.

@@ -49,7 +49,7 @@ use meridian_node::{
 };
 use metrics_exporter_prometheus::PrometheusHandle;
 use node_core::{
-    cluster::{Founder, Id, Life, MemberOptions, NodeId, Regions, Run, member::limits::HOLD_BUDGET},
+    cluster::{Founder, Id, MemberOptions, NodeId, Regions, Run, ShardIncarnation, member::limits::HOLD_BUDGET},
     store::{Store, StoreOptions},
 };
 use tokio::{
@@ -410,7 +410,7 @@ fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluste
     }
 }
 
-/// Creates the store of a new life.
+/// Creates the store of a new incarnation.
 fn build_store(
     config: &NodeConfig,
     max_memory: usize,
@@ -418,12 +418,12 @@ fn build_store(
     dir: Option<&StateDir>,
     now: Time,
 ) -> Store {
-    let life = Life::of_lone_node(config.region.id, dir.map_or(State::FIRST, StateDir::state), now);
+    let incarnation = ShardIncarnation::of_lone_node(config.region.id, dir.map_or(State::FIRST, StateDir::state), now);
     // With a Raft group, the map decides which nodes stamp writes, and under which incarnation.
     let unborn = Origin::new(config.region.id, Incarnation::UNBORN);
     let store = Store::new(&StoreOptions {
-        origin: if config.cluster.listen.is_on() { unborn } else { life.origin },
-        start: life.birth,
+        origin: if config.cluster.listen.is_on() { unborn } else { incarnation.origin },
+        start: incarnation.birth,
         peers: regions.all().iter().map(|peer| peer.id).collect(),
         stripes: config.memory.stripes as usize,
         log_records: memory::log_records(&config.memory) as usize,

@@ -119,7 +119,8 @@ impl Drop for StateDir {
 }
 
 impl StateDir {
-    /// Locks the directory, creates it if necessary, and begins the next life in it. Each write is delayed by `delay`.
+    /// Locks the directory, creates it if necessary, and begins the next incarnation in it. Each write is delayed by
+    /// `delay`.
     ///
     /// # Errors
     /// [`StateDirError`]; then the state file is unchanged.
@@ -131,7 +132,7 @@ impl StateDir {
             TryLockError::WouldBlock => StateDirError::InUse(path.to_owned()),
             TryLockError::Error(error) => failed(error),
         })?;
-        let state = read(&path.join(STATE))?.map_or(State::FIRST, State::next_life);
+        let state = read(&path.join(STATE))?.map_or(State::FIRST, State::next_incarnation);
         let mut dir = Self { path: path.to_owned(), delay, pace: Duration::ZERO, state, replaced: None, lock };
         dir.write(state)?;
         Ok(dir)
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn every_start_is_a_new_life_above_the_old_mark() {
+    fn every_start_is_a_new_incarnation_above_the_old_mark() {
         let folder = tempfile::tempdir().unwrap();
         let mark = Time::from_unix_ms(1_800_000_000_000);
         let mut dir = open(&folder).unwrap();

@@ -85,7 +85,7 @@ fn observations_of_a_node_are_kept_while_it_is_in_the_map() {
 }
 
 #[test]
-fn node_that_a_peer_refuses_is_not_ready_until_its_next_life() {
+fn node_that_a_peer_refuses_is_not_ready_until_its_next_incarnation() {
     let worker = crate::server::testing::lone_worker();
     let (server, now) = (&worker.server, worker.server.clock.now());
     server.ready.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -266,6 +266,6 @@ mod tests {
         }
     }
 
-    /// Deep enough for a life to end and for a few steps after that.
+    /// Deep enough for an incarnation to end and for a few steps after that.
     const LAYERS: usize = 4;
 }

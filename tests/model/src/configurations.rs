@@ -35,7 +35,8 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Returns whether a life of a region may still end. Then a region may again miss records that all had seen.
+    /// Returns whether an incarnation of a region may still end. Then a region may again miss records that all had
+    /// seen.
     pub const fn may_lose(&self) -> bool {
         self.crashes + self.failovers + self.joins + self.leaves > 0
     }

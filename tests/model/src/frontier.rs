@@ -15,7 +15,7 @@ impl World {
         self.regions[to].rows[from] = Row { of: from as u8, seen: self.regions[from].seen };
     }
 
-    /// Recomputes the frontiers. They never go back within a life.
+    /// Recomputes the frontiers. They never go back within an incarnation.
     pub(crate) fn advance_frontiers(&mut self, frontier: Frontier, rules: Rules) {
         if frontier == Frontier::Unknown {
             return;

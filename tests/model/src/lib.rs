@@ -19,9 +19,9 @@
 //!   not seen, whatever its origin, or the whole slot if the consumer is under the floor. So the runs include a ring
 //!   that overtakes its consumer, a cut of any length, and a path around a cut.
 //! - *The frontier* (`frontier.rs`), from the rows that feeds deliver.
-//! - *Lives*: a region that loses all data, a lagging replica that takes over, a region that joins empty and copies the
-//!   data by a scan, and a region that is removed. Each new life has a new origin. Regions that miss records of ended
-//!   origins still get them.
+//! - *Incarnations*: a region that loses all data, a lagging replica that takes over, a region that joins empty and
+//!   copies the data by a scan, and a region that is removed. Each new incarnation has a new origin. Regions that miss
+//!   records of ended origins still get them.
 //! - *Delays*: a record ahead of its watermark, a record that arrives any time after it was sent, and a scan in two
 //!   halves with any events between them.
 //!
@@ -43,8 +43,8 @@
 //! - *Several primaries, moving slots, flushes, expiry, relayed tails.* `tests/simulation` covers the first two. A
 //!   flush is a floor that rises with nothing under it, and an expiry is an eviction. Relayed tails are replaced by
 //!   scans.
-//! - *How regions learn of a new life.* All regions know at once that an origin has ended. The frontier is an
-//!   exception: a row belongs to the former life until the new one has reported.
+//! - *How regions learn of a new incarnation.* All regions know at once that an origin has ended. The frontier is an
+//!   exception: a row belongs to the former incarnation until the new one has reported.
 //!
 //! # How the number of worlds is limited
 //! Times are ranks, data that nothing depends on is dropped, and the names of regions and keys do not matter
@@ -89,7 +89,7 @@ impl Model for Checked {
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         self.local_actions(world, actions);
         self.deliveries(world, actions);
-        self.lives(world, actions);
+        self.incarnations(world, actions);
     }
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
@@ -239,7 +239,7 @@ impl Checked {
         actions.extend(world.walk.map(|_| Action::EndScan));
     }
 
-    fn lives(&self, world: &World, actions: &mut Vec<Action>) {
+    fn incarnations(&self, world: &World, actions: &mut Vec<Action>) {
         let has_peers = world.members().count() > 1;
         for region in world.members().filter(|_| has_peers) {
             if world.left.crashes > 0 {

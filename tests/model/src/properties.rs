@@ -59,8 +59,8 @@ fn seen_is_true(world: &World) -> bool {
     })
 }
 
-/// Checks the regions that never lost data and whose current life the keeper of the frontier knows. All of them have
-/// seen every active origin up to the frontier.
+/// Checks the regions that never lost data and whose current incarnation the keeper of the frontier knows. All of them
+/// have seen every active origin up to the frontier.
 fn frontier_is_true(world: &World) -> bool {
     world.members().all(|keeper| {
         let knows = |other: usize| other == keeper || usize::from(world.regions[keeper].rows[other].of) == other;

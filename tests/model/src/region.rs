@@ -59,16 +59,16 @@ pub struct Held {
     pub entry: Option<Version>,
     /// The newest log item of this region's own origin for the key, as long as another region may be missing it.
     pub logged: Time,
-    /// For the properties: the greatest stamp of the key that this life of the region ever had.
+    /// For the properties: the greatest stamp of the key that this incarnation of the region ever had.
     pub known: Time,
 }
 
 /// The last report about another region's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Row {
-    /// The life of the region that reported it.
+    /// The incarnation of the region that reported it.
     pub of: u8,
-    /// What that life had seen.
+    /// What that incarnation had seen.
     pub seen: [Time; ORIGINS],
 }
 

@@ -117,7 +117,7 @@ impl fmt::Display for Action {
                 write!(f, "{} sends {} to {}, which arrives later", region(from), key(of), region(to))
             }
             Self::Arrive => f.write_str("the late record arrives"),
-            Self::Crash(at) => write!(f, "{} loses all data, and starts a new life", region(at)),
+            Self::Crash(at) => write!(f, "{} loses all data, and starts a new incarnation", region(at)),
             Self::Follow(at) => write!(f, "a replica of {} follows up to this point", region(at)),
             Self::Failover => f.write_str("the replica takes over"),
             Self::Join(at) => write!(f, "{} joins", region(at)),

@@ -116,7 +116,7 @@ pub enum Action {
     Send(RegionId, RegionId, Key),
     /// The late record arrives.
     Arrive,
-    /// A region loses all data, and starts a new life.
+    /// A region loses all data, and starts a new incarnation.
     Crash(RegionId),
     /// A replica follows its primary up to this point, and no further.
     Follow(RegionId),
@@ -199,7 +199,7 @@ impl World {
             Action::Failover => next.failover(rules),
             Action::Join(region) => {
                 next.left.joins = next.left.joins.checked_sub(1)?;
-                next.begin_life(region, Region::absent(), rules)
+                next.begin_incarnation(region, Region::absent(), rules)
             }
             Action::Leave(region) => next.leave(region),
         }?;
@@ -267,31 +267,31 @@ impl World {
 
     fn crash(&mut self, region: RegionId, rules: Rules) -> Option<()> {
         self.left.crashes = self.left.crashes.checked_sub(1)?;
-        self.begin_life(region, Region::absent(), rules)
+        self.begin_incarnation(region, Region::absent(), rules)
     }
 
     fn failover(&mut self, rules: Rules) -> Option<()> {
         self.left.failovers = self.left.failovers.checked_sub(1)?;
         let replica = self.replica.take()?;
-        self.begin_life(replica.of, replica.state, rules)
+        self.begin_incarnation(replica.of, replica.state, rules)
     }
 
     fn leave(&mut self, region: RegionId) -> Option<()> {
         self.left.leaves = self.left.leaves.checked_sub(1)?;
-        self.end_life(region, &mut Region::absent());
+        self.end_incarnation(region, &mut Region::absent());
         self.drop_what_is_under_way(region);
         self.regions[region] = Region::absent();
         self.announce(region, Time::ZERO);
         Some(())
     }
 
-    /// Starts a new life of a region with the data in `state`, as a new incarnation. Its former origin issues no more
+    /// Starts a new incarnation of a region with the data in `state`. Its former origin issues no more
     /// stamps, and the new one stamps above all that the former one could have issued.
-    fn begin_life(&mut self, region: RegionId, mut state: Region, rules: Rules) -> Option<()> {
+    fn begin_incarnation(&mut self, region: RegionId, mut state: Region, rules: Rules) -> Option<()> {
         let birth = self.top();
         if !rules.breaks(Broken::SameOrigin) {
             if self.regions[region].is_member {
-                self.end_life(region, &mut state);
+                self.end_incarnation(region, &mut state);
             }
             self.announce(region, birth);
         }
@@ -303,13 +303,14 @@ impl World {
 
     /// Moves the active origin of a region to a free number among the ended ones, in all regions and in `state`, which
     /// the region continues with.
-    fn end_life(&mut self, region: RegionId, state: &mut Region) {
+    fn end_incarnation(&mut self, region: RegionId, state: &mut Region) {
         let is_free = |number: &Origin| {
             let is_unseen = |of: &Region| of.seen[*number] == Time::ZERO && of.heard[*number] == Time::ZERO;
             let is_unused = |issued: &Issued| issued.time == Time::ZERO || usize::from(issued.origin) != *number;
             self.regions.iter().all(is_unseen) && self.issued.iter().all(is_unused)
         };
-        let number = (REGIONS..REGIONS + ENDED).find(is_free).expect("`ENDED` covers all lives that end in a run");
+        let number =
+            (REGIONS..REGIONS + ENDED).find(is_free).expect("`ENDED` covers all incarnations that end in a run");
         let is_its = |issued: &&mut Issued| issued.time > Time::ZERO && usize::from(issued.origin) == region;
         for issued in self.issued.iter_mut().filter(is_its) {
             issued.origin = number as u8;
@@ -337,7 +338,7 @@ impl World {
         }
     }
 
-    /// Drops the connections of a region that starts a new life or leaves.
+    /// Drops the connections of a region that starts a new incarnation or leaves.
     fn drop_what_is_under_way(&mut self, region: RegionId) {
         self.late = self.late.filter(|late| late.to != region);
         self.walk = self.walk.filter(|walk| walk.from != region && walk.to != region);

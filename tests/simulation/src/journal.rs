@@ -25,7 +25,7 @@ pub(crate) struct Journal {
     /// The first key of each set of accounts or pieces, and the stored names of the whole set.
     pub(crate) sets: Vec<(Key, Vec<Vec<u8>>)>,
     pub(crate) watch: Option<Watch>,
-    /// The lives that ended with writes that a successor did not have.
+    /// The incarnations that ended with writes that a successor did not have.
     pub(crate) cut_short: RefCell<BTreeSet<Origin>>,
 }
 

@@ -1,5 +1,5 @@
 //! Regions are removed and added while the others run. A removed region does not hold back the others, and one that
-//! returns starts a new life.
+//! returns starts a new incarnation.
 //!
 //! The returning region must not bring back keys that were deleted in its absence. Their tombstones may already be
 //! forgotten, because they wait only for regions that are linked.
@@ -12,12 +12,12 @@ use meridian_tests::{
 const KEYS: usize = 200;
 
 #[test]
-fn region_of_one_node_is_removed_and_returns_with_a_new_life() {
+fn region_of_one_node_is_removed_and_returns_with_a_new_incarnation() {
     with_lab(&of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab| leaves_and_returns(lab));
 }
 
 #[test]
-fn clustered_region_is_removed_and_returns_with_a_new_life_of_each_shard() {
+fn clustered_region_is_removed_and_returns_with_a_new_incarnation_of_each_shard() {
     let regions = ["--regions=us-east,eu-west,ap-south", "--primaries=2", "--replicas=0", "--gateways=1"];
     with_lab(&regions, |lab| leaves_and_returns(lab));
 }

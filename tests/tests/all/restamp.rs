@@ -88,7 +88,7 @@ fn restamped_node_with_a_clock_mark_in_the_future_does_not_wait_for_it() {
         ensure!(ahead_ms(&lab.regions[EU].addr)? > 3_000_000, "no stamp is in the future");
         restamp(lab)?;
         check_shown(&mut lab.regions[EU].client(), &keys)?;
-        ensure!(lab.regions[EU].status()?.region.origin != origin, "the restamped node continues the same life");
+        ensure!(lab.regions[EU].status()?.region.origin != origin, "the restamped node continues the same incarnation");
         until_agreed(lab)?;
         check_shown(&mut lab.regions[US].client(), &keys)?;
         // The clock mark is back in the present too, so the next start is in the present.

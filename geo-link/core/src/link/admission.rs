@@ -1,10 +1,10 @@
 //! Decides which senders may speak for a region. Both ends of a greeting apply the same rules.
 //!
 //! A process that continues with less data in memory than before uses a new incarnation. So for each slot only the
-//! newest life counts: in a single-node region the newest of all, in a cluster the owner of the slot by the latest
-//! cluster map. An older life that is still running, or a process that lost its memory of its incarnations and reused
-//! one, is told which origin superseded it. It then continues in a later incarnation, which is the only safe option.
-//! Two processes in the same incarnation are distinguished by their births.
+//! newest incarnation counts: in a single-node region the newest of all, in a cluster the owner of the slot by the
+//! latest cluster map. An older incarnation that is still running, or a process that lost its memory of its
+//! incarnations and reused one, is told which origin superseded it. It then continues in a later incarnation, which is
+//! the only safe option. Two processes in the same incarnation are distinguished by their births.
 //!
 //! The newest connection of a process is its stream; an older one may remain half open for as long as the network keeps
 //! it. The streams of all origins that speak for a region form the link from that region.
@@ -23,8 +23,8 @@ use crate::{
 ///
 /// # Errors
 /// [`Refusal::Superseded`] if other origins have younger claims on all its slots, if another process uses the same
-/// origin, or if the region was removed during that life; [`Refusal::Region`] if the origin belongs to another region,
-/// or the region is not configured. The matrix is then unchanged.
+/// origin, or if the region was removed during that incarnation; [`Refusal::Region`] if the origin belongs to another
+/// region, or the region is not configured. The matrix is then unchanged.
 pub(crate) fn announce(
     matrix: &mut Matrix,
     region: RegionId,
@@ -43,7 +43,7 @@ pub(crate) fn announce(
         let youngest = matrix.youngest(region).filter(|youngest| youngest.is_after(origin.incarnation()));
         return Err(Refusal::Superseded(youngest.map_or(origin, |youngest| Origin::new(region, youngest))));
     }
-    // A lone node has no map. If it replaces a cluster, their lives decide.
+    // A lone node has no map. If it replaces a cluster, their incarnations decide.
     let is_new_and_lone =
         claim.epoch == 0 && matrix.youngest(region).is_some_and(|last| origin.incarnation().is_after(last));
     let epoch = if is_new_and_lone { matrix.latest_epoch(region) } else { claim.epoch };
@@ -103,7 +103,7 @@ impl LinkId {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Admission {
     streams: BTreeMap<Origin, LinkId>,
-    /// Origins that declared that they own no slots. Other claims cannot end their lives.
+    /// Origins that declared that they own no slots. Other claims cannot end their incarnations.
     idle: BTreeSet<Origin>,
 }
 
@@ -115,7 +115,7 @@ impl Admission {
 
     /// Decides whether to admit a sender. `peer` is its region by certificate and configuration. An admitted connection
     /// becomes the stream of its origin. The caller must close the previous connection of that origin, and those of the
-    /// region's origins whose life is over ([`is_over`](Self::is_over)).
+    /// region's origins whose incarnation is over ([`is_over`](Self::is_over)).
     ///
     /// # Errors
     /// The [`Refusal`] to send. Nothing has changed.
@@ -181,19 +181,19 @@ mod tests {
         RegionId::new(id).unwrap()
     }
 
-    fn origin(id: u8, life: u16) -> Origin {
-        Origin::new(region(id), Incarnation::new(life))
+    fn origin(id: u8, incarnation: u16) -> Origin {
+        Origin::new(region(id), Incarnation::new(incarnation))
     }
 
     fn matrix() -> Matrix {
         Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)])
     }
 
-    fn hello(life: u16, birth: u64, epoch: u64) -> Hello {
+    fn hello(incarnation: u16, birth: u64, epoch: u64) -> Hello {
         Hello {
             version: PROTOCOL_VERSION,
             name: "b".into(),
-            origin: origin(2, life),
+            origin: origin(2, incarnation),
             birth: Time::from_ntp64(birth),
             epoch,
             claim: Claim::all(),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_life_of_a_region_is_admitted() {
+    fn only_the_newest_incarnation_of_a_region_is_admitted() {
         let (mut matrix, mut admission) = (matrix(), Admission::new());
         let peer = ("b", region(2));
         let third = admission.admit(&mut matrix, peer, &hello(3, 30, 1)).unwrap();
@@ -220,19 +220,19 @@ mod tests {
     }
 
     #[test]
-    fn lone_node_replaces_a_cluster_in_a_younger_life() {
+    fn lone_node_replaces_a_cluster_in_a_younger_incarnation() {
         let (region, time) = (origin(2, 0).region(), Time::from_ntp64);
         let mut matrix = Matrix::new(origin(1, 0), Time::ZERO, [region]);
         announce(&mut matrix, region, origin(2, 3), time(10), &Claim { epoch: 9, ..Claim::all() }).unwrap();
         assert_eq!(answered(&mut matrix, region, origin(2, 0), time(20)), Err(Refusal::Superseded(origin(2, 3))));
-        for life in [4, 4, 5] {
-            assert_eq!(answered(&mut matrix, region, origin(2, life), time(20)), Ok(()));
-            assert_eq!(matrix.speakers(region).map(|(origin, _)| origin).collect::<Vec<_>>(), [origin(2, life)]);
+        for incarnation in [4, 4, 5] {
+            assert_eq!(answered(&mut matrix, region, origin(2, incarnation), time(20)), Ok(()));
+            assert_eq!(matrix.speakers(region).map(|(origin, _)| origin).collect::<Vec<_>>(), [origin(2, incarnation)]);
         }
     }
 
     #[test]
-    fn second_process_in_the_same_life_is_refused_as_superseded() {
+    fn second_process_in_the_same_incarnation_is_refused_as_superseded() {
         let (mut matrix, mut admission) = (matrix(), Admission::new());
         let peer = ("b", region(2));
         admission.admit(&mut matrix, peer, &hello(3, 30, 5)).unwrap();
@@ -245,12 +245,13 @@ mod tests {
     }
 
     #[test]
-    fn life_of_an_origin_without_slots_does_not_end_when_another_begins() {
+    fn incarnation_of_an_origin_without_slots_does_not_end_when_another_begins() {
         let (mut matrix, mut admission) = (matrix(), Admission::new());
         let peer = ("b", region(2));
         let nothing = Claim { epoch: 4, slots: Arc::default() };
-        let mut of_all =
-            |admission: &mut Admission, life| admission.admit(&mut matrix, peer, &hello(life, 30, 1)).unwrap();
+        let mut of_all = |admission: &mut Admission, incarnation| {
+            admission.admit(&mut matrix, peer, &hello(incarnation, 30, 1)).unwrap()
+        };
         let (first, second) = (of_all(&mut admission, 3), of_all(&mut admission, 4));
         assert!(admission.is_over(&matrix, first.origin) && !is_current(&admission, first));
         admission.claimed(&mut matrix, second.origin, &nothing);

@@ -1,11 +1,11 @@
 //! Checks that no peer sends stamps in this node's own name that the node never issued.
 //!
-//! A link may carry records of any origin, including this region's: writes of a former life of this node or of another
-//! primary come back that way, and so do records that this node has forgotten. So the origin alone does not show
-//! whether a record is legitimate. But a node knows everything about its own current origin: each of its stamps was
-//! issued here, by the clock of the stripe that holds the slot, and that clock never goes back. A record of that origin
-//! above that clock is forged, or was stamped by another process that uses the same origin. If it were applied, it
-//! would override all writes by other regions until that time.
+//! A link may carry records of any origin, including this region's: writes of a former incarnation of this node or of
+//! another primary come back that way, and so do records that this node has forgotten. So the origin alone does not
+//! show whether a record is legitimate. But a node knows everything about its own current origin: each of its stamps
+//! was issued here, by the clock of the stripe that holds the slot, and that clock never goes back. A record of that
+//! origin above that clock is forged, or was stamped by another process that uses the same origin. If it were applied,
+//! it would override all writes by other regions until that time.
 //!
 //! # Precision
 //! No legitimate record is refused. A stamp is issued under the stripe's lock before its record can be sent, and a
@@ -13,10 +13,10 @@
 //! accepted: the clock also advances with watermarks, and there is no list of the stamps in between.
 //!
 //! # What is not checked
-//! Other origins of this region are not checked: a former life may have continued to stamp for a while alongside its
-//! successor, and the other primaries stamp with their own clocks. Their writes have to come back. For them, as for all
-//! other regions, the hold of the [receiver](crate::stream::Receiver) is the only bound: no stamp may lie further ahead
-//! than `max_drift`, whichever region issued or relayed it.
+//! Other origins of this region are not checked: a former incarnation may have continued to stamp for a while alongside
+//! its successor, and the other primaries stamp with their own clocks. Their writes have to come back. For them, as for
+//! all other regions, the hold of the [receiver](crate::stream::Receiver) is the only bound: no stamp may lie further
+//! ahead than `max_drift`, whichever region issued or relayed it.
 //!
 //! # Statements about `seen`
 //! Records that count as seen are never sent again. So a peer that overstates `seen` at the end of a slot can withhold
@@ -98,8 +98,8 @@ mod tests {
     const ISSUED: Time = Time::from_unix_ms(1_800_000_000_000);
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn origin(region: u8, life: u16) -> Origin {
-        Origin::new(RegionId::new(region).unwrap(), Incarnation::new(life))
+    fn origin(region: u8, incarnation: u16) -> Origin {
+        Origin::new(RegionId::new(region).unwrap(), Incarnation::new(incarnation))
     }
 
     fn check(item: &FeedItem<'_>) -> Result<(), Malformed> {

@@ -50,8 +50,8 @@ mod tests {
         RegionId::new(id).unwrap()
     }
 
-    fn origin(id: u8, life: u16) -> Origin {
-        Origin::new(region(id), Incarnation::new(life))
+    fn origin(id: u8, incarnation: u16) -> Origin {
+        Origin::new(region(id), Incarnation::new(incarnation))
     }
 
     /// Creates a store of region 1, with region 2 as its peer.
@@ -61,13 +61,13 @@ mod tests {
     }
 
     /// Announces an origin of region 2 that was born at `birth`.
-    fn announce(store: &Store, life: u16, birth: Time) {
-        store.update_matrix(|matrix| matrix.announce(origin(2, life), birth, &Claim::all()));
+    fn announce(store: &Store, incarnation: u16, birth: Time) {
+        store.update_matrix(|matrix| matrix.announce(origin(2, incarnation), birth, &Claim::all()));
     }
 
-    fn watermark(store: &Store, life: u16, time: Time) {
+    fn watermark(store: &Store, incarnation: u16, time: Time) {
         let now = Now { wall: time, monotonic: SECOND };
-        let item = FeedItem::Watermark { origin: origin(2, life), time };
+        let item = FeedItem::Watermark { origin: origin(2, incarnation), time };
         Intake::default().take(store, &item, &Seen::new(), now).expect("a watermark takes no memory");
     }
 
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn new_life_keeps_the_lag_of_the_previous_one_until_its_first_watermark() {
+    fn new_incarnation_keeps_the_lag_of_the_previous_one_until_its_first_watermark() {
         let store = store();
         announce(&store, 0, START);
         watermark(&store, 0, after(1));

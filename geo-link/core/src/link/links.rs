@@ -1,5 +1,5 @@
-//! State that all streams of one store share during one life of the store: which streams are connected, which peer
-//! refills the store, which regions are heard, how far their clocks are ahead, and what the store has seen.
+//! State that all streams of one store share during one incarnation of the store: which streams are connected, which
+//! peer refills the store, which regions are heard, how far their clocks are ahead, and what the store has seen.
 //!
 //! The end of each stream reports its events here and asks what to do. Effects on other streams are returned directly
 //! if they concern one specific stream ([`Displaced`]), and as an event if they may concern all ([`LinksEvent`]). The
@@ -33,7 +33,7 @@ use crate::{
 pub enum LinksEvent {
     /// What is wanted of a waiting stream may have changed.
     WishesChanged,
-    /// The store has everything that the other regions had when its life began.
+    /// The store has everything that the other regions had when its incarnation began.
     Complete,
 }
 
@@ -48,7 +48,7 @@ pub struct Welcomed<E> {
     pub displaced: Vec<Displaced<E>>,
 }
 
-/// A stream that was replaced by another one, or whose origin's life is over.
+/// A stream that was replaced by another one, or whose origin's incarnation is over.
 #[derive(Debug)]
 pub struct Displaced<E> {
     /// Identifies the stream.
@@ -84,8 +84,8 @@ struct Peer {
 }
 
 impl<E> Links<E> {
-    /// Creates the state for a store that has just begun a life, with these other regions. The store determines what
-    /// has to be refilled.
+    /// Creates the state for a store that has just begun an incarnation, with these other regions. The store determines
+    /// what has to be refilled.
     pub fn new(
         store: &Store,
         peers: impl IntoIterator<Item = RegionId>,
@@ -116,8 +116,8 @@ impl<E> Links<E> {
         self.wishes_changed = true;
     }
 
-    /// Returns whether the store has everything that the other regions had when its life began. Without peers that is
-    /// the case at once.
+    /// Returns whether the store has everything that the other regions had when its incarnation began. Without peers
+    /// that is the case at once.
     pub const fn is_complete(&self) -> bool {
         self.refill.is_complete()
     }
@@ -324,12 +324,12 @@ mod tests {
         Links::new(store, [2, 3].map(region), RefillOptions::default(), HEARTBEAT, now(Duration::ZERO))
     }
 
-    fn hello(id: u8, life: u16, epoch: u64) -> Hello {
+    fn hello(id: u8, incarnation: u16, epoch: u64) -> Hello {
         Hello {
             version: PROTOCOL_VERSION,
             name: "peer".into(),
-            origin: Origin::new(region(id), Incarnation::new(life)),
-            birth: Time::from_ntp64(u64::from(life)),
+            origin: Origin::new(region(id), Incarnation::new(incarnation)),
+            birth: Time::from_ntp64(u64::from(incarnation)),
             epoch,
             claim: Claim::all(),
             complete: true,
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_connection_or_life_replaces_only_the_older_one_of_its_region() {
+    fn newer_connection_or_incarnation_replaces_only_the_older_one_of_its_region() {
         let store = store();
         let mut links = links(&store);
         let (first, _, displaced) = admit(&mut links, &store, &hello(2, 1, 1), "first");

@@ -15,7 +15,7 @@ use node_core::slot::SlotSet;
 pub(super) struct Owed {
     /// The owned slots that are owed.
     slots: SlotSet,
-    /// Those of them that this life has begun empty.
+    /// Those of them that this incarnation has begun empty.
     begun_empty: SlotSet,
     /// The regions that may not have all values that this one may, with one bit for each id.
     unlisted: u64,

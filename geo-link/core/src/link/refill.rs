@@ -150,8 +150,8 @@ impl Candidate {
 }
 
 impl Refill {
-    /// Starts the refill of a store that has just begun a life. The initial stage depends on the slots that the store
-    /// owns and on whether it has data of other regions.
+    /// Starts the refill of a store that has just begun an incarnation. The initial stage depends on the slots that the
+    /// store owns and on whether it has data of other regions.
     pub(crate) fn of_store(store: &Store, now: Now, peers: usize, options: RefillOptions) -> Self {
         let (seen, own) = (store.seen_table(now), store.origin().region());
         let has_something = seen.base_runs().any(|(_, time)| time > Time::ZERO)
@@ -434,8 +434,8 @@ mod tests {
         Arc::new(SlotRange::new(numbers).unwrap().iter().collect())
     }
 
-    fn primary(life: u16) -> LinkId {
-        LinkId { origin: Origin::new(RegionId::new(2).unwrap(), Incarnation::new(life)), epoch: 1 }
+    fn primary(incarnation: u16) -> LinkId {
+        LinkId { origin: Origin::new(RegionId::new(2).unwrap(), Incarnation::new(incarnation)), epoch: 1 }
     }
 
     fn refill(peers: usize) -> Refill {

@@ -47,9 +47,9 @@ impl Owned {
 }
 
 fn stamps() -> impl Strategy<Value = Stamp> {
-    (any::<u64>(), 1..4_u8, 0..3_u16).prop_map(|(time, region, life)| Stamp {
+    (any::<u64>(), 1..4_u8, 0..3_u16).prop_map(|(time, region, incarnation)| Stamp {
         time: Time::from_ntp64(time),
-        origin: Origin::new(RegionId::new(region).unwrap(), Incarnation::new(life)),
+        origin: Origin::new(RegionId::new(region).unwrap(), Incarnation::new(incarnation)),
     })
 }
 

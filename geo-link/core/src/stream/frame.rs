@@ -209,8 +209,8 @@ pub enum Refusal {
     /// The peer is not the region that it claims to be, or that region is not configured.
     #[error("the peer does not know this region as {0}")]
     Region(String),
-    /// A younger life of the region is known, or another process in the same life. A region that receives this has lost
-    /// its memory of its incarnations, and must continue in a later incarnation than this one.
+    /// A younger incarnation of the region is known, or another process in the same incarnation. A region that receives
+    /// this has lost its memory of its incarnations, and must continue in a later incarnation than this one.
     #[error("the peer already knows this region as {0}")]
     Superseded(Origin),
     /// A newer connection of the same stream exists.

@@ -18,7 +18,7 @@ use crate::limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION};
 
 fn origin() -> impl Strategy<Value = Origin> {
     (1..64_u8, 0..1_024_u16)
-        .prop_map(|(region, life)| Origin::new(RegionId::new(region).unwrap(), Incarnation::new(life)))
+        .prop_map(|(region, incarnation)| Origin::new(RegionId::new(region).unwrap(), Incarnation::new(incarnation)))
 }
 
 fn regions() -> impl Strategy<Value = RegionId> {

@@ -70,7 +70,7 @@ pub enum Authority {
 }
 
 impl ReceiverOptions {
-    /// Returns the defaults for a region whose current life is `origin`, born at `birth`.
+    /// Returns the defaults for a region whose current incarnation is `origin`, born at `birth`.
     pub const fn new(origin: Origin, birth: Time) -> Self {
         Self {
             origin,

@@ -268,8 +268,8 @@ fn watermarks_of_other_origins_are_restricted() {
     let watermark = |origin| FeedItem::Watermark { origin, time: START.wall };
     let speaks =
         |origin| FeedItem::Speaks { origin, epoch: 1, slots: Arc::new([Slot::of(b"a")].into_iter().collect()) };
-    let earlier_life = Origin::new(RegionId::new(1).unwrap(), Incarnation::new(9));
-    for other in [origin(3), earlier_life] {
+    let earlier_incarnation = Origin::new(RegionId::new(1).unwrap(), Incarnation::new(9));
+    for other in [origin(3), earlier_incarnation] {
         assert_eq!(receiver.check(&watermark(other)), Err(Malformed::Authority(other)));
         assert_eq!(receiver.check(&speaks(other)), Err(Malformed::Authority(other)));
         // The other origin may have ended, and only this sender may have received the flush.

@@ -95,7 +95,7 @@ pub struct SenderOptions {
 }
 
 impl SenderOptions {
-    /// Returns the defaults for the region called `name`, whose current life is `origin`, born at `birth`.
+    /// Returns the defaults for the region called `name`, whose current incarnation is `origin`, born at `birth`.
     pub fn new(name: &str, origin: Origin, birth: Time) -> Self {
         Self {
             name: name.to_owned(),

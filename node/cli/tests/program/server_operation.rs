@@ -279,7 +279,7 @@ fn tls_and_plain_clients_are_served_at_the_same_time() {
 }
 
 #[test]
-fn a_restart_is_a_new_life_and_two_processes_do_not_share_a_directory() {
+fn a_restart_is_a_new_incarnation_and_two_processes_do_not_share_a_directory() {
     let folder = tempfile::tempdir().unwrap();
     let dir = || options().toml(format!("dir = {:?}", folder.path()));
     let origin = |server: &Server| {

@@ -16,8 +16,8 @@
 //! begins [past](Start::Past) them. The replica itself must not decide this from a resignation that it remembers, since
 //! that may have been taken back.
 //!
-//! A life that begins by restamping begins further on: past every stamp that any region may have issued by a correct
-//! clock, including a primary that was just promoted.
+//! An incarnation that begins by restamping begins further on: past every stamp that any region may have issued by a
+//! correct clock, including a primary that was just promoted.
 //!
 //! # Foreign slots
 //! When a slot has moved to another owner, the node drops its records of that slot. Otherwise the slot would begin with
@@ -47,7 +47,7 @@ pub enum Assignment {
     /// The primary of its shard.
     Primary {
         /// The origin and birth of its writes.
-        life: Life,
+        incarnation: ShardIncarnation,
         /// Where its clock begins.
         start: Start,
         /// The replicas, and where they are reached.
@@ -62,7 +62,7 @@ pub enum Assignment {
     /// A replica of its shard.
     Replica {
         /// The origin and birth of the primary's writes.
-        life: Life,
+        incarnation: ShardIncarnation,
         /// The primary.
         primary: NodeId,
         /// Where the primary is reached.
@@ -72,14 +72,14 @@ pub enum Assignment {
 
 /// An origin, and the time after which all its stamps lie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Life {
+pub struct ShardIncarnation {
     /// The origin in the stamps.
     pub origin: Origin,
-    /// All stamps of the life are later than this time.
+    /// All stamps of the incarnation are later than this time.
     pub birth: Time,
-    /// Whether the life begins by restamping records with stamps later than its birth.
+    /// Whether the incarnation begins by restamping records with stamps later than its birth.
     pub is_restamped: bool,
-    /// The epoch at which the shard last began a life because other regions refused it.
+    /// The epoch at which the shard last began an incarnation because other regions refused it.
     pub outlived: Epoch,
 }
 
@@ -107,18 +107,19 @@ impl Assignment {
     pub fn of(map: &ClusterMap, me: NodeId, run: Run, max_drift: Duration) -> Self {
         let Some((id, shard)) = map.shard_of(me) else { return Self::Idle };
         let Some(origin) = map.origin(id) else { return Self::Idle };
-        let life = Life { origin, birth: shard.birth, is_restamped: shard.is_restamped, outlived: shard.outlived };
+        let incarnation =
+            ShardIncarnation { origin, birth: shard.birth, is_restamped: shard.is_restamped, outlived: shard.outlived };
         let bus = |node: NodeId| map.node(node).map(|node| Arc::from(node.addresses.bus()));
         if shard.primary != me {
             let primary = shard.primary;
-            return bus(primary).map_or(Self::Idle, |address| Self::Replica { life, primary, address });
+            return bus(primary).map_or(Self::Idle, |address| Self::Replica { incarnation, primary, address });
         }
         if shard.run != run {
             return Self::Idle;
         }
         let reached = |(node, moving)| Some((node, (bus(node)?, moving)));
         Self::Primary {
-            life,
+            incarnation,
             start: start(shard, max_drift),
             replicas: map.replicas(id).map(|(node, known)| (node, known.addresses.bus().into())).collect(),
             members: map.nodes().filter(|(_, node)| node.shard == id).map(|(node, _)| node).collect(),
@@ -130,7 +131,7 @@ impl Assignment {
     /// Returns the incarnation under which the node writes, if it is a primary.
     pub const fn incarnation(&self) -> Option<Incarnation> {
         match self {
-            Self::Primary { life, .. } => Some(life.origin.incarnation()),
+            Self::Primary { incarnation, .. } => Some(incarnation.origin.incarnation()),
             Self::Idle | Self::Replica { .. } => None,
         }
     }

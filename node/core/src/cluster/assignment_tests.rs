@@ -70,16 +70,18 @@ fn of(map: &ClusterMap, number: u8, run: u64) -> Assignment {
 #[test]
 fn primary_feeds_its_replicas_and_a_replica_follows_it() {
     let map = two_shards();
-    let Assignment::Primary { life, start, replicas, members, leaving, arriving } = of(&map, 0, 1) else {
+    let Assignment::Primary { incarnation, start, replicas, members, leaving, arriving } = of(&map, 0, 1) else {
         panic!("node 0 is the primary")
     };
-    assert_eq!(Some(life.origin), map.origin(ShardId(0)));
+    assert_eq!(Some(incarnation.origin), map.origin(ShardId(0)));
     assert_eq!(start, Start::Past(DRIFT));
     assert_eq!(replicas.keys().collect::<Vec<_>>(), [&node(1)]);
     assert_eq!(members, [node(0), node(1)]);
     assert!(leaving.is_empty() && arriving.is_empty());
-    let Assignment::Replica { life: followed, primary, address } = of(&map, 1, 1) else { panic!("not a replica") };
-    assert_eq!((followed, primary, &*address), (life, node(0), "node:0"));
+    let Assignment::Replica { incarnation: followed, primary, address } = of(&map, 1, 1) else {
+        panic!("not a replica")
+    };
+    assert_eq!((followed, primary, &*address), (incarnation, node(0), "node:0"));
 }
 
 #[test]
@@ -94,8 +96,8 @@ fn restarted_primary_is_idle_and_restarted_replica_is_not() {
 fn clock_of_a_new_primary_begins_now_only_if_it_has_all() {
     for (has_all, expected) in [(true, Start::Now), (false, Start::Past(DRIFT))] {
         let map = promoted(two_shards(), has_all);
-        let Assignment::Primary { start, life, .. } = of(&map, 1, 1) else { panic!("node 1 is the primary") };
-        assert_eq!((start, life.birth), (expected, Time::from_unix_ms(7)));
+        let Assignment::Primary { start, incarnation, .. } = of(&map, 1, 1) else { panic!("node 1 is the primary") };
+        assert_eq!((start, incarnation.birth), (expected, Time::from_unix_ms(7)));
         assert!(matches!(of(&map, 0, 1), Assignment::Replica { primary, .. } if primary == node(1)));
     }
     let noon = Time::from_unix_ms(1_800_000_000_000);

@@ -120,29 +120,29 @@ pub enum MapCommand {
     },
     /// Adds, changes or removes another region.
     SetRegion(RegionChange),
-    /// Gives a shard a younger life than the one that other regions know. That one is not of this cluster: it belongs
-    /// to a cluster that was founded earlier under the same region number, or it ended when the region was removed.
-    /// Refused if the shard's life is already younger. Also raises the [epoch of
+    /// Gives a shard a younger incarnation than the one that other regions know. That one is not of this cluster: it
+    /// belongs to a cluster that was founded earlier under the same region number, or it ended when the region was
+    /// removed. Refused if the shard's incarnation is already younger. Also raises the [epoch of
     /// claims](super::ClusterMap::claim_epoch).
     Outlive {
         /// The shard.
         shard: ShardId,
-        /// The shard's present life.
+        /// The shard's present incarnation.
         incarnation: Incarnation,
-        /// The life that other regions know.
+        /// The incarnation that other regions know.
         last: Incarnation,
         /// The time of the command. Versions up to 0.2.0 neither write nor read it.
         #[serde(default)]
         at: Time,
     },
-    /// Gives a shard a younger life that begins by restamping records from the future. Refused while slots of the shard
-    /// move.
+    /// Gives a shard a younger incarnation that begins by restamping records from the future. Refused while slots of
+    /// the shard move.
     Restamp {
         /// The shard.
         shard: ShardId,
-        /// The shard's present life.
+        /// The shard's present incarnation.
         incarnation: Incarnation,
-        /// The birth of the next life, which may be earlier than that of the present one.
+        /// The birth of the next incarnation, which may be earlier than that of the present one.
         at: Time,
     },
 }
@@ -216,9 +216,9 @@ pub enum MapEvent {
     Weighed(ShardId),
     /// The set of other regions has changed.
     Regions,
-    /// A shard has a younger life than the one that other regions knew.
+    /// A shard has a younger incarnation than the one that other regions knew.
     Outlived(ShardId),
-    /// A shard has a new life, which begins by restamping.
+    /// A shard has a new incarnation, which begins by restamping.
     Restamped(ShardId),
 }
 

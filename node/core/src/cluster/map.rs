@@ -146,11 +146,11 @@ pub struct Shard {
     pub has_all: bool,
     /// The shard's weight, in percent of a shard of ordinary size.
     pub weight: u16,
-    /// Whether the shard's present life begins by restamping records from the future: the primary restamps them, and
-    /// its replicas drop them.
+    /// Whether the shard's present incarnation begins by restamping records from the future: the primary restamps them,
+    /// and its replicas drop them.
     #[serde(default)]
     pub is_restamped: bool,
-    /// The epoch at which the shard last began a life because other regions refused it; zero if it never did.
+    /// The epoch at which the shard last began an incarnation because other regions refused it; zero if it never did.
     #[serde(default)]
     pub outlived: Epoch,
 }

@@ -126,7 +126,7 @@ fn commands() -> impl Strategy<Value = Vec<MapCommand>> {
         1 => (0_u64..20).prop_map(|prepared| unprepare(Epoch(prepared))),
         1 => some_slots().prop_map(|slots| MapCommand::StopMove { slots }),
         1 => (shard_id(), 0_u16..20_000).prop_map(|(shard, weight)| MapCommand::SetWeight { shard, weight }),
-        1 => (shard_id(), 0_u16..8, 0_u16..8).prop_map(|(shard, life, last)| outlive(shard.0, life, last)),
+        1 => (shard_id(), 0_u16..8, 0_u16..8).prop_map(|(shard, own, last)| outlive(shard.0, own, last)),
     ];
     (prop::collection::vec(one, 1..60), any::<bool>()).prop_map(|(commands, is_founded)| {
         let founding = is_founded.then(|| found(vec![shard(&[0, 1], slots(0..9)), shard(&[2, 3], slots(9..SLOTS))]));
@@ -160,23 +160,24 @@ fn any_prepared(map: &ClusterMap) -> Option<Epoch> {
 }
 
 #[test]
-fn shard_gets_younger_life_than_a_foreign_one() {
+fn shard_gets_younger_incarnation_than_a_foreign_one() {
     let mut map = two_shards();
-    let lives = |map: &ClusterMap| map.shards().map(|(_, shard)| shard.incarnation.number()).collect::<Vec<_>>();
-    assert_eq!(lives(&map), [0, 1]);
-    // The life that others know is the other shard's or an older one, or the command names a wrong life of the shard.
+    let incarnations = |map: &ClusterMap| map.shards().map(|(_, shard)| shard.incarnation.number()).collect::<Vec<_>>();
+    assert_eq!(incarnations(&map), [0, 1]);
+    // The incarnation that others know is the other shard's or an older one, or the command names a wrong incarnation
+    // of the shard.
     for command in [outlive(0, 0, 1), outlive(1, 1, 0), outlive(0, 3, 7)] {
         refuses(&mut map, &command, &Refused::Outdated);
     }
     refuses(&mut map, &outlive(9, 0, 7), &Refused::UnknownShard(ShardId(9)));
     assert_eq!(map.apply(&outlive(1, 1, 7)), Ok(MapEvent::Outlived(ShardId(1))));
     assert_eq!(map.apply(&outlive(0, 0, 7)), Ok(MapEvent::Outlived(ShardId(0))));
-    assert_eq!(lives(&map), [9, 8]);
+    assert_eq!(incarnations(&map), [9, 8]);
     refuses(&mut map, &outlive(0, 9, 7), &Refused::Outdated);
 }
 
 #[test]
-fn shard_is_restamped_in_younger_life_unless_slots_move() {
+fn shard_is_restamped_in_younger_incarnation_unless_slots_move() {
     let mut map = two_shards();
     let restamp = |incarnation, at| {
         let (incarnation, at) = (Incarnation::new(incarnation), Time::from_unix_ms(at));
@@ -190,8 +191,8 @@ fn shard_is_restamped_in_younger_life_unless_slots_move() {
     // The birth may also become earlier.
     assert_eq!(map.apply(&restamp(2, 3)), Ok(MapEvent::Restamped(ShardId(0))));
     let shard = map.shard(ShardId(0)).expect("the shard");
-    let life = (shard.incarnation.number(), shard.birth, shard.is_restamped);
-    assert_eq!(life, (3, Time::from_unix_ms(3), true));
+    let found = (shard.incarnation.number(), shard.birth, shard.is_restamped);
+    assert_eq!(found, (3, Time::from_unix_ms(3), true));
 }
 
 #[test]

@@ -21,7 +21,7 @@
 //! When a slot moves between two shards, it changes hands a moment before the map records that, so that no client waits
 //! for disks while neither side may write: see [`Transfers`].
 //!
-//! # Runs and lives
+//! # Runs and incarnations
 //! A process starts with an empty memory. So each start of a node has a [`Run`], greater than the one before, and the
 //! map names the run in which a shard's primary holds its data. A primary that crashed and is back within its lease is
 //! a different run: it may not serve, and a replica that has the data is promoted instead. Each promotion gets an
@@ -35,7 +35,7 @@
 //!
 //! # Other regions
 //! The cluster also agrees on the set of other regions ([`Regions`]), since gateways and primaries must have the same
-//! one. A region that they refuse, because it has forgotten some of its lives, [rejoins](Rejoin) by itself.
+//! one. A region that they refuse, because it has forgotten some of its incarnations, [rejoins](Rejoin) by itself.
 //!
 //! # Libraries of functions
 //! Every node keeps the [`Libraries`] of the region. They need no leader, since any two sets can be merged.
@@ -76,7 +76,7 @@ mod tenure;
 mod transfers;
 mod voters;
 
-pub use assignment::{Assignment, Life, MovingSlots, Start, foreign, leaving};
+pub use assignment::{Assignment, MovingSlots, ShardIncarnation, Start, foreign, leaving};
 pub use clocks::Clocks;
 pub use command::{FoundShard, Founder, Joins, MapCommand, MapEvent, Refused};
 pub use controller::{Controller, ControllerOptions, Held, Moment, Report, ReportReply};

@@ -76,10 +76,10 @@ impl Progress {
         }
     }
 
-    /// Records that the primary began this life by restamping. That primary already had everything that this node could
-    /// return.
-    pub fn follows_restamped(&mut self, life: Incarnation) {
-        (self.has_returned, self.is_outdated) = (true, self.holds != Some(life));
+    /// Records that the primary began this incarnation by restamping. That primary already had everything that this
+    /// node could return.
+    pub fn follows_restamped(&mut self, incarnation: Incarnation) {
+        (self.has_returned, self.is_outdated) = (true, self.holds != Some(incarnation));
     }
 
     /// Records that this node has returned the records that its primary was missing, in these slots.
@@ -104,7 +104,7 @@ impl Progress {
         }
     }
 
-    /// Records when the shard last began a life because other regions refused it. Returns whether that is news.
+    /// Records when the shard last began an incarnation because other regions refused it. Returns whether that is news.
     pub(super) fn record_outlived(&mut self, at: Epoch) -> bool {
         std::mem::replace(&mut self.outlived, at) != at
     }

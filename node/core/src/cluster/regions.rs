@@ -7,12 +7,12 @@
 //! does not. The files are changed rather than replaced because they differ: those of nodes have no addresses, which
 //! only gateways need.
 //!
-//! # A region that returns begins a new life
+//! # A region that returns begins a new incarnation
 //! A region that was removed does not hold back the frontier of the others, so data that it has missed may be
-//! forgotten. Its lives until then are [retired](Peer::retired): when it connects with one of those incarnations, it is
-//! told that it is superseded, and continues in a younger one. So no region is assumed to have seen or sent anything
-//! from before its removal. Data that it still holds is harmless: the floors of the others lie above everything that
-//! was forgotten without it.
+//! forgotten. Its incarnations until then are [retired](Peer::retired): when it connects with one of those
+//! incarnations, it is told that it is superseded, and continues in a younger one. So no region is assumed to have seen
+//! or sent anything from before its removal. Data that it still holds is harmless: the floors of the others lie above
+//! everything that was forgotten without it.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +32,8 @@ pub struct Peer {
     /// Where the region's gateways are dialled: `HOST:PORT`, resolved at every attempt; any of them will do. Empty in
     /// processes that do not dial.
     pub addrs: Vec<String>,
-    /// The region's last life when it was removed, if it ever was. Connections with this life or an older one are
-    /// refused.
+    /// The region's last incarnation when it was removed, if it ever was. Connections with this incarnation or an older
+    /// one are refused.
     #[serde(default)]
     pub retired: Option<Incarnation>,
     /// Operators' settings for the links with the region.
@@ -57,7 +57,7 @@ pub enum RegionChange {
     Remove {
         /// The region.
         region: RegionId,
-        /// The region's last life, as far as it is known.
+        /// The region's last incarnation, as far as it is known.
         last: Option<Incarnation>,
     },
 }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn lives_of_removed_region_stay_retired() {
+    fn incarnations_of_removed_region_stay_retired() {
         let mut regions = Regions::new();
         regions.apply(region(1), &remove(2, 7)).unwrap();
         regions.apply(region(1), &RegionChange::Add(peer(2, "b", &[]))).unwrap();

@@ -20,7 +20,7 @@ fn cluster_from_old_disks_is_admitted_again() {
     let mut map = copy.clone();
     for second in [10, 20] {
         restart(&mut map, second);
-        assert_eq!(rejoin(&mut map, &mut peer, second), 0, "an ordinary restart needs no further life");
+        assert_eq!(rejoin(&mut map, &mut peer, second), 0, "an ordinary restart needs no further incarnation");
     }
     // The second time the peer knows claims that were raised already.
     for second in [30, 60] {
@@ -45,49 +45,53 @@ fn cluster_that_is_founded_anew_is_admitted_again() {
 }
 
 #[test]
-fn single_refusal_that_a_late_map_explains_begins_no_life() {
+fn single_refusal_that_a_late_map_explains_begins_no_incarnation() {
     let (map, mut rejoin) = (founded(1), Rejoin::default());
-    rejoin.handle_refusal(Duration::ZERO, life(0), life(1));
+    rejoin.handle_refusal(Duration::ZERO, incarnation(0), incarnation(1));
     assert_eq!(rejoin.poll_command(at(2 * PATIENCE), &map, id(0)), None);
-    assert_eq!(rejoin.refused_by(2 * PATIENCE, life(0)), Some(life(1)));
-    assert_eq!(rejoin.refused_by(REFUSAL_FRESH, life(0)), None);
-    rejoin.handle_refusal(REFUSAL_FRESH, life(0), life(1));
+    assert_eq!(rejoin.refused_by(2 * PATIENCE, incarnation(0)), Some(incarnation(1)));
+    assert_eq!(rejoin.refused_by(REFUSAL_FRESH, incarnation(0)), None);
+    rejoin.handle_refusal(REFUSAL_FRESH, incarnation(0), incarnation(1));
     assert_eq!(rejoin.poll_command(at(REFUSAL_FRESH), &map, id(0)), None);
 }
 
 #[test]
-fn replaced_primary_gets_no_life() {
+fn replaced_primary_gets_no_incarnation() {
     let (stale, mut map, mut rejoin) = (founded(1), founded(1), Rejoin::default());
     restart(&mut map, 2);
-    rejoin.handle_refusal(Duration::ZERO, life(0), life(2));
+    rejoin.handle_refusal(Duration::ZERO, incarnation(0), incarnation(2));
     assert_eq!(rejoin.poll_command(at(STEP), &map, id(0)), None);
     let command = rejoin.poll_command(at(STEP), &stale, id(0)).unwrap();
     assert_eq!(map.apply(&command), Err(Refused::Outdated));
 }
 
 #[test]
-fn lone_node_continues_after_the_youngest_life_that_any_peer_knows() {
+fn lone_node_continues_after_the_youngest_incarnation_that_any_peer_knows() {
     let mut rejoin = Rejoin::default();
-    assert_eq!(rejoin.poll_life(Duration::ZERO, life(1)), None);
-    [7, 3].into_iter().for_each(|by| rejoin.handle_refusal(Duration::ZERO, life(1), life(by)));
-    assert_eq!(rejoin.poll_life(Duration::ZERO, life(1)), Some(life(8)));
-    assert_eq!((rejoin.refused_by(STEP, life(8)), rejoin.poll_life(PATIENCE, life(8))), (None, None));
+    assert_eq!(rejoin.poll_incarnation(Duration::ZERO, incarnation(1)), None);
+    [7, 3].into_iter().for_each(|by| rejoin.handle_refusal(Duration::ZERO, incarnation(1), incarnation(by)));
+    assert_eq!(rejoin.poll_incarnation(Duration::ZERO, incarnation(1)), Some(incarnation(8)));
+    assert_eq!(
+        (rejoin.refused_by(STEP, incarnation(8)), rejoin.poll_incarnation(PATIENCE, incarnation(8))),
+        (None, None)
+    );
 }
 
 #[test]
-fn node_that_is_superseded_all_the_time_begins_few_lives() {
-    let (mut rejoin, mut own) = (Rejoin::default(), life(0));
+fn node_that_is_superseded_all_the_time_begins_few_incarnations() {
+    let (mut rejoin, mut own) = (Rejoin::default(), incarnation(0));
     for step in 0..(10 * PAUSE.1).as_millis() / STEP.as_millis() {
         let now = STEP * step as u32;
         rejoin.handle_refusal(now, own, own);
-        own = rejoin.poll_life(now, own).unwrap_or(own);
+        own = rejoin.poll_incarnation(now, own).unwrap_or(own);
     }
-    assert_eq!(own, life(17));
+    assert_eq!(own, incarnation(17));
 }
 
-/// Lets the primaries greet the peer until it admits all of them for all their slots. Returns how many lives began.
+/// Lets the primaries greet the peer until it admits all of them for all their slots. Returns how many incarnations
+/// began.
 fn rejoin(map: &mut ClusterMap, peer: &mut Matrix, second: u64) -> usize {
-    let (mut nodes, mut lives) = ([Rejoin::default(); 2], 0);
+    let (mut nodes, mut incarnations) = ([Rejoin::default(); 2], 0);
     for step in 0..100 {
         let now = at(Duration::from_secs(second) + STEP * step);
         let mut admitted = 0;
@@ -104,18 +108,18 @@ fn rejoin(map: &mut ClusterMap, peer: &mut Matrix, second: u64) -> usize {
             rejoin.handle_refusal(now.monotonic, origin.incarnation(), by.unwrap());
             if let Some(command) = rejoin.poll_command(now, map, id(number)) {
                 map.apply(&command).unwrap();
-                lives += 1;
+                incarnations += 1;
             }
         }
         if admitted == nodes.len() {
-            return lives;
+            return incarnations;
         }
     }
     panic!("the peer still refuses the cluster");
 }
 
 fn peer() -> Matrix {
-    Matrix::new(Origin::new(RegionId::new(2).unwrap(), life(0)), Time::ZERO, [REGION])
+    Matrix::new(Origin::new(RegionId::new(2).unwrap(), incarnation(0)), Time::ZERO, [REGION])
 }
 
 /// Returns the map of two shards of one node each.
@@ -149,6 +153,6 @@ fn id(number: u8) -> NodeId {
     NodeId(Id::from_bytes([number; Id::BYTES]))
 }
 
-fn life(number: u16) -> Incarnation {
+fn incarnation(number: u16) -> Incarnation {
     Incarnation::new(number)
 }

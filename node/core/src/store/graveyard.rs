@@ -11,9 +11,9 @@
 //! yet to arrive. A slot that moves here waits until it is owned, and until the frontier has passed that moment by a
 //! margin.
 //!
-//! The frontier does not cover the last records of a life that was cut short either, which only this node may have. So
-//! when a life ends, or a record arrives behind the frontier, forgetting waits until all regions have heard this node
-//! again.
+//! The frontier does not cover the last records of an incarnation that was cut short either, which only this node may
+//! have. So when an incarnation ends, or a record arrives behind the frontier, forgetting waits until all regions have
+//! heard this node again.
 //!
 //! Where there are fills, a tombstone also stays until its hold is over: see `fills`.
 //!

@@ -380,7 +380,7 @@ impl Settings {
         Time::from_ntp64(self.exchanged.load(Relaxed))
     }
 
-    /// Raises that time, after a [round](crate::store::progress::lives) of reports.
+    /// Raises that time, after a [round](crate::store::progress::incarnations) of reports.
     pub(super) fn raise_exchanged(&self, time: Time) {
         self.exchanged.fetch_max(time.ntp64(), Relaxed);
     }

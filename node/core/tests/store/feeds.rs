@@ -27,9 +27,9 @@ fn slot_that_moves_during_writes_arrives_complete_and_alone() {
         let mut random = Pcg64Mcg::seed_from_u64(seed);
         let source = Store::new(&StoreOptions { origin: origin(1, 2), ..options(4, random.random_range(4..40)) });
         let target = Store::new(&StoreOptions { origin: origin(1, 1), ..options(2, 40) });
-        // Every slot has records of a former life of the source, which issues no more stamps.
+        // Every slot has records of a former incarnation of the source, which issues no more stamps.
         KEYS.iter().for_each(|key| _ = write(&source, key, b"former", None, at_ms(1)));
-        source.begin_life(origin(1, 0), at_ms(1).wall, at_ms(1).wall);
+        source.begin_incarnation(origin(1, 0), at_ms(1).wall, at_ms(1).wall);
         let moving: SlotSet = [Slot::of(b"{a}")].into_iter().collect();
         let mut ms = 1;
         let change = |random: &mut Pcg64Mcg, ms: u64| {
@@ -120,7 +120,7 @@ fn returning_slot_brings_back_records_of_the_node_it_returns_to() {
 
 #[test]
 fn former_primary_claims_nothing_of_slots_that_it_gave_up() {
-    let (store, life) = (Store::new(&options(2, 100)), origin(1, 0));
+    let (store, own) = (Store::new(&options(2, 100)), origin(1, 0));
     let [given, kept] = [b"{a}1", b"{c}1"].map(|key| {
         write(&store, key, b"v", None, at_ms(1));
         Slot::of(key)
@@ -130,7 +130,7 @@ fn former_primary_claims_nothing_of_slots_that_it_gave_up() {
     // The slot returns to the shard, but not to this node, before this node learns of either move.
     store.set_owned([given, kept].into_iter().collect(), 3);
     store.follow(origin(1, 1), at_ms(2).wall);
-    let seen = |slot| store.lock(store.stripe_of(slot)).seen().at(slot, life);
+    let seen = |slot| store.lock(store.stripe_of(slot)).seen().at(slot, own);
     assert!(seen(kept) >= at_ms(1).wall);
     assert_eq!(seen(given), Time::ZERO, "a returning slot must be sent completely");
 }
@@ -272,7 +272,8 @@ fn scan_sends_records_that_the_consumers_region_has_lost_without_notice() {
     assert_eq!(sent, [last]);
 }
 
-/// A node owns some slots, and has seen everything in them up to a base. Then it learns of an ended life, in all slots.
+/// A node owns some slots, and has seen everything in them up to a base. Then it learns of an ended incarnation, in all
+/// slots.
 #[test]
 fn slots_scanned_for_a_replica_are_not_scanned_again() {
     let primary = Store::new(&StoreOptions { peers: vec![region(2)], ..options(1, 40) });

@@ -18,13 +18,14 @@ use crate::{
 const ONCE_FAILED: &str = include_str!("../../../../tests/seeds/forgetting.txt");
 /// Seeds that once found a bug, for worlds with wrong clocks.
 const ONCE_FAILED_DRIFTING: &str = include_str!("../../../../tests/seeds/drifting.txt");
-/// Seeds that once found a bug, for worlds in which regions often start new lives.
+/// Seeds that once found a bug, for worlds in which regions often start new incarnations.
 const ONCE_FAILED_RESTARTING: &str = include_str!("../../../../tests/seeds/restarting.txt");
 /// The default number of worlds in one run, which takes some seconds.
 const SEEDS: u64 = 50;
 /// The number of worlds with wrong clocks. It is low, because links scan every slot after each clock error.
 const SEEDS_THAT_DRIFT: u64 = 10;
-/// The number of worlds in which regions often start new lives. It is low, because each life starts with a clone.
+/// The number of worlds in which regions often start new incarnations. It is low, because each incarnation starts with
+/// a clone.
 const SEEDS_THAT_RESTART: u64 = 8;
 /// The number of worlds in which a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 4_000;
@@ -79,26 +80,29 @@ fn detects_reuse_of_the_old_origin() {
 }
 
 #[test]
-fn detects_lives_that_are_forgotten_without_a_round() {
+fn detects_incarnations_that_are_forgotten_without_a_round() {
     shows_in(Broken::NoRound, 6, World::that_restarts);
 }
 
 #[test]
-fn thousands_of_lives_are_forgotten_and_their_numbers_used_again() {
+fn thousands_of_incarnations_are_forgotten_and_their_numbers_used_again() {
     let seeds = Seeds::choose(ONCE_FAILED_RESTARTING, SEEDS_THAT_RESTART);
-    let (mut worlds, mut lives) = (0, 0);
+    let (mut worlds, mut incarnations) = (0, 0);
     for seed in seeds.all() {
         let summary = World::that_restarts(seed, None).run().unwrap_or_else(|(wrong, trace)| {
             let replay = format!(
                 "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-node-core --test \
-                 store thousands_of_lives -- --nocapture"
+                 store thousands_of_incarnations -- --nocapture"
             );
             panic!("seed {seed}: {wrong}\n{}\nreplay: {replay}", trace.join("\n"));
         });
-        (worlds, lives) = (worlds + 1, lives + summary.lives);
+        (worlds, incarnations) = (worlds + 1, incarnations + summary.incarnations);
     }
-    println!("{worlds} worlds that restart, new ones from seed {}: {lives} lives", seeds.first);
-    assert!(seeds.count < SEEDS_THAT_RESTART || lives > 10 * worlds, "regions rarely started another life");
+    println!("{worlds} worlds that restart, new ones from seed {}: {incarnations} incarnations", seeds.first);
+    assert!(
+        seeds.count < SEEDS_THAT_RESTART || incarnations > 10 * worlds,
+        "regions rarely started another incarnation"
+    );
 }
 
 #[test]

@@ -29,7 +29,7 @@ type Version = (Stamp, Stamp);
 
 struct Region {
     store: Store,
-    life: u16,
+    incarnation: u16,
     /// The latest version of each key that was served or deleted in this region.
     known: BTreeMap<usize, Version>,
 }
@@ -61,8 +61,8 @@ fn id(region: usize) -> RegionId {
     RegionId::new(region as u8 + 1).unwrap()
 }
 
-fn store(region: usize, life: u16, start: Time) -> Store {
-    let origin = Origin::new(id(region), Incarnation::new(life));
+fn store(region: usize, incarnation: u16, start: Time) -> Store {
+    let origin = Origin::new(id(region), Incarnation::new(incarnation));
     let peers = (0..REGIONS).filter(|peer| *peer != region).map(id).collect();
     let store = Store::new(&StoreOptions { origin, start, peers, stripes: 1, log_records: 6, hash_seed: 7 });
     store.settings().set_policy(EvictionPolicy::AllKeysRandom);
@@ -72,7 +72,7 @@ fn store(region: usize, life: u16, start: Time) -> Store {
 impl World {
     fn new(seed: u64, expiry_writes: bool) -> Self {
         let now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(100) };
-        let region = |region| Region { store: store(region, 0, now.wall), life: 0, known: BTreeMap::new() };
+        let region = |region| Region { store: store(region, 0, now.wall), incarnation: 0, known: BTreeMap::new() };
         let pairs = (0..REGIONS).flat_map(|from| (0..REGIONS).map(move |to| (from, to)));
         let world = Self {
             random: Pcg64Mcg::seed_from_u64(seed),
@@ -90,7 +90,7 @@ impl World {
         world
     }
 
-    /// Announces a new life of this region to all regions.
+    /// Announces a new incarnation of this region to all regions.
     fn announce(&self, region: usize) {
         let origin = self.regions[region].store.origin();
         for (other, to) in self.regions.iter().enumerate().filter(|(other, _)| *other != region) {
@@ -186,8 +186,9 @@ impl World {
     /// Replaces a region by an empty one, which clones the data of another region.
     fn allow_going_back(&mut self, region: usize) {
         let from = (region + 1) % REGIONS;
-        let life = self.regions[region].life + 1;
-        self.regions[region] = Region { store: store(region, life, self.now.wall), life, known: BTreeMap::new() };
+        let incarnation = self.regions[region].incarnation + 1;
+        self.regions[region] =
+            Region { store: store(region, incarnation, self.now.wall), incarnation, known: BTreeMap::new() };
         self.announce(region);
         self.links.iter_mut().filter(|((a, b), _)| [*a, *b].contains(&region)).for_each(|(_, link)| link.feed = None);
         let store = &self.regions[region].store;

@@ -143,8 +143,9 @@ fn regions() -> (Store, Store, Store) {
     (primary(1, 0, &["a", "b"]), primary(1, 1, &["c"]), primary(2, 0, &["a", "b", "c"]))
 }
 
-fn primary(id: u8, life: u16, keys: &[&str]) -> Store {
-    let store = Store::new(&StoreOptions { origin: origin(id, life), peers: vec![region(3 - id)], ..options(4, 64) });
+fn primary(id: u8, incarnation: u16, keys: &[&str]) -> Store {
+    let store =
+        Store::new(&StoreOptions { origin: origin(id, incarnation), peers: vec![region(3 - id)], ..options(4, 64) });
     store.set_owned(slots(keys), 1);
     store
 }

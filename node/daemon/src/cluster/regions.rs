@@ -12,8 +12,8 @@ use super::agent::NodeAgent;
 use crate::{aside::aside, limits::REJOIN_CHECK_INTERVAL};
 
 impl NodeAgent {
-    /// Proposes the changes to other regions that clients request, until `shutdown`. Also begins a new life when other
-    /// regions refuse the present one.
+    /// Proposes the changes to other regions that clients request, until `shutdown`. Also begins a new incarnation when
+    /// other regions refuse the present one.
     pub(crate) async fn change_regions(&self, shutdown: &CancellationToken) {
         let Some(mut wishes) = self.parts.server.regions.take_requests() else { return };
         let server = &self.parts.server;
@@ -41,8 +41,9 @@ impl NodeAgent {
         }
     }
 
-    /// Begins a new life by restamping. The life is born at the present time: this node gives new stamps to its records
-    /// above that time, and replicas drop theirs, except for records that a correct clock may have stamped.
+    /// Begins a new incarnation by restamping. The incarnation is born at the present time: this node gives new stamps
+    /// to its records above that time, and replicas drop theirs, except for records that a correct clock may have
+    /// stamped.
     async fn restamp(&self) {
         let map = self.map();
         let Some((shard, known)) = map.shard_of(self.me()).filter(|(_, shard)| shard.primary == self.me()) else {
@@ -51,19 +52,19 @@ impl NodeAgent {
         let at = self.parts.server.clock.now().wall;
         let command = MapCommand::Restamp { shard, incarnation: known.incarnation, at };
         match self.propose_change(&command, CHANGE_MAX).await {
-            Ok(()) => tracing::warn!("this shard begins a new life by restamping"),
+            Ok(()) => tracing::warn!("this shard begins a new incarnation by restamping"),
             Err(error) => tracing::warn!(%error, "cannot restamp this shard"),
         }
     }
 
-    /// Begins a younger life, if that is [due](node_core::cluster::Rejoin).
+    /// Begins a younger incarnation, if that is [due](node_core::cluster::Rejoin).
     async fn rejoin(&self) {
         let server = &self.parts.server;
         let command = server.links.rejoin().poll_command(server.clock.now(), &self.map(), self.me());
         let Some(command) = command else { return };
         match self.propose_change(&command, CHANGE_MAX).await {
-            Ok(()) => tracing::warn!("other regions know a later life of this region: this shard begins a new life"),
-            Err(error) => tracing::debug!(%error, "this shard does not begin a new life"),
+            Ok(()) => tracing::warn!("other regions know a later incarnation: this shard begins a new one"),
+            Err(error) => tracing::debug!(%error, "this shard does not begin a new incarnation"),
         }
     }
 

@@ -7,7 +7,7 @@
 //!
 //! # Disk failure
 //! A node may not issue stamps above the persisted mark of its clock, or it could issue the same stamps again in a
-//! later life. So with a full or failed disk this node takes no writes. It still serves reads, and no other node
+//! later incarnation. So with a full or failed disk this node takes no writes. It still serves reads, and no other node
 //! replaces a node that answers. Only this node knows about the failure, so it hands over by itself: at once if the
 //! disk reports an error, or after [`MARK_OVERDUE`] if the disk does not respond. Writes wait in the meantime. If no
 //! replica can take over, they are refused until the disk works again.

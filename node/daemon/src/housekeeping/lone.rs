@@ -1,6 +1,6 @@
 //! The decisions that a lone node takes itself, with its state directory in place of a Raft group.
 //!
-//! Each is on disk before it takes effect: a change to the other regions, and a new life.
+//! Each is on disk before it takes effect: a change to the other regions, and a new incarnation.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Lone {
         Self { requests: server.regions.take_requests(), server, disk }
     }
 
-    /// Carries out the requests of operators, and begins a new life if other regions refuse the present one.
+    /// Carries out the requests of operators, and begins a new incarnation if other regions refuse the present one.
     pub(super) fn decide(&mut self) {
         self.rejoin();
         while let Some(request) = self.requests.as_mut().and_then(|requests| requests.try_recv().ok()) {
@@ -59,53 +59,53 @@ impl Lone {
         }
     }
 
-    /// Continues in a younger life, in which records from the future get new stamps.
+    /// Continues in a younger incarnation, in which records from the future get new stamps.
     fn restamp(&self) {
         // Stops the links first, so that no records arrive and the new stamps are above all that did.
         self.server.links.stop();
-        match self.begin_restamped_life() {
+        match self.begin_restamped_incarnation() {
             Ok(Ahead { records, slots, .. }) => {
                 let origin = self.server.store.origin();
                 tracing::warn!(records, slots, %origin, "records from the future were restamped");
             }
-            Err(error) => tracing::error!(%error, "cannot persist a new life, so nothing is restamped"),
+            Err(error) => tracing::error!(%error, "cannot persist a new incarnation, so nothing is restamped"),
         }
         self.start_links();
     }
 
-    fn begin_restamped_life(&self) -> Result<Ahead, StateDirError> {
+    fn begin_restamped_incarnation(&self) -> Result<Ahead, StateDirError> {
         let (server, Some(disk)) = (&self.server, &self.disk) else { return Ok(Ahead::default()) };
         let present = server.clock.now().wall.after(server.config.clock.max_drift.saturating_mul(RESTAMP_DRIFTS));
         let mut kept = disk.lock();
         let former = kept.dir.state();
         // New stamps are slightly above that time, and must not be above the mark.
-        let state = State { mark: former.mark.max(present.after(MARK_ABOVE_STAMPS)), ..former.next_life() };
+        let state = State { mark: former.mark.max(present.after(MARK_ABOVE_STAMPS)), ..former.next_incarnation() };
         kept.write(server, state)?;
         drop(kept);
-        let life = Origin::new(server.config.region.id, state.incarnation);
-        let ahead = server.store.restamp(Restamping { life, birth: present }, present);
+        let origin = Origin::new(server.config.region.id, state.incarnation);
+        let ahead = server.store.restamp(Restamping { origin, birth: present }, present);
         server.mark.allow_going_back();
         disk.lock().keep_mark(server);
         Ok(ahead)
     }
 
-    /// Continues in a younger life, with all data, if that is [due](node_core::cluster::Rejoin).
+    /// Continues in a younger incarnation, with all data, if that is [due](node_core::cluster::Rejoin).
     fn rejoin(&self) {
         let (server, own) = (&self.server, self.server.store.origin());
         // The links may be refused before the start has stored them.
         let Some(_) = server.links.streams() else { return };
-        let next = server.links.rejoin().poll_life(server.clock.now().monotonic, own.incarnation());
+        let next = server.links.rejoin().poll_incarnation(server.clock.now().monotonic, own.incarnation());
         let Some(incarnation) = next else { return };
         if let Some(mut kept) = self.disk.as_deref().map(Disk::lock) {
             let state = State { incarnation, ..kept.dir.state() };
             if let Err(error) = kept.write(server, state) {
-                return tracing::error!(%error, "cannot persist a new life, so other regions still refuse this one");
+                return tracing::error!(%error, "cannot persist a new incarnation, so peers still refuse this node");
             }
         }
-        let life = Origin::new(own.region(), incarnation);
+        let origin = Origin::new(own.region(), incarnation);
         server.links.stop();
-        server.store.outlive(life);
-        tracing::warn!(former = %own, %life, "other regions know a later life of this region: it begins a new life");
+        server.store.outlive(origin);
+        tracing::warn!(former = %own, %origin, "other regions know a later incarnation: this node begins a new one");
         self.start_links();
     }
 

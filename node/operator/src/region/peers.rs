@@ -50,7 +50,7 @@ pub struct AddArgs {
 /// End the links with a region for good, while the others run
 ///
 /// The other regions no longer wait for it before they forget deletes. If it is added again, it counts as a new region:
-/// it continues in a new life, and nothing that was deleted in its absence comes back.
+/// it continues in a new incarnation, and nothing that was deleted in its absence comes back.
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
     /// The name of the region

@@ -26,9 +26,10 @@ use crate::{
 /// Repair a region whose clock was ahead, after the clock is set right
 ///
 /// Writes that a region has stamped in the future win over all later ones until time has caught up, and other regions
-/// hold its links until then. This command gives values, deletes and expiries stamps of the present, in a new life of
-/// the region. Other regions then accept them. Each shard pauses for a moment, and its replicas get a new feed. If
-/// several regions have accepted stamps from the future, restamp the one whose clock was furthest ahead last.
+/// hold its links until then. This command gives values, deletes and expiries stamps of the present, in a new
+/// incarnation of the region. Other regions then accept them. Each shard pauses for a moment, and its replicas get a
+/// new feed. If several regions have accepted stamps from the future, restamp the one whose clock was furthest ahead
+/// last.
 #[derive(Debug, Args)]
 pub struct RestampArgs {
     #[command(flatten)]
@@ -87,7 +88,7 @@ async fn restamp(region: &mut Region, primary: &str) -> anyhow::Result<()> {
         let why = match look(region, primary).await {
             Ok(Found { ahead_ms: 0, .. }) => return Ok(()),
             Ok(_) => "it still holds stamps from the future; its log says why".to_owned(),
-            // The primary continues in a new life, and answers once it has a lease for it.
+            // The primary continues in a new incarnation, and answers once it has a lease for it.
             Err(error) if error.may_pass() => error.to_string(),
             Err(error) => return Err(error.into()),
         };

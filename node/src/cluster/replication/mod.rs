@@ -215,7 +215,8 @@ impl Replication {
                         break;
                     }
                     let next = self.assignments.borrow_and_update().clone();
-                    // A life may have to wait for the mark, which does not move after the node has begun to stop.
+                    // An incarnation may have to wait for the mark, which does not move after the node has begun to
+                    // stop.
                     if shutdown.run_until_cancelled(self.assign(next)).await.is_none() {
                         break;
                     }
@@ -231,7 +232,7 @@ impl Replication {
         match self.current.change_to(&next) {
             Change::Nothing => return,
             Change::Targets => {}
-            Change::Life => {
+            Change::Incarnation => {
                 self.end_all().await;
                 self.begin(&next).await;
             }
@@ -240,30 +241,31 @@ impl Replication {
         self.current = next;
     }
 
-    /// Begins the life of an assignment in the store.
+    /// Begins the incarnation of an assignment in the store.
     async fn begin(&mut self, next: &Assignment) {
         let shared = &*self.shared;
         match next {
             Assignment::Idle => {}
-            Assignment::Primary { life, start, .. } => {
+            Assignment::Primary { incarnation, start, .. } => {
                 let now = shared.now().wall;
                 let start = start.at(now);
                 // No stamp may be above the persisted mark. Ask for the new mark here, because it would not move this
                 // far soon.
                 shared.mark.covers_or_moves(start);
                 shared.mark.until_covers(start).await;
-                if let Some(Ahead { records, slots, .. }) = life.lead(&shared.store, start, shared) {
+                if let Some(Ahead { records, slots, .. }) = incarnation.lead(&shared.store, start, shared) {
                     shared.mark.allow_going_back();
-                    tracing::warn!(records, slots, origin = %life.origin, "records from the future were restamped");
+                    let origin = incarnation.origin;
+                    tracing::warn!(records, slots, %origin, "records from the future were restamped");
                 }
                 if let Some(links) = &shared.links {
-                    links.begin_life(&self.ending, &mut self.connections);
+                    links.begin_incarnation(&self.ending, &mut self.connections);
                 }
-                tracing::info!(origin = %life.origin, "this node is the primary of its shard");
+                tracing::info!(origin = %incarnation.origin, "this node is the primary of its shard");
             }
-            Assignment::Replica { life, primary, .. } => {
-                life.follow(&shared.store, shared);
-                tracing::info!(%primary, origin = %life.origin, "this node follows a primary");
+            Assignment::Replica { incarnation, primary, .. } => {
+                incarnation.follow(&shared.store, shared);
+                tracing::info!(%primary, origin = %incarnation.origin, "this node follows a primary");
             }
         }
     }
@@ -330,7 +332,7 @@ impl Replication {
         self.sources.clear();
         self.shared.followers.clear();
         self.shared.movers.clear();
-        self.shared.links.iter().for_each(Links::end_life);
+        self.shared.links.iter().for_each(Links::end_incarnation);
         self.shared.progress.lock().idle();
     }
 }

@@ -43,19 +43,19 @@ impl Links {
         Self { streams, gateways, arriving: Arc::default() }
     }
 
-    /// Starts the streams to all other regions, after the store has begun its life as a primary. They end with
+    /// Starts the streams to all other regions, after the store has begun its incarnation as a primary. They end with
     /// `ending`.
-    pub(super) fn begin_life(&self, ending: &CancellationToken, connections: &mut JoinSet<()>) {
-        self.streams.begin_life();
+    pub(super) fn begin_incarnation(&self, ending: &CancellationToken, connections: &mut JoinSet<()>) {
+        self.streams.begin_incarnation();
         let (streams, gateways, ending) = (self.streams.clone(), self.gateways.clone(), ending.clone());
         connections.spawn(async move {
             streams.send(|peer| RegionRoute { region: peer.id, gateways: gateways.clone() }, &ending).await;
         });
     }
 
-    /// Ends the life, and with it all streams.
-    pub(super) fn end_life(&self) {
-        self.streams.end_life();
+    /// Ends the incarnation, and with it all streams.
+    pub(super) fn end_incarnation(&self) {
+        self.streams.end_incarnation();
     }
 
     /// Receives a stream that a gateway brings, until it ends or `ending` is cancelled. Closes the stream if there are

@@ -79,7 +79,7 @@ pub(in crate::command) fn remove(call: Context<'_, '_, '_>) -> Done {
     let server = call.server();
     can_change(server)?;
     if server.cluster.is_replica() {
-        return Err(Failure::text("ERR ask a primary: a replica does not know the lives of other regions"));
+        return Err(Failure::text("ERR ask a primary: a replica does not know the incarnations of other regions"));
     }
     let (name, others) = (utf8(&call.args[2]), server.regions.all());
     let Some(peer) = others.iter().find(|peer| peer.name == name) else {

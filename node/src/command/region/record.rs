@@ -140,7 +140,7 @@ fn seen_of(text: &[u8]) -> Result<Seen, Failure> {
         let parsed = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
         let Stamp { time, origin } = parsed.ok_or(Failure::text("ERR invalid stamp"))?;
         seen.advance(origin, time);
-        // As on a link: an origin without a life stands for its whole region.
+        // As on a link: an origin without an incarnation stands for its whole region.
         seen.advance(Origin::new(origin.region(), Incarnation::UNBORN), time);
     }
     Ok(seen)

@@ -68,8 +68,8 @@ fn merge_accepts_the_reply_of_fetch() {
     for key in ["plain", "ends", "extended", "lasting", "deleted"] {
         let fetched = list(ask(&mut from, &format!("REGION FETCH {key}")));
         let words: Vec<_> = fetched.iter().map(|word| String::from_utf8_lossy(bytes(word)).into_owned()).collect();
-        // Both workers belong to region 1 and would refuse stamps of its present life, so the stamps are changed to
-        // region 2.
+        // Both workers belong to region 1 and would refuse stamps of its present incarnation, so the stamps are changed
+        // to region 2.
         let merge = format!("REGION MERGE {key} {}", words.join(" ").replace("@1.0", "@2.0"));
         to.gives(&[(&merge, "+APPLIED"), (&merge, "+STALE")]);
         // The merged record equals the fetched one in every field.

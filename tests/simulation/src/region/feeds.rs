@@ -7,7 +7,7 @@ use std::time::Duration;
 use clock::{Origin, Time};
 use node_core::{
     cluster::{
-        Assignment, Epoch, Life, NodeId, Purpose, Settled, Start,
+        Assignment, Epoch, NodeId, Purpose, Settled, ShardIncarnation, Start,
         feeds::{Change, Inflow, Need, Outflow, Target},
     },
     slot::{SlotRange, SlotSet},
@@ -68,8 +68,8 @@ impl Region {
     /// Gives a process its new assignment.
     pub(crate) fn assign(&mut self, index: usize, next: Assignment) {
         let change = self.processes[index].assignment.change_to(&next);
-        if change == Change::Life {
-            self.begin_life(index, &next);
+        if change == Change::Incarnation {
+            self.begin_incarnation(index, &next);
         }
         if change != Change::Nothing {
             self.feed(index, next.targets());
@@ -77,7 +77,7 @@ impl Region {
         self.processes[index].assignment = next;
     }
 
-    fn begin_life(&mut self, index: usize, next: &Assignment) {
+    fn begin_incarnation(&mut self, index: usize, next: &Assignment) {
         let process = &mut self.processes[index];
         process.sources.clear();
         process.sinks.clear();
@@ -88,28 +88,28 @@ impl Region {
         self.has_changed = true;
         match next {
             Assignment::Idle => {}
-            Assignment::Primary { life, start, .. } => {
+            Assignment::Primary { incarnation, start, .. } => {
                 let (has_all, start) = (*start == Start::Now, start.at(process.clock.at(self.now).wall));
                 if !has_all {
                     self.note_heir(index);
                 }
-                self.lead(index, *life, start);
+                self.lead(index, *incarnation, start);
             }
-            Assignment::Replica { life, .. } => {
+            Assignment::Replica { incarnation, .. } => {
                 process.store.settings().set_max_memory(0);
-                life.follow(&process.store, host!(process));
-                note!(self, "{index} follows {}", life.origin);
+                incarnation.follow(&process.store, host!(process));
+                note!(self, "{index} follows {}", incarnation.origin);
             }
         }
     }
 
-    /// Makes a process the primary of a life.
-    pub(super) fn lead(&mut self, index: usize, life: Life, start: Time) {
+    /// Makes a process the primary of an incarnation.
+    pub(super) fn lead(&mut self, index: usize, incarnation: ShardIncarnation, start: Time) {
         let process = &mut self.processes[index];
-        life.lead(&process.store, start, host!(process));
-        process.speaks = Some(life);
+        incarnation.lead(&process.store, start, host!(process));
+        process.speaks = Some(incarnation);
         self.make.max_memory.into_iter().for_each(|bytes| process.store.settings().set_max_memory(bytes));
-        note!(self, "{index} is a primary as {}, above {start:?}", life.origin);
+        note!(self, "{index} is a primary as {}, above {start:?}", incarnation.origin);
     }
 
     /// Feeds exactly these targets.

@@ -1,8 +1,8 @@
 //! The other regions, as operators set them and nodes learn of them.
 //!
 //! This works as in real nodes. The cluster map holds the changes of operators, which override the configuration, and
-//! each node applies them when it learns of the map. A primary that is told that its life has ended asks the map for a
-//! new one.
+//! each node applies them when it learns of the map. A primary that is told that its incarnation has ended asks the map
+//! for a new one.
 
 use clock::{Incarnation, RegionId};
 use node_core::cluster::{MapCommand, Peer, RegionChange, Regions};
@@ -64,7 +64,8 @@ impl Region {
         self.append(None, MapCommand::SetRegion(change));
     }
 
-    /// Handles the message that another region knows this one in a younger life, or knows that its life has ended.
+    /// Handles the message that another region knows this one in a younger incarnation, or knows that its incarnation
+    /// has ended.
     pub(crate) fn superseded(&mut self, index: usize, last: Incarnation) {
         if self.make.is_single {
             return self.outlive_alone(last);
@@ -74,7 +75,7 @@ impl Region {
         if known.primary != process.node.id || known.incarnation.is_after(last) {
             return;
         }
-        note!(self, "{index} learns that its life has ended: {last:?}");
+        note!(self, "{index} learns that its incarnation has ended: {last:?}");
         let command =
             MapCommand::Outlive { shard, incarnation: known.incarnation, last, at: process.clock.at(self.now).wall };
         self.after_ms(10, Event::Append(Some(Proposer::Node((index, process.node.run))), command));

@@ -109,7 +109,7 @@ pub(crate) struct Make {
     pub(crate) max_memory: Option<usize>,
     /// Whether any region of the world evicts, or forgets stamps early. What it forgets, other regions may drop.
     pub(crate) may_miss: bool,
-    /// Whether the region is a single node without a cluster map, which begins its lives by itself.
+    /// Whether the region is a single node without a cluster map, which begins its incarnations by itself.
     pub(crate) is_single: bool,
     /// A factor for the pauses of clients, the operator and faults.
     pub(crate) pace: u64,

@@ -16,8 +16,8 @@ use std::{
 use clock::{HighWater, Incarnation, Now, Offset, Origin, Stamp, Time};
 use node_core::{
     cluster::{
-        Access, Assignment, ClusterMap, Controller, ControllerOptions, Epoch, Followers, Founder, Held, Life, Member,
-        MemberOptions, Peer, Progress, Regions, Route, Routing, SlotOverride,
+        Access, Assignment, ClusterMap, Controller, ControllerOptions, Epoch, Followers, Founder, Held, Member,
+        MemberOptions, Peer, Progress, Regions, Route, Routing, ShardIncarnation, SlotOverride,
         member::{RequestId, WorkId},
     },
     resp::Value,
@@ -91,8 +91,8 @@ pub(crate) struct Process {
     pub(crate) peers: Vec<Peer>,
     /// When the process began to hold taken slots that the map has not confirmed.
     pub(crate) taken_at: Option<Duration>,
-    /// The life that the process has begun as a primary, if any.
-    pub(crate) speaks: Option<Life>,
+    /// The incarnation that the process has begun as a primary, if any.
+    pub(crate) speaks: Option<ShardIncarnation>,
     /// Whether the log has new records that were not looked at yet.
     pub(crate) has_news: Arc<AtomicBool>,
     /// The clock mark on the disk; only in a region without a cluster map.

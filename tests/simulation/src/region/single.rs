@@ -1,15 +1,15 @@
-//! A region of one node, without a cluster map. It begins its lives by itself.
+//! A region of one node, without a cluster map. It begins its incarnations by itself.
 //!
-//! This works as in a real node (`node.rs`, `housekeeping.rs`, `mark.rs`). Each start begins a life that is younger
-//! than the one in the state file, with stamps above the clock mark in that file. There is no leader, no lease and no
-//! replica. A node that is told that its life has ended writes the younger life to the file, exits, and is started
-//! again. A real node also keeps the other regions on its disk. Here a map holds them, which otherwise only says where
-//! requests and streams go.
+//! This works as in a real node (`node.rs`, `housekeeping.rs`, `mark.rs`). Each start begins an incarnation that is
+//! younger than the one in the state file, with stamps above the clock mark in that file. There is no leader, no lease
+//! and no replica. A node that is told that its incarnation has ended writes the younger incarnation to the file,
+//! exits, and is started again. A real node also keeps the other regions on its disk. Here a map holds them, which
+//! otherwise only says where requests and streams go.
 
 use std::{sync::Arc, time::Duration};
 
 use clock::{HighWater, Incarnation, State, Time};
-use node_core::cluster::{ClusterMap, Life, Routing};
+use node_core::cluster::{ClusterMap, Routing, ShardIncarnation};
 use rand::RngExt;
 
 use super::{Process, Region, What, weather::ProcessFault};
@@ -23,10 +23,11 @@ impl Region {
     /// Starts the process with the state on its disk.
     pub(super) fn begin_alone(&mut self) {
         let map = self.raft.map().clone();
-        let (state, now) = (self.disk.map_or(State::FIRST, State::next_life), self.processes[0].clock.at(self.now));
-        let life = Life::of_lone_node(self.make.id, state, now.wall);
+        let (state, now) =
+            (self.disk.map_or(State::FIRST, State::next_incarnation), self.processes[0].clock.at(self.now));
+        let incarnation = ShardIncarnation::of_lone_node(self.make.id, state, now.wall);
         self.reasons.is_behind |= self.disk.is_some();
-        self.lead(0, life, life.birth);
+        self.lead(0, incarnation, incarnation.birth);
         let process = &mut self.processes[0];
         process.store.set_owned(self.load.slots().clone(), 1);
 
@@ -37,7 +38,7 @@ impl Region {
         process.follow_regions(&self.make.peers);
         self.disk = Some(state);
         self.has_changed = true;
-        self.keep_mark(life.birth);
+        self.keep_mark(incarnation.birth);
         self.soon(0, HOUSEKEEPING_MS, What::Tick);
     }
 
@@ -63,11 +64,11 @@ impl Region {
         }
     }
 
-    /// Handles the message that the node's life has ended: the process restarts with the next one.
+    /// Handles the message that the node's incarnation has ended: the process restarts with the next one.
     pub(super) fn outlive_alone(&mut self, last: Incarnation) {
         let Some(disk) = self.disk.as_mut().filter(|disk| !disk.incarnation.is_after(last)) else { return };
         disk.incarnation = last;
-        note!(self, "the node learns that its life has ended: {last:?}");
+        note!(self, "the node learns that its incarnation has ended: {last:?}");
         let pause = Duration::from_millis(self.random.random_range(STARTED_AGAIN_MS));
         self.fail_with(0, ProcessFault::Ends, pause);
     }

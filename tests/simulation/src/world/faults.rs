@@ -113,7 +113,7 @@ impl World {
                 let region = &mut self.regions[index];
                 region.now = self.now;
                 region.end_all(length);
-                self.follow_lives(index);
+                self.follow_incarnations(index);
             }
             Fault::Ahead(region) => {
                 let ahead = self.random.random_range(AHEAD_MS);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clock::Now;
 use geo_link_core::link::{Links, LinksEvent, RefillOptions};
 use node_core::{
-    cluster::{Life, Peer, Run},
+    cluster::{Peer, Run, ShardIncarnation},
     store::Store,
 };
 
@@ -13,26 +13,26 @@ use super::EndId;
 
 /// The shared state of one primary.
 pub(super) struct Inbound {
-    /// The run and the life of the primary. This state ends with them.
+    /// The run and the incarnation of the primary. This state ends with them.
     pub(super) run: Run,
-    pub(super) life: Life,
+    pub(super) incarnation: ShardIncarnation,
     pub(super) links: Links<EndId>,
     /// The other regions.
     pub(super) peers: Vec<Peer>,
 }
 
 impl Inbound {
-    /// Creates the state when the store has begun a life.
+    /// Creates the state when the store has begun an incarnation.
     pub(super) fn new(
         run: Run,
-        life: Life,
+        incarnation: ShardIncarnation,
         store: &Store,
         peers: Vec<Peer>,
         (heartbeat, now): (Duration, Now),
     ) -> Self {
         let ids = peers.iter().map(|peer| peer.id);
         let links = Links::new(store, ids, RefillOptions::default(), heartbeat, now);
-        Self { run, life, links, peers }
+        Self { run, incarnation, links, peers }
     }
 
     /// Replaces the other regions. Returns the former ones.

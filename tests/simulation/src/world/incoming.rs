@@ -75,7 +75,8 @@ impl World {
         if process.is_up && process.is_stopped {
             return self.after(AGAIN, Event::Connect { end, split, branch, region, index });
         }
-        let Some(life) = process.speaks.filter(|_| process.is_up && self.inbound[region][index].is_some()) else {
+        let Some(incarnation) = process.speaks.filter(|_| process.is_up && self.inbound[region][index].is_some())
+        else {
             return self.after(LOCAL, Event::BranchLost { end, split, branch });
         };
         let now = process.clock.at(self.now);
@@ -83,7 +84,7 @@ impl World {
             max_drift: DRIFT_MAX,
             timeout: TIMEOUT,
             answer_delay: geo_link_core::limits::ANSWER_DELAY,
-            ..ReceiverOptions::new(life.origin, life.birth)
+            ..ReceiverOptions::new(incarnation.origin, incarnation.birth)
         };
         let incoming = IncomingEnd {
             region,

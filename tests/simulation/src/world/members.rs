@@ -165,7 +165,7 @@ impl World {
                 former.iter().filter(|peer| !stays(peer, &process.peers)).map(|peer| peer.id).collect();
             let new: Vec<RegionId> =
                 process.peers.iter().filter(|peer| !stays(peer, &former)).map(|peer| peer.id).collect();
-            let life = inbound.life;
+            let incarnation = inbound.incarnation;
             if !new.is_empty() {
                 // A primary may carry out the map long after it was decided.
                 self.joined = self.joined.map(|_| self.now);
@@ -174,7 +174,7 @@ impl World {
                 self.end_links_at(region, index, place_of(id));
             }
             for id in new {
-                self.begin_stream_at(region, index, life, place_of(id));
+                self.begin_stream_at(region, index, incarnation, place_of(id));
             }
             self.wishes_changed(region, index);
         }
@@ -209,8 +209,8 @@ impl World {
     }
 }
 
-/// Returns whether a process has a floor that counts for every region: it has forgotten lives, and so cannot tell a new
-/// region from one that it has met.
+/// Returns whether a process has a floor that counts for every region: it has forgotten incarnations, and so cannot
+/// tell a new region from one that it has met.
 fn has_had_base(process: &Process) -> bool {
     let store = &process.store;
     (0..SLOTS).map(slot).any(|slot| store.lock(store.stripe_of(slot)).floor_counts_for_all(slot))

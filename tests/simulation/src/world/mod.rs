@@ -102,9 +102,14 @@ const PACE: u32 = 10;
 const HEARTBEAT: Duration = Duration::from_millis(50);
 /// The pause between two checks of the invariants, in a world that is not slow.
 const LOOK: Duration = Duration::from_millis(50);
-/// The settings for forgetting ended lives, in worlds that forget them early.
-const FORGETTING: Forgetting =
-    Forgetting { after: Duration::from_secs(1), lives_max: 3, lives_kept: 2, lives_bound: 64, waits_for_round: true };
+/// The settings for forgetting ended incarnations, in worlds that forget them early.
+const FORGETTING: Forgetting = Forgetting {
+    after: Duration::from_secs(1),
+    incarnations_max: 3,
+    incarnations_kept: 2,
+    incarnations_bound: 64,
+    waits_for_round: true,
+};
 /// How many events may happen between two checks. With more the simulation counts as stuck.
 const STEPS_MAX: u32 = 1_000_000;
 
@@ -209,7 +214,7 @@ pub struct World {
     joined: Option<Duration>,
     /// How often the operator has found that only some of the others know it.
     looks_in_part: u32,
-    /// Whether the others had forgotten lives by then.
+    /// Whether the others had forgotten incarnations by then.
     joined_a_base: bool,
 }
 
@@ -473,7 +478,7 @@ impl World {
     /// Applies the effects of a region's event on the rest of the world.
     fn follow_region(&mut self, index: usize) {
         if std::mem::take(&mut self.regions[index].has_changed) {
-            self.follow_lives(index);
+            self.follow_incarnations(index);
         }
         let written = std::mem::take(&mut self.regions[index].written);
         let noted = self.note_written(index, written);
@@ -577,13 +582,13 @@ impl World {
         if self.regions.iter().any(|region| region.reasons.is_behind) && self.is_linked() {
             self.regions.iter_mut().for_each(|region| region.reasons.is_behind &= !region.is_well());
         }
-        self.forget_lives_early();
+        self.forget_incarnations_early();
         self.wrong.take().map_or(Ok(()), Err)?;
         self.check_invariants()
     }
 
-    /// In every second world ended lives are forgotten almost immediately, because a world is short.
-    fn forget_lives_early(&self) {
+    /// In every second world ended incarnations are forgotten almost immediately, because a world is short.
+    fn forget_incarnations_early(&self) {
         if !self.options.seed.is_multiple_of(2) {
             return;
         }

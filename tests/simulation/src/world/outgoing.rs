@@ -9,7 +9,7 @@ use geo_link_core::{
     stream::{Inbox, Phase, Refusal, Sender, SenderEvent, SenderOptions, SendingEnd, Source, StreamEnd, Want},
 };
 use node_core::{
-    cluster::{Life, Run},
+    cluster::{Run, ShardIncarnation},
     store::{Feed, Store},
 };
 use rand::{Rng, RngExt};
@@ -31,18 +31,19 @@ pub(super) struct Outgoing {
 }
 
 impl World {
-    /// Starts and ends streams with the lives of primaries, and wakes all ends of a region.
-    pub(super) fn follow_lives(&mut self, region: usize) {
+    /// Starts and ends streams with the incarnations of primaries, and wakes all ends of a region.
+    pub(super) fn follow_incarnations(&mut self, region: usize) {
         self.follow_map(region);
         self.follow_node(region);
         for index in 0..self.regions[region].processes.len() {
             let process = &self.regions[region].processes[index];
-            let life = process.speaks.filter(|_| process.is_up).map(|life| (process.node.run, life));
-            let known = self.inbound[region][index].as_ref().map(|inbound| (inbound.run, inbound.life));
-            if life != known {
+            let incarnation =
+                process.speaks.filter(|_| process.is_up).map(|incarnation| (process.node.run, incarnation));
+            let known = self.inbound[region][index].as_ref().map(|inbound| (inbound.run, inbound.incarnation));
+            if incarnation != known {
                 self.end_streams_at(region, index);
-                if let Some((run, life)) = life {
-                    self.begin_streams_at(region, index, run, life);
+                if let Some((run, incarnation)) = incarnation {
+                    self.begin_streams_at(region, index, run, incarnation);
                 }
             }
         }
@@ -50,18 +51,18 @@ impl World {
         self.wake_all_of(region);
     }
 
-    fn begin_streams_at(&mut self, region: usize, index: usize, run: Run, life: Life) {
+    fn begin_streams_at(&mut self, region: usize, index: usize, run: Run, incarnation: ShardIncarnation) {
         let process = &self.regions[region].processes[index];
         let now = process.clock.at(self.now);
         let (peers, ids) = (process.peers.clone(), process.peers.iter().map(|peer| peer.id));
         let places: Vec<usize> = ids.map(|id| usize::from(id.number()) - 1).collect();
         self.inbound[region][index] =
-            Some(Inbound::new(run, life, &process.store, peers, (self.options.heartbeat(), now)));
-        places.into_iter().for_each(|to| self.begin_stream_at(region, index, life, to));
+            Some(Inbound::new(run, incarnation, &process.store, peers, (self.options.heartbeat(), now)));
+        places.into_iter().for_each(|to| self.begin_stream_at(region, index, incarnation, to));
     }
 
     /// Starts a stream to another region.
-    pub(super) fn begin_stream_at(&mut self, region: usize, index: usize, life: Life, to: usize) {
+    pub(super) fn begin_stream_at(&mut self, region: usize, index: usize, incarnation: ShardIncarnation, to: usize) {
         let now = self.regions[region].processes[index].clock.at(self.now);
         let id = self.next_end();
         let sender = Sender::new(SenderOptions {
@@ -69,9 +70,9 @@ impl World {
             timeout: TIMEOUT,
             window_bytes: self.window_bytes(),
             batch_bytes: BATCH_BYTES,
-            // Greater than the epoch of any earlier sender of this life.
+            // Greater than the epoch of any earlier sender of this incarnation.
             epoch: now.wall.unix_ms(),
-            ..SenderOptions::new(NAMES[region], life.origin, life.birth)
+            ..SenderOptions::new(NAMES[region], incarnation.origin, incarnation.birth)
         });
         let outgoing = Outgoing {
             region,

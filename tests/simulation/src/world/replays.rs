@@ -20,7 +20,7 @@ use geo_link_core::{
     stream::{FrameKind, Inbox},
 };
 use node_core::{
-    cluster::{Life, Run},
+    cluster::{Run, ShardIncarnation},
     slot::SlotSet,
     store::{Changes, FeedItem, Intake, Seen},
 };
@@ -52,7 +52,7 @@ pub(super) struct Replays {
 #[derive(Clone, Debug)]
 pub(super) struct Heard {
     at: (usize, usize),
-    by: (Run, Option<Life>),
+    by: (Run, Option<ShardIncarnation>),
     owned: Option<Arc<SlotSet>>,
     about: SlotSet,
     saw: Seen,
@@ -78,7 +78,7 @@ impl Heard {
         }
     }
 
-    /// Returns whether the items may still be applied: the process is in the same life, and owns the same slots.
+    /// Returns whether the items may still be applied: the process is in the same incarnation, and owns the same slots.
     fn is_valid(&self, process: &Process) -> bool {
         let owned = process.store.owned();
         process.is_up

@@ -1,5 +1,5 @@
-//! A region that starts from old or empty disks rejoins by itself. It gets back the keys of all its former lives, and
-//! the other regions get what clients wrote before it knew.
+//! A region that starts from old or empty disks rejoins by itself. It gets back the keys of all its former
+//! incarnations, and the other regions get what clients wrote before it knew.
 
 use std::{fs, path::Path, process::Command};
 
@@ -47,18 +47,18 @@ fn single_node_from_an_empty_disk_rejoins() {
 /// Copies the disks of the first region, and restarts it twice. Then `start` starts it with other disks, behind a cut.
 fn rejoins(lab: &mut Lab, start: impl Fn(&mut Lab) -> Result<()>) -> Result<()> {
     let mut keys = Vec::new();
-    for life in 0..3 {
-        keys.extend(write(&lab.regions[0], &format!("life-{life}"))?);
+    for incarnation in 0..3 {
+        keys.extend(write(&lab.regions[0], &format!("incarnation-{incarnation}"))?);
         until_everywhere(lab, &keys)?;
         let region = &mut lab.regions[0];
         region.nodes.iter_mut().try_for_each(|node| node.kill())?;
-        if life == 0 {
+        if incarnation == 0 {
             region
                 .nodes
                 .iter()
                 .try_for_each(|node| copy(&node.state_dir(), &node.state_dir().with_extension("old")))?;
         }
-        if life < 2 {
+        if incarnation < 2 {
             region.nodes.iter_mut().try_for_each(|node| node.launch())?;
         }
     }

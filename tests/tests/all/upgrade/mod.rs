@@ -297,7 +297,7 @@ struct Kept {
     run: Option<u64>,
     /// The clock mark, which no stamp has passed.
     mark: u64,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Kept {
@@ -306,9 +306,16 @@ impl Kept {
         let read = |name: &str| fs::read_to_string(folder.join(name)).map(|text| text.trim().to_owned());
         let state = read("state").with_context(|| format!("{} has no state", node.name))?;
         let words: Vec<_> = state.split(' ').collect();
-        let ["meridian-clock", _, mark, life, ..] = words[..] else { anyhow::bail!("{state:?} is not a valid state") };
+        let ["meridian-clock", _, mark, incarnation, ..] = words[..] else {
+            anyhow::bail!("{state:?} is not a valid state")
+        };
         let run = read("run").ok().map(|run| run.parse()).transpose()?;
-        Ok(Self { node_id: read("node-id").ok(), run, mark: u64::from_str_radix(mark, 16)?, life: life.parse()? })
+        Ok(Self {
+            node_id: read("node-id").ok(),
+            run,
+            mark: u64::from_str_radix(mark, 16)?,
+            incarnation: incarnation.parse()?,
+        })
     }
 
     /// Checks that this is the state after exactly one more start.
@@ -316,10 +323,10 @@ impl Kept {
         let is_next = self.node_id == before.node_id
             && self.run == before.run.map(|run| run + 1)
             && self.mark >= before.mark
-            && self.life == before.life + 1;
+            && self.incarnation == before.incarnation + 1;
         ensure!(
             is_next,
-            "expected the same id, the next run, a mark no lower and the next life: {before:?}, then {self:?}"
+            "expected the same id, the next run, a mark no lower and the next incarnation: {before:?}, then {self:?}"
         );
         Ok(())
     }

@@ -57,7 +57,7 @@ pub enum BranchEnd {
 }
 
 impl BranchEnd {
-    /// Returns the owner's refusal if the sender must receive it: the owner knows a younger life of the sender's
+    /// Returns the owner's refusal if the sender must receive it: the owner knows a younger incarnation of the sender's
     /// region, or speaks an older version of the protocol than the sender.
     pub fn for_sender(&self) -> Option<Refusal> {
         match self {

@@ -4,7 +4,7 @@ use clock::{Now, Origin};
 
 use super::{Drops, FeedHost};
 use crate::{
-    cluster::{Assignment, Epoch, Life, NodeId, Purpose},
+    cluster::{Assignment, Epoch, NodeId, Purpose, ShardIncarnation},
     slot::SlotRange,
     store::{Intake, Seen, SeenTable, Store},
 };
@@ -17,8 +17,8 @@ pub struct Inflow {
     /// Applies the items.
     pub intake: Intake,
     from: NodeId,
-    /// The life of the primary, if this node is a replica.
-    life: Option<Life>,
+    /// The incarnation of the primary, if this node is a replica.
+    incarnation: Option<ShardIncarnation>,
     /// The epoch of the sender's map, from its greeting until it is told what is needed.
     waiting: Option<Epoch>,
     /// The number of the feed of slots that move here, once it has begun.
@@ -41,24 +41,25 @@ pub enum Need {
 /// A full copy that a replica did not have before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FullCopy {
-    /// Of an ordinary life.
+    /// Of an ordinary incarnation.
     Plain,
-    /// Of a life that began by restamping. This many records from the future were dropped.
+    /// Of an incarnation that began by restamping. This many records from the future were dropped.
     Restamped(usize),
 }
 
 impl Inflow {
     /// Accepts a connection, if a node with this assignment expects it.
     pub fn accept(assignment: &Assignment, from: NodeId, purpose: Purpose) -> Option<Self> {
-        let life = if let Assignment::Replica { life, .. } = assignment { Some(*life) } else { None };
+        let incarnation =
+            if let Assignment::Replica { incarnation, .. } = assignment { Some(*incarnation) } else { None };
         let intake = assignment.expects(from, &purpose).then(|| purpose.intake(assignment))?;
-        Some(Self { purpose, intake, from, life, waiting: None, feed: None, drops: None })
+        Some(Self { purpose, intake, from, incarnation, waiting: None, feed: None, drops: None })
     }
 
     /// Handles the greeting of a sender that has carried out the map of `epoch`. Returns whether it is accepted. If
     /// not, one of the two nodes does not know the latest map yet.
     pub fn handle_greeting(&mut self, sender: Origin, epoch: Epoch) -> bool {
-        self.waiting = self.life.is_none_or(|life| life.origin == sender).then_some(epoch);
+        self.waiting = self.incarnation.is_none_or(|incarnation| incarnation.origin == sender).then_some(epoch);
         self.waiting.is_some()
     }
 
@@ -86,9 +87,9 @@ impl Inflow {
         }
         self.drops = (self.purpose == Purpose::Follow).then_some(drops.begun);
         let progress = host.progress().clone();
-        if let Some(life) = self.life.filter(|_| progress.is_outdated()) {
-            store.follow_restamped(life.restamping());
-            self.intake = Intake::of_restamped(life.restamping());
+        if let Some(incarnation) = self.incarnation.filter(|_| progress.is_outdated()) {
+            store.follow_restamped(incarnation.restamping());
+            self.intake = Intake::of_restamped(incarnation.restamping());
         }
         let mut seen =
             if self.purpose == Purpose::Return { store.seen_table_at_home(now) } else { store.seen_table(now) };
@@ -111,8 +112,8 @@ impl Inflow {
 
     /// Handles the [report](super::Outflow::report) in a batch.
     pub fn handle_report(&self, store: &Store, report: &Seen) {
-        if let Some(life) = self.life {
-            store.settings().set_frontier(report.at(life.origin));
+        if let Some(incarnation) = self.incarnation {
+            store.settings().set_frontier(report.at(incarnation.origin));
         }
     }
 
@@ -121,7 +122,7 @@ impl Inflow {
         if let (Purpose::Move(moving), Some(feed)) = (&self.purpose, self.feed) {
             host.transfers().finish_feed(self.from, moving.since, feed);
         }
-        let incarnation = self.life?.origin.incarnation();
+        let incarnation = self.incarnation?.origin.incarnation();
         let dropped = self.intake.drop_replaced(store).unwrap_or_default();
         let mut progress = host.progress();
         let copy = if progress.is_outdated() { FullCopy::Restamped(dropped) } else { FullCopy::Plain };

@@ -12,13 +12,13 @@
 //!   they have moved. A feed that starts again clears what had arrived before, so no feed starts for slots that the
 //!   target has taken ([`Transfers`]).
 //!
-//! # Lives
-//! Assignments never overlap: the connections of the previous one end, the store begins its new life, and then the new
-//! connections start ([`Change`]). [`Progress`] says when that is done; until then a lease has no effect.
+//! # Incarnations
+//! Assignments never overlap: the connections of the previous one end, the store begins its new incarnation, and then
+//! the new connections start ([`Change`]). [`Progress`] says when that is done; until then a lease has no effect.
 //!
-//! A life may begin by restamping, which gives new stamps to records whose stamps lie in the future. A replica of such
-//! a primary returns nothing. What the primary feeds it replaces its own records from the future, and it drops the rest
-//! of them once it has a full copy.
+//! An incarnation may begin by restamping, which gives new stamps to records whose stamps lie in the future. A replica
+//! of such a primary returns nothing. What the primary feeds it replaces its own records from the future, and it drops
+//! the rest of them once it has a full copy.
 
 mod drops;
 mod inflow;
@@ -33,7 +33,7 @@ pub use self::{
     inflow::{FullCopy, Inflow, Need},
     outflow::Outflow,
 };
-use super::{Assignment, Epoch, Life, NodeId, Progress, Purpose, Transfers};
+use super::{Assignment, Epoch, NodeId, Progress, Purpose, ShardIncarnation, Transfers};
 use crate::store::{Ahead, Restamping, Store};
 
 /// The state of a node that its feeds change. Each part may have a lock: they are borrowed one at a time, and never
@@ -62,8 +62,9 @@ pub enum Change {
     Nothing,
     /// The node feeds other [targets](Assignment::targets).
     Targets,
-    /// All feeds end. The store then [leads](Life::lead) or [follows](Life::follow) a life, and feeds the new targets.
-    Life,
+    /// All feeds end. The store then [leads](ShardIncarnation::lead) or [follows](ShardIncarnation::follow) an
+    /// incarnation, and feeds the new targets.
+    Incarnation,
 }
 
 /// A node that this one feeds.
@@ -82,13 +83,14 @@ impl Assignment {
     pub fn change_to(&self, next: &Self) -> Change {
         match (self, next) {
             _ if self == next => Change::Nothing,
-            (Self::Primary { life: before, .. }, Self::Primary { life, .. }) if before == life => Change::Targets,
-            (Self::Replica { life: before, primary: former, .. }, Self::Replica { life, primary, .. })
-                if (before, former) == (life, primary) =>
-            {
-                Change::Nothing
+            (Self::Primary { incarnation: before, .. }, Self::Primary { incarnation, .. }) if before == incarnation => {
+                Change::Targets
             }
-            _ => Change::Life,
+            (
+                Self::Replica { incarnation: before, primary: former, .. },
+                Self::Replica { incarnation, primary, .. },
+            ) if (before, former) == (incarnation, primary) => Change::Nothing,
+            _ => Change::Incarnation,
         }
     }
 
@@ -101,7 +103,7 @@ impl Assignment {
                 let movers = leaving.iter().map(|(node, (at, slots))| target(Purpose::Move(slots.clone()), node, at));
                 replicas.iter().map(|(node, at)| target(Purpose::Follow, node, at)).chain(movers).collect()
             }
-            Self::Replica { life, primary, address } if !life.is_restamped => {
+            Self::Replica { incarnation, primary, address } if !incarnation.is_restamped => {
                 vec![target(Purpose::Return, primary, address)]
             }
             Self::Replica { .. } | Self::Idle => Vec::new(),
@@ -125,20 +127,22 @@ impl Target {
     }
 }
 
-impl Life {
-    /// Returns the life of a lone node that starts with this state. It is born now, or at the mark of the previous life
-    /// if that is in the future: with a wrong birth time, two lives of a region could pass for one.
+impl ShardIncarnation {
+    /// Returns the incarnation of a lone node that starts with this state. It is born now, or at the mark of the
+    /// previous incarnation if that is in the future: with a wrong birth time, two incarnations of a region could pass
+    /// for one.
     pub fn of_lone_node(region: RegionId, state: State, now: Time) -> Self {
         let origin = Origin::new(region, state.incarnation);
         Self { origin, birth: state.mark.max(now), is_restamped: false, outlived: Epoch::default() }
     }
 
-    /// Makes the store stamp in this life, above `start`. Returns what was restamped, if the life begins that way.
+    /// Makes the store stamp in this incarnation, above `start`. Returns what was restamped, if the incarnation begins
+    /// that way.
     pub fn lead(self, store: &Store, start: Time, mut host: impl FeedHost) -> Option<Ahead> {
         let restamped = if self.is_restamped && store.origin() != self.origin {
             Some(store.restamp(self.restamping(), start.max(self.birth)))
         } else {
-            store.begin_life(self.origin, self.birth, start);
+            store.begin_incarnation(self.origin, self.birth, start);
             None
         };
         self.disown(store, &mut host);
@@ -146,7 +150,7 @@ impl Life {
         restamped
     }
 
-    /// Makes the store that of a replica of this life.
+    /// Makes the store that of a replica of this incarnation.
     pub fn follow(self, store: &Store, mut host: impl FeedHost) {
         let former = store.origin();
         store.follow(self.origin, self.birth);
@@ -159,7 +163,7 @@ impl Life {
         }
     }
 
-    /// Makes the store doubt its former lives, if other regions have refused one of them since the last call.
+    /// Makes the store doubt its former incarnations, if other regions have refused one of them since the last call.
     fn disown(self, store: &Store, host: &mut impl FeedHost) {
         let is_news = host.progress().record_outlived(self.outlived);
         if is_news {
@@ -168,6 +172,6 @@ impl Life {
     }
 
     const fn restamping(self) -> Restamping {
-        Restamping { life: self.origin, birth: self.birth }
+        Restamping { origin: self.origin, birth: self.birth }
     }
 }

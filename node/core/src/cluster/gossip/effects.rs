@@ -1,8 +1,8 @@
 //! The outputs of the protocol: timers and packets, kept until the shell asks for them.
 //!
 //! One table has all timers, ordered by time and, at the same time, by creation. Whenever foca starts over (no member
-//! is left, or another life begins), its former timers are meaningless and are dropped. So the table stays as small as
-//! one round of the protocol.
+//! is left, or another identity begins), its former timers are meaningless and are dropped. So the table stays as small
+//! as one round of the protocol.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -12,18 +12,18 @@ use std::{
 use bytes::Bytes;
 use foca::{Notification, Runtime, Timer};
 
-use super::life::Life;
+use super::identity::Identity;
 use crate::{cluster::id::NodeId, limits::GOSSIP_TRANSMITS_MAX};
 
 /// The action of a timer.
 #[derive(Clone, Debug)]
 pub(super) enum Due {
     /// Passes a timer back to foca.
-    Protocol(Timer<Life>),
+    Protocol(Timer<Identity>),
     /// Announces this process to nodes that may not know of it.
     Knock,
     /// Asks a suspect once more, or gives up asking.
-    Ask(Life),
+    Ask(Identity),
 }
 
 /// The outputs of the protocol; see the module documentation.
@@ -31,7 +31,7 @@ pub(super) enum Due {
 pub(super) struct Effects {
     /// The time of the present turn.
     pub(super) now: Duration,
-    /// Whether another life has begun since this was last checked.
+    /// Whether another identity has begun since this was last checked.
     pub(super) has_rejoined: bool,
     timers: BTreeMap<(Duration, u64), Due>,
     sequence: u64,
@@ -93,8 +93,8 @@ impl Effects {
     }
 }
 
-impl Runtime<Life> for Effects {
-    fn notify(&mut self, notification: Notification<'_, Life>) {
+impl Runtime<Identity> for Effects {
+    fn notify(&mut self, notification: Notification<'_, Identity>) {
         match notification {
             Notification::Idle | Notification::Defunct => self.drop_protocol(),
             Notification::Rejoin(_) => {
@@ -109,11 +109,11 @@ impl Runtime<Life> for Effects {
         }
     }
 
-    fn send_to(&mut self, to: Life, data: &[u8]) {
+    fn send_to(&mut self, to: Identity, data: &[u8]) {
         self.transmit(to.node, Bytes::copy_from_slice(data));
     }
 
-    fn submit_after(&mut self, event: Timer<Life>, after: Duration) {
+    fn submit_after(&mut self, event: Timer<Identity>, after: Duration) {
         self.schedule(after, Due::Protocol(event));
     }
 }

@@ -6,7 +6,7 @@ use clock::{RegionId, Time};
 use foca::{Member, Message, State};
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_oneof, proptest};
 
-use super::{Gossip, GossipError, GossipOptions, life::Life, packet::Packet};
+use super::{Gossip, GossipError, GossipOptions, identity::Identity, packet::Packet};
 use crate::{
     cluster::{Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run},
     limits::GOSSIP_PACKET_BYTES_MAX,
@@ -34,24 +34,24 @@ fn process() -> Gossip {
     gossip
 }
 
-fn lives() -> impl Strategy<Value = Life> {
+fn identities() -> impl Strategy<Value = Identity> {
     // Includes one node that is not in the region.
     let renewals = prop_oneof![0..3_u32, Just(u32::MAX), Just(u32::MAX - 1)];
-    (0..=NODES, 0..5_u64, renewals).prop_map(|(number, run, renewals)| Life {
+    (0..=NODES, 0..5_u64, renewals).prop_map(|(number, run, renewals)| Identity {
         node: node(number),
         run: Run(run),
         renewals,
     })
 }
 
-fn messages() -> impl Strategy<Value = Message<Life>> {
+fn messages() -> impl Strategy<Value = Message<Identity>> {
     prop_oneof![
         any::<u8>().prop_map(Message::Ping),
         any::<u8>().prop_map(Message::Ack),
-        (lives(), any::<u8>()).prop_map(|(target, probe_number)| Message::PingReq { target, probe_number }),
-        (lives(), any::<u8>()).prop_map(|(origin, probe_number)| Message::IndirectPing { origin, probe_number }),
-        (lives(), any::<u8>()).prop_map(|(target, probe_number)| Message::IndirectAck { target, probe_number }),
-        (lives(), any::<u8>()).prop_map(|(origin, probe_number)| Message::ForwardedAck { origin, probe_number }),
+        (identities(), any::<u8>()).prop_map(|(target, probe_number)| Message::PingReq { target, probe_number }),
+        (identities(), any::<u8>()).prop_map(|(origin, probe_number)| Message::IndirectPing { origin, probe_number }),
+        (identities(), any::<u8>()).prop_map(|(target, probe_number)| Message::IndirectAck { target, probe_number }),
+        (identities(), any::<u8>()).prop_map(|(origin, probe_number)| Message::ForwardedAck { origin, probe_number }),
         Just(Message::Announce),
         Just(Message::Feed),
         Just(Message::Gossip),
@@ -62,8 +62,9 @@ fn messages() -> impl Strategy<Value = Message<Life>> {
 
 fn packets() -> impl Strategy<Value = Packet> {
     let state = prop_oneof![Just(State::Alive), Just(State::Suspect), Just(State::Down)];
-    let member = (lives(), any::<u16>(), state).prop_map(|(life, number, state)| Member::new(life, number, state));
-    let parts = (lives(), lives(), messages(), proptest::collection::vec(member, 0..8));
+    let member =
+        (identities(), any::<u16>(), state).prop_map(|(identity, number, state)| Member::new(identity, number, state));
+    let parts = (identities(), identities(), messages(), proptest::collection::vec(member, 0..8));
     parts.prop_map(|(from, to, message, news)| Packet::new(from, to, message, news))
 }
 
@@ -115,14 +116,14 @@ proptest! {
 #[test]
 fn many_packets_do_not_pile_up_timers() {
     let mut gossip = process();
-    let (me, other) = (Life::first(node(0), Run(0)), Life::first(node(1), Run(1)));
+    let (me, other) = (Identity::first(node(0), Run(0)), Identity::first(node(1), Run(1)));
     let mut timers_max = 0;
     for round in 0..10_000_u32 {
-        // The members go down and come back, each time in another life.
-        let from = Life { renewals: round, ..other };
+        // The members go down and come back, each time in another identity.
+        let from = Identity { renewals: round, ..other };
         let news = [2, 3].map(|number| {
             let state = if round % 2 == 0 { State::Down } else { State::Alive };
-            Member::new(Life { renewals: round, ..Life::first(node(number), Run(number.into())) }, 0, state)
+            Member::new(Identity { renewals: round, ..Identity::first(node(number), Run(number.into())) }, 0, state)
         });
         let news = [news.to_vec(), vec![Member::down(from)]].concat();
         let packet = Packet::new(from, me, Message::Ping(1), news).write().unwrap();
@@ -137,7 +138,7 @@ fn many_packets_do_not_pile_up_timers() {
 fn packets_from_strangers_or_for_others_are_refused() {
     let mut gossip = process();
     let mut refusal = |from: u8, to: u8| {
-        let [from, to] = [from, to].map(|number| Life::first(node(number), Run(number.into())));
+        let [from, to] = [from, to].map(|number| Identity::first(node(number), Run(number.into())));
         let packet = Packet::new(from, to, Message::Ping(1), Vec::new()).write().unwrap();
         gossip.handle_message(Duration::ZERO, &packet)
     };

@@ -18,10 +18,10 @@
 //!
 //! # A node that is down may return
 //! A process may only have been paused. It learns from the first answer that the others consider it down, and continues
-//! in another life (`life.rs`). Nodes keep *knocking* at a node that is down, without limit: after a cut in which each
-//! side considered the other down, one side must make contact first. And a process that was paused distrusts its own
-//! timers, since it missed the events that they were waiting for. It postpones the timers by the length of the pause,
-//! and ignores the result of the probe that was in progress.
+//! in another identity (`identity.rs`). Nodes keep *knocking* at a node that is down, without limit: after a cut in
+//! which each side considered the other down, one side must make contact first. And a process that was paused distrusts
+//! its own timers, since it missed the events that they were waiting for. It postpones the timers by the length of the
+//! pause, and ignores the result of the probe that was in progress.
 //!
 //! # Effects of network cuts
 //! - A node that cannot send to any other node, or cannot receive from any: suspected by all.
@@ -41,7 +41,7 @@
 //! [`poll_timeout`](Gossip::poll_timeout) for the time of the next call. All times are this process's monotonic time.
 
 mod effects;
-mod life;
+mod identity;
 mod options;
 mod packet;
 mod suspicion;
@@ -59,7 +59,7 @@ use rand_pcg::{Pcg64Mcg, rand_core::SeedableRng};
 pub use self::options::GossipOptions;
 use self::{
     effects::{Due, Effects},
-    life::Life,
+    identity::Identity,
     packet::Packet,
     suspicion::Suspicion,
 };
@@ -115,11 +115,11 @@ pub enum Liveness {
 /// The gossip state of one node; see the module documentation.
 pub struct Gossip {
     options: GossipOptions,
-    foca: Foca<Life, PostcardCodec, Pcg64Mcg, NoCustomBroadcast>,
+    foca: Foca<Identity, PostcardCodec, Pcg64Mcg, NoCustomBroadcast>,
     effects: Effects,
     /// The other nodes of the map.
     known: BTreeMap<NodeId, Known>,
-    /// The nodes that have sent a message to this process in its present life.
+    /// The nodes that have sent a message to this process in its present identity.
     heard: BTreeSet<NodeId>,
     doubts: BTreeMap<NodeId, Suspicion>,
     /// The node at which this process knocked last. The next turn begins after it.
@@ -137,7 +137,7 @@ impl Gossip {
     /// [`set_members`](Self::set_members). `seed` must be random.
     pub fn new(node: NodeId, run: Run, options: GossipOptions, seed: u64) -> Self {
         let random = Pcg64Mcg::seed_from_u64(seed);
-        let foca = Foca::new(Life::first(node, run), options.protocol(), random, PostcardCodec);
+        let foca = Foca::new(Identity::first(node, run), options.protocol(), random, PostcardCodec);
         let mut effects = Effects::default();
         effects.schedule(Duration::ZERO, Due::Knock);
         let (known, heard, doubts) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
@@ -147,13 +147,13 @@ impl Gossip {
     /// Returns the state of the other nodes, ordered by id, each with its run as known to gossip.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, Run, Liveness)> {
         let members: BTreeMap<_, _> = self.foca.iter_membership_state().map(|member| (*member.id(), member)).collect();
-        members.into_iter().filter(|(life, _)| self.known.contains_key(&life.node)).map(|(life, member)| {
+        members.into_iter().filter(|(identity, _)| self.known.contains_key(&identity.node)).map(|(identity, member)| {
             let liveness = match member.state() {
                 State::Alive => Liveness::Alive,
                 State::Suspect => Liveness::Suspect,
                 State::Down => Liveness::Down,
             };
-            (life.node, life.run, liveness)
+            (identity.node, identity.run, liveness)
         })
     }
 
@@ -161,7 +161,7 @@ impl Gossip {
     /// this one.
     pub fn suspects(&self) -> Vec<(NodeId, Run)> {
         let unanswered = self.doubts.values().filter(|doubt| doubt.is_shared());
-        unanswered.map(|doubt| (doubt.life.node, doubt.life.run)).collect()
+        unanswered.map(|doubt| (doubt.identity.node, doubt.identity.run)).collect()
     }
 
     /// Updates the members after a change of the map. A node that is not in the map has no members.
@@ -192,19 +192,19 @@ impl Gossip {
         self.begin_turn(now);
         self.renew_above(&packet);
         let from = packet.header.src;
-        // A packet for a former life of this node is meant for the present one. Only the message that a life is down
-        // applies to that life alone.
+        // A packet for a former identity of this node is meant for the present one. Only the message that an identity
+        // is down applies to that identity alone.
         let me = *self.foca.identity();
         if !matches!(packet.header.message, Message::TurnUndead) {
             packet.header.dst = me;
         }
-        // About its own former lives, a process only needs to know that it must rise above them, which it has done.
-        // About the present life it accepts one item of news: if that says that the life is down, the life becomes a
-        // former one, and foca would treat further items as news of another member.
+        // About its own former identities, a process only needs to know that it must rise above them, which it has
+        // done. About the present identity it accepts one item of news: if that says that the identity is down, the
+        // identity becomes a former one, and foca would treat further items as news of another member.
         let mut is_told_of_me = false;
         packet.news.retain(|member| match *member.id() {
-            life if life == me => !std::mem::replace(&mut is_told_of_me, true),
-            life => self.known.contains_key(&life.node),
+            identity if identity == me => !std::mem::replace(&mut is_told_of_me, true),
+            identity => self.known.contains_key(&identity.node),
         });
         let bytes = packet.write().ok_or(GossipError::Malformed)?;
         let result = self.foca.handle_data(&bytes, &mut self.effects);
@@ -238,7 +238,7 @@ impl Gossip {
                 // An error here is a probe that was dropped because this process was paused. foca has already recovered
                 // from it.
                 Due::Protocol(timer) => drop(self.foca.handle_timer(timer, &mut self.effects)),
-                Due::Ask(life) => self.ask_again(life),
+                Due::Ask(identity) => self.ask_again(identity),
                 Due::Knock => {
                     self.reconcile();
                     self.knock();
@@ -278,10 +278,11 @@ impl Gossip {
     }
 
     /// Returns whether a suspicion was refuted before its timer ran out. In that case foca 2.0 leaves the member's
-    /// state as it is but still tells the member that it is down, which would force it into another life for no reason.
-    fn is_refuted(&self, timer: &Timer<Life>) -> bool {
+    /// state as it is but still tells the member that it is down, which would force it into another identity for no
+    /// reason.
+    fn is_refuted(&self, timer: &Timer<Identity>) -> bool {
         let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer else { return false };
-        let is_it = |member: &&Member<Life>| member.id() == member_id && member.incarnation() == *incarnation;
+        let is_it = |member: &&Member<Identity>| member.id() == member_id && member.incarnation() == *incarnation;
         self.foca.iter_members().find(is_it).is_none_or(|member| member.state() != State::Suspect)
     }
 
@@ -291,7 +292,7 @@ impl Gossip {
         if to != self.foca.identity().node {
             return Err(GossipError::NotForMe(to));
         }
-        let third = packet.third().map(|life| life.node).filter(|node| !self.is_member(*node));
+        let third = packet.third().map(|identity| identity.node).filter(|node| !self.is_member(*node));
         let stranger = third.or((!self.known.contains_key(&from)).then_some(from));
         stranger.map_or(Ok(()), |node| Err(GossipError::Stranger(node)))
     }
@@ -318,12 +319,13 @@ impl Gossip {
         self.update_doubts();
     }
 
-    /// If other nodes know a life of this node that wins over the present one, continues in one that wins over that.
+    /// If other nodes know an identity of this node that wins over the present one, continues in one that wins over
+    /// that.
     fn renew_above(&mut self, packet: &Packet) {
-        for theirs in packet.receiver_lives() {
+        for theirs in packet.receiver_identities() {
             if let Some(risen) = self.foca.identity().above(theirs) {
                 self.effects.drop_protocol();
-                // This fails only if the life stays the same.
+                // This fails only if the identity stays the same.
                 drop(self.foca.change_identity(risen, &mut self.effects));
                 self.effects.has_rejoined = true;
             }
@@ -333,21 +335,22 @@ impl Gossip {
     /// Updates the members to match the map. A member that is alive keeps the run that gossip knows, which may be newer
     /// than the one in the map. For other members the run in the map counts, which may be newer than the one in gossip.
     fn reconcile(&mut self) {
-        let lives: BTreeMap<_, _> =
+        let identities: BTreeMap<_, _> =
             self.foca.iter_membership_state().map(|member| (member.id().node, member)).collect();
         let gone: Vec<_> =
-            lives.values().map(|member| *member.id()).filter(|life| !self.is_member(life.node)).collect();
-        let newcomers = self.known.iter().filter_map(|(node, known)| match lives.get(node) {
-            None => Some(Life::first(*node, known.run)),
+            identities.values().map(|member| *member.id()).filter(|identity| !self.is_member(identity.node)).collect();
+        let newcomers = self.known.iter().filter_map(|(node, known)| match identities.get(node) {
+            None => Some(Identity::first(*node, known.run)),
             Some(member) if member.state() == State::Alive || member.id().run == known.run => None,
             Some(member) => {
-                Some(Life { run: known.run, renewals: member.id().renewals.checked_add(1)?, ..*member.id() })
+                Some(Identity { run: known.run, renewals: member.id().renewals.checked_add(1)?, ..*member.id() })
             }
         });
         let news: Vec<_> = newcomers.map(Member::alive).chain(gone.iter().copied().map(Member::down)).collect();
         // Neither call fails, since nothing is sent: the other nodes have the map as well.
         drop(self.foca.apply_many(news.into_iter(), false, &mut self.effects));
-        gone.into_iter().for_each(|life| drop(self.foca.handle_timer(Timer::RemoveDown(life), &mut self.effects)));
+        gone.into_iter()
+            .for_each(|identity| drop(self.foca.handle_timer(Timer::RemoveDown(identity), &mut self.effects)));
     }
 
     /// Announces this process to members that are down or have not sent it a message yet: some of them now, others the
@@ -355,14 +358,15 @@ impl Gossip {
     fn knock(&mut self) {
         self.effects.retain(|due| !matches!(due, Due::Knock));
         self.effects.schedule(self.options.knock_period, Due::Knock);
-        let is_due = |member: &&Member<Life>| member.state() == State::Down || !self.heard.contains(&member.id().node);
+        let is_due =
+            |member: &&Member<Identity>| member.state() == State::Down || !self.heard.contains(&member.id().node);
         let doors: BTreeMap<_, _> =
             self.foca.iter_membership_state().filter(is_due).map(|member| (member.id().node, *member.id())).collect();
         let (before, after): (Vec<_>, Vec<_>) =
-            doors.into_values().partition(|life| Some(life.node) <= self.knocked_last);
-        for life in after.into_iter().chain(before).take(GOSSIP_ANNOUNCEMENTS_PER_TURN) {
-            self.knocked_last = Some(life.node);
-            drop(self.foca.announce(life, &mut self.effects));
+            doors.into_values().partition(|identity| Some(identity.node) <= self.knocked_last);
+        for identity in after.into_iter().chain(before).take(GOSSIP_ANNOUNCEMENTS_PER_TURN) {
+            self.knocked_last = Some(identity.node);
+            drop(self.foca.announce(identity, &mut self.effects));
         }
     }
 }

@@ -7,19 +7,24 @@
 use bytes::{Buf, BufMut, Bytes};
 use foca::{Codec, Header, Member, Message, PostcardCodec};
 
-use super::{GossipError, life::Life};
+use super::{GossipError, identity::Identity};
 use crate::limits::GOSSIP_PACKET_BYTES_MAX;
 
 /// A decoded packet.
 #[derive(Clone, Debug)]
 pub(super) struct Packet {
-    pub(super) header: Header<Life>,
-    pub(super) news: Vec<Member<Life>>,
+    pub(super) header: Header<Identity>,
+    pub(super) news: Vec<Member<Identity>>,
 }
 
 impl Packet {
     /// Returns a packet that this process creates itself.
-    pub(super) const fn new(from: Life, to: Life, message: Message<Life>, news: Vec<Member<Life>>) -> Self {
+    pub(super) const fn new(
+        from: Identity,
+        to: Identity,
+        message: Message<Identity>,
+        news: Vec<Member<Identity>>,
+    ) -> Self {
         // foca does not expose the sender's incarnation. Zero has no effect, like any lower incarnation.
         Self { header: Header { src: from, src_incarnation: 0, dst: to, message }, news }
     }
@@ -58,7 +63,7 @@ impl Packet {
     }
 
     /// Returns the third node that the message concerns, if there is one.
-    pub(super) const fn third(&self) -> Option<Life> {
+    pub(super) const fn third(&self) -> Option<Identity> {
         match &self.header.message {
             Message::PingReq { target: third, .. }
             | Message::IndirectPing { origin: third, .. }
@@ -68,10 +73,10 @@ impl Packet {
         }
     }
 
-    /// Returns the lives of the receiving node that the packet mentions or is addressed to.
-    pub(super) fn receiver_lives(&self) -> impl Iterator<Item = Life> {
+    /// Returns the identities of the receiving node that the packet mentions or is addressed to.
+    pub(super) fn receiver_identities(&self) -> impl Iterator<Item = Identity> {
         let node = self.header.dst.node;
-        let told = self.news.iter().map(|member| *member.id()).filter(move |life| life.node == node);
+        let told = self.news.iter().map(|member| *member.id()).filter(move |identity| identity.node == node);
         told.chain([self.header.dst])
     }
 }

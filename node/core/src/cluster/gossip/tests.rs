@@ -8,7 +8,7 @@ use std::time::Duration;
 use foca::{Member, Message};
 use rand::RngExt;
 
-use super::{Liveness, life::Life, packet::Packet, world::World};
+use super::{Liveness, identity::Identity, packet::Packet, world::World};
 use crate::cluster::MapCommand;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -116,15 +116,15 @@ fn restarted_process_replaces_its_former_run() {
 }
 
 #[test]
-fn new_process_replaces_any_former_life_of_its_node_at_once() {
+fn new_process_replaces_any_former_identity_of_its_node_at_once() {
     try_seeds(|world| {
         let victim = world.any_node();
         world.kill(victim);
-        // The other nodes know the victim in a life that it reached after a thousand pauses.
-        let former = Life { renewals: 1_000, ..Life::first(victim, world.map.node(victim).unwrap().run) };
+        // The other nodes know the victim in an identity that it reached after a thousand pauses.
+        let former = Identity { renewals: 1_000, ..Identity::first(victim, world.map.node(victim).unwrap().run) };
         for node in world.others(victim).collect::<Vec<_>>() {
             let from = world.others(node).next().unwrap();
-            let [from, to] = [from, node].map(|id| Life::first(id, world.map.node(id).unwrap().run));
+            let [from, to] = [from, node].map(|id| Identity::first(id, world.map.node(id).unwrap().run));
             let packet = Packet::new(from, to, Message::Gossip, vec![Member::alive(former)]);
             world.deliver(node, packet.write().unwrap());
         }

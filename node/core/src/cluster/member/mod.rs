@@ -13,7 +13,7 @@
 //! 2. If this node is no longer a primary, it gives up its lease and waits for every client request that began before
 //!    that. From then on it takes no writes.
 //! 3. Slots that belong to other shards are dropped.
-//! 4. Replication gets the new assignment, and the store changes its life.
+//! 4. Replication gets the new assignment, and the store changes its incarnation.
 //! 5. A lease counts once the store stamps under the incarnation that the lease is for.
 //!
 //! # The other parts

@@ -163,8 +163,10 @@ fn maps_are_carried_out_one_after_the_other() {
     node.call(|member, node| member.handle_map(node, Arc::new(next.clone())));
     // The former map is still being carried out, but clients already wait for this node.
     assert_eq!(node.routes(), Route::Hold);
-    let Some(Assignment::Primary { life, .. }) = node.finish() else { panic!("the node is not the primary") };
-    assert_eq!(Some(life.origin.incarnation()), incarnation(&next));
+    let Some(Assignment::Primary { incarnation: begun, .. }) = node.finish() else {
+        panic!("the node is not the primary")
+    };
+    assert_eq!(Some(begun.origin.incarnation()), incarnation(&next));
 }
 
 #[test]

@@ -13,8 +13,9 @@ use crate::{
     },
 };
 
-/// Returns whether a consumer stamps as `origin`, and therefore has all of its records. A consumer without a life
-/// stamps nothing: its name stands for all unlisted origins (see [`lives`](crate::store::progress::lives)).
+/// Returns whether a consumer stamps as `origin`, and therefore has all of its records. A consumer without an
+/// incarnation stamps nothing: its name stands for all unlisted origins (see
+/// [`incarnations`](crate::store::progress::incarnations)).
 pub(super) fn is_stamped_by(consumer: Origin, origin: Origin) -> bool {
     origin == consumer && consumer.incarnation() != Incarnation::UNBORN
 }

@@ -49,8 +49,8 @@ pub struct Intake {
     covers: BTreeMap<Origin, Arc<SlotSet>>,
     /// The last watermark, unless its slots have changed since. A busy source repeats it.
     watermark: Option<Stamp>,
-    /// If the source began its current life by restamping: that life, and the keys of records that arrived since then
-    /// and look like replaced ones.
+    /// If the source began its current incarnation by restamping: that incarnation, and the keys of records that
+    /// arrived since then and look like replaced ones.
     restamping: Option<(Restamping, Kept)>,
     source: Source,
     /// The region of the source, if it is another one.
@@ -90,8 +90,8 @@ impl Intake {
         Self { source: Source::Replica, ..Self::of_slots(slots) }
     }
 
-    /// Creates an intake for a primary that began its life by this restamping. Replaced records give way to whatever
-    /// arrives.
+    /// Creates an intake for a primary that began its incarnation by this restamping. Replaced records give way to
+    /// whatever arrives.
     pub fn of_restamped(restamping: Restamping) -> Self {
         Self { restamping: Some((restamping, Kept::new())), ..Self::default() }
     }
@@ -341,7 +341,7 @@ impl Intake {
     ) -> bool {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
-            // The regions may have forgotten its life.
+            // The regions may have forgotten its incarnation.
             (Source::Replica, Outcome::Applied) => true,
             // The same record, returned to the giver of a slot that was copied before.
             (Source::Original, Outcome::Applied) if self.is_move() => {
@@ -377,7 +377,7 @@ impl Intake {
                 let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
                 // Any other value was evicted here, and would only take the place of another.
                 let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
-                // The life was forgotten here before a replica there returned its last records.
+                // The incarnation was forgotten here before a replica there returned its last records.
                 let base = stripe.seen().of(slot).base();
                 let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(|to| to > base);
                 let is_wanted =

@@ -24,9 +24,9 @@
 //! that a consumer costs, however slow it is, is this cursor.
 //!
 //! Before a watermark is emitted, everything is sent that this node has of origins that have ended, so the receiver may
-//! forget them ([`lives`](crate::store::progress::lives)). A consumer that receives the watermarks of all origins also
-//! receives the base, the time up to which all unlisted origins are seen. It is sent as the watermark of an origin that
-//! no record uses.
+//! forget them ([`incarnations`](crate::store::progress::incarnations)). A consumer that receives the watermarks of all
+//! origins also receives the base, the time up to which all unlisted origins are seen. It is sent as the watermark of
+//! an origin that no record uses.
 //!
 //! ```text
 //! lane       keeps the place in one stripe, and the slots that wait for a scan
@@ -207,7 +207,7 @@ impl FeedItem<'_> {
 /// records of all origins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Records of one region, in any of its lives: for a link.
+    /// Records of one region, in any of its incarnations: for a link.
     Region(RegionId),
     /// All records: for a replica.
     Everything,
@@ -454,7 +454,7 @@ impl Feed {
     pub fn queue_orphans(&mut self, store: &Store) {
         let matrix = store.matrix();
         self.ended_as_of = Some(matrix.changes());
-        // The report may be that of a former life, which had more. That only matters until everything was sent.
+        // The report may be that of a former incarnation, which had more. That only matters until everything was sent.
         let is_current = self.has_drained && self.consumer.region() != store.origin().region();
         let base = matrix.base_of(self.consumer.region()).filter(|_| is_current);
         if !store.lock(0).is_welcoming() {
@@ -487,9 +487,9 @@ impl Feed {
                 });
             }
         }
-        // Entries of lives that were forgotten here are dropped; a life that is forgotten later was sent before. The
-        // entry of a life that is still listed here is kept, since otherwise its records would be sent again in slots
-        // without a base.
+        // Entries of incarnations that were forgotten here are dropped; an incarnation that is forgotten later was sent
+        // before. The entry of an incarnation that is still listed here is kept, since otherwise its records would be
+        // sent again in slots without a base.
         self.ended.retain(|origin, _| all_ended.contains_key(origin));
         let others = [store.origin(), self.consumer];
         self.seen

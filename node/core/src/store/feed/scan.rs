@@ -138,8 +138,8 @@ impl Scan {
         for origin in known.filter(|origin| context.is_the_consumers(*origin, slot)) {
             since.advance(origin, Time::MAX);
         }
-        // Nothing is claimed as seen of the consumer's own region. That region may have begun a new life, and a node
-        // that learns of it later must still find the records that it lacks.
+        // Nothing is claimed as seen of the consumer's own region. That region may have begun a new incarnation, and a
+        // node that learns of it later must still find the records that it lacks.
         let is_claimed = |origin| origin == context.consumer || !context.is_the_consumers(origin, slot);
         let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then_some(time));
         let own = stripe.hlc.origin();

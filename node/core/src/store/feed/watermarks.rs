@@ -49,7 +49,7 @@ impl Feed {
         });
         let mut settled = minima.clone();
         let least = others.iter().fold(first.watermark, |least, lane| {
-            // The stripes begin a new life one after the other.
+            // The stripes begin a new incarnation one after the other.
             least.zip(lane.watermark).and_then(|(one, other)| (one.origin == other.origin).then(|| one.min(other)))
         });
         // This also holds if the node owns no slot: it tells the consumer that it has everything.

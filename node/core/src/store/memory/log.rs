@@ -230,7 +230,7 @@ impl Log {
     }
 
     /// Keeps only the `wanted` entries of the lost times. Other entries are covered by the base: see
-    /// [`lives`](crate::store::progress::lives).
+    /// [`incarnations`](crate::store::progress::incarnations).
     pub(in crate::store) fn forget_lost(&mut self, wanted: impl Fn(Origin, Time) -> bool) {
         self.lost = self.lost.with(|origin, time| wanted(origin, time).then_some(time));
     }

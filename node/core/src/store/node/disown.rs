@@ -1,10 +1,10 @@
-//! Lives whose number was used twice.
+//! Incarnations whose number was used twice.
 //!
 //! A store counts everything of its own origin as seen. That is wrong in a region that started from old or empty disks:
-//! other regions may hold records of an earlier life with the same number, and would never send them. So a store claims
-//! nothing of its origin when it asks for a clone. And when it learns that its life was refused, it withdraws its
-//! claims in the slots that no other region has sent yet. Its replicas withdraw theirs in all slots: the primary has
-//! not passed on such records, since its watermarks seemed to cover them.
+//! other regions may hold records of an earlier incarnation with the same number, and would never send them. So a store
+//! claims nothing of its origin when it asks for a clone. And when it learns that its incarnation was refused, it
+//! withdraws its claims in the slots that no other region has sent yet. Its replicas withdraw theirs in all slots: the
+//! primary has not passed on such records, since its watermarks seemed to cover them.
 
 use clock::{Now, Origin, Time};
 
@@ -19,15 +19,15 @@ impl Store {
         table
     }
 
-    /// Continues as `life` with all data, because other regions refuse the present life. Clients may write meanwhile;
-    /// no feed may run.
-    pub fn outlive(&self, life: Origin) {
-        self.begin_life(life, self.matrix().birth(self.origin()), Time::ZERO);
+    /// Continues as `next` with all data, because other regions refuse the present incarnation. Clients may write
+    /// meanwhile; no feed may run.
+    pub fn outlive(&self, next: Origin) {
+        self.begin_incarnation(next, self.matrix().birth(self.origin()), Time::ZERO);
         self.disown();
     }
 
-    /// Withdraws claims to have seen the lives of this region. Their records count as heard, so feeds still pass them
-    /// on.
+    /// Withdraws claims to have seen the incarnations of this region. Their records count as heard, so feeds still pass
+    /// them on.
     pub(crate) fn disown(&self) {
         (0..self.stripes()).for_each(|index| self.lock(index).disown());
     }
@@ -45,8 +45,8 @@ mod tests {
     };
 
     #[test]
-    fn refused_life_counts_as_seen_only_at_a_primary_in_slots_that_another_region_has_sent() {
-        let origin = |region, life| Origin::new(RegionId::new(region).unwrap(), Incarnation::new(life));
+    fn refused_incarnation_counts_as_seen_only_at_a_primary_in_slots_that_another_region_has_sent() {
+        let origin = |region, incarnation| Origin::new(RegionId::new(region).unwrap(), Incarnation::new(incarnation));
         let (refused, next, foreign, time) = (origin(1, 0), origin(1, 5), origin(2, 0), Time::from_ntp64(1 << 40));
         let (now, sent) = (Now { wall: time, monotonic: Duration::ZERO }, SlotRange::new(0..100).unwrap());
         let seen = |continues: &dyn Fn(&Store)| {

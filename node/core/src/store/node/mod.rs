@@ -3,7 +3,7 @@
 mod disown;
 mod flush;
 mod guard;
-mod lives;
+mod incarnations;
 mod moves;
 mod owed;
 mod owned_keys;
@@ -253,7 +253,7 @@ impl Store {
     /// Makes this the store of a primary: local writes are stamped as `origin`, above both `birth` and `start`.
     ///
     /// Call it only while there are no writes.
-    pub fn begin_life(&self, origin: Origin, birth: Time, start: Time) {
+    pub fn begin_incarnation(&self, origin: Origin, birth: Time, start: Time) {
         self.note_predecessor();
         self.update_matrix(|matrix| matrix.follow(origin, birth));
         self.set_origin(origin, start.max(birth));
@@ -270,16 +270,16 @@ impl Store {
     fn set_origin(&self, origin: Origin, start: Time) {
         if self.origin() != origin {
             for index in 0..self.stripes() {
-                self.lock(index).begin_life(origin, start);
+                self.lock(index).begin_incarnation(origin, start);
             }
             self.origin.store(origin.bits(), Relaxed);
         }
     }
 
-    /// Takes over the origin `life`, born at `birth`, in everything except the stripes.
-    fn adopt_origin(&self, life: Origin, birth: Time) {
-        self.update_matrix(|matrix| matrix.follow(life, birth));
-        self.origin.store(life.bits(), Relaxed);
+    /// Takes over `origin`, born at `birth`, in everything except the stripes.
+    fn adopt_origin(&self, origin: Origin, birth: Time) {
+        self.update_matrix(|matrix| matrix.follow(origin, birth));
+        self.origin.store(origin.bits(), Relaxed);
     }
 
     /// Sets the slots that this node owns, and the epoch of the region's map that says so. Only owned slots are
@@ -413,13 +413,13 @@ impl Store {
             }
         }
         self.settings.advance_frontier(frontier);
-        self.forget_lives(&seen, frontier);
+        self.forget_incarnations(&seen, frontier);
         self.settings.frontier()
     }
 
-    /// Returns the latest time that was stamped here, or the start of this life if there was no stamp. Times that were
-    /// only promised by a watermark do not count: a feed that has sent everything up to this time may have emitted its
-    /// watermark before another feed was promised a later one.
+    /// Returns the latest time that was stamped here, or the start of this incarnation if there was no stamp. Times
+    /// that were only promised by a watermark do not count: a feed that has sent everything up to this time may have
+    /// emitted its watermark before another feed was promised a later one.
     pub fn last_stamp(&self) -> Time {
         (0..self.stripes()).map(|index| self.lock(index).issued()).max().unwrap_or(Time::ZERO)
     }

@@ -6,11 +6,11 @@
 //! of the stripes do not go back. An operator who does not want to wait has the region restamped.
 //!
 //! # What happens
-//! The region continues in a *younger life*, once no writes or records arrive any more. Times beyond a *horizon*
+//! The region continues in a *younger incarnation*, once no writes or records arrive any more. Times beyond a *horizon*
 //! ([`RESTAMP_HORIZON`](crate::limits::RESTAMP_HORIZON) after the present) count as the future; if a clock was wrong by
-//! less, waiting takes less time than restamping. Every record of the future gets a new stamp in the new life, in the
-//! order of the old stamps of its stripe. Values, expiries and deletes do not change. Everything else that lies in the
-//! future is lowered: clocks, `seen`, the log, the frontier. Everything under the horizon stays as it is.
+//! less, waiting takes less time than restamping. Every record of the future gets a new stamp in the new incarnation,
+//! in the order of the old stamps of its stripe. Values, expiries and deletes do not change. Everything else that lies
+//! in the future is lowered: clocks, `seen`, the log, the frontier. Everything under the horizon stays as it is.
 //!
 //! New stamps begin at a *limit*: the present, for which the caller adds a margin for clock differences, or the latest
 //! time under the horizon that was heard of here, whichever is later.
@@ -20,14 +20,14 @@
 //!   or arrived later. Those with a stamp in the future were of this region, or were restamped with it. All others were
 //!   heard of here, so they lie under the limit, and each new stamp lies above it.
 //! - *A deleted key stays deleted.* Tombstones are restamped like values. Of a forgotten tombstone only the slot's
-//!   floor remains, an hour ahead. That floor is lowered to the first stamp of the new life, and not merely to the
-//!   limit. Everything that it has refused so far lies under that stamp. No consumer has `seen` the new life beyond its
-//!   birth, which is not later than the limit, so every consumer lies under that floor, gets the slot whole and drops
-//!   the keys that were deleted. The floor lies under all restamped records, so it refuses none of them. Flushes are
-//!   lowered to the same stamp.
+//!   floor remains, an hour ahead. That floor is lowered to the first stamp of the new incarnation, and not merely to
+//!   the limit. Everything that it has refused so far lies under that stamp. No consumer has `seen` the new incarnation
+//!   beyond its birth, which is not later than the limit, so every consumer lies under that floor, gets the slot whole
+//!   and drops the keys that were deleted. The floor lies under all restamped records, so it refuses none of them.
+//!   Flushes are lowered to the same stamp.
 //! - *No stamp is issued twice.* New stamps have a new origin. The old origin has ended and issues no more stamps.
-//! - *`seen` claims less, never more.* After it was lowered it is as true as before: the old life has no records of the
-//!   future any more, and a record of the future that another region has sent is requested again, and held.
+//! - *`seen` claims less, never more.* After it was lowered it is as true as before: the old incarnation has no records
+//!   of the future any more, and a record of the future that another region has sent is requested again, and held.
 //! - *No reader misses a change.* Restamped records are in the log under their new stamps, like any write. Where a
 //!   floor was lowered, the log names a record that does not exist, so that readers scan the slot. A reader that is
 //!   beyond the new start of the log goes back to it.
@@ -64,23 +64,23 @@ impl Store {
         sum
     }
 
-    /// Continues in another life, and lowers everything that lies in the future; see the module documentation. Returns
-    /// how much that was. All stripes are locked during the call.
+    /// Continues in another incarnation, and lowers everything that lies in the future; see the module documentation.
+    /// Returns how much that was. All stripes are locked during the call.
     ///
     /// Call it only while no feed runs, in or out. `present` is the time of a correct clock, plus the greatest amount
     /// by which the stamps of other nodes may be ahead of it.
     ///
     /// # Panics
-    /// If the birth of the new life lies above `present`.
+    /// If the birth of the new incarnation lies above `present`.
     pub fn restamp(&self, restamping: Restamping, present: Time) -> Ahead {
-        let Restamping { life, birth } = restamping;
-        assert!(birth <= present, "the birth of a life must not lie above the present");
+        let Restamping { origin, birth } = restamping;
+        assert!(birth <= present, "the birth of an incarnation must not lie above the present");
         let mut stripes: Vec<_> = (0..self.stripes()).map(|index| self.lock(index)).collect();
         let horizon = restamping.horizon();
         let limit = stripes.iter().map(|stripe| stripe.latest_under(horizon)).fold(present, Time::max);
-        self.adopt_origin(life, birth);
+        self.adopt_origin(origin, birth);
         let mut sum = Ahead::default();
-        stripes.iter_mut().for_each(|stripe| sum.add(stripe.restamp(life, limit, horizon)));
+        stripes.iter_mut().for_each(|stripe| sum.add(stripe.restamp(origin, limit, horizon)));
         self.lower_frontier(limit);
         sum
     }
@@ -125,8 +125,8 @@ mod tests {
     /// The present.
     const NOW: Time = Time::from_ntp64(1_000);
 
-    fn origin(region: u8, life: u16) -> Origin {
-        Origin::new(RegionId::new(region).unwrap(), Incarnation::new(life))
+    fn origin(region: u8, incarnation: u16) -> Origin {
+        Origin::new(RegionId::new(region).unwrap(), Incarnation::new(incarnation))
     }
 
     fn store() -> Store {
@@ -162,7 +162,7 @@ mod tests {
         let (store, ahead) = (store(), stamp(100_000_000, origin(2, 0)));
         let state = State::Value { bytes: b"v", expiry: Some(Expiry::at_unix_ms(ahead.time.unix_ms() + 5)) };
         apply(&store, b"k", ahead, state);
-        assert_eq!(store.restamp(Restamping { life: origin(1, 1), birth: NOW }, NOW).records, 1);
+        assert_eq!(store.restamp(Restamping { origin: origin(1, 1), birth: NOW }, NOW).records, 1);
         let at = store.address(b"k");
         assert_eq!(store.lock(store.stripe_of(at.slot)).record(at, b"k").unwrap().state, state);
     }
@@ -191,7 +191,7 @@ mod tests {
             let ahead = store.ahead(NOW);
             prop_assert_eq!(ahead.records, before.iter().filter(|(_, held)| held.0.time > NOW).count());
 
-            prop_assert_eq!(store.restamp(Restamping { life: origin(1, 1), birth: NOW }, NOW), ahead);
+            prop_assert_eq!(store.restamp(Restamping { origin: origin(1, 1), birth: NOW }, NOW), ahead);
             let after: Vec<_> = all().collect();
             prop_assert_eq!(store.ahead(NOW), Ahead::default());
             prop_assert_eq!(before.len(), after.len());
@@ -216,15 +216,15 @@ mod tests {
     #[test]
     fn record_overwritten_from_the_future_stays_older_than_its_successor() {
         let store = store();
-        let life = origin(1, 0);
-        let [before, ahead] = [Stamp { time: Time::from_ntp64(5_000), origin: life }, stamp(9_000, life)];
+        let former = origin(1, 0);
+        let [before, ahead] = [Stamp { time: Time::from_ntp64(5_000), origin: former }, stamp(9_000, former)];
         for (stamp, bytes) in [(before, &b"older"[..]), (ahead, b"newer")] {
             store.lock(store.stripe_of(Slot::of(b"key"))).hlc.observe(stamp.time);
             let at = store.address(b"key");
             let record = Record { key: b"key", stamp, state: State::Value { bytes, expiry: None } };
             store.lock(store.stripe_of(at.slot)).apply(at, &record, &Seen::new(), Time::ZERO).unwrap();
         }
-        store.restamp(Restamping { life: origin(1, 1), birth: NOW }, NOW);
+        store.restamp(Restamping { origin: origin(1, 1), birth: NOW }, NOW);
         let (stamp, _, bytes) = held(&store, b"key").unwrap();
         assert!(stamp > before && stamp.time.ntp64() < ahead.time.ntp64() && bytes == b"newer", "{stamp}");
     }
@@ -236,12 +236,13 @@ mod tests {
         store
             .lock(store.stripe_of(Slot::of(b"a")))
             .flush(&[SlotRange::ALL], Flush { database: None, stamp: stamp(8_000, origin(1, 0)) });
-        store.restamp(Restamping { life: origin(1, 1), birth: NOW }, NOW);
+        store.restamp(Restamping { origin: origin(1, 1), birth: NOW }, NOW);
         let old = stamp(NOW.ntp64(), origin(2, 0));
         assert_eq!(apply(&store, b"{a}flushed", old, State::Value { bytes: b"v", expiry: None }), Outcome::Refused);
         let floor = store.lock(store.stripe_of(Slot::of(b"a"))).floor(Slot::of(b"a"));
         assert!(floor.time > NOW && floor < held(&store, b"{a}kept").unwrap().0);
-        // A consumer that has seen all of the old life, and knows the birth of the new one, still gets the slot whole.
+        // A consumer that has seen all of the old incarnation, and knows the birth of the new one, still gets the slot
+        // whole.
         let consumer = origin(2, 0);
         let mut seen = SeenTable::new(SlotRange::ALL);
         seen.advance(&SlotRange::ALL, origin(1, 0), Time::MAX);
@@ -271,7 +272,7 @@ mod tests {
         for index in 0..store.stripes() {
             store.lock(index).advance_seen(&SlotRange::ALL, follows, stamp(3_000, follows).time);
         }
-        let restamping = Restamping { life: origin(1, 1), birth: NOW };
+        let restamping = Restamping { origin: origin(1, 1), birth: NOW };
         assert_eq!(store.follow_restamped(restamping).slots, 2);
         assert!(held(&store, b"{a}x").is_some() && held(&store, b"{a}y").is_some());
         assert_eq!((held(&store, b"{b}x"), held(&store, b"{b}y")), (None, None));
@@ -290,7 +291,7 @@ mod tests {
             apply(&store, key, stamp(3_000, origin(1, 0)), State::Value { bytes: b"future", expiry: None });
         }
         store.follow(origin(1, 1), NOW);
-        let restamping = Restamping { life: origin(1, 1), birth: NOW };
+        let restamping = Restamping { origin: origin(1, 1), birth: NOW };
         store.follow_restamped(restamping);
         let mut intake = Intake::of_restamped(restamping);
         let mut take = |key: &[u8], stamp, bytes: &[u8]| {

@@ -1,8 +1,8 @@
 //! What a replica returns to a new primary: the records of the former primary that only the replica has.
 //!
 //! The new primary says what it has seen, and the replica sends the rest. That `seen` can claim too much in two ways.
-//! Other regions may have sent the former life meanwhile, without the values that do not reach them. And the replica
-//! may have been away so long that the life was forgotten under the base.
+//! Other regions may have sent the former incarnation meanwhile, without the values that do not reach them. And the
+//! replica may have been away so long that the incarnation was forgotten under the base.
 
 use std::{sync::PoisonError, time::Duration};
 

@@ -129,7 +129,7 @@ impl Wait {
         if self.elsewhere.is_empty() { Some(Reached::ALL) } else { self.answer }
     }
 
-    /// Returns whether the life in which the wait began is over, so that it may as well end.
+    /// Returns whether the incarnation in which the wait began is over, so that it may as well end.
     pub fn is_void(&self, store: &Store) -> bool {
         store.origin() != self.origin
     }

@@ -17,8 +17,8 @@
 //! # Strangers
 //! Two regions may have data before they are linked for the first time. What one has forgotten until then says nothing
 //! about the writes of the other, which it could not have had. So a slot notes the regions that it knew of when it
-//! forgot something, and its floor counts only for their records. Once lives were forgotten, a slot no longer knows
-//! which regions it has met, and its floor counts for all.
+//! forgot something, and its floor counts only for their records. Once incarnations were forgotten, a slot no longer
+//! knows which regions it has met, and its floor counts for all.
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
@@ -27,8 +27,8 @@ use super::{frontier::Matrix, seen::Seen};
 /// What a node has forgotten in a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forgotten {
-    /// The time of the latest forgotten record of each origin, or of each region: an origin without a life stands for
-    /// its region.
+    /// The time of the latest forgotten record of each origin, or of each region: an origin without an incarnation
+    /// stands for its region.
     pub latest: Seen,
     /// The latest forgotten record of a key whose values do not reach all regions.
     pub withheld: Time,

@@ -6,8 +6,8 @@
 //! high, the floor would still keep every forgotten value from coming back.
 //!
 //! # Speakers
-//! An origin *speaks* for a slot while it may still issue stamps there. In a region of one node, the newest life of the
-//! region speaks for all slots. In a cluster, each primary speaks for the slots that it owns. It says so in a
+//! An origin *speaks* for a slot while it may still issue stamps there. In a region of one node, the newest incarnation
+//! of the region speaks for all slots. In a cluster, each primary speaks for the slots that it owns. It says so in a
 //! [`Claim`], with the epoch of the map that assigns them; of two claims to a slot, the younger holds. An origin that
 //! speaks for no slot is silent. An origin has *ended* in a slot when another one has followed it there, or when its
 //! region was removed. About a region that has not been heard nothing is known, so none of its origins has ended.
@@ -31,7 +31,7 @@ use std::{
 
 use clock::{Incarnation, Origin, RegionId, Time};
 
-use super::{lives::Forgetting, relayed::Relayed, seen::Seen};
+use super::{incarnations::Forgetting, relayed::Relayed, seen::Seen};
 use crate::{
     slot::{SLOTS, Slot, SlotSet},
     store::records::bit,
@@ -62,20 +62,22 @@ pub struct Matrix {
     births: BTreeMap<Origin, Time>,
     /// The known origins that have reported while they were silent, and their own watermarks in those reports.
     idle: BTreeMap<Origin, Time>,
-    /// For each region that was ever removed, its last life at that time. No life up to that one speaks again.
+    /// For each region that was ever removed, its last incarnation at that time. No incarnation up to that one speaks
+    /// again.
     retired: BTreeMap<RegionId, Incarnation>,
     relayed: Relayed,
     /// The number of changes of the speakers and their slots so far.
     changes: u64,
     forgetting: Forgetting,
-    /// The round after which lives that are over may be forgotten; see [`lives`](super::lives).
+    /// The round after which incarnations that are over may be forgotten; see [`incarnations`](super::incarnations).
     round: Option<Round>,
     /// If set, the base must go back to this time at most: unlisted origins may have records above it that are missing
     /// here.
     doubt: Option<Time>,
 }
 
-/// A round of reports, after which lives may be forgotten. See the documentation of [`lives`](super::lives).
+/// A round of reports, after which incarnations may be forgotten. See the documentation of
+/// [`incarnations`](super::incarnations).
 #[derive(Clone, Debug)]
 struct Round {
     /// The frontier at the beginning, less the distance that the base keeps from it.
@@ -122,8 +124,8 @@ impl Matrix {
     /// reports; the same holds for a speaker that claims more than before.
     ///
     /// Returns whether the origin speaks for any slot. It does not if younger claims cover all that it claims, if its
-    /// region is not a member or was removed in that life or a later one, or if another life with the same number is
-    /// not forgotten yet.
+    /// region is not a member or was removed in that incarnation or a later one, or if another incarnation with the
+    /// same number is not forgotten yet.
     pub fn announce(&mut self, origin: Origin, birth: Time, claim: &Claim) -> bool {
         if self.is_retired(origin) || self.is_taken(origin, birth) {
             return false;
@@ -154,8 +156,8 @@ impl Matrix {
         speaks
     }
 
-    /// Records that `origin`, born at `birth`, stamps the writes of this region from this call on: either the new life
-    /// of this store, or the primary that it follows.
+    /// Records that `origin`, born at `birth`, stamps the writes of this region from this call on: either the new
+    /// incarnation of this store, or the primary that it follows.
     pub fn follow(&mut self, origin: Origin, birth: Time) {
         self.births.insert(origin, birth);
         let claim = Claim::all();
@@ -203,7 +205,7 @@ impl Matrix {
         }
     }
 
-    /// Records that a region was removed in the life `last`: no life up to that one speaks again.
+    /// Records that a region was removed in the incarnation `last`: no incarnation up to that one speaks again.
     pub fn retire(&mut self, region: RegionId, last: Incarnation) {
         self.changes += 1;
         self.retired.insert(region, last);
@@ -212,16 +214,16 @@ impl Matrix {
         }
     }
 
-    /// Returns the last life of a region when it was removed, if it ever was.
+    /// Returns the last incarnation of a region when it was removed, if it ever was.
     pub fn retired(&self, region: RegionId) -> Option<Incarnation> {
         self.retired.get(&region).copied()
     }
 
-    /// Returns the youngest known life of a region.
+    /// Returns the youngest known incarnation of a region.
     pub fn youngest(&self, region: RegionId) -> Option<Incarnation> {
-        let lives = self.births.iter().filter(|(origin, _)| origin.region() == region);
-        let lives = lives.map(|(origin, birth)| (*origin, *birth));
-        let youngest = lives.reduce(|one, other| if is_after(other, one) { other } else { one });
+        let incarnations = self.births.iter().filter(|(origin, _)| origin.region() == region);
+        let incarnations = incarnations.map(|(origin, birth)| (*origin, *birth));
+        let youngest = incarnations.reduce(|one, other| if is_after(other, one) { other } else { one });
         let youngest = youngest.map(|(origin, _)| origin.incarnation());
         let retired = self.retired(region);
         youngest.into_iter().chain(retired).reduce(|one, other| if other.is_after(one) { other } else { one })
@@ -232,18 +234,18 @@ impl Matrix {
         self.regions.get(&region)?.values().map(|speaker| speaker.seen.base()).min()
     }
 
-    /// Returns whether another life, with a different birth, is known by this number. That life may be over, but some
-    /// region may lack records of it.
+    /// Returns whether another incarnation, with a different birth, is known by this number. That incarnation may be
+    /// over, but some region may lack records of it.
     pub fn is_taken(&self, origin: Origin, birth: Time) -> bool {
         self.births.get(&origin).is_some_and(|known| *known != birth && *known != Time::ZERO)
     }
 
-    /// Returns the settings for forgetting lives that are over.
+    /// Returns the settings for forgetting incarnations that are over.
     pub const fn forgetting(&self) -> Forgetting {
         self.forgetting
     }
 
-    /// Changes the settings for forgetting lives that are over.
+    /// Changes the settings for forgetting incarnations that are over.
     pub const fn set_forgetting(&mut self, forgetting: Forgetting) {
         self.forgetting = forgetting;
     }
@@ -258,12 +260,13 @@ impl Matrix {
         self.round = None;
     }
 
-    /// Returns whether more births are known than lives may stay listed.
+    /// Returns whether more births are known than incarnations may stay listed.
     pub(in crate::store) fn has_births_to_forget(&self) -> bool {
-        self.births.len() > self.forgetting.lives_max + self.live_origins().count()
+        self.births.len() > self.forgetting.incarnations_max + self.live_origins().count()
     }
 
-    /// Forgets the births of lives that are over and not `listed`. The youngest life of each region stays known.
+    /// Forgets the births of incarnations that are over and not `listed`. The youngest incarnation of each region stays
+    /// known.
     pub(in crate::store) fn forget_births(&mut self, listed: &BTreeSet<Origin>) {
         let regions: BTreeSet<RegionId> = self.births.keys().map(|origin| origin.region()).collect();
         let youngest = |region| Some(Origin::new(region, self.youngest(region)?));
@@ -273,8 +276,8 @@ impl Matrix {
         self.idle.retain(|origin, _| self.births.contains_key(origin));
     }
 
-    /// Continues the round after which lives that are over may be forgotten. `seen` is what the node that stamps as
-    /// `own` has seen in all slots. When a round is complete, returns the time up to which everything has arrived
+    /// Continues the round after which incarnations that are over may be forgotten. `seen` is what the node that stamps
+    /// as `own` has seen in all slots. When a round is complete, returns the time up to which everything has arrived
     /// there.
     pub(in crate::store) fn poll_round(&mut self, own: Origin, seen: &Seen, frontier: Time) -> Option<Time> {
         let others = self.regions.iter().filter(|(region, _)| **region != self.own);
@@ -399,7 +402,7 @@ impl Matrix {
         self.retired.keys().fold(0, |bits, region| bits | bit(*region))
     }
 
-    /// Returns whether a region is a member, or was one of which a life is known.
+    /// Returns whether a region is a member, or was one of which an incarnation is known.
     pub fn knows(&self, region: RegionId) -> bool {
         self.regions.contains_key(&region) || self.youngest(region).is_some()
     }
@@ -504,9 +507,9 @@ fn joined(one: &Seen, other: &Seen) -> Seen {
     joined
 }
 
-/// Returns whether one life came after another one of its region; each is given with its birth. If so many lives may
-/// lie between the two that their numbers do not tell, the births decide. Births alone are not enough: a restamped
-/// region has a new life that may be born before the previous one.
+/// Returns whether one incarnation came after another one of its region; each is given with its birth. If so many
+/// incarnations may lie between the two that their numbers do not tell, the births decide. Births alone are not enough:
+/// a restamped region has a new incarnation that may be born before the previous one.
 fn is_after((one, birth): (Origin, Time), (other, other_birth): (Origin, Time)) -> bool {
     match one.incarnation().is_surely_after(other.incarnation()) {
         Some(is_after) => is_after,
@@ -546,8 +549,8 @@ mod tests {
         RegionId::new(id).unwrap()
     }
 
-    fn origin(id: u8, life: u16) -> Origin {
-        Origin::new(region(id), Incarnation::new(life))
+    fn origin(id: u8, incarnation: u16) -> Origin {
+        Origin::new(region(id), Incarnation::new(incarnation))
     }
 
     fn seen(pairs: &[(Origin, u64)]) -> Seen {
@@ -611,7 +614,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_region_with_a_known_life_stays_known() {
+    fn removed_region_with_a_known_incarnation_stays_known() {
         let mut matrix = two_regions();
         matrix.announce(origin(2, 4), Time::from_ntp64(1), &Claim::all());
         matrix.set_member(region(2), false);
@@ -620,7 +623,7 @@ mod tests {
     }
 
     #[test]
-    fn returning_region_speaks_only_in_a_younger_life() {
+    fn returning_region_speaks_only_in_a_younger_incarnation() {
         let mut matrix = two_regions();
         matrix.announce(origin(2, 4), Time::from_ntp64(1), &Claim::all());
         assert_eq!(matrix.youngest(region(2)), Some(Incarnation::new(4)));
@@ -628,9 +631,9 @@ mod tests {
         assert_eq!(matrix.youngest(region(2)), Some(Incarnation::new(4)));
         matrix.set_member(region(2), true);
         matrix.retire(region(2), Incarnation::new(4));
-        // A newly founded region counts its lives from the first again, and its epoch may be anything.
-        for life in [0, 4] {
-            assert!(!matrix.announce(origin(2, life), Time::from_ntp64(9), &claim(99, 0..16_384)));
+        // A newly founded region counts its incarnations from the first again, and its epoch may be anything.
+        for incarnation in [0, 4] {
+            assert!(!matrix.announce(origin(2, incarnation), Time::from_ntp64(9), &claim(99, 0..16_384)));
         }
         assert!(matrix.announce(origin(2, 5), Time::from_ntp64(9), &claim(1, 0..16_384)));
         assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(1), "no report yet");
@@ -685,9 +688,9 @@ mod tests {
     fn row_says_nothing_about_speakers_for_other_slots() {
         let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
         // The primaries of a region hear nothing of each other, since they own different slots.
-        for (life, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
-            matrix.announce(origin(2, life), Time::from_ntp64(1), &claim(5, numbers));
-            matrix.report(origin(2, life), &seen(&[(origin(1, 0), 30), (origin(2, life), 60)]));
+        for (incarnation, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
+            matrix.announce(origin(2, incarnation), Time::from_ntp64(1), &claim(5, numbers));
+            matrix.report(origin(2, incarnation), &seen(&[(origin(1, 0), 30), (origin(2, incarnation), 60)]));
         }
         let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 55), (origin(2, 2), 55)]);
         assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
@@ -720,11 +723,11 @@ mod tests {
     #[test]
     fn silent_origin_does_not_hold_the_frontier_back_between_several_primaries() {
         let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
-        for (life, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
-            matrix.announce(origin(2, life), Time::from_ntp64(1), &claim(5, numbers));
-            let dead = u64::from(life) * 10;
+        for (incarnation, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
+            matrix.announce(origin(2, incarnation), Time::from_ntp64(1), &claim(5, numbers));
+            let dead = u64::from(incarnation) * 10;
             let row = [(origin(1, 0), 30), (origin(2, 0), dead), (origin(2, 1), 60), (origin(2, 2), 60)];
-            matrix.report(origin(2, life), &seen(&row));
+            matrix.report(origin(2, incarnation), &seen(&row));
         }
         let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 20), (origin(2, 1), 55), (origin(2, 2), 55)]);
         assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));

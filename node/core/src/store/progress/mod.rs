@@ -3,7 +3,7 @@
 mod column;
 pub(super) mod doubt;
 mod frontier;
-pub(super) mod lives;
+pub(super) mod incarnations;
 mod relayed;
 mod seen;
 
@@ -11,6 +11,6 @@ pub(super) use self::doubt::all_of;
 pub use self::{
     doubt::Forgotten,
     frontier::{Claim, Matrix},
-    lives::Forgetting,
+    incarnations::Forgetting,
     seen::{Seen, SeenTable},
 };

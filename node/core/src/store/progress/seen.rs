@@ -8,8 +8,8 @@
 //! Each restart creates a new origin, so a list of all origins would grow without bound. Below the list there is a
 //! *base*: every record that *any* origin stamped at or before the base has arrived, or a record that replaced it. An
 //! unlisted origin is seen up to the base, and a listed one at least that far. When the base rises above the entry of
-//! an origin, that origin can leave the list. [`lives`](super::lives) decides when the base may rise. It starts at
-//! zero.
+//! an origin, that origin can leave the list. [`incarnations`](super::incarnations) decides when the base may rise. It
+//! starts at zero.
 //!
 //! [`Seen`] is one such vector. [`SeenTable`] holds the vectors of a stripe's slots, with a [column](super::column) of
 //! times for each origin. A heartbeat that advances one origin in every slot costs time in proportion to the number of

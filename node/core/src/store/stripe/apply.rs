@@ -218,7 +218,7 @@ impl Stripe {
     /// Stamps as `origin` from this call on, above `start`. Everything that the former origin stamped was stamped here,
     /// so it counts as seen. The exception are slots that were dropped in the meantime: their records have to arrive
     /// again if the slot comes back.
-    pub(in crate::store) fn begin_life(&mut self, origin: Origin, start: Time) {
+    pub(in crate::store) fn begin_incarnation(&mut self, origin: Origin, start: Time) {
         let former = self.hlc.origin();
         let reached = self.hlc.last();
         self.hlc.set_origin(origin);
@@ -232,7 +232,7 @@ impl Stripe {
         if origin.incarnation() != Incarnation::UNBORN {
             self.pass_on_regained();
         }
-        // The frontier of a predecessor whose clock was ahead lies above the first stamps of this life.
+        // The frontier of a predecessor whose clock was ahead lies above the first stamps of this incarnation.
         self.note_unsent(self.hlc.last());
         // Another node may have served these keys in the meantime.
         self.fills.tokens = Default::default();

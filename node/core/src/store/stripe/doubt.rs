@@ -43,13 +43,13 @@ impl Stripe {
     pub(in crate::store) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
         let (listed, own) = (self.seen.of(slot), self.hlc.origin());
         let mut seen = listed.clone();
-        // This covers the last records of lives that were cut short, for which no watermark ever comes.
+        // This covers the last records of incarnations that were cut short, for which no watermark ever comes.
         seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
         // An origin sends the records of its predecessors before its own watermark.
         listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
         if own.incarnation() != Incarnation::UNBORN {
             seen.advance(own, self.hlc.last());
-            // Another region has sent what it has of this region's earlier lives.
+            // Another region has sent what it has of this region's earlier incarnations.
             if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
                 seen.advance(all_of(own.region()), self.hlc.last());
             }
@@ -63,7 +63,7 @@ impl Stripe {
         let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
         let own_region = all_of(own.region());
         if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
-            // That node has records of this life, so it has sent what it had of earlier ones.
+            // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
         }
         let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
@@ -104,7 +104,7 @@ impl Stripe {
                 .filter(|origin| table.at(slot, *origin) > Time::ZERO)
                 .for_each(|origin| regions |= bit(origin.region()));
         }
-        // It is unknown to which regions the lives belonged that are no longer listed.
+        // It is unknown to which regions the incarnations belonged that are no longer listed.
         if self.heard.at(slot, self.rest()).max(self.seen.at(slot, self.rest())) > Time::ZERO {
             u64::MAX
         } else {

@@ -20,8 +20,8 @@ mod expire;
 mod fills;
 pub(super) mod flush;
 mod forget;
+mod incarnations;
 pub(super) mod lacks;
-mod lives;
 mod lookup;
 mod resend;
 mod restamp;
@@ -216,7 +216,7 @@ impl Stripe {
         self.hlc.watermark(now)
     }
 
-    /// Returns the latest time that was stamped here, or the start of this life if there was no stamp.
+    /// Returns the latest time that was stamped here, or the start of this incarnation if there was no stamp.
     pub const fn issued(&self) -> Time {
         self.hlc.issued()
     }

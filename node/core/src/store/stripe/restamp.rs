@@ -41,11 +41,11 @@ pub(in crate::store) const fn horizon(present: Time) -> Time {
     present.after(RESTAMP_HORIZON)
 }
 
-/// A life that begins by restamping.
+/// An incarnation that begins by restamping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restamping {
-    /// The new life.
-    pub life: Origin,
+    /// The new incarnation.
+    pub origin: Origin,
     /// Its birth: the present, by a clock that is right.
     pub birth: Time,
 }
@@ -56,11 +56,11 @@ impl Restamping {
         horizon(self.birth)
     }
 
-    /// Returns whether a record with this stamp, if it was there before, has a new stamp: one of another life of this
-    /// region. Another shard may continue and legitimately issue such late stamps. Its records come with slots that
-    /// move, and are recognized by having arrived later.
+    /// Returns whether a record with this stamp, if it was there before, has a new stamp: one of another incarnation of
+    /// this region. Another shard may continue and legitimately issue such late stamps. Its records come with slots
+    /// that move, and are recognized by having arrived later.
     pub(in crate::store) fn has_replaced(self, stamp: Stamp) -> bool {
-        let is_former = stamp.origin.region() == self.life.region() && stamp.origin != self.life;
+        let is_former = stamp.origin.region() == self.origin.region() && stamp.origin != self.origin;
         is_former && stamp.time > self.horizon()
     }
 }
@@ -79,14 +79,14 @@ impl Stripe {
         ahead
     }
 
-    pub(in crate::store) fn restamp(&mut self, life: Origin, limit: Time, horizon: Time) -> Ahead {
+    pub(in crate::store) fn restamp(&mut self, origin: Origin, limit: Time, horizon: Time) -> Ahead {
         self.sweep_flushed(usize::MAX);
         self.drop_fills_ahead(horizon);
         let ahead = self.ahead(horizon);
         let (former, reached) = (self.hlc.origin(), self.hlc.last());
-        self.lower_times(life, limit, |stamp| stamp.time > horizon);
+        self.lower_times(origin, limit, |stamp| stamp.time > horizon);
         self.hlc.observe(limit);
-        if former != life && former.incarnation() != Incarnation::UNBORN {
+        if former != origin && former.incarnation() != Incarnation::UNBORN {
             // Everything that the former origin stamped was stamped here.
             let slots = self.slots.clone();
             self.seen.advance(&slots, former, reached.min(limit));
@@ -214,9 +214,9 @@ impl Stripe {
     }
 
     /// Lowers to `limit` everything that lies in the future, except records and floors, and forgets the log
-    /// items whose stamp is `gone`. New stamps have the origin `life` from here on.
-    fn lower_times(&mut self, life: Origin, limit: Time, gone: impl Fn(Stamp) -> bool) {
-        self.hlc = Hlc::new(life, self.hlc.last().min(limit));
+    /// items whose stamp is `gone`. New stamps have `origin` from here on.
+    fn lower_times(&mut self, origin: Origin, limit: Time, gone: impl Fn(Stamp) -> bool) {
+        self.hlc = Hlc::new(origin, self.hlc.last().min(limit));
         self.seen.lower(limit);
         self.heard.lower(limit);
         self.log.forget(limit, gone);

@@ -103,9 +103,9 @@ impl Regions {
     /// Promotes the replica of a region, which gets an empty one.
     pub(crate) fn fail_over(&mut self, index: usize) {
         let Region { primary: failed, replica: primary, .. } = self.regions.remove(index);
-        let life = origin(id(index).number(), failed.origin().incarnation().next().number());
+        let next = origin(id(index).number(), failed.origin().incarnation().next().number());
         let birth = at_ms(self.ms + SKEW_MS + 1).wall;
-        primary.begin_life(life, birth, birth);
+        primary.begin_incarnation(next, birth, birth);
         self.regions.insert(index, Region { replica: self.replica(index, &primary), primary, is_copied: false });
         for other in ALL {
             self.reconnect(index, other);

@@ -112,7 +112,7 @@ fn slot_beyond_the_limits_of_a_run_arrives_in_pieces() {
 }
 
 #[test]
-fn last_change_of_an_ended_life_does_not_overtake_the_one_before() {
+fn last_change_of_an_ended_incarnation_does_not_overtake_the_one_before() {
     let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
     let (mut onward, mut inward) = (Link::new(&eu, &us, 0), Link::new(&asia, &eu, 0));
     change(&asia, &[(KEYS[0], Some(1)), (KEYS[1], Some(1))], 1);

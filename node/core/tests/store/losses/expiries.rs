@@ -156,7 +156,7 @@ fn value_that_a_relay_has_evicted_is_asked_of_its_own_region() {
     // A replica takes over, and the cut lasts.
     let heir = replica_of(&us);
     Link::new(&us, &heir, 3).flow(3);
-    heir.begin_life(origin(1, 1), at_ms(4).wall, at_ms(4).wall);
+    heir.begin_incarnation(origin(1, 1), at_ms(4).wall, at_ms(4).wall);
     [2, 3].into_iter().for_each(|id| heir.update_matrix(|matrix| matrix.set_member(region(id), true)));
     let mut relay = Link::new(&eu, &heir, 5);
     assert_eq!((1..100).map(|round| ask(&mut relay, round * 5_000)).sum::<usize>(), LACK_ATTEMPTS_MAX.into());
@@ -196,7 +196,7 @@ fn promoted_replica_passes_on_a_value_that_only_it_had_kept_until_a_late_extensi
     follow.flow(2_000);
     assert_eq!([&eu, &replica].map(|store| read(store, KEY, 2_000).is_some()), [false, true]);
     let (next, birth) = (origin(former.region().number(), 1), at_ms(2_001).wall);
-    replica.begin_life(next, birth, birth);
+    replica.begin_incarnation(next, birth, birth);
     eu.follow(next, birth);
     Link::new(&replica, &eu, 2_002).flow(2_002);
     assert_eq!(expiry(&eu), Some(at(9_000)));

@@ -4,7 +4,7 @@ mod changes;
 mod copies;
 mod expiries;
 mod flushes;
-mod lives;
+mod incarnations;
 mod strangers;
 
 use clock::{Incarnation, Now, Origin, Time};

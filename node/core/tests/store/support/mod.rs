@@ -30,9 +30,9 @@ pub(crate) fn region(id: u8) -> RegionId {
     RegionId::new(id).expect("tests use region ids from 1 to 63")
 }
 
-/// Returns the origin of a region in one of its lives.
-pub(crate) fn origin(id: u8, life: u16) -> Origin {
-    Origin::new(region(id), Incarnation::new(life))
+/// Returns the origin of a region in one of its incarnations.
+pub(crate) fn origin(id: u8, incarnation: u16) -> Origin {
+    Origin::new(region(id), Incarnation::new(incarnation))
 }
 
 /// Returns the time `ms` milliseconds after noon.

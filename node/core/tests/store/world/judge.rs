@@ -39,14 +39,14 @@ impl World {
                 self.regions.values().map(|region| KEYS.map(|name| held(&region.store, name))).collect();
             quiet = if drained && state == before { quiet + 1 } else { 0 };
             before = state;
-            if self.forgets_lives {
+            if self.forgets_incarnations {
                 (1..=self.regions.len() as u8).for_each(|id| self.collect(id));
             }
-            if quiet >= 3 && self.check_lives().is_ok() {
+            if quiet >= 3 && self.check_incarnations().is_ok() {
                 return Ok(());
             }
         }
-        self.check_lives()?;
+        self.check_incarnations()?;
         Err("the restored world does not come to rest".to_owned())
     }
 
@@ -77,22 +77,22 @@ impl World {
 
     pub(super) fn check_at_rest(&self) -> Result<Summary, String> {
         let pristine = !self.lossy && self.regions.values().all(|region| dropped(&region.store) == 0);
-        let (lossy, restamped, lives) = (self.lossy, self.restamped, self.lives);
-        let mut summary = Summary { pristine, lossy, restamped, lives, ..Summary::default() };
+        let (lossy, restamped, incarnations) = (self.lossy, self.restamped, self.incarnations);
+        let mut summary = Summary { pristine, lossy, restamped, incarnations, ..Summary::default() };
         let now_ms = self.wall.unix_ms();
         for (key, name) in KEYS.iter().enumerate() {
-            let lives = |(stamp, value, expiry): &(Stamp, Vec<u8>, Option<Expiry>)| {
+            let served = |(stamp, value, expiry): &(Stamp, Vec<u8>, Option<Expiry>)| {
                 (!expiry.is_some_and(|expiry| expiry.has_passed(now_ms))).then(|| (*stamp, (value.clone(), *expiry)))
             };
             let copies: BTreeMap<u8, _> = self
                 .regions
                 .iter()
-                .map(|(id, region)| (*id, held(&region.store, name).as_ref().and_then(lives)))
+                .map(|(id, region)| (*id, held(&region.store, name).as_ref().and_then(served)))
                 .collect();
             let best = self.regions.values().filter_map(|region| region.known.get(&key)).max();
             let winner = self.winners.get(&key).and_then(|(stamp, value)| {
                 let (value, expiry) = value.clone()?;
-                lives(&(*stamp, value, expiry))
+                served(&(*stamp, value, expiry))
             });
             let mut alive = copies.iter().filter_map(|(id, copy)| Some((id, copy.as_ref()?)));
             if let Some((id, copy)) = alive.clone().find(|(_, copy)| Some(&copy.0) < best) {
@@ -124,8 +124,8 @@ pub(crate) struct Summary {
     pub(crate) lossy: bool,
     /// The number of records with future stamps that were restamped.
     pub(crate) restamped: usize,
-    /// The number of lives that were started.
-    pub(crate) lives: usize,
+    /// The number of incarnations that were started.
+    pub(crate) incarnations: usize,
     /// The number of values that all regions together would have in the best case.
     pub(crate) winners: usize,
     /// The number of these values that are missing.

@@ -19,9 +19,9 @@
 //! - If also nothing was dropped or discarded early, every region has the latest value of every key.
 
 mod deeds;
+mod incarnations;
 mod judge;
 mod links;
-mod lives;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -42,11 +42,16 @@ use crate::support::{COLLIDING, HASH_SEED, START_MS, origin, parcel::Parcel, reg
 /// Three keys of one slot, two of which collide, and two of another slot in the other half of the key space.
 static KEYS: LazyLock<[&[u8]; 5]> = LazyLock::new(|| [&COLLIDING[0], &COLLIDING[1], b"{a}r", b"{c}p", b"{c}q"]);
 const STEPS: usize = 120;
-/// The number of steps in a world in which regions often start new lives.
-const STEPS_OF_LIVES: usize = 400;
-/// The settings for forgetting ended lives in such a world: as early as possible.
-const FORGETTING: Forgetting =
-    Forgetting { after: Duration::ZERO, lives_max: 1, lives_kept: 0, lives_bound: 128, waits_for_round: true };
+/// The number of steps in a world in which regions often start new incarnations.
+const STEPS_OF_INCARNATIONS: usize = 400;
+/// The settings for forgetting ended incarnations in such a world: as early as possible.
+const FORGETTING: Forgetting = Forgetting {
+    after: Duration::ZERO,
+    incarnations_max: 1,
+    incarnations_kept: 0,
+    incarnations_bound: 128,
+    waits_for_round: true,
+};
 /// The number of parcels in a link above which the sender does not poll its feed.
 const WINDOW: usize = 12;
 /// The maximum number of rounds until a restored world is at rest.
@@ -65,7 +70,7 @@ pub(crate) enum Broken {
     Rule(Sabotage),
     /// A region that lost data continues under its old origin.
     SameOrigin,
-    /// Ended lives are forgotten without a round.
+    /// Ended incarnations are forgotten without a round.
     NoRound,
 }
 
@@ -102,8 +107,8 @@ pub(crate) struct World {
     /// Whether clocks may be wrong. Nothing expires then, since a clock that is ahead expires values that others still
     /// have.
     drifts: bool,
-    /// Whether ended lives are forgotten as early as the rule allows, and their numbers reused soon.
-    forgets_lives: bool,
+    /// Whether ended incarnations are forgotten as early as the rule allows, and their numbers reused soon.
+    forgets_incarnations: bool,
     /// The region whose clock is wrong.
     ahead: Option<u8>,
     /// An error that restamping caused.
@@ -111,8 +116,8 @@ pub(crate) struct World {
     /// The number of restamped records.
     restamped: usize,
     value: u64,
-    /// The total number of lives that were started.
-    lives: usize,
+    /// The total number of incarnations that were started.
+    incarnations: usize,
     /// The events so far, newest last.
     pub(crate) trace: Vec<String>,
 }
@@ -121,7 +126,7 @@ struct Region {
     store: Store,
     birth: Time,
     offset: Offset,
-    lives: u16,
+    incarnations: u16,
     config: Config,
     /// The greatest stamp that this region ever had, by key.
     known: BTreeMap<usize, Stamp>,
@@ -198,12 +203,12 @@ impl World {
         Self::of(seed, broken, false)
     }
 
-    /// Returns the world of a seed, in which regions often start new lives.
+    /// Returns the world of a seed, in which regions often start new incarnations.
     pub(crate) fn that_restarts(seed: u64, broken: Option<Broken>) -> Self {
         let mut world = Self::of(seed, broken, false);
-        world.forgets_lives = true;
+        world.forgets_incarnations = true;
         world.weather = Weather::Storm;
-        world.regions.values().for_each(|region| world.forget_early_lives(&region.store));
+        world.regions.values().for_each(|region| world.forget_early_incarnations(&region.store));
         world
     }
 
@@ -230,12 +235,12 @@ impl World {
             weather,
             lossy: false,
             drifts,
-            forgets_lives: false,
+            forgets_incarnations: false,
             ahead: None,
             wrong: None,
             restamped: 0,
             value: 0,
-            lives: 0,
+            incarnations: 0,
             trace: Vec::new(),
         };
         for id in 1..=count {
@@ -246,7 +251,7 @@ impl World {
                 store,
                 birth: start,
                 offset: Offset::from_nanos(offset_ns),
-                lives: 0,
+                incarnations: 0,
                 config,
                 known: BTreeMap::new(),
                 copy: None,
@@ -265,9 +270,9 @@ impl World {
     /// # Errors
     /// The first failed check, and the events.
     pub(crate) fn run(mut self) -> Result<Summary, (String, Vec<String>)> {
-        for _ in 0..if self.forgets_lives { STEPS_OF_LIVES } else { STEPS } {
-            if self.forgets_lives {
-                self.step_of_lives();
+        for _ in 0..if self.forgets_incarnations { STEPS_OF_INCARNATIONS } else { STEPS } {
+            if self.forgets_incarnations {
+                self.step_of_incarnations();
             }
             self.step();
             if let Err(wrong) = self.check_always() {
@@ -308,8 +313,8 @@ impl World {
         if let Some(Broken::Rule(rule)) = self.broken {
             store.settings().sabotage(rule);
         }
-        if self.forgets_lives {
-            self.forget_early_lives(&store);
+        if self.forgets_incarnations {
+            self.forget_early_incarnations(&store);
         }
         store
     }

@@ -1,4 +1,4 @@
-//! How a stripe forgets [lives that are over](crate::store::progress::lives).
+//! How a stripe forgets [incarnations that are over](crate::store::progress::incarnations).
 
 use std::collections::BTreeSet;
 
@@ -55,7 +55,7 @@ impl Stripe {
         self.log.forget_lost(|origin, time| time > base || listed.contains(&origin));
     }
 
-    /// Removes a life from the lists, although other regions may lack some of its records.
+    /// Removes an incarnation from the lists, although other regions may lack some of its records.
     pub(in crate::store) fn unlist(&mut self, origin: Origin) {
         drop(self.seen.unlist(origin));
         self.fold(origin);

@@ -1,35 +1,35 @@
-//! The identity of a gossip member: not a node, but one life of a node.
+//! The identities under which a node takes part in gossip.
 //!
 //! News about a process does not apply to the next process with the same state directory, so a member is a node *in a
-//! run*. And SWIM never revokes the news that a member is down. So a process that was only paused begins another life:
-//! the same run with one more *renewal*.
+//! run*. And SWIM never revokes the news that a member is down. So a process that was only paused takes another
+//! identity: the same run with one more *renewal*.
 //!
-//! Of two lives of a node, the same one must win at every node that hears of both. Runs are drawn at random and do not
-//! show which came first, so the number of renewals decides, and the run only breaks ties. A process that loses against
-//! a former life of its own node (it is told so, or hears of it) takes a greater number of renewals. A process that has
-//! ended does not respond, so this ends.
+//! Of two identities of a node, the same one must win at every node that hears of both. Runs are drawn at random and do
+//! not show which came first, so the number of renewals decides, and the run only breaks ties. A process that loses
+//! against a former identity of its own node (it is told so, or hears of it) takes a greater number of renewals. A
+//! process that has ended does not respond, so this ends.
 
-use foca::Identity;
+use foca::Identity as _;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::id::{NodeId, Run};
 
-/// One life of a node.
+/// One identity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Life {
+pub(super) struct Identity {
     pub(super) node: NodeId,
     pub(super) run: Run,
     pub(super) renewals: u32,
 }
 
-impl Life {
-    /// Returns the first life of a run.
+impl Identity {
+    /// Returns the first identity of a run.
     pub(super) const fn first(node: NodeId, run: Run) -> Self {
         Self { node, run, renewals: 0 }
     }
 
-    /// Returns the life in which this process wins or draws against the life that other nodes know; `None` if it
-    /// already does.
+    /// Returns the identity in which this process wins or draws against the identity that other nodes know; `None` if
+    /// it already does.
     pub(super) fn above(self, theirs: Self) -> Option<Self> {
         if theirs.node != self.node || !theirs.win_addr_conflict(&self) {
             return None;
@@ -40,7 +40,7 @@ impl Life {
     }
 }
 
-impl Identity for Life {
+impl foca::Identity for Identity {
     type Addr = NodeId;
 
     fn renew(&self) -> Option<Self> {
@@ -58,26 +58,26 @@ impl Identity for Life {
 
 #[cfg(test)]
 mod tests {
-    use foca::Identity;
+    use foca::Identity as _;
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-    use super::Life;
+    use super::Identity;
     use crate::cluster::{Id, NodeId, Run};
 
-    fn life(run: u64, renewals: u32) -> Life {
-        Life { node: NodeId(Id::from_bytes([7; 20])), run: Run(run), renewals }
+    fn identity(run: u64, renewals: u32) -> Identity {
+        Identity { node: NodeId(Id::from_bytes([7; 20])), run: Run(run), renewals }
     }
 
     proptest! {
         #[test]
-        fn one_of_two_lives_wins_everywhere(a in (0..3_u64, 0..3_u32), b in (0..3_u64, 0..3_u32)) {
-            let (a, b) = (life(a.0, a.1), life(b.0, b.1));
+        fn one_of_two_identities_wins_everywhere(a in (0..3_u64, 0..3_u32), b in (0..3_u64, 0..3_u32)) {
+            let (a, b) = (identity(a.0, a.1), identity(b.0, b.1));
             prop_assert_eq!(a.win_addr_conflict(&b), a != b && !b.win_addr_conflict(&a));
         }
 
         #[test]
-        fn process_rises_above_known_lives(mine in any::<(u64, u32)>(), theirs in any::<(u64, u16)>()) {
-            let (mine, theirs) = (life(mine.0, mine.1), life(theirs.0, theirs.1.into()));
+        fn process_rises_above_known_identities(mine in any::<(u64, u32)>(), theirs in any::<(u64, u16)>()) {
+            let (mine, theirs) = (identity(mine.0, mine.1), identity(theirs.0, theirs.1.into()));
             let risen = mine.above(theirs).unwrap_or(mine);
             prop_assert_eq!(risen.run, mine.run);
             prop_assert!(risen == theirs || risen.win_addr_conflict(&theirs));
@@ -87,8 +87,8 @@ mod tests {
 
     #[test]
     fn renewal_wins_until_renewals_run_out() {
-        assert!(life(1, 3).renew().is_some_and(|renewed| renewed.win_addr_conflict(&life(u64::MAX, 3))));
-        assert_eq!(life(1, u32::MAX).renew(), None);
-        assert_eq!(life(1, 0).above(life(2, u32::MAX)), None);
+        assert!(identity(1, 3).renew().is_some_and(|renewed| renewed.win_addr_conflict(&identity(u64::MAX, 3))));
+        assert_eq!(identity(1, u32::MAX).renew(), None);
+        assert_eq!(identity(1, 0).above(identity(2, u32::MAX)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Decides for all stripes when to forget [lives that are over](crate::store::progress::lives).
+//! Decides for all stripes when to forget [incarnations that are over](crate::store::progress::incarnations).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use super::Store;
 use crate::store::progress::{Forgetting, Matrix, Seen};
 
 impl Store {
-    /// Raises the base of `seen` if too many ended lives are listed. `seen` is what this node has seen in all slots,
-    /// and `frontier` the current frontier.
-    pub(super) fn forget_lives(&self, seen: &Seen, frontier: Time) {
+    /// Raises the base of `seen` if too many ended incarnations are listed. `seen` is what this node has seen in all
+    /// slots, and `frontier` the current frontier.
+    pub(super) fn forget_incarnations(&self, seen: &Seen, frontier: Time) {
         let own = self.origin();
         if own.incarnation() == Incarnation::UNBORN {
             // The primary decides for its replicas.
@@ -19,25 +19,26 @@ impl Store {
         let until = self.update_matrix(|matrix| matrix.poll_round(own, seen, frontier));
         until.into_iter().for_each(|until| self.settings.raise_exchanged(until));
         let matrix = self.matrix();
-        let Forgetting { lives_max, lives_kept, lives_bound, .. } = matrix.forgetting();
-        let mut ended = self.ended_lives(&matrix);
-        let last = (ended.len() > lives_max).then(|| ended.len() - lives_kept.min(lives_max) - 1);
+        let Forgetting { incarnations_max, incarnations_kept, incarnations_bound, .. } = matrix.forgetting();
+        let mut ended = self.ended_incarnations(&matrix);
+        let last = (ended.len() > incarnations_max).then(|| ended.len() - incarnations_kept.min(incarnations_max) - 1);
         let base = last.zip(until).map(|(last, until)| until.min(ended[last].0));
         if let Some(base) = base.filter(|base| *base >= ended[0].0) {
             (0..self.stripes()).for_each(|index| self.lock(index).raise_base(base));
-            ended = self.ended_lives(&matrix);
+            ended = self.ended_incarnations(&matrix);
         }
-        for (_, origin) in &ended[..ended.len().saturating_sub(lives_bound)] {
+        for (_, origin) in &ended[..ended.len().saturating_sub(incarnations_bound)] {
             (0..self.stripes()).for_each(|index| self.lock(index).unlist(*origin));
         }
         if matrix.has_births_to_forget() {
-            let listed: BTreeSet<Origin> = ended.iter().rev().take(lives_bound).map(|(_, origin)| *origin).collect();
+            let listed: BTreeSet<Origin> =
+                ended.iter().rev().take(incarnations_bound).map(|(_, origin)| *origin).collect();
             self.update_matrix(|matrix| matrix.forget_births(&listed));
         }
     }
 
-    /// Returns the ended lives that are listed here, in the order of the latest time known of each.
-    fn ended_lives(&self, matrix: &Matrix) -> Vec<(Time, Origin)> {
+    /// Returns the ended incarnations that are listed here, in the order of the latest time known of each.
+    fn ended_incarnations(&self, matrix: &Matrix) -> Vec<(Time, Origin)> {
         let mut ends: BTreeMap<Origin, Time> = BTreeMap::new();
         let live: Vec<_> = matrix.live_origins().collect();
         for index in 0..self.stripes() {

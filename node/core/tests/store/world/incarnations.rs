@@ -13,46 +13,50 @@ use super::{
 };
 use crate::support::{held, origin, parcel::Parcel, region};
 
-/// The number of different life numbers in a world that reuses them, and the distance between two of them. That is
-/// small enough to decide which of two lives is younger.
+/// The number of different incarnation numbers in a world that reuses them, and the distance between two of them. That
+/// is small enough to decide which of two incarnations is younger.
 const NUMBERS: u16 = 11;
 const NUMBERS_APART: u16 = 93;
-/// The total number of life numbers.
-const LIVES: u16 = Incarnation::COUNT - 1;
-const _: () = assert!(NUMBERS * NUMBERS_APART == LIVES);
+/// The total number of incarnation numbers.
+const INCARNATIONS: u16 = Incarnation::COUNT - 1;
+const _: () = assert!(NUMBERS * NUMBERS_APART == INCARNATIONS);
 
 impl World {
-    /// Returns the next life of a region, and the time at which its clock starts.
-    pub(super) fn next_life(&mut self, id: u8) -> (Origin, Time) {
+    /// Returns the next incarnation of a region, and the time at which its clock starts.
+    pub(super) fn next_incarnation(&mut self, id: u8) -> (Origin, Time) {
         let region = self.regions.get_mut(&id).expect("regions are never removed");
-        region.lives += 1;
-        let lives = region.lives;
-        let next = if self.forgets_lives { self.free_number(id).expect("a number is free") } else { origin(id, lives) };
-        self.lives += 1;
+        region.incarnations += 1;
+        let incarnations = region.incarnations;
+        let next = if self.forgets_incarnations {
+            self.free_number(id).expect("a number is free")
+        } else {
+            origin(id, incarnations)
+        };
+        self.incarnations += 1;
         let region = &self.regions[&id];
         let origin = if self.broken == Some(Broken::SameOrigin) { region.store.origin() } else { next };
-        (origin, self.life_begins_above(id))
+        (origin, self.incarnation_begins_above(id))
     }
 
     /// Returns a time above all stamps of a region.
-    fn life_begins_above(&self, id: u8) -> Time {
+    fn incarnation_begins_above(&self, id: u8) -> Time {
         let (now, store) = (self.now(id), &self.regions[&id].store);
         let mark = (0..store.stripes()).map(|index| store.lock(index).watermark(now.wall)).max();
         mark.unwrap_or(now.wall).next()
     }
 
-    /// Lets this store forget ended lives as early as the rule allows.
-    pub(super) fn forget_early_lives(&self, store: &Store) {
+    /// Lets this store forget ended incarnations as early as the rule allows.
+    pub(super) fn forget_early_incarnations(&self, store: &Store) {
         let waits_for_round = self.broken != Some(Broken::NoRound);
         store.update_matrix(|matrix| matrix.set_forgetting(Forgetting { waits_for_round, ..FORGETTING }));
     }
 
-    /// Returns the next life of a region. There are few numbers, so each is reused often. A number is free only if no
-    /// store lists it.
+    /// Returns the next incarnation of a region. There are few numbers, so each is reused often. A number is free only
+    /// if no store lists it.
     fn free_number(&self, id: u8) -> Option<Origin> {
         let region = &self.regions[&id];
         let current = region.store.origin().incarnation().number();
-        let numbers = (1..NUMBERS).map(|next| origin(id, (current + next * NUMBERS_APART) % LIVES));
+        let numbers = (1..NUMBERS).map(|next| origin(id, (current + next * NUMBERS_APART) % INCARNATIONS));
         let is_listed = |store: &Store, number: Origin| {
             (0..store.stripes()).any(|index| store.lock(index).seen().origins().any(|origin| origin == number))
                 || store.origin() == number
@@ -66,8 +70,8 @@ impl World {
         numbers.into_iter().find(|number| !stores.iter().any(|store| is_listed(store, *number)))
     }
 
-    /// Executes the steps that are more frequent in a world in which regions often start new lives.
-    pub(super) fn step_of_lives(&mut self) {
+    /// Executes the steps that are more frequent in a world in which regions often start new incarnations.
+    pub(super) fn step_of_incarnations(&mut self) {
         let id = self.pick();
         match self.random.random_range(0..24) {
             0 if self.free_number(id).is_some() => self.lose_everything(id),
@@ -76,19 +80,19 @@ impl World {
         }
     }
 
-    /// Returns whether a region may start another life.
+    /// Returns whether a region may start another incarnation.
     pub(super) fn may_restart(&self, id: u8) -> bool {
-        !self.forgets_lives || self.free_number(id).is_some()
+        !self.forgets_incarnations || self.free_number(id).is_some()
     }
 
-    /// Checks that no region lists more ended lives than allowed.
-    pub(super) fn check_lives(&self) -> Result<(), String> {
-        for (id, region) in self.regions.iter().filter(|_| self.forgets_lives) {
+    /// Checks that no region lists more ended incarnations than allowed.
+    pub(super) fn check_incarnations(&self) -> Result<(), String> {
+        for (id, region) in self.regions.iter().filter(|_| self.forgets_incarnations) {
             let matrix = region.store.matrix();
             let mut listed = std::collections::BTreeSet::new();
             each_stripe(&region.store, |stripe| listed.extend(stripe.seen().origins()));
             listed.retain(|origin| !matrix.is_live(*origin));
-            if listed.len() > FORGETTING.lives_max {
+            if listed.len() > FORGETTING.incarnations_max {
                 return Err(format!("region {id} lists {listed:?}, which have ended"));
             }
         }
@@ -102,7 +106,7 @@ impl World {
 
     pub(super) fn lose_everything(&mut self, id: u8) {
         let source = self.pick_other(id);
-        let (origin, start) = self.next_life(id);
+        let (origin, start) = self.next_incarnation(id);
         let store = self.store(origin, start, &self.regions[&id].config, self.peers_of(id));
         self.restart(id, store, start);
         self.note(format!("{id} lost everything, is {origin} and clones {source}"));
@@ -129,7 +133,7 @@ impl World {
     }
 
     pub(super) fn make_copy(&mut self, id: u8) {
-        let (origin, start) = self.next_life(id);
+        let (origin, start) = self.next_incarnation(id);
         let config = Config { max_memory: 0, ..self.regions[&id].config.clone() };
         let store = self.store(origin, start, &config, self.peers_of(id));
         let from = &self.regions[&id].store;
@@ -152,10 +156,10 @@ impl World {
     pub(super) fn restamp(&mut self, id: u8) {
         self.ahead = None;
         let (limit, before) = (self.now(id).wall.after(2 * MAX_DRIFT), self.shown(id));
-        let life = self.younger(id);
-        let restamping = Restamping { life, birth: limit };
+        let incarnation = self.younger(id);
+        let restamping = Restamping { origin: incarnation, birth: limit };
         let ahead = self.regions[&id].store.restamp(restamping, limit);
-        self.note(format!("{id} is restamped as {life}, born at {limit:?}: {ahead:?}"));
+        self.note(format!("{id} is restamped as {incarnation}, born at {limit:?}: {ahead:?}"));
         self.restamped += ahead.records;
         if self.shown(id) != before {
             self.wrong = Some(format!("region {id} shows {:?} after {before:?}", self.shown(id)));
@@ -172,7 +176,7 @@ impl World {
             let floor = || store.lock(store.stripe_of(Slot::of(name))).floor(Slot::of(name));
             let stamp = stamp_of(store, name).unwrap_or_else(floor);
             // Except if the write was lost earlier with the region's memory.
-            let is_lost = self.lossy && stamp.origin != life;
+            let is_lost = self.lossy && stamp.origin != incarnation;
             let known = &mut self.regions.get_mut(&id).expect("regions are never removed").known;
             known
                 .entry(key)
@@ -192,9 +196,9 @@ impl World {
     /// interrupted, and continues with the copy's current data.
     fn copy_follows_restamped(&mut self, id: u8, restamping: Restamping) {
         let Some(Copy { store, .. }) = self.regions.get_mut(&id).and_then(|region| region.copy.take()) else { return };
-        let (life, now, is_cut) = (self.younger(id), self.now(id), self.random.random_ratio(1, 3));
+        let (incarnation, now, is_cut) = (self.younger(id), self.now(id), self.random.random_ratio(1, 3));
         let source = &self.regions[&id].store;
-        store.follow(restamping.life, restamping.birth);
+        store.follow(restamping.origin, restamping.birth);
         let horizon = restamping.birth.after(HORIZON);
         let is_others = |stamp: Stamp| stamp.time > horizon && stamp.origin.region() != region(id);
         // A slot with future records of another region is dropped completely.
@@ -206,7 +210,7 @@ impl World {
         let mut shown: Vec<_> = shown.collect();
         store.follow_restamped(restamping);
         let seen = store.seen_table(now);
-        let mut feed = Feed::resume(source, Scope::Everything, life, seen);
+        let mut feed = Feed::resume(source, Scope::Everything, incarnation, seen);
         let (mut intake, mut left) = (Intake::of_restamped(restamping), self.random.random_range(0..30));
         loop {
             let (mut parcels, mut heard) = (Vec::new(), Vec::new());
@@ -233,14 +237,14 @@ impl World {
         if !is_cut {
             intake.drop_replaced(&store);
         }
-        store.begin_life(life, restamping.birth, restamping.birth);
+        store.begin_incarnation(incarnation, restamping.birth, restamping.birth);
         self.regions.get_mut(&id).expect("regions are never removed").copy = Some(Copy { feed, store, intake });
     }
 
     pub(super) fn younger(&mut self, id: u8) -> Origin {
         let region = self.regions.get_mut(&id).expect("regions are never removed");
-        region.lives += 1;
-        origin(id, region.lives)
+        region.incarnations += 1;
+        origin(id, region.incarnations)
     }
 
     /// Returns what the clients of a region read.
@@ -263,11 +267,11 @@ impl World {
 
     pub(super) fn fail_over(&mut self, id: u8) {
         let Some(copy) = self.regions.get_mut(&id).and_then(|region| region.copy.take()) else { return };
-        let start = self.life_begins_above(id);
+        let start = self.incarnation_begins_above(id);
         let (store, peers) = (copy.store, self.peers_of(id));
         store.update_matrix(|matrix| *matrix = Matrix::new(store.origin(), start, peers.map(region)));
-        if self.forgets_lives {
-            self.forget_early_lives(&store);
+        if self.forgets_incarnations {
+            self.forget_early_incarnations(&store);
         }
         each_stripe(&store, |stripe| _ = stripe.watermark(start));
         store.settings().set_max_memory(self.regions[&id].config.max_memory);
@@ -283,8 +287,8 @@ impl World {
         let region = self.regions.get_mut(&id).expect("regions are never removed");
         region.dropped_before += dropped(&region.store);
         (region.store, region.birth, region.known, region.copy) = (store, birth, known, None);
-        if self.forgets_lives {
-            // Data that only the former life had is gone, so no region can be missing it.
+        if self.forgets_incarnations {
+            // Data that only the former incarnation had is gone, so no region can be missing it.
             let regions = &self.regions;
             let is_known =
                 |key: usize, stamp: Stamp| regions.values().any(|region| region.known.get(&key) >= Some(&stamp));

@@ -1,4 +1,5 @@
-//! A change of lives loses no key: failovers, restarts, added regions, and lives that are forgotten under the base.
+//! A change of incarnations loses no key: failovers, restarts, added regions, and incarnations that are forgotten under
+//! the base.
 
 use clock::{Incarnation, Origin, Time};
 use node_core::{
@@ -33,7 +34,7 @@ fn seen_of(store: &Store, origin: Origin) -> Time {
 }
 
 #[test]
-fn region_that_starts_empty_is_refilled_whatever_its_former_life_has_reported() {
+fn region_that_starts_empty_is_refilled_whatever_its_former_incarnation_has_reported() {
     let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
     write(&us, KEY, b"v", None, at_ms(1));
     settle(&[&us, &eu], 2);
@@ -142,7 +143,7 @@ fn replica_drops_the_fills_that_its_new_primary_never_got() {
     fill(&former, b"{t}copied", 1);
     Link::new(&former, &heir, 2).flow(2);
     fill(&former, KEY, 3);
-    heir.begin_life(origin(1, 1), at_ms(4).wall, Time::ZERO);
+    heir.begin_incarnation(origin(1, 1), at_ms(4).wall, Time::ZERO);
     former.follow(heir.origin(), at_ms(4).wall);
     let slots = former.drop_unseen_fills(&heir.seen_table_at_home(at_ms(5)));
     assert_eq!(slots.iter().collect::<Vec<_>>(), [Slot::of(KEY)]);
@@ -154,7 +155,7 @@ fn what_other_regions_claim_of_a_former_primary_does_not_keep_its_records_from_r
     let former = node(1, 2, 100);
     let heir = replica_of(&former);
     Link::new(&former, &heir, 2).flow(2);
-    heir.begin_life(origin(1, 1), at_ms(4).wall, Time::ZERO);
+    heir.begin_incarnation(origin(1, 1), at_ms(4).wall, Time::ZERO);
     let copied = seen_of(&heir, former.origin());
     claim(&heir, [(former.origin(), at_ms(3).wall)].into_iter().collect());
     assert!(seen_of(&heir, former.origin()) > copied);
