@@ -15,7 +15,7 @@ use geo_link_core::{
 };
 use node_core::{
     slot::{Slot, SlotRange},
-    store::{Digest, Digests, Parts, ScanPosition, Store},
+    store::{Digest, Digests, ScanPosition, Sections, Store},
 };
 use tokio::{
     sync::watch,
@@ -117,12 +117,12 @@ async fn audit(store: &Store, at: Time) -> Audit {
     let ranges = store.owned().map_or_else(|| vec![SlotRange::ALL], |owned| owned.ranges().to_vec());
     let mut sums: BTreeMap<Slot, Digest> = BTreeMap::new();
     for slots in ranges {
-        let digests = Digests { slots: slots.clone(), parts: Parts::Slots(1), at };
+        let digests = Digests { slots: slots.clone(), sections: Sections::Slots(1), at };
         let mut next = Some((slots.first, ScanPosition::default()));
         while let Some(from) = next {
             let portion = digests.step(store, from);
-            let parts = portion.digests.into_iter().zip(portion.first..);
-            for (slot, digest) in parts.filter_map(|(digest, part)| Some((slots.at(part)?, digest))) {
+            let sections = portion.digests.into_iter().zip(portion.first..);
+            for (slot, digest) in sections.filter_map(|(digest, section)| Some((slots.at(section)?, digest))) {
                 sums.entry(slot).or_default().add(digest);
             }
             next = portion.next;

@@ -28,9 +28,9 @@ use x509_cert::der::Decode as _;
 
 use crate::options::TlsMaterial;
 
-/// A part of the credentials; each is in a separate file.
+/// One of the files that hold the credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum PemFile {
     /// The certificate chain.
     Certificate,
     /// The private key.
@@ -39,7 +39,7 @@ pub enum Part {
     Authorities,
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for PemFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Certificate => "the certificate",
@@ -53,16 +53,16 @@ impl fmt::Display for Part {
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file is not PEM, or does not contain what it should.
-    #[error("{part} is not readable: {reason}")]
+    #[error("{file} is not readable: {reason}")]
     Pem {
-        /// The part that cannot be read.
-        part: Part,
+        /// The file that cannot be read.
+        file: PemFile,
         /// The reason.
         reason: String,
     },
     /// A file contains no certificate.
     #[error("{0} contains no certificate")]
-    Empty(Part),
+    Empty(PemFile),
     /// The key does not match the certificate, or has an unsupported type.
     #[error("the key does not match the certificate: {0}")]
     Key(String),
@@ -92,13 +92,13 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// Returns the part whose file has to be replaced.
-    pub const fn part(&self) -> Part {
+    /// Returns the file that has to be replaced.
+    pub const fn file(&self) -> PemFile {
         match self {
-            Self::Pem { part, .. } | Self::Empty(part) => *part,
-            Self::Key(_) => Part::Key,
-            Self::Authorities(_) => Part::Authorities,
-            Self::WrongName { .. } | Self::Purpose(_) | Self::Dates(_) | Self::Untrusted(_) => Part::Certificate,
+            Self::Pem { file, .. } | Self::Empty(file) => *file,
+            Self::Key(_) => PemFile::Key,
+            Self::Authorities(_) => PemFile::Authorities,
+            Self::WrongName { .. } | Self::Purpose(_) | Self::Dates(_) | Self::Untrusted(_) => PemFile::Certificate,
         }
     }
 }
@@ -110,7 +110,7 @@ impl TlsError {
 /// [`TlsError`]
 pub fn examine(region: &str, material: &TlsMaterial) -> Result<(), TlsError> {
     let Identity { chain, roots, .. } = Identity::read(region, material)?;
-    let certificate = EndEntityCert::try_from(&chain[0]).map_err(|error| not_readable(Part::Certificate, error))?;
+    let certificate = EndEntityCert::try_from(&chain[0]).map_err(|error| not_readable(PemFile::Certificate, error))?;
     for (usage, name) in [(KeyUsage::server_auth(), "serverAuth"), (KeyUsage::client_auth(), "clientAuth")] {
         let verified = certificate.verify_for_usage(
             webpki::ALL_VERIFICATION_ALGS,
@@ -254,10 +254,11 @@ struct Identity {
 impl Identity {
     /// Reads the credentials of a region.
     fn read(region: &str, material: &TlsMaterial) -> Result<Self, TlsError> {
-        let chain = certificates(Part::Certificate, &material.cert_pem)?;
-        let key = PrivateKeyDer::from_pem_slice(&material.key_pem).map_err(|error| not_readable(Part::Key, error))?;
+        let chain = certificates(PemFile::Certificate, &material.cert_pem)?;
+        let key =
+            PrivateKeyDer::from_pem_slice(&material.key_pem).map_err(|error| not_readable(PemFile::Key, error))?;
         let mut roots = RootCertStore::empty();
-        for authority in certificates(Part::Authorities, &material.ca_pem)? {
+        for authority in certificates(PemFile::Authorities, &material.ca_pem)? {
             roots.add(authority).map_err(|error| TlsError::Authorities(error.to_string()))?;
         }
         if !regions_of(&chain[0]).iter().any(|name| name == region) {
@@ -326,9 +327,9 @@ fn names_of(certificate: &CertificateDer<'_>) -> Vec<String> {
 /// # Errors
 /// [`TlsError`] if there is no readable certificate.
 pub fn valid_until(cert_pem: &[u8]) -> Result<u64, TlsError> {
-    let chain = certificates(Part::Certificate, cert_pem)?;
+    let chain = certificates(PemFile::Certificate, cert_pem)?;
     let certificate =
-        x509_cert::Certificate::from_der(&chain[0]).map_err(|error| not_readable(Part::Certificate, error))?;
+        x509_cert::Certificate::from_der(&chain[0]).map_err(|error| not_readable(PemFile::Certificate, error))?;
     Ok(certificate.tbs_certificate.validity.not_after.to_unix_duration().as_secs())
 }
 
@@ -342,14 +343,14 @@ fn dns_name(region: &str) -> String {
     format!("{region}.{SUFFIX}")
 }
 
-fn certificates(part: Part, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn certificates(file: PemFile, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let certificates = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let certificates = certificates.map_err(|error| not_readable(part, error))?;
-    if certificates.is_empty() { Err(TlsError::Empty(part)) } else { Ok(certificates) }
+    let certificates = certificates.map_err(|error| not_readable(file, error))?;
+    if certificates.is_empty() { Err(TlsError::Empty(file)) } else { Ok(certificates) }
 }
 
-fn not_readable(part: Part, error: impl fmt::Display) -> TlsError {
-    TlsError::Pem { part, reason: error.to_string() }
+fn not_readable(file: PemFile, error: impl fmt::Display) -> TlsError {
+    TlsError::Pem { file, reason: error.to_string() }
 }
 
 fn no_key(error: rustls::Error) -> TlsError {
@@ -361,7 +362,7 @@ mod tests {
     use rcgen::{CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, date_time_ymd};
     use rustls::{AlertDescription, CertificateError, Error};
 
-    use super::{Broken, Credentials, LINK, Part, TlsError, examine, regions_of};
+    use super::{Broken, Credentials, LINK, PemFile, TlsError, examine, regions_of};
     use crate::options::TlsMaterial;
 
     /// Returns a self-signed certificate for these names, which is its own authority.
@@ -375,7 +376,7 @@ mod tests {
     #[test]
     fn only_region_names_count() {
         let material = material(&["us-east.region.meridian", "example.com", "region.meridian", "evilregion.meridian"]);
-        let certificate = super::certificates(Part::Certificate, &material.cert_pem).unwrap().remove(0);
+        let certificate = super::certificates(PemFile::Certificate, &material.cert_pem).unwrap().remove(0);
         assert_eq!(regions_of(&certificate), ["us-east"]);
     }
 
@@ -423,7 +424,7 @@ mod tests {
         let stranger = TlsMaterial { ca_pem: issued(|_| {}).ca_pem, ..good.clone() };
         assert!(matches!(examine("eu-west", &stranger), Err(TlsError::Untrusted(_))));
         let error = examine("us-east", &good).unwrap_err();
-        assert_eq!(error.part(), Part::Certificate);
+        assert_eq!(error.file(), PemFile::Certificate);
         assert!(error.to_string().contains("us-east.region.meridian; it is for eu-west.region.meridian"), "{error}");
     }
 

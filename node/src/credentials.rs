@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use config::{NodeConfig, TlsFiles, text};
 use geo_link::{
     TlsError, TlsMaterial,
-    tls::{self, Credentials, Part},
+    tls::{self, Credentials, PemFile},
 };
 
 /// Loads the certificates that nodes present to each other, if they are configured.
@@ -63,10 +63,10 @@ pub fn fault(region: &str, files: TlsFiles<'_>) -> Option<(&'static str, String)
         all.into_iter().find_map(|(key, file)| Some((key, format!("it cannot be read: {}", fs::read(file?).err()?))));
     unreadable.or_else(|| {
         let error = tls::examine(region, &read(files).ok()?).err()?;
-        let key = match error.part() {
-            Part::Certificate => "cert",
-            Part::Key => "key",
-            Part::Authorities => "ca",
+        let key = match error.file() {
+            PemFile::Certificate => "cert",
+            PemFile::Key => "key",
+            PemFile::Authorities => "ca",
         };
         Some((key, error.to_string()))
     })
@@ -74,10 +74,10 @@ pub fn fault(region: &str, files: TlsFiles<'_>) -> Option<(&'static str, String)
 
 /// Adds the name of the file to an error about it.
 fn named(files: TlsFiles<'_>, error: TlsError) -> anyhow::Error {
-    let file = match error.part() {
-        Part::Certificate => Some(files.cert),
-        Part::Key => Some(files.key),
-        Part::Authorities => files.ca,
+    let file = match error.file() {
+        PemFile::Certificate => Some(files.cert),
+        PemFile::Key => Some(files.key),
+        PemFile::Authorities => files.ca,
     };
     let file = file.map(|file| file.display().to_string()).unwrap_or_default();
     anyhow::Error::from(error).context(file)

@@ -14,7 +14,9 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use meridian_tests::{Lab, Load, Member, Node, Promise, key_of, members, operate, until, until_feeds, until_follows};
+use meridian_tests::{
+    Lab, ListedNode, Load, Node, Promise, key_of, members, operate, until, until_feeds, until_follows,
+};
 use node_core::slot::Slot;
 
 const KILLS: usize = 10;
@@ -71,7 +73,7 @@ fn writes_during_a_move(lab: &Lab) -> Result<Vec<Duration>> {
     })
 }
 
-fn fill(primary: &Node, shard: &Member) -> Result<()> {
+fn fill(primary: &Node, shard: &ListedNode) -> Result<()> {
     let keys = (0..).map(|number| format!("key:{number:012}"));
     let keys: Vec<_> = keys.filter(|key| shard.owns(Slot::of(key.as_bytes()).number())).take(KEYS).collect();
     let (mut client, value) = (primary.connect()?, "v".repeat(100));

@@ -8,7 +8,7 @@ use crate::{Node, node::run, until};
 
 /// A node of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct ListedNode {
     /// The id of the node in the cluster.
     pub id: String,
     /// Where clients connect.
@@ -23,7 +23,7 @@ pub struct Member {
     pub slots: Vec<RangeInclusive<u16>>,
 }
 
-impl Member {
+impl ListedNode {
     /// Returns whether the node owns a slot.
     pub fn owns(&self, slot: u16) -> bool {
         self.slots.iter().any(|range| range.contains(&slot))
@@ -52,9 +52,9 @@ fn range(text: &str) -> Result<RangeInclusive<u16>> {
 ///
 /// # Errors
 /// If the node does not answer, or not in the format of Redis.
-pub fn members(node: &Node) -> Result<Vec<Member>> {
+pub fn members(node: &Node) -> Result<Vec<ListedNode>> {
     let text: String = node.run(&["CLUSTER", "NODES"])?;
-    let mut members = text.lines().map(Member::parse).collect::<Result<Vec<_>>>()?;
+    let mut members = text.lines().map(ListedNode::parse).collect::<Result<Vec<_>>>()?;
     members.sort_by(|one, other| one.id.cmp(&other.id));
     Ok(members)
 }
@@ -63,7 +63,7 @@ pub fn members(node: &Node) -> Result<Vec<Member>> {
 ///
 /// # Errors
 /// If they do not by the deadline; the error has the members that the node knows.
-pub fn until_members(node: &Node, what: &str, is_true: impl Fn(&[Member]) -> bool) -> Result<Vec<Member>> {
+pub fn until_members(node: &Node, what: &str, is_true: impl Fn(&[ListedNode]) -> bool) -> Result<Vec<ListedNode>> {
     until(what, || {
         let members = members(node)?;
         ensure!(is_true(&members), "{} knows {members:?}", node.name);
@@ -102,7 +102,7 @@ pub fn until_feeds(primary: &Node, replica: &Node) -> Result<()> {
 ///
 /// # Errors
 /// If the node does not say which slot a key has, or the member owns no slot.
-pub fn key_of(node: &Node, member: &Member, prefix: &str) -> Result<String> {
+pub fn key_of(node: &Node, member: &ListedNode, prefix: &str) -> Result<String> {
     let mut connection = node.connect()?;
     for index in 0.. {
         let key = format!("{prefix}:{index}");
@@ -119,12 +119,12 @@ const SLOTS: usize = 16_384;
 
 #[cfg(test)]
 mod tests {
-    use super::Member;
+    use super::ListedNode;
 
     #[test]
     fn moving_slots_are_not_listed_as_owned() {
         let line = "abc 127.0.0.1:8001@8701 myself,master - 0 0 1 connected 0-5 7 [8->-def] [9-<-def]";
-        let member = Member::parse(line).unwrap();
+        let member = ListedNode::parse(line).unwrap();
         assert_eq!((member.addr.as_str(), member.is_primary, member.follows), ("127.0.0.1:8001", true, None));
         assert_eq!(member.slots, [0..=5, 7..=7]);
     }

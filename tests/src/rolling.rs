@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-use crate::{Build, ChildProcess, Lab, Member, Node, fail_over, members, until, until_feeds, until_follows};
+use crate::{Build, ChildProcess, Lab, ListedNode, Node, fail_over, members, until, until_feeds, until_follows};
 
 impl Build {
     /// Replaces all processes of a cluster with this version: replicas, then primaries, then gateways. Returns the new
@@ -54,7 +54,7 @@ impl Build {
     }
 }
 
-fn member_at<'a>(members: &'a [Member], node: &Node) -> Result<&'a Member> {
+fn member_at<'a>(members: &'a [ListedNode], node: &Node) -> Result<&'a ListedNode> {
     let member = members.iter().find(|member| member.addr == node.addr);
     member.with_context(|| format!("{} is not among {members:?}", node.name))
 }

@@ -43,12 +43,12 @@ pub(super) async fn serve<N: Nodes, S: AsyncRead + AsyncWrite + Unpin>(
     ending: &CancellationToken,
     turned_away: &RejectedConnections,
 ) {
-    let mut stream = Stream::new(splitter, names, stream);
+    let mut stream = LinkStream::new(splitter, names, stream);
     let lost = stream.serve(ending).await;
     stream.finish(lost, addr, turned_away).await;
 }
 
-struct Stream<'a, N: Nodes, S> {
+struct LinkStream<'a, N: Nodes, S> {
     splitter: &'a Splitter<N>,
     /// The regions in the sender's certificate.
     names: Vec<String>,
@@ -69,7 +69,7 @@ struct Accepted {
     replaced: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
-impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> Stream<'a, N, S> {
+impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
     fn new(splitter: &'a Splitter<N>, names: Vec<String>, stream: S) -> Self {
         Self {
             splitter,

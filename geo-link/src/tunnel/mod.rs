@@ -88,12 +88,12 @@ pub struct Tunnels {
     ways: Peers<PeerRoute>,
     room: Semaphore,
     next: AtomicU64,
-    streams: Mutex<BTreeMap<u64, Arc<Stream>>>,
+    streams: Mutex<BTreeMap<u64, Arc<TunnelStream>>>,
 }
 
 /// An open stream.
 #[derive(Debug)]
-struct Stream {
+struct TunnelStream {
     from: String,
     to: String,
     address: String,
@@ -176,7 +176,7 @@ impl Tunnels {
         if greeting::answer(primary, &GreetingReply::Connected).await.is_err() {
             return Ok(());
         }
-        let stream = Arc::new(Stream {
+        let stream = Arc::new(TunnelStream {
             from: wanted.from,
             to: way.peer.name.clone(),
             address,
@@ -201,19 +201,19 @@ impl Tunnels {
     }
 
     /// Registers an open stream until the returned guard is dropped.
-    fn open<'a>(&'a self, stream: Arc<Stream>, way: &'a PeerRoute) -> Open<'a> {
+    fn open<'a>(&'a self, stream: Arc<TunnelStream>, way: &'a PeerRoute) -> Open<'a> {
         let number = self.next.fetch_add(1, Relaxed);
         way.opened();
         self.streams().insert(number, stream);
         Open { tunnels: self, way, number }
     }
 
-    fn streams(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Stream>>> {
+    fn streams(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<TunnelStream>>> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Stream {
+impl TunnelStream {
     fn status(&self) -> StreamStatus {
         StreamStatus {
             from: self.from.clone(),

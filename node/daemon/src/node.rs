@@ -49,7 +49,7 @@ use meridian_node::{
 };
 use metrics_exporter_prometheus::PrometheusHandle;
 use node_core::{
-    cluster::{Founder, Id, MemberOptions, NodeId, Regions, Run, ShardIncarnation, member::limits::HOLD_BUDGET},
+    cluster::{Founder, Id, NodeId, Regions, Run, SequencerOptions, ShardIncarnation, sequencer::limits::HOLD_BUDGET},
     store::{Store, StoreOptions},
 };
 use tokio::{
@@ -403,7 +403,7 @@ fn watch_links(server: &Arc<Server>, certificates: &mut Certificates) {
 
 fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluster {
     let options =
-        MemberOptions { lease: config.cluster.lease, max_drift: config.clock.max_drift, hold_budget: HOLD_BUDGET };
+        SequencerOptions { lease: config.cluster.lease, max_drift: config.clock.max_drift, hold_budget: HOLD_BUDGET };
     match membership {
         Some(own) => Cluster::new(own.id, own.run, options),
         None => Cluster::of_one(config.region.id, options),

@@ -110,7 +110,7 @@ pub(super) struct GatewayStatus {
     /// The sending half.
     pub(super) tunnels: Tunnels,
     /// The streams that it receives.
-    pub(super) arriving: Vec<Stream>,
+    pub(super) arriving: Vec<LinkStream>,
 }
 
 impl GatewayStatus {
@@ -131,12 +131,12 @@ pub(super) struct CalledNode {
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Tunnels {
     /// The streams that it sends.
-    pub(super) streams: Vec<Stream>,
+    pub(super) streams: Vec<LinkStream>,
 }
 
 /// A stream through a gateway. The lab shows only how many there are.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Stream {}
+pub(super) struct LinkStream {}
 
 /// A link of the WAN.
 #[derive(Debug, Deserialize)]

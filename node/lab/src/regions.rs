@@ -13,13 +13,13 @@ use super::{
 };
 
 /// A node, by the map and by its own status.
-struct Member<'a> {
+struct NodeView<'a> {
     name: &'a str,
     health: Health,
     status: Option<&'a Status>,
 }
 
-impl Member<'_> {
+impl NodeView<'_> {
     /// Returns its name, and what is wrong with it.
     fn show(&self) -> (Style, String) {
         match (self.health, self.status) {
@@ -44,14 +44,14 @@ impl<'a> Region<'a> {
     }
 
     /// Returns a node of the map; `None` if it does not belong to this lab.
-    fn member(&self, id: NodeId) -> Option<Member<'a>> {
+    fn member(&self, id: NodeId) -> Option<NodeView<'a>> {
         let is_it = |node: &NodePlan| node.bus.and_then(|bus| cluster::node_at(self.map, bus)) == Some(id);
         let place = self.nodes.iter().position(is_it)?;
         let (health, status) = (self.map.node(id)?.health, self.statuses[place].as_ref());
-        Some(Member { name: &self.nodes[place].name, health, status })
+        Some(NodeView { name: &self.nodes[place].name, health, status })
     }
 
-    fn primary(&self, shard: ShardId) -> Option<Member<'a>> {
+    fn primary(&self, shard: ShardId) -> Option<NodeView<'a>> {
         self.member(self.map.shard(shard)?.primary)
     }
 }
@@ -220,7 +220,7 @@ mod tests {
     use super::{Plan, Snapshot, bytes, cluster, in_brief, in_full, summary};
     use crate::{
         LabArgs,
-        look::{CalledNode, GatewayStatus, Status, Stream, Tunnels},
+        look::{CalledNode, GatewayStatus, LinkStream, Status, Tunnels},
     };
 
     #[derive(Parser)]
@@ -236,7 +236,7 @@ mod tests {
         let status = |_| Some(Status { keys: 1_500, complete: true, used_memory_bytes: 1 << 20, ..Status::default() });
         let gateway = |_| {
             let nodes = [true, true, true, true].map(|attached| CalledNode { attached }).into();
-            let (tunnels, arriving) = (Tunnels { streams: vec![Stream {}, Stream {}] }, vec![Stream {}]);
+            let (tunnels, arriving) = (Tunnels { streams: vec![LinkStream {}, LinkStream {}] }, vec![LinkStream {}]);
             Some(GatewayStatus { nodes, tunnels, arriving })
         };
         let maps = plan.regions.iter().map(|region| Some(cluster::tests::founded(region))).collect();

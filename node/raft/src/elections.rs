@@ -37,7 +37,7 @@ use super::{
     limits::{BALLOT, ELECTION, ELECTION_CHECK_INTERVAL, WITNESS_WAIT},
     network::{Network, RaftResponse, Request},
     store::Promises,
-    types::{LogId, Member, Number, Types, Vote},
+    types::{LogId, Number, RaftNode, Types, Vote},
 };
 
 /// What elections need to know about incoming messages.
@@ -190,7 +190,7 @@ impl Elections {
         if self.promises.prepare_vote(ballot.vote).is_err() {
             return Outcome::TooFew;
         }
-        let ask = |(number, member): (&Number, &Member)| {
+        let ask = |(number, member): (&Number, &RaftNode)| {
             let (number, member, request) = (*number, member.clone(), Request::Vote(request.clone()));
             let patience = until.saturating_duration_since(Instant::now());
             async move { (number, self.network.ask(&member, request, patience).await) }
@@ -250,7 +250,7 @@ struct Ballot {
     /// This node's vote before the election.
     former: Vote,
     vote: Vote,
-    others: BTreeMap<Number, Member>,
+    others: BTreeMap<Number, RaftNode>,
     /// The voters; two sets while the voters change.
     configs: Vec<BTreeSet<Number>>,
 }

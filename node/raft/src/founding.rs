@@ -14,7 +14,7 @@ use openraft::error::{InitializeError, RaftError};
 
 use super::{
     ControlPlane, ProposeError,
-    types::{Member, Number, Outcome},
+    types::{Number, Outcome, RaftNode},
 };
 
 /// Why no cluster was created.
@@ -44,10 +44,10 @@ impl ControlPlane {
         // The node that begins a group must be one of its voters.
         let group = Group { leader: Some(self.me), voters: BTreeSet::from([self.me]), ready, witness: None };
         let voters = choose_voters(&map, &group);
-        let voters: BTreeMap<Number, Member> = map
+        let voters: BTreeMap<Number, RaftNode> = map
             .nodes()
             .filter(|(id, _)| voters.contains(id))
-            .map(|(id, node)| (id.raft_number(), Member { id, bus: node.addresses.bus() }))
+            .map(|(id, node)| (id.raft_number(), RaftNode { id, bus: node.addresses.bus() }))
             .collect();
         self.heard.hear();
         match self.raft.initialize(voters).await {

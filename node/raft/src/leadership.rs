@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::{
     network::Addresses,
     store::Promises,
-    types::{Member, Number},
+    types::{Number, RaftNode},
 };
 
 /// The leader, as this node knows it. This may be outdated for as long as an election takes.
@@ -33,7 +33,7 @@ pub struct Leader {
 }
 
 impl Leadership {
-    fn of(me: NodeId, metrics: &RaftServerMetrics<Number, Member>, addresses: &Addresses) -> Self {
+    fn of(me: NodeId, metrics: &RaftServerMetrics<Number, RaftNode>, addresses: &Addresses) -> Self {
         let members = metrics.membership_config.membership();
         let member = metrics.current_leader.and_then(|leader| members.get_node(&leader));
         let leader = member.map(|member| Leader { id: member.id, bus: addresses.of(member) });
@@ -46,7 +46,7 @@ impl Leadership {
 /// only after its vote for itself is on the disk, because the only voter of a group is elected before that.
 pub(super) async fn follow(
     me: NodeId,
-    mut metrics: watch::Receiver<RaftServerMetrics<Number, Member>>,
+    mut metrics: watch::Receiver<RaftServerMetrics<Number, RaftNode>>,
     addresses: Arc<Addresses>,
     promises: Promises,
     publish: watch::Sender<Leadership>,

@@ -74,7 +74,7 @@ use self::{
     },
     network::{Failure, Message, Network, RaftResponse, Request},
     store::{Disk, LogStore, MapMachine, Promises},
-    types::{Member, Number, Proposal, Snapshot, StorageError, Types},
+    types::{Number, Proposal, RaftNode, Snapshot, StorageError, Types},
 };
 pub use self::{
     founding::FoundError,
@@ -370,7 +370,7 @@ impl ControlPlane {
     fn forward(&self, leader: Leader, command: MapCommand, until: Instant) -> BoxFuture<'_, Attempt> {
         Box::pin(async move {
             let patience = until.saturating_duration_since(Instant::now());
-            let leader = Member { id: leader.id, bus: leader.bus };
+            let leader = RaftNode { id: leader.id, bus: leader.bus };
             match self.network.ask(&leader, Request::Propose(command), patience).await {
                 Ok(RaftResponse::Proposed(outcome)) => Attempt::Done(outcome),
                 Ok(RaftResponse::NotLeader) | Err(Failure::Stopped | Failure::Misdirected) => Attempt::NotTaken,

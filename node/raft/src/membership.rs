@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::{
     ControlPlane,
     limits::{ENTRIES_KEPT, PROPOSAL_MAX},
-    types::{Member, Number, Types},
+    types::{Number, RaftNode, Types},
 };
 
 /// Why the members of the group were not changed, or may not have been.
@@ -135,7 +135,7 @@ impl ControlPlane {
     /// # Errors
     /// [`ChangeError`]
     pub async fn add_learner(&self, id: NodeId, bus: String) -> Result<(), ChangeError> {
-        let nodes = BTreeMap::from([(id.raft_number(), Member { id, bus })]);
+        let nodes = BTreeMap::from([(id.raft_number(), RaftNode { id, bus })]);
         self.change(ChangeMembers::AddNodes(nodes)).await
     }
 
@@ -156,7 +156,7 @@ impl ControlPlane {
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([id.raft_number()]))).await
     }
 
-    async fn change(&self, change: ChangeMembers<Number, Member>) -> Result<(), ChangeError> {
+    async fn change(&self, change: ChangeMembers<Number, RaftNode>) -> Result<(), ChangeError> {
         match timeout(PROPOSAL_MAX, self.raft.change_membership(change, true)).await {
             Err(_) => Err(ChangeError::Undecided),
             Ok(changed) => outcome(changed),
@@ -165,7 +165,7 @@ impl ControlPlane {
 }
 
 fn outcome(
-    changed: Result<ClientWriteResponse<Types>, RaftError<Number, ClientWriteError<Number, Member>>>,
+    changed: Result<ClientWriteResponse<Types>, RaftError<Number, ClientWriteError<Number, RaftNode>>>,
 ) -> Result<(), ChangeError> {
     match changed {
         Ok(_) => Ok(()),

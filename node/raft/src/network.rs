@@ -35,7 +35,7 @@ use super::{
     format,
     limits::{OWN_ENTRIES_WAIT, SNAPSHOT_MAX, UNREACHABLE_PAUSE},
     store::Promises,
-    types::{Member, Number, Outcome, Snapshot, SnapshotMeta, Types, Vote},
+    types::{Number, Outcome, RaftNode, Snapshot, SnapshotMeta, Types, Vote},
 };
 
 /// A message, and the member that it is for.
@@ -131,7 +131,7 @@ impl Addresses {
     }
 
     /// Returns the address of a member.
-    pub(super) fn of(&self, member: &Member) -> String {
+    pub(super) fn of(&self, member: &RaftNode) -> String {
         let heard = self.heard().get(&member.id).cloned();
         let mapped = || self.map.borrow().node(member.id).map(|node| node.addresses.bus());
         heard.or_else(mapped).unwrap_or_else(|| member.bus.clone())
@@ -158,7 +158,12 @@ pub(super) struct Network {
 
 impl Network {
     /// Sends a request to a member, and returns the answer.
-    pub(super) async fn ask(&self, to: &Member, request: Request, patience: Duration) -> Result<RaftResponse, Failure> {
+    pub(super) async fn ask(
+        &self,
+        to: &RaftNode,
+        request: Request,
+        patience: Duration,
+    ) -> Result<RaftResponse, Failure> {
         let peer = self.bus.peer(self.addresses.of(to));
         match peer.call(Channel::Raft, &Message { to: to.id, request }, patience).await? {
             RaftResponse::Stopped => Err(Failure::Stopped),
@@ -171,7 +176,7 @@ impl Network {
 impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
-    async fn new_client(&mut self, _: Number, member: &Member) -> Client {
+    async fn new_client(&mut self, _: Number, member: &RaftNode) -> Client {
         Client { network: self.clone(), member: member.clone() }
     }
 }
@@ -180,10 +185,10 @@ impl RaftNetworkFactory<Types> for Network {
 #[derive(Debug)]
 pub(super) struct Client {
     network: Network,
-    member: Member,
+    member: RaftNode,
 }
 
-type RpcError = RPCError<Number, Member, RaftError<Number>>;
+type RpcError = RPCError<Number, RaftNode, RaftError<Number>>;
 
 impl Client {
     /// Removes the entries that are not on this node's disk yet, and returns whether there were any. Even without

@@ -20,7 +20,7 @@ use openraft::{
 use super::{
     ControlPlane,
     network::Request,
-    types::{Entry, LogId, Member, Number, Vote},
+    types::{Entry, LogId, Number, RaftNode, Vote},
 };
 
 /// Why a region does not continue without the nodes that an operator reported as lost.
@@ -65,7 +65,8 @@ impl ControlPlane {
             let metrics = self.raft.server_metrics();
             let metrics = metrics.borrow();
             let membership = metrics.membership_config.membership();
-            let members: BTreeMap<Number, Member> = membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
+            let members: BTreeMap<Number, RaftNode> =
+                membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
             (membership.get_joint_config().clone(), members, metrics.vote.leader_id().term)
         };
         if lost.contains(&me) {
@@ -89,7 +90,7 @@ impl ControlPlane {
         &self,
         (term, leader): (u64, Number),
         last: LogId,
-        members: BTreeMap<Number, Member>,
+        members: BTreeMap<Number, RaftNode>,
     ) -> Result<(), OutliveError> {
         let log_id = LogId::new(CommittedLeaderId::new(term, leader), last.index + 1);
         let voters = BTreeSet::from([self.me.raft_number()]);

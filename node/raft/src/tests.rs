@@ -274,7 +274,7 @@ async fn messages_for_another_node_are_refused() {
     let nodes = Node::start_all(2).await;
     // The first node takes its own address for that of the second.
     nodes[0].plane.hear_of(nodes[1].id, nodes[0].address.to_string());
-    let other = super::types::Member { id: nodes[1].id, bus: String::new() };
+    let other = super::types::RaftNode { id: nodes[1].id, bus: String::new() };
     let answer = nodes[0].plane.network.ask(&other, super::Request::Propose(weight(1)), PATIENCE).await;
     assert!(matches!(answer, Err(super::Failure::Misdirected)), "{answer:?}");
     assert!(nodes[0].plane.answer(Bytes::from_static(b"garbage")).await.is_err());

@@ -10,7 +10,7 @@ openraft::declare_raft_types!(
     pub(crate) Types:
         D = Proposal,
         R = Applied,
-        Node = Member,
+        Node = RaftNode,
         SnapshotData = Vec<u8>,
 );
 
@@ -42,7 +42,7 @@ pub type Outcome = Result<MapEvent, Refused>;
 
 /// A member of the group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Member {
+pub(crate) struct RaftNode {
     /// The id of the node; the group itself uses [`NodeId::raft_number`].
     pub id: NodeId,
     /// The address of the node's bus when it became a member. The node may have moved: see
@@ -51,13 +51,13 @@ pub(crate) struct Member {
 }
 
 /// An empty placeholder. openraft requires it, and uses it only in tests of storage.
-impl Default for Member {
+impl Default for RaftNode {
     fn default() -> Self {
         Self { id: NodeId(Id::from_bytes([0; Id::BYTES])), bus: String::new() }
     }
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for RaftNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {}", self.id, self.bus)
     }
@@ -67,7 +67,7 @@ pub(crate) type Number = u64;
 pub(crate) type Entry = openraft::Entry<Types>;
 pub(crate) type LogId = openraft::LogId<Number>;
 pub(crate) type Vote = openraft::Vote<Number>;
-pub(crate) type Membership = openraft::StoredMembership<Number, Member>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Number, Member>;
+pub(crate) type Membership = openraft::StoredMembership<Number, RaftNode>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Number, RaftNode>;
 pub(crate) type Snapshot = openraft::Snapshot<Types>;
 pub(crate) type StorageError = openraft::StorageError<Number>;

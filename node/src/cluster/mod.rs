@@ -30,7 +30,8 @@ use clock::{RegionId, Time};
 use config::Secret;
 use node_core::{
     cluster::{
-        Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, Member, MemberOptions, NodeId, Role, Routing, Run,
+        Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Role, Routing, Run, Sequencer,
+        SequencerOptions,
         control::{Request, Response},
     },
     slot::SlotSet,
@@ -57,7 +58,7 @@ pub struct Cluster {
     /// Where to route requests.
     routing: ArcSwap<Routing>,
     /// Decides about the map, the routing and the lease. They change only under its lock, see [`change`](Self::change).
-    member: Arc<Mutex<Member>>,
+    sequencer: Arc<Mutex<Sequencer>>,
     /// Notified of each new routing.
     rerouted: Notify,
     /// When this node's lease for writes ends, in nanoseconds of its monotonic time.
@@ -117,14 +118,14 @@ pub(crate) enum FailoverRefused {
 
 impl Cluster {
     /// A node that is in no cluster yet.
-    pub fn new(me: NodeId, run: Run, options: MemberOptions) -> Self {
-        let member = Member::new(me, run, options);
+    pub fn new(me: NodeId, run: Run, options: SequencerOptions) -> Self {
+        let sequencer = Sequencer::new(me, run, options);
         Self {
             me,
             is_enabled: true,
-            routing: ArcSwap::new(member.routing().clone()),
-            map: ArcSwap::new(member.map().clone()),
-            member: Arc::new(Mutex::new(member)),
+            routing: ArcSwap::new(sequencer.routing().clone()),
+            map: ArcSwap::new(sequencer.map().clone()),
+            sequencer: Arc::new(Mutex::new(sequencer)),
             rerouted: Notify::new(),
             lease_until: AtomicU64::new(0),
             enough_replicas: AtomicBool::new(true),
@@ -140,7 +141,7 @@ impl Cluster {
     }
 
     /// Creates the cluster of a lone node. It is the primary of all slots, with a lease that never ends.
-    pub fn of_one(region: RegionId, options: MemberOptions) -> Self {
+    pub fn of_one(region: RegionId, options: SequencerOptions) -> Self {
         let label = Id::from_bytes(rand::random());
         let (me, run, mut map) = (NodeId(label), Run(1), ClusterMap::new());
         let nodes = vec![Founder { id: me, run, addresses: Addresses::default() }];
@@ -171,32 +172,32 @@ impl Cluster {
         self.routing.load()
     }
 
-    /// Calls the member. Then lets all threads know the new map, routing and lease, if they have changed.
+    /// Calls the sequencer. Then lets all threads know the new map, routing and lease, if they have changed.
     ///
     /// Client turns that are under way still use the previous ones; [`Server::until_turns_passed`] waits for them.
     ///
     /// [`Server::until_turns_passed`]: crate::server::Server::until_turns_passed
-    pub fn change<T>(&self, call: impl FnOnce(&mut Member) -> T) -> T {
-        let mut member = self.member.lock().unwrap_or_else(PoisonError::into_inner);
-        let lease = member.lease_until();
-        let result = call(&mut member);
-        if member.lease_until() != lease {
-            self.set_lease(member.lease_until());
+    pub fn change<T>(&self, call: impl FnOnce(&mut Sequencer) -> T) -> T {
+        let mut sequencer = self.sequencer.lock().unwrap_or_else(PoisonError::into_inner);
+        let lease = sequencer.lease_until();
+        let result = call(&mut sequencer);
+        if sequencer.lease_until() != lease {
+            self.set_lease(sequencer.lease_until());
         }
-        if !Arc::ptr_eq(member.map(), &self.map.load()) {
-            self.observations.keep(member.map());
-            self.map.store(member.map().clone());
+        if !Arc::ptr_eq(sequencer.map(), &self.map.load()) {
+            self.observations.keep(sequencer.map());
+            self.map.store(sequencer.map().clone());
         }
-        if !Arc::ptr_eq(member.routing(), &self.routing.load()) {
-            self.routing.store(member.routing().clone());
+        if !Arc::ptr_eq(sequencer.routing(), &self.routing.load()) {
+            self.routing.store(sequencer.routing().clone());
             self.rerouted.notify_waiters();
         }
         result
     }
 
-    /// The member, to share with replication.
-    pub fn share_member(&self) -> Arc<Mutex<Member>> {
-        self.member.clone()
+    /// The sequencer, to share with replication.
+    pub fn share_sequencer(&self) -> Arc<Mutex<Sequencer>> {
+        self.sequencer.clone()
     }
 
     /// Waits until the routing changes, but for at most [`WAIT_CHECK_INTERVAL`]. Returns at once if no request has to
@@ -222,7 +223,8 @@ impl Cluster {
 
     /// Sets when the lease for writes ends, in monotonic time.
     pub(crate) fn set_lease(&self, until: Duration) {
-        // Ordered before what `Server::until_turns_passed` reads: a member that gives up the lease waits for that next.
+        // Ordered before what `Server::until_turns_passed` reads: a sequencer that gives up the lease waits for that
+        // next.
         self.lease_until.store(until.as_nanos() as u64, Ordering::SeqCst);
     }
 

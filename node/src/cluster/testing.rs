@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use clock::{RegionId, Time};
 use node_core::{
     cluster::{
-        Addresses, ClusterMap, Followers, FoundShard, Founder, Id, MapCommand, MemberOptions, NodeId, NodeState, Run,
-        ShardId, Transfers,
-        member::{Hold, limits::HOLD_BUDGET},
+        Addresses, ClusterMap, Followers, FoundShard, Founder, Id, MapCommand, NodeId, NodeState, Run,
+        SequencerOptions, ShardId, Transfers,
+        sequencer::{Hold, limits::HOLD_BUDGET},
     },
     slot::{SLOTS, SlotRange, SlotSet},
 };
@@ -74,8 +74,8 @@ pub(crate) fn newcomer(me: NodeId) -> Cluster {
     Cluster::new(me, Run(1), OPTIONS)
 }
 
-pub(crate) const OPTIONS: MemberOptions =
-    MemberOptions { lease: Duration::from_secs(2), max_drift: Duration::from_millis(500), hold_budget: HOLD_BUDGET };
+pub(crate) const OPTIONS: SequencerOptions =
+    SequencerOptions { lease: Duration::from_secs(2), max_drift: Duration::from_millis(500), hold_budget: HOLD_BUDGET };
 
 impl Cluster {
     /// Routes clients by a map, as if this node served already.
@@ -83,29 +83,29 @@ impl Cluster {
         let serving = map.shard_of(self.me).map(|(_, shard)| shard.incarnation);
         let none = Followers::default();
         let node = NodeState { now: Duration::ZERO, serving, replicas: &none, movers: &none };
-        self.change(|member| {
-            member.handle_map(node, map);
-            while member.poll_effect().is_some() {}
+        self.change(|sequencer| {
+            sequencer.handle_map(node, map);
+            while sequencer.poll_effect().is_some() {}
         });
     }
 
     /// Holds requests for these slots.
     pub(crate) fn hold(&self, slots: SlotSet) -> Hold {
-        self.change(|member| member.hold(slots))
+        self.change(|sequencer| sequencer.hold(slots))
     }
 
     /// Releases a hold.
     pub(crate) fn release(&self, hold: Hold) {
-        self.change(|member| member.release(hold));
+        self.change(|sequencer| sequencer.release(hold));
     }
 
     /// Changes which slots this node has given away or taken, and the routing.
     pub(crate) fn transfer<T>(&self, change: impl FnOnce(&mut Transfers, &ClusterMap) -> T) -> T {
-        self.change(|member| {
-            let map = member.map().clone();
-            let changed = change(member.transfers_mut(), &map);
-            let hold = member.hold(SlotSet::new());
-            member.release(hold);
+        self.change(|sequencer| {
+            let map = sequencer.map().clone();
+            let changed = change(sequencer.transfers_mut(), &map);
+            let hold = sequencer.hold(SlotSet::new());
+            sequencer.release(hold);
             changed
         })
     }

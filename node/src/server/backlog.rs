@@ -9,7 +9,7 @@ use std::{
 
 use tokio::io::AsyncWrite;
 
-use super::{stream::Stream, worker::Worker};
+use super::{socket::ClientSocket, worker::Worker};
 use crate::limits::FAREWELL_BYTES_MAX;
 
 /// Replies in their order. Each buffer ends with a whole reply.
@@ -45,7 +45,7 @@ impl Backlog {
     pub(super) fn send(
         &mut self,
         cx: &mut Context<'_>,
-        stream: &mut Stream,
+        stream: &mut ClientSocket,
         output: Vec<u8>,
         worker: &Worker,
     ) -> io::Result<()> {
@@ -67,7 +67,7 @@ impl Backlog {
     }
 
     /// Sends all replies.
-    pub(super) fn poll_send(&mut self, cx: &mut Context<'_>, stream: &mut Stream) -> Poll<io::Result<()>> {
+    pub(super) fn poll_send(&mut self, cx: &mut Context<'_>, stream: &mut ClientSocket) -> Poll<io::Result<()>> {
         while let Some(first) = self.buffers.front() {
             ready!(poll_write_all(cx, stream, first, &mut self.sent))?;
             self.held -= first.len();
@@ -89,7 +89,12 @@ impl Backlog {
 
 /// Writes `bytes` from `sent` on, which is zero again when all are written.
 #[inline]
-fn poll_write_all(cx: &mut Context<'_>, stream: &mut Stream, bytes: &[u8], sent: &mut usize) -> Poll<io::Result<()>> {
+fn poll_write_all(
+    cx: &mut Context<'_>,
+    stream: &mut ClientSocket,
+    bytes: &[u8],
+    sent: &mut usize,
+) -> Poll<io::Result<()>> {
     while *sent < bytes.len() {
         match ready!(Pin::new(&mut *stream).poll_write(cx, &bytes[*sent..]))? {
             0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),

@@ -48,7 +48,7 @@ use super::{
     proxy::Proxied,
     requests::{Next, Pending, Requests},
     session::Session,
-    stream::Stream,
+    socket::ClientSocket,
     wait::Reason,
     worker::Worker,
 };
@@ -65,7 +65,7 @@ pub(crate) struct Connection {
 
 /// The socket of a connection, and the replies that wait for it.
 struct Wire {
-    stream: Stream,
+    stream: ClientSocket,
     backlog: Backlog,
     client: Arc<Client>,
     /// Whether a read ahead has found the end of the client's requests.
@@ -73,7 +73,7 @@ struct Wire {
 }
 
 impl Connection {
-    pub(crate) fn new(stream: Stream, session: Session) -> Self {
+    pub(crate) fn new(stream: ClientSocket, session: Session) -> Self {
         let wire = Wire { stream, backlog: Backlog::default(), client: session.client.clone(), has_ended: false };
         Self { wire, requests: Requests::new(session) }
     }

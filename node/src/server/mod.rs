@@ -19,7 +19,7 @@ mod requests;
 mod ring;
 mod routed;
 pub(crate) mod session;
-mod stream;
+mod socket;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tls;

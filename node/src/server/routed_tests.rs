@@ -21,7 +21,7 @@ use tokio::{
 use super::super::{
     connection::Connection,
     execute::Flow,
-    stream::Stream,
+    socket::ClientSocket,
     testing::{Client, worker_of},
 };
 use crate::cluster::{
@@ -282,7 +282,7 @@ fn connection_ends_if_its_write_cannot_be_acknowledged() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let connection = Connection::new(Stream::Plain(stream), Client::of(&worker).session);
+        let connection = Connection::new(ClientSocket::Plain(stream), Client::of(&worker).session);
         let serving = spawn_local(connection.serve(worker.clone()));
         // The replies of a turn are sent after all ready tasks have run, so this runs between the write and its reply.
         let watching = spawn_local(poll_fn({
@@ -365,7 +365,7 @@ fn a_waiting_connection_continues_when_the_map_changes() {
         let (stream, _) = listener.accept().await.unwrap();
         let session = Client::of(&worker).session;
         let shared = session.client.clone();
-        let serving = spawn_local(Connection::new(Stream::Plain(stream), session).serve(worker.clone()));
+        let serving = spawn_local(Connection::new(ClientSocket::Plain(stream), session).serve(worker.clone()));
         client.write_all(b"SET b 1\r\n").await.unwrap();
         while !shared.blocked.load(Relaxed) {
             yield_now().await;

@@ -27,7 +27,7 @@ use super::{
     proxy::{Proxied, Upstreams},
     ring::Ring,
     session::Session,
-    stream::Stream,
+    socket::ClientSocket,
     tls,
 };
 use crate::{
@@ -215,12 +215,12 @@ async fn connect(worker: Rc<Worker>, arrival: Arrival) -> io::Result<()> {
     let Arrival { stream, admission, tls, proxied } = arrival;
     let stream = TcpStream::from_std(stream)?;
     let stream = match tls {
-        None => Stream::Plain(stream),
-        Some(tls) => Stream::Tls(Box::new(tls::in_turns(tls.accept(stream), &worker.handshakes).await?)),
+        None => ClientSocket::Plain(stream),
+        Some(tls) => ClientSocket::Tls(Box::new(tls::in_turns(tls.accept(stream), &worker.handshakes).await?)),
     };
     let is_in = worker.server.parameters.is_open_to(admission.client.address.ip());
     let mut session = Session::new(admission.client.clone(), is_in);
-    session.over_tls = matches!(stream, Stream::Tls(_));
+    session.over_tls = matches!(stream, ClientSocket::Tls(_));
     session.proxied = (proxied && worker.server.cluster.is_enabled).then(Box::<Proxied>::default);
     let client = session.client.id;
     let served = Connection::new(stream, session).serve(worker.clone()).await;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use meridian_tests::{Lab, Member, Node, Region, members};
+use meridian_tests::{Lab, ListedNode, Node, Region, members};
 use node_core::slot::Slot;
 
 /// How many writes one pipeline has at least, unless the rate allows to send them one by one.
@@ -37,7 +37,7 @@ impl Route<'_> {
 pub(crate) fn routes<'l>(from: &'l Region, to: &'l Region) -> Result<Vec<Route<'l>>> {
     let (sources, targets) = (members(from)?, members(to)?);
     let primaries = sources.iter().filter(|member| member.is_primary);
-    let route = |member: &Member| {
+    let route = |member: &ListedNode| {
         let mut keys = (0..).map(|number| format!("key:{number:012}"));
         let first = keys.find(|key| member.owns(slot(key))).context("the primary owns no slot")?;
         let target = targets.iter().find(|member| member.owns(slot(&first))).context("the slot has no owner")?;

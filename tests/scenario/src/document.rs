@@ -40,7 +40,7 @@ use crate::{
     limits,
     load::Load,
     settings::{self, Settings},
-    target::{Part, Target},
+    target::{Selection, Target},
     timeline::{Deed, Event},
 };
 
@@ -222,12 +222,12 @@ impl Scenario {
         let nodes = primaries.saturating_mul(replicas.saturating_add(1));
         let has_gateways = nodes > 1 && self.regions.len() > 1;
         let gateways = if has_gateways { gateways.unwrap_or(1) } else { 0 };
-        let (number, most) = match target.part {
-            Part::All => return,
-            Part::Node(number) => (number, nodes),
-            Part::Primary(number) => (number, primaries),
-            Part::Replica(number) => (number, nodes - primaries.min(nodes)),
-            Part::Gateway(number) => (number, gateways),
+        let (number, most) = match target.selection {
+            Selection::All => return,
+            Selection::Node(number) => (number, nodes),
+            Selection::Primary(number) => (number, primaries),
+            Selection::Replica(number) => (number, nodes - primaries.min(nodes)),
+            Selection::Gateway(number) => (number, gateways),
         };
         problems.require(number.get() <= most, || {
             let help = format!(

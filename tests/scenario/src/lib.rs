@@ -38,5 +38,5 @@ pub mod verdict;
 pub use document::Scenario;
 pub use expectation::Expectation;
 pub use history::History;
-pub use target::{LinkPath, Part, Target};
+pub use target::{LinkPath, Selection, Target};
 pub use timeline::{Deed, Event};

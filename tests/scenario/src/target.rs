@@ -12,10 +12,10 @@ use std::{fmt, num::NonZeroU16, str::FromStr};
 use config::RegionName;
 use serde::Serialize;
 
-/// A part of a region.
+/// Some processes of a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Part {
+pub enum Selection {
     /// All of its processes.
     All,
     /// A node by its number, with any role.
@@ -33,8 +33,9 @@ pub enum Part {
 pub struct Target {
     /// The region.
     pub region: RegionName,
-    /// The part of the region.
-    pub part: Part,
+    /// Which of its processes.
+    #[serde(rename = "part")]
+    pub selection: Selection,
 }
 
 /// A link, or both links between two regions.
@@ -81,28 +82,28 @@ impl FromStr for Target {
     fn from_str(text: &str) -> Result<Self, InvalidTarget> {
         let mut words = text.split('/');
         let region = words.next().unwrap_or_default().parse().map_err(|_| InvalidTarget::Processes)?;
-        let Some(part) = words.next() else { return Ok(Self { region, part: Part::All }) };
+        let Some(selection) = words.next() else { return Ok(Self { region, selection: Selection::All }) };
         let number = words.next().and_then(|number| number.parse().ok()).ok_or(InvalidTarget::Processes)?;
-        let part = match (part, words.next()) {
-            ("node", None) => Part::Node(number),
-            ("primary", None) => Part::Primary(number),
-            ("replica", None) => Part::Replica(number),
-            ("gateway", None) => Part::Gateway(number),
+        let selection = match (selection, words.next()) {
+            ("node", None) => Selection::Node(number),
+            ("primary", None) => Selection::Primary(number),
+            ("replica", None) => Selection::Replica(number),
+            ("gateway", None) => Selection::Gateway(number),
             _ => return Err(InvalidTarget::Processes),
         };
-        Ok(Self { region, part })
+        Ok(Self { region, selection })
     }
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { region, part } = self;
-        match part {
-            Part::All => write!(f, "{region}"),
-            Part::Node(number) => write!(f, "{region}/node/{number}"),
-            Part::Primary(number) => write!(f, "{region}/primary/{number}"),
-            Part::Replica(number) => write!(f, "{region}/replica/{number}"),
-            Part::Gateway(number) => write!(f, "{region}/gateway/{number}"),
+        let Self { region, selection } = self;
+        match selection {
+            Selection::All => write!(f, "{region}"),
+            Selection::Node(number) => write!(f, "{region}/node/{number}"),
+            Selection::Primary(number) => write!(f, "{region}/primary/{number}"),
+            Selection::Replica(number) => write!(f, "{region}/replica/{number}"),
+            Selection::Gateway(number) => write!(f, "{region}/gateway/{number}"),
         }
     }
 }

@@ -38,7 +38,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::{
     expectation::{InvalidExpectation, Lag},
-    target::{InvalidTarget, LinkPath, Part, Target},
+    target::{InvalidTarget, LinkPath, Selection, Target},
 };
 
 /// An event of the timeline.
@@ -285,7 +285,7 @@ fn cut(text: &str) -> Result<Deed, InvalidEvent> {
     };
     let target: Target = target.trim().parse()?;
     // For a whole region this would also cut its processes off from each other.
-    if target.part == Part::All { Err(usage("cut")) } else { Ok(Deed::Cut(target, way)) }
+    if target.selection == Selection::All { Err(usage("cut")) } else { Ok(Deed::Cut(target, way)) }
 }
 
 /// Parses a link, followed by a value.

@@ -80,7 +80,7 @@ fn node_that_lost_its_votes_joins_as_a_new_voter() {
         for place in [1, 2, 0] {
             region.nodes[place].launch()?;
         }
-        let is_new = |member: &meridian_tests::Member| {
+        let is_new = |member: &meridian_tests::ListedNode| {
             member.addr == forgetful && !member.has_failed && before.iter().all(|former| former.id != member.id)
         };
         until_members(&region.nodes[2], "the node without its votes has a new id", |members| {

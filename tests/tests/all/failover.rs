@@ -20,7 +20,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
-    Client, Frozen, Lab, Load, Member, Node, Promise, Region, Written, key_of, members, note, operate, until,
+    Client, Frozen, Lab, ListedNode, Load, Node, Promise, Region, Written, key_of, members, note, operate, until,
     until_feeds, until_follows, until_members, with_lab, with_machines,
 };
 
@@ -269,13 +269,13 @@ fn ends_well(load: Load, region: &Region, (victim, heir): (&Seat, &Seat), turn: 
 /// A node of a shard: its index in the region, and its entry in the cluster.
 struct Seat {
     place: usize,
-    member: Member,
+    member: ListedNode,
 }
 
 /// Returns the primary and the replica of a shard.
 fn shard(region: &Region, index: usize) -> Result<(Seat, Seat)> {
     let members = members(region)?;
-    let seat = |member: &Member| Seat { place: region.place(&member.addr), member: member.clone() };
+    let seat = |member: &ListedNode| Seat { place: region.place(&member.addr), member: member.clone() };
     let mut primaries: Vec<_> = members.iter().filter(|member| member.is_primary).collect();
     primaries.sort_by_key(|member| member.slots.first().map(|range| *range.start()));
     let primary = primaries[index];

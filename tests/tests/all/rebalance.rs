@@ -8,7 +8,7 @@ use std::{env, io, process::Command};
 
 use anyhow::{Context, Result, bail, ensure};
 use meridian_tests::{
-    Lab, Load, Member, Node, Promise, Region, check_redirections_alone, note, operate, until_members, with_lab,
+    Lab, ListedNode, Load, Node, Promise, Region, check_redirections_alone, note, operate, until_members, with_lab,
 };
 
 const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=2", "--replicas=1"];
@@ -99,11 +99,11 @@ fn loaded(lab: &Lab) -> Result<(&Region, Load)> {
     Ok((region, load))
 }
 
-fn slots(member: &Member) -> usize {
+fn slots(member: &ListedNode) -> usize {
     member.slots.iter().map(|range| range.clone().count()).sum()
 }
 
-fn until_all_agree<'a>(nodes: impl Iterator<Item = &'a Node>, expected: &[Member]) -> Result<()> {
+fn until_all_agree<'a>(nodes: impl Iterator<Item = &'a Node>, expected: &[ListedNode]) -> Result<()> {
     for node in nodes {
         until_members(node, &format!("{} knows the same members", node.name), |members| members == expected)?;
     }
@@ -111,7 +111,7 @@ fn until_all_agree<'a>(nodes: impl Iterator<Item = &'a Node>, expected: &[Member
 }
 
 /// Returns how many keys all primaries have together.
-fn held_by_primaries(region: &Region, known: &[Member]) -> Result<usize> {
+fn held_by_primaries(region: &Region, known: &[ListedNode]) -> Result<usize> {
     let primaries = known.iter().filter(|member| member.is_primary);
     primaries.map(|member| region.nodes[region.place(&member.addr)].run::<usize>(&["DBSIZE"])).sum()
 }

@@ -6,7 +6,7 @@
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    Client, Member, Region, Seed, key_of, members, terminate, until, until_follows, until_gone, with_lab,
+    Client, ListedNode, Region, Seed, key_of, members, terminate, until, until_follows, until_gone, with_lab,
 };
 use rand::{SeedableRng, seq::SliceRandom};
 use rand_pcg::Pcg64Mcg;
@@ -67,6 +67,6 @@ fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
 }
 
 /// Returns the members without their health.
-fn layout(members: &[Member]) -> Vec<Member> {
-    members.iter().map(|member| Member { has_failed: false, ..member.clone() }).collect()
+fn layout(members: &[ListedNode]) -> Vec<ListedNode> {
+    members.iter().map(|member| ListedNode { has_failed: false, ..member.clone() }).collect()
 }

@@ -90,7 +90,7 @@ impl Wish {
 pub(crate) struct Refill {
     stage: Stage,
     /// Streams that are connected.
-    streams: BTreeMap<Origin, Stream>,
+    streams: BTreeMap<Origin, LinkStream>,
     /// The number of other regions.
     peers: usize,
     /// The measured round trips to the other regions.
@@ -115,7 +115,7 @@ enum Stage {
 }
 
 #[derive(Clone, Debug)]
-struct Stream {
+struct LinkStream {
     id: LinkId,
     /// The slots for which its origin speaks.
     slots: Arc<SlotSet>,
@@ -250,7 +250,8 @@ impl Refill {
         }
         self.first_greeting.get_or_insert(now);
         let (slots, brings) = (slots.clone(), SlotSet::new());
-        let stream = Stream { id, slots, is_complete, wish: Wish::Later, brings, is_settled: false, is_held: false };
+        let stream =
+            LinkStream { id, slots, is_complete, wish: Wish::Later, brings, is_settled: false, is_held: false };
         self.streams.insert(id.origin, stream);
         self.choose(wanted, now);
         self.wish(id)
@@ -376,14 +377,14 @@ impl Refill {
     }
 
     /// Returns the streams of a region.
-    fn streams_of(&self, region: RegionId) -> impl Iterator<Item = &Stream> {
+    fn streams_of(&self, region: RegionId) -> impl Iterator<Item = &LinkStream> {
         let from_first = self.streams.range(Origin::new(region, Incarnation::new(0))..).map(|(_, stream)| stream);
         from_first.take_while(move |stream| stream.id.region() == region)
     }
 
     /// Returns for how many of the `wanted` slots no stream of the region speaks, among the streams for which `counts`
     /// is true.
-    fn missing(&self, region: RegionId, wanted: Option<&SlotSet>, counts: impl Fn(&Stream) -> bool) -> usize {
+    fn missing(&self, region: RegionId, wanted: Option<&SlotSet>, counts: impl Fn(&LinkStream) -> bool) -> usize {
         let mut missing = wanted.cloned().unwrap_or_else(SlotSet::all);
         self.streams_of(region).filter(|stream| counts(stream)).for_each(|stream| missing.subtract(&stream.slots));
         missing.len()
@@ -405,7 +406,7 @@ impl Refill {
             // No peer is left that could send a clone.
             self.stage = Stage::Through;
         }
-        let is_heard = |stream: &Stream| stream.is_settled || stream.is_held;
+        let is_heard = |stream: &LinkStream| stream.is_settled || stream.is_held;
         self.is_complete |= self.stage == Stage::Through && self.streams.values().all(is_heard);
     }
 }

@@ -1,7 +1,7 @@
 //! The assignment: the task of one node according to the cluster map.
 //!
 //! The map says which node is the primary of which shard. A node's assignment is a pure function of the map and of the
-//! node's own run. The [`Member`](super::Member) decides in which order it is carried out.
+//! node's own run. The [`Sequencer`](super::Sequencer) decides in which order it is carried out.
 //!
 //! # A primary that has restarted is idle
 //! The map names the run in which a primary holds the shard's data. If the node is in another run, it has started again

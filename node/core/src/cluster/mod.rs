@@ -30,8 +30,8 @@
 //!
 //! # A node's view
 //! A node derives its [`Assignment`] from the map. Its [`Tenure`] says from when until when it may act on that, and its
-//! [`Routing`] where each request belongs. Its [`Member`] puts all that into an order: it carries out maps, hands over
-//! and moves slots, in nodes and in the simulation alike.
+//! [`Routing`] where each request belongs. Its [`Sequencer`] puts all that into an order: it carries out maps, hands
+//! over and moves slots, in nodes and in the simulation alike.
 //!
 //! # Other regions
 //! The cluster also agrees on the set of other regions ([`Regions`]), since gateways and primaries must have the same
@@ -62,7 +62,6 @@ mod id;
 mod lease;
 mod libraries;
 mod map;
-pub mod member;
 mod opening;
 mod orders;
 mod owners;
@@ -72,6 +71,7 @@ mod refilling;
 mod regions;
 mod rejoin;
 mod routing;
+pub mod sequencer;
 mod tenure;
 mod transfers;
 mod voters;
@@ -85,7 +85,6 @@ pub use id::{Epoch, Id, NodeId, ParseIdError, Run, ShardId, Term};
 pub use lease::Lease;
 pub use libraries::{Libraries, TooLarge};
 pub use map::{Addresses, ClusterMap, Health, Moving, Node, Role, Shard};
-pub use member::{Member, MemberOptions, NodeState};
 pub use opening::{InboundStream, Opening, Purpose};
 pub use orders::{LinkOrders, Paused};
 pub use progress::Progress;
@@ -93,6 +92,7 @@ pub use refilling::{Refilling, RefillingOptions, Traffic};
 pub use regions::{Peer, RegionChange, RegionRefused, Regions};
 pub use rejoin::Rejoin;
 pub use routing::{Access, CrossSlot, Route, Routing, common_slot};
+pub use sequencer::{NodeState, Sequencer, SequencerOptions};
 pub use tenure::{Holding, Tenure};
 pub use transfers::{Following, MayNotGive, Offer, OfferReply, SlotOverride, Transfers};
 pub use voters::{Group, choose_voters, choose_witness};

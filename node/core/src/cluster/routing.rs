@@ -158,9 +158,9 @@ impl Routing {
             slots.resize(usize::from(end), way);
         }
         let slots = slots.into_boxed_slice();
-        let holds = ways.iter().any(|way| way.part == Part::Serves && way.held);
+        let holds = ways.iter().any(|way| way.role == SlotRole::Serves && way.held);
         let is_early =
-            |way: &SlotRoute| way.part == Part::Follows && way.held || way.part == Part::Awaits { soon: true };
+            |way: &SlotRoute| way.role == SlotRole::Follows && way.held || way.role == SlotRole::Awaits { soon: true };
         let waits = holds || ways.iter().any(is_early);
         Self { epoch: map.epoch(), role, holds, waits, slots, ways }
     }
@@ -189,7 +189,7 @@ impl Routing {
     #[inline]
     pub fn route(&self, slot: Slot, access: Access) -> Route<'_> {
         let way = &self.ways[usize::from(self.slots[usize::from(slot.number())])];
-        if way.part == Part::Serves && access.leased && !way.held {
+        if way.role == SlotRole::Serves && access.leased && !way.held {
             return Route::Here;
         }
         way.route(access)
@@ -234,7 +234,7 @@ fn starts(map: &ClusterMap, held: &SlotSet, transfers: Option<&Transfers>) -> Ve
 /// Everything that one node needs to know about a slot.
 #[derive(Clone, Debug)]
 struct SlotRoute {
-    part: Part,
+    role: SlotRole,
     held: bool,
     /// The addresses of the primary to which clients are redirected.
     owner: Option<ClientAddresses>,
@@ -242,7 +242,7 @@ struct SlotRoute {
 
 /// The role of a node for a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum SlotRole {
     /// The node is the primary that serves the slot.
     Serves,
     /// The node is a replica of the slot's owner.
@@ -280,12 +280,12 @@ impl Kind {
 impl SlotRoute {
     fn new(map: &ClusterMap, kind: Kind, mine: Option<(ShardId, Role)>) -> Self {
         let Kind { owner, target, keeping, .. } = kind;
-        let part = match mine {
-            Some((shard, Role::Primary)) if keeping == SlotOverride::Taken && target == Some(shard) => Part::Serves,
-            Some((shard, Role::Primary)) if owner == Some(shard) && keeping != SlotOverride::Gone => Part::Serves,
-            Some((shard, Role::Replica)) if owner == Some(shard) => Part::Follows,
-            Some((shard, Role::Primary)) if target == Some(shard) => Part::Awaits { soon: kind.is_prepared },
-            _ => Part::None,
+        let role = match mine {
+            Some((shard, Role::Primary)) if keeping == SlotOverride::Taken && target == Some(shard) => SlotRole::Serves,
+            Some((shard, Role::Primary)) if owner == Some(shard) && keeping != SlotOverride::Gone => SlotRole::Serves,
+            Some((shard, Role::Replica)) if owner == Some(shard) => SlotRole::Follows,
+            Some((shard, Role::Primary)) if target == Some(shard) => SlotRole::Awaits { soon: kind.is_prepared },
+            _ => SlotRole::None,
         };
         // A node that has taken a slot does not depend on what happens to the owner in the map.
         let is_kept_from_all = match keeping {
@@ -296,23 +296,23 @@ impl SlotRoute {
         let owner = if matches!(keeping, SlotOverride::Gone | SlotOverride::Taken) { target } else { owner };
         let primary = owner.and_then(|owner| map.node(map.shard(owner)?.primary));
         let owner = primary.map(|primary| ClientAddresses::new(&primary.addresses));
-        Self { part, held: kind.is_held || is_kept_from_all, owner }
+        Self { role, held: kind.is_held || is_kept_from_all, owner }
     }
 
     fn route(&self, access: Access) -> Route<'_> {
         let Some(owner) = &self.owner else { return Route::Unserved };
         let moved = Route::Moved(owner.at(access.over_tls));
-        match self.part {
+        match self.role {
             // Checked before the lease, since the first lease of a new primary is on its way.
-            Part::Serves if self.held && !access.waited => Route::Hold,
-            Part::Serves if self.held => Route::TryAgain,
-            Part::Serves if !access.leased => Route::Down,
-            Part::Serves => Route::Here,
-            Part::Follows if access.readonly_session && !access.writes => Route::Here,
-            Part::Follows if self.held && !access.waited => Route::Hold,
-            Part::Awaits { soon: true } if !access.waited => Route::Hold,
-            Part::Awaits { .. } if access.asking => Route::TryAgain,
-            Part::Follows | Part::Awaits { .. } | Part::None => moved,
+            SlotRole::Serves if self.held && !access.waited => Route::Hold,
+            SlotRole::Serves if self.held => Route::TryAgain,
+            SlotRole::Serves if !access.leased => Route::Down,
+            SlotRole::Serves => Route::Here,
+            SlotRole::Follows if access.readonly_session && !access.writes => Route::Here,
+            SlotRole::Follows if self.held && !access.waited => Route::Hold,
+            SlotRole::Awaits { soon: true } if !access.waited => Route::Hold,
+            SlotRole::Awaits { .. } if access.asking => Route::TryAgain,
+            SlotRole::Follows | SlotRole::Awaits { .. } | SlotRole::None => moved,
         }
     }
 }

@@ -47,7 +47,7 @@ mod tracking;
 
 pub(crate) use self::node::prefetch_in;
 pub use self::{
-    compare::{Digest, Digests, Parts, Portion, Rows, RowsRead, bucket_of, content_of},
+    compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
     eviction::{Access, Eviction},
     feed::{
         Feed, FeedItem, Polled, Scope, Vocabulary,

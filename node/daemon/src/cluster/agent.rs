@@ -1,7 +1,7 @@
-//! The node agent: drives this node's [`Member`], reports to the leader, and handles requests of other nodes and
+//! The node agent: drives this node's [`Sequencer`], reports to the leader, and handles requests of other nodes and
 //! operators.
 //!
-//! The member decides how this node follows the cluster map, hands over and moves slots. The agent tells it what
+//! The sequencer decides how this node follows the cluster map, hands over and moves slots. The agent tells it what
 //! happens, and carries out its effects: `work` has those that take time. Other files hold further parts of the agent:
 //! `hand_over` has the requests that make a replica the primary, `step_aside` decides when to hand over without a
 //! request, `outside` reports for a node that Raft has left, `finding` finds the other nodes after addresses have
@@ -32,9 +32,9 @@ use meridian_node::{
 };
 use metrics::{counter, histogram};
 use node_core::cluster::{
-    Assignment, Founder, MapCommand, Member, NodeId, NodeState, Offer, OfferReply, Report, ReportReply, Start,
+    Assignment, Founder, MapCommand, NodeId, NodeState, Offer, OfferReply, Report, ReportReply, Sequencer, Start,
     control::{Introduction, Request, Response},
-    member::{Declined, Effect, News, RequestId, Work, WorkId, limits::CHANGE_MAX},
+    sequencer::{Declined, Effect, News, RequestId, Work, WorkId, limits::CHANGE_MAX},
 };
 use raft::ControlPlane;
 use tokio::{
@@ -51,7 +51,7 @@ use crate::{
 };
 
 /// The parts that a node agent uses.
-pub(crate) struct Parts {
+pub(crate) struct AgentParts {
     pub(crate) server: Arc<Server>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) plane: Arc<ControlPlane>,
@@ -66,8 +66,8 @@ pub(crate) struct Parts {
 
 /// See the head of this file.
 pub(crate) struct NodeAgent {
-    pub(super) parts: Parts,
-    /// The work that the member has begun, until the agent takes it up.
+    pub(super) parts: AgentParts,
+    /// The work that the sequencer has begun, until the agent takes it up.
     begun: (mpsc::UnboundedSender<Begun>, Mutex<Option<mpsc::UnboundedReceiver<Begun>>>),
     requests: Mutex<Requests>,
     /// When this node sent the latest report that a leader has answered, if any.
@@ -78,7 +78,7 @@ pub(crate) struct NodeAgent {
     keys: Arc<AtomicU64>,
     /// Triggers a report at once.
     pub(super) hurry: Notify,
-    /// Notified when the member has changed, and may have something else to wait for.
+    /// Notified when the sequencer has changed, and may have something else to wait for.
     changed: Notify,
     /// Notified when clients are routed by a new map.
     followed: Notify,
@@ -88,7 +88,7 @@ pub(crate) struct NodeAgent {
 
 type Begun = (WorkId, Work);
 
-/// The requests that the member has not answered yet.
+/// The requests that the sequencer has not answered yet.
 #[derive(Debug, Default)]
 struct Requests {
     count: u64,
@@ -96,7 +96,7 @@ struct Requests {
 }
 
 impl NodeAgent {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub(crate) fn new(parts: AgentParts) -> Self {
         let (begun, works) = mpsc::unbounded_channel();
         Self {
             parts,
@@ -112,7 +112,7 @@ impl NodeAgent {
         }
     }
 
-    /// Drives the member until `shutdown`.
+    /// Drives the sequencer until `shutdown`.
     pub(crate) async fn follow(self: Arc<Self>, shutdown: CancellationToken) {
         let begun = self.begun.1.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(mut begun) = begun else { return };
@@ -121,9 +121,9 @@ impl NodeAgent {
         loop {
             // Subscribe first, then look.
             let (replicas, movers) = (self.followers().changed(), self.parts.shared.movers.changed());
-            let ((of_replicas, of_movers), due) = self.call(|member, node| {
-                member.handle_change(node);
-                (member.awaits_followers(), member.poll_timeout())
+            let ((of_replicas, of_movers), due) = self.call(|sequencer, node| {
+                sequencer.handle_change(node);
+                (sequencer.awaits_followers(), sequencer.poll_timeout())
             });
             let left = due.map(|due| due.saturating_sub(self.now()));
             tokio::select! {
@@ -131,7 +131,7 @@ impl NodeAgent {
                 changed = maps.changed() => match changed {
                     Ok(()) => {
                         let map = maps.borrow_and_update().clone();
-                        self.call(|member, node| member.handle_map(node, map));
+                        self.call(|sequencer, node| sequencer.handle_map(node, map));
                         self.follow_regions().await;
                         self.followed.notify_waiters();
                         // Clients that wait for replicas may have waited for the map.
@@ -144,7 +144,7 @@ impl NodeAgent {
                     working.spawn(async move { (id, agent.work(work).await) });
                 }
                 Some(Ok((id, outcome))) = working.join_next() => {
-                    self.call(|member, node| member.handle_outcome(node, id, outcome));
+                    self.call(|sequencer, node| sequencer.handle_outcome(node, id, outcome));
                 }
                 () = self.changed.notified() => {}
                 () = replicas, if of_replicas => {}
@@ -152,19 +152,20 @@ impl NodeAgent {
                 () = sleep(left.unwrap_or_default()), if left.is_some() => {}
             }
         }
-        // The member does not answer the remaining requests any more.
+        // The sequencer does not answer the remaining requests any more.
         self.requests().waiting.clear();
     }
 
-    /// Calls the member from another task than [`follow`](Self::follow), which then looks at what the member waits for.
-    pub(super) fn member<T>(&self, call: impl FnOnce(&mut Member, NodeState<'_>) -> T) -> T {
+    /// Calls the sequencer from another task than [`follow`](Self::follow), which then looks at what the sequencer
+    /// waits for.
+    pub(super) fn sequencer<T>(&self, call: impl FnOnce(&mut Sequencer, NodeState<'_>) -> T) -> T {
         let result = self.call(call);
         self.changed.notify_one();
         result
     }
 
-    /// Asks the member for something that it answers later.
-    pub(super) async fn ask(&self, ask: impl FnOnce(&mut Member, NodeState<'_>, RequestId)) -> Result<(), Declined> {
+    /// Asks the sequencer for something that it answers later.
+    pub(super) async fn ask(&self, ask: impl FnOnce(&mut Sequencer, NodeState<'_>, RequestId)) -> Result<(), Declined> {
         let (answer, answered) = oneshot::channel();
         let id = {
             let mut requests = self.requests();
@@ -173,21 +174,21 @@ impl NodeAgent {
             requests.waiting.insert(id, answer);
             id
         };
-        self.member(|member, node| ask(member, node, id));
+        self.sequencer(|sequencer, node| ask(sequencer, node, id));
         answered.await.unwrap_or(Err(Declined::Busy))
     }
 
-    /// Calls the member, and carries out its effects. Those that concern the store take effect before clients are
+    /// Calls the sequencer, and carries out its effects. Those that concern the store take effect before clients are
     /// routed in the new way.
-    fn call<T>(&self, call: impl FnOnce(&mut Member, NodeState<'_>) -> T) -> T {
-        let Parts { cluster, shared, .. } = &self.parts;
+    fn call<T>(&self, call: impl FnOnce(&mut Sequencer, NodeState<'_>) -> T) -> T {
+        let AgentParts { cluster, shared, .. } = &self.parts;
         let mut later = Vec::new();
-        let result = cluster.change(|member| {
+        let result = cluster.change(|sequencer| {
             let (replicas, movers) = (shared.followers.lock(), shared.movers.lock());
             let (now, serving) = (self.now(), self.serving());
-            let result = call(member, NodeState { now, serving, replicas: &replicas, movers: &movers });
+            let result = call(sequencer, NodeState { now, serving, replicas: &replicas, movers: &movers });
             drop((replicas, movers));
-            while let Some(effect) = member.poll_effect() {
+            while let Some(effect) = sequencer.poll_effect() {
                 later.extend(self.carry_out_at_once(effect));
             }
             result
@@ -306,7 +307,7 @@ impl NodeAgent {
 
     /// Updates what has to stay current even if nothing happens.
     fn update_replica_state(&self) {
-        let Parts { server, cluster, .. } = &self.parts;
+        let AgentParts { server, cluster, .. } = &self.parts;
         let (config, now) = (&server.config.cluster, self.now());
         let followers = self.followers().lock();
         let online = followers.online(now, config.min_replicas_max_lag);
@@ -323,15 +324,15 @@ impl NodeAgent {
         let patience = self.parts.server.config.cluster.lease / 2;
         if let Ok(Some(reply)) = timeout(patience, self.ask_leader(report)).await {
             *self.answered.lock().unwrap_or_else(PoisonError::into_inner) = Some(asked);
-            self.member(|member, node| member.handle_answer(node, asked, &reply));
+            self.sequencer(|sequencer, node| sequencer.handle_answer(node, asked, &reply));
             self.parts.cluster.set_loading(&reply.loading);
         }
     }
 
     pub(super) fn make_report(&self) -> Report {
-        let Parts { cluster, founder, suspects, shared, .. } = &self.parts;
+        let AgentParts { cluster, founder, suspects, shared, .. } = &self.parts;
         let held = shared.held();
-        cluster.change(|member| member.report(founder.clone(), held, suspects.now()))
+        cluster.change(|sequencer| sequencer.report(founder.clone(), held, suspects.now()))
     }
 
     /// Sends a report to the leader. Returns none if there is no leader, or if it does not answer.
@@ -393,12 +394,12 @@ impl NodeAgent {
                 Response::Failed("this node is shutting down".to_owned())
             }
             Request::Succeed => {
-                self.member(Member::handle_succession);
+                self.sequencer(Sequencer::handle_succession);
                 Response::Done
             }
             Request::Attach(attach) => self.parts.gateways.attach(attach, &self.map()),
             Request::Prepared { at } => {
-                done(self.ask(|member, node, request| member.handle_prepared(node, request, at)).await)
+                done(self.ask(|sequencer, node, request| sequencer.handle_prepared(node, request, at)).await)
             }
             Request::Give(offer) => {
                 let answer = self.take_slots(&offer).await;
@@ -425,15 +426,15 @@ impl NodeAgent {
     /// Answers an offer of slots, after the clocks of their stripes have passed all that they hold.
     async fn take_slots(&self, offer: &Offer) -> OfferReply {
         let (slots, store) = (self.map().prepared(offer.prepared), self.parts.server.store.clone());
-        // Without a wait, no map can prepare slots before the member answers.
+        // Without a wait, no map can prepare slots before the sequencer answers.
         if !slots.is_empty() {
             aside(move || store.stamp_above_slots(&slots)).await;
         }
-        self.member(|member, node| member.handle_offer(node, offer))
+        self.sequencer(|sequencer, node| sequencer.handle_offer(node, offer))
     }
 
     async fn introduce(&self) -> Introduction {
-        let Parts { server, founder, .. } = &self.parts;
+        let AgentParts { server, founder, .. } = &self.parts;
         let (store, keys) = (server.store.clone(), self.keys.clone());
         _ = timeout(CENSUS_MAX, aside(move || keys.store(store.census().values as u64, Relaxed))).await;
         let region = &server.config.region;

@@ -54,9 +54,9 @@ impl NodeAgent {
 
     /// Gives up the lease and asks for a new one. Clients wait in the meantime.
     async fn renew_lease(&self) {
-        let hold = self.member(|member, node| {
-            member.renew_lease(node.now);
-            member.hold(SlotSet::all())
+        let hold = self.sequencer(|sequencer, node| {
+            sequencer.renew_lease(node.now);
+            sequencer.hold(SlotSet::all())
         });
         let renewed = async {
             while !self.parts.cluster.has_lease(self.now()) {
@@ -65,7 +65,7 @@ impl NodeAgent {
         };
         // After this time clients get an answer in any case.
         _ = timeout(RENEWAL_MAX, renewed).await;
-        self.member(|member, _| member.release(hold));
+        self.sequencer(|sequencer, _| sequencer.release(hold));
     }
 
     async fn compare_with_others(&self, shutdown: &CancellationToken) {

@@ -28,7 +28,7 @@ mod proxied;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-struct Member {
+struct TestNode {
     node: Option<Node>,
     dir: tempfile::TempDir,
     redis: SocketAddr,
@@ -37,7 +37,7 @@ struct Member {
 }
 
 struct Region {
-    members: Vec<Member>,
+    members: Vec<TestNode>,
 }
 
 fn start(dir: &Path, redis: SocketAddr, bus: SocketAddr) -> (Node, SocketAddr) {
@@ -101,7 +101,7 @@ impl Region {
             let bus = free_port();
             let (node, redis) = start(dir.path(), free_port(), bus);
             let id = introduce(bus).node.id;
-            Member { node: Some(node), dir, redis, bus, id }
+            TestNode { node: Some(node), dir, redis, bus, id }
         });
         let region = Self { members: members.collect() };
         let width = 16_384 / shards;
@@ -142,12 +142,12 @@ impl Region {
         })
     }
 
-    fn member(&self, id: NodeId) -> &Member {
+    fn member(&self, id: NodeId) -> &TestNode {
         self.members.iter().find(|member| member.id == id).unwrap()
     }
 
     /// Returns the primary of the shard that owns a key, according to the map.
-    fn primary_of(&self, key: &str) -> &Member {
+    fn primary_of(&self, key: &str) -> &TestNode {
         let map = self.map();
         let shard = map.owner(Slot::of(key.as_bytes())).unwrap();
         self.member(map.shard(shard).unwrap().primary)
@@ -161,7 +161,7 @@ impl Region {
         })
     }
 
-    fn replicas_of(&self, key: &str) -> Vec<&Member> {
+    fn replicas_of(&self, key: &str) -> Vec<&TestNode> {
         let map = self.map();
         let shard = map.owner(Slot::of(key.as_bytes())).unwrap();
         map.replicas(shard).map(|(id, _)| self.member(id)).collect()
@@ -187,7 +187,7 @@ impl Drop for Region {
     }
 }
 
-impl Member {
+impl TestNode {
     /// Returns a client of this node's proxy.
     fn proxy(&self) -> Connection {
         let address = self.node.as_ref().unwrap().addresses().proxy.unwrap();

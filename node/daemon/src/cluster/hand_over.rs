@@ -1,5 +1,5 @@
 //! The requests that make a replica the primary of its shard, while the primary runs. The
-//! [member](node_core::cluster::Member) of the primary hands over.
+//! [sequencer](node_core::cluster::Sequencer) of the primary hands over.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use bus::Channel;
 use node_core::cluster::{
     NodeId, Role,
     control::{Request, Response},
-    member::{
+    sequencer::{
         Declined,
         limits::{FOLLOWER_MAX, HAND_OVER_MAX, SUCCESSION_MAX},
     },
@@ -67,6 +67,6 @@ impl NodeAgent {
 
     /// Hands this primary's role to a replica, without loss.
     pub(super) async fn hand_over(&self, to: NodeId) -> Result<(), Declined> {
-        self.ask(|member, node, request| member.handle_hand_over(node, request, to)).await
+        self.ask(|sequencer, node, request| sequencer.handle_hand_over(node, request, to)).await
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! start         starts and stops them
-//! agent         drives the node's member, which follows the cluster map, and reports to the leader
+//! agent         drives the node's sequencer, which follows the cluster map, and reports to the leader
 //! clocks        checks whether this node's clock disagrees with the rest of the region
 //! control_loop  the leader's loop: takes in reports, sends answers and proposes commands
 //! gossip        finds nodes that have failed

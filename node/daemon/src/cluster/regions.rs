@@ -4,7 +4,7 @@
 //! by which it routes.
 
 use meridian_node::regions::OperatorRequest;
-use node_core::cluster::{MapCommand, RegionChange, member::limits::CHANGE_MAX};
+use node_core::cluster::{MapCommand, RegionChange, sequencer::limits::CHANGE_MAX};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

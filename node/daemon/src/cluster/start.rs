@@ -48,7 +48,7 @@ use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use self::newcomer::Newcomer;
 use super::{
-    agent::{self, NodeAgent, Parts},
+    agent::{self, AgentParts, NodeAgent},
     control_loop::ControlLoop,
     gossip::{Gossiping, Suspects},
 };
@@ -157,7 +157,7 @@ async fn assemble(
     let gateways = Arc::new(Gateways::new(founder.id, server.config.region.id, bus.clone(), clock.clone()));
     let links = server.links.streams().map(|streams| Links::new(streams, gateways.clone()));
     let (replication, feeds) =
-        Replication::new(founder.id, store, clock, mark, bus.clone(), cluster.share_member(), links);
+        Replication::new(founder.id, store, clock, mark, bus.clone(), cluster.share_sequencer(), links);
     let (packets, arrived) = mpsc::channel(GOSSIP_WAITING);
     let (reports, reported) = agent::reports();
     let suspects = Arc::new(Suspects::default());
@@ -179,7 +179,7 @@ async fn assemble(
         reports: reported,
         gateways: gateways.clone(),
     };
-    let agent = Arc::new(NodeAgent::new(Parts {
+    let agent = Arc::new(NodeAgent::new(AgentParts {
         server: server.clone(),
         cluster: cluster.clone(),
         plane: plane.clone(),

@@ -26,7 +26,7 @@ use meridian_node::{limits::MARK_OVERDUE, ticks::ticks};
 use node_core::cluster::{
     NodeId,
     control::{Request, Response},
-    member::{Declined, limits::SUCCESSION_MAX},
+    sequencer::{Declined, limits::SUCCESSION_MAX},
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -48,7 +48,7 @@ impl NodeAgent {
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 () = server.ending.cancelled() => {
-                    // A hand-over needs the member, which ends with `shutdown`.
+                    // A hand-over needs the sequencer, which ends with `shutdown`.
                     _ = shutdown.run_until_cancelled(self.leave()).await;
                     return self.parts.cluster.note_handed_over();
                 }

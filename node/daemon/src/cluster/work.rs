@@ -1,5 +1,5 @@
-//! The part of the agent that carries out the work of its [`Member`](node_core::cluster::Member): everything that takes
-//! time.
+//! The part of the agent that carries out the work of its [`Sequencer`](node_core::cluster::Sequencer): everything that
+//! takes time.
 
 use bus::Channel;
 use node_core::{
@@ -7,7 +7,7 @@ use node_core::{
         Epoch, NodeId,
         control::Request,
         feeds::Drops,
-        member::{Declined, Outcome, Work, limits::CHANGE_MAX},
+        sequencer::{Declined, Outcome, Work, limits::CHANGE_MAX},
     },
     slot::SlotSet,
 };

@@ -14,7 +14,7 @@ use config::{Offset, values::duration};
 use operator::terminal::Style;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use scenario::{
-    Deed, Event, Part, Target,
+    Deed, Event, Selection, Target,
     history::RegionIndex,
     timeline::{CutDirection, Percent, Weight},
 };
@@ -127,7 +127,7 @@ impl<'r, 'p> Director<'r, 'p> {
             }
             Deed::Failover(target) => {
                 let names = self.names(target).await?;
-                let (Part::Replica(_) | Part::Node(_)) = target.part else { bail!("name one replica") };
+                let (Selection::Replica(_) | Selection::Node(_)) = target.selection else { bail!("name one replica") };
                 self.fail_over(&names[0]).await
             }
             Deed::Weigh(region, Weight { shard, percent }) => {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use node_core::cluster::{ClusterMap, NodeId};
-use scenario::{Part, Target};
+use scenario::{Selection, Target};
 
 use super::{
     super::{
@@ -48,15 +48,15 @@ pub(super) async fn resolve(run: &Run<'_>, target: &Target) -> anyhow::Result<Ve
     let region = &run.plan.regions[index];
     let name = |name: Option<&String>| name.cloned().with_context(|| format!("there is no {target}"));
     let place = |number: std::num::NonZeroU16| usize::from(number.get()) - 1;
-    Ok(match target.part {
-        Part::All => {
+    Ok(match target.selection {
+        Selection::All => {
             let gateways = region.gateways.iter().map(|gateway| &gateway.name);
             region.nodes.iter().map(|node| &node.name).chain(gateways).cloned().collect()
         }
-        Part::Node(number) => vec![name(region.nodes.get(place(number)).map(|node| &node.name))?],
-        Part::Gateway(number) => vec![name(region.gateways.get(place(number)).map(|gateway| &gateway.name))?],
-        Part::Primary(number) => vec![name(primaries(run, index).await?.get(place(number)))?],
-        Part::Replica(number) => vec![name(replicas(run, index).await?.get(place(number)))?],
+        Selection::Node(number) => vec![name(region.nodes.get(place(number)).map(|node| &node.name))?],
+        Selection::Gateway(number) => vec![name(region.gateways.get(place(number)).map(|gateway| &gateway.name))?],
+        Selection::Primary(number) => vec![name(primaries(run, index).await?.get(place(number)))?],
+        Selection::Replica(number) => vec![name(replicas(run, index).await?.get(place(number)))?],
     })
 }
 

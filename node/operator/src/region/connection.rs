@@ -183,7 +183,7 @@ impl Dialler {
         refused
     }
 
-    async fn connect(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+    async fn connect(&self, address: &str) -> io::Result<Box<dyn Socket>> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
@@ -194,14 +194,14 @@ impl Dialler {
 }
 
 /// A socket, plain or with TLS. There are only a few, so dynamic dispatch costs nothing.
-trait Stream: AsyncRead + AsyncWrite + Unpin {}
+trait Socket: AsyncRead + AsyncWrite + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 
 /// A connection to one node: see the module documentation. It cannot be used after [`AskError::Unreachable`].
 pub(super) struct Connection {
     address: String,
-    client: RespClient<Box<dyn Stream>>,
+    client: RespClient<Box<dyn Socket>>,
     traffic: Arc<Traffic>,
 }
 

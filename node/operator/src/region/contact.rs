@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use node_core::{
     resp::Value,
     slot::{Slot, SlotRange},
-    store::{Digest, Parts, Seen},
+    store::{Digest, Sections, Seen},
 };
 use tokio::time::sleep;
 
@@ -102,33 +102,38 @@ impl Region {
     }
 
     /// Returns digests of what the region holds in these slots as of `at_ms`, in milliseconds since 1970: one for each
-    /// part.
+    /// section.
     ///
     /// # Errors
     /// [`AskError`]
     pub(super) async fn digests(
         &mut self,
         slots: &SlotRange,
-        parts: Parts,
+        sections: Sections,
         at_ms: u64,
     ) -> Result<Vec<Digest>, AskError> {
-        self.with_retries(async |region: &mut Self| region.digests_once(slots, parts, at_ms).await).await
+        self.with_retries(async |region: &mut Self| region.digests_once(slots, sections, at_ms).await).await
     }
 
-    async fn digests_once(&mut self, slots: &SlotRange, parts: Parts, at_ms: u64) -> Result<Vec<Digest>, AskError> {
-        let mut sums = vec![Digest::default(); parts.count(slots)];
+    async fn digests_once(
+        &mut self,
+        slots: &SlotRange,
+        sections: Sections,
+        at_ms: u64,
+    ) -> Result<Vec<Digest>, AskError> {
+        let mut sums = vec![Digest::default(); sections.count(slots)];
         let mut rest = Some(slots.clone());
         while let Some(left) = rest {
             let (mine, address) = self.owner(left.first)?;
             let last = mine.last.min(left.last);
-            // The position of the node's first part among all requested parts.
-            let offset = match parts {
-                Parts::Slots(_) => parts.count(&SlotRange { first: slots.first, last: left.first }) - 1,
-                Parts::Buckets(_) => 0,
+            // The position of the node's first section among all requested sections.
+            let offset = match sections {
+                Sections::Slots(_) => sections.count(&SlotRange { first: slots.first, last: left.first }) - 1,
+                Sections::Buckets(_) => 0,
             };
-            let (word, number) = match parts {
-                Parts::Slots(span) => ("SPAN", span),
-                Parts::Buckets(buckets) => ("BUCKETS", buckets),
+            let (word, number) = match sections {
+                Sections::Slots(span) => ("SPAN", span),
+                Sections::Buckets(buckets) => ("BUCKETS", buckets),
             };
             let ends = [left.first, last].map(|slot| slot.to_string());
             let (at, number, mut cursor) = (at_ms.to_string(), number.to_string(), "0".to_owned());

@@ -14,7 +14,7 @@ use super::{
     super::{
         format,
         types::{
-            Applied, Entry, LogId, Member, Membership, Number, Proposal, Snapshot, SnapshotMeta, StorageError, Types,
+            Applied, Entry, LogId, Membership, Number, Proposal, RaftNode, Snapshot, SnapshotMeta, StorageError, Types,
         },
     },
     Disk,
@@ -100,7 +100,7 @@ impl RaftStateMachine<Types> for MapMachine {
 
     async fn applied_state(
         &mut self,
-    ) -> Result<(Option<LogId>, openraft::StoredMembership<Number, Member>), StorageError> {
+    ) -> Result<(Option<LogId>, openraft::StoredMembership<Number, RaftNode>), StorageError> {
         Ok((self.applied, self.membership.clone()))
     }
 

@@ -25,7 +25,7 @@ use bus::{Arrival, Bus, BusStream};
 use clock::{Now, OsClock, Time};
 use node_core::{
     cluster::{
-        Assignment, Held, InboundStream, Member, NodeId, Opening, Purpose, Transfers,
+        Assignment, Held, InboundStream, NodeId, Opening, Purpose, Sequencer, Transfers,
         feeds::{Change, FeedHost, Inflow, Target},
     },
     store::{Ahead, Store},
@@ -56,7 +56,7 @@ pub struct Shared {
     /// The slots that are dropped while feeds run.
     pub drops: Drops,
     /// Knows the slots that this node has given away or taken.
-    member: Arc<Mutex<Member>>,
+    sequencer: Arc<Mutex<Sequencer>>,
     /// Notified when the log has new records.
     news: Arc<Notify>,
     /// Notified when a replica that could not be fed before may be fed.
@@ -83,7 +83,7 @@ impl Shared {
 
     /// Locks the slots that this node has given away or taken.
     pub(crate) fn transfers(&self) -> LockedTransfers<'_> {
-        LockedTransfers(self.member.lock().unwrap_or_else(PoisonError::into_inner))
+        LockedTransfers(self.sequencer.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns how many replicas have everything up to a time. Returns 0 while this node serves slots that the map does
@@ -109,7 +109,7 @@ impl FeedHost for &Shared {
 }
 
 /// The slots that a node has given away or taken, while no other thread changes them.
-pub(crate) struct LockedTransfers<'a>(MutexGuard<'a, Member>);
+pub(crate) struct LockedTransfers<'a>(MutexGuard<'a, Sequencer>);
 
 impl Deref for LockedTransfers<'_> {
     type Target = Transfers;
@@ -155,7 +155,7 @@ impl Replication {
         clock: Arc<OsClock>,
         mark: Arc<Mark>,
         bus: Bus,
-        member: Arc<Mutex<Member>>,
+        sequencer: Arc<Mutex<Sequencer>>,
         links: Option<Links>,
     ) -> (Self, Handle) {
         let news = Arc::new(Notify::new());
@@ -171,7 +171,7 @@ impl Replication {
             movers: Followers::default(),
             progress: Progress::default(),
             drops: Drops::default(),
-            member,
+            sequencer,
             news,
             returned: Notify::new(),
             links,

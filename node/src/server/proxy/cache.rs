@@ -14,13 +14,13 @@ use node_core::{
 };
 use tokio::time::Instant;
 
-use super::plan::{Join, Part, Request, Target, encode};
+use super::plan::{Join, Request, Subrequest, Target, encode};
 use crate::command::{FILLING, Failure};
 
 /// The wait of a reader.
 pub(super) struct Patience {
     pub(super) until: Instant,
-    /// The command of each part.
+    /// The command of each subrequest.
     commands: Vec<ArgsBuf>,
 }
 
@@ -38,29 +38,34 @@ impl Request {
             _ => (vec![(Slot::of(&args[2]), args.iter().collect())], Join::One),
         };
         // Each of these commands may be repeated after a broken connection: a token works once.
-        let parts = commands
-            .iter()
-            .map(|(slot, words)| Part { fills: !reads, ..Part::new(Target::Slot(*slot), words.as_args(), false) });
-        let request = Self::new(parts.collect(), join);
+        let subrequests = commands.iter().map(|(slot, words)| Subrequest {
+            fills: !reads,
+            ..Subrequest::new(Target::Slot(*slot), words.as_args(), false)
+        });
+        let request = Self::new(subrequests.collect(), join);
         let commands = commands.into_iter().map(|(_, words)| words);
         let patience =
             (!wait.is_zero()).then(|| Patience { until: Instant::now() + wait, commands: commands.collect() });
         Ok(Self { patience, ..request })
     }
 
-    /// Makes the parts due again whose keys are being filled, with the time that the reader has left.
+    /// Makes the subrequests due again whose keys are being filled, with the time that the reader has left.
     pub(super) fn keep_waiting(&mut self) {
         let Some(Patience { until, commands }) = &self.patience else { return };
-        let fills = self.parts.iter().filter_map(|part| part.answer.as_ref()).any(|answer| has_token(&answer.value));
+        let fills = self
+            .subrequests
+            .iter()
+            .filter_map(|subrequest| subrequest.answer.as_ref())
+            .any(|answer| has_token(&answer.value));
         let left = if fills { Duration::ZERO } else { until.saturating_duration_since(Instant::now()) };
         let left = left.as_millis().to_string();
         let is_filling = |value: &Value| matches!(value, Value::Error(why) if why == FILLING.as_bytes());
-        for (part, command) in self.parts.iter_mut().zip(commands) {
-            if part.answer.take_if(|answer| is_filling(&answer.value)).is_some() {
+        for (subrequest, command) in self.subrequests.iter_mut().zip(commands) {
+            if subrequest.answer.take_if(|answer| is_filling(&answer.value)).is_some() {
                 let again: ArgsBuf = command.as_args().iter().chain([b"WAIT", left.as_bytes()]).collect();
-                part.bytes.clear();
-                encode(again.as_args(), &mut part.bytes);
-                FILLING.clone_into(&mut part.refusal);
+                subrequest.bytes.clear();
+                encode(again.as_args(), &mut subrequest.bytes);
+                FILLING.clone_into(&mut subrequest.refusal);
             }
         }
     }

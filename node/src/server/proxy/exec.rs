@@ -1,14 +1,14 @@
 //! Transactions whose keys other nodes own.
 //!
-//! Each shard gets its commands as one transaction, so each part is atomic, but not the whole. The shards follow one
-//! another in the order in which the transaction first names them. If a shard refuses its part, the parts after it are
-//! not sent. The client gets one reply, in which each command has its own place; a command that was not carried out has
-//! the refusal there.
+//! Each shard gets its commands as one transaction, so each subrequest is atomic, but not the whole. The shards follow
+//! one another in the order in which the transaction first names them. If a shard refuses its subrequest, the
+//! subrequests after it are not sent. The client gets one reply, in which each command has its own place; a command
+//! that was not carried out has the refusal there.
 //!
 //! A command without keys, such as PING or SELECT, goes with the command before it.
 //!
 //! A node takes a transaction on keys of several slots only from a proxy. If some of the slots have moved in the
-//! meantime, the part was not carried out. Then it is divided by slot, and each of the pieces finds its own way.
+//! meantime, the subrequest was not carried out. Then it is divided by slot, and each of the pieces finds its own way.
 
 use clock::Stamp;
 use node_core::{
@@ -20,7 +20,7 @@ use node_core::{
 };
 
 use super::{
-    plan::{Join, Part, Request, Target, encode},
+    plan::{Join, Request, Subrequest, Target, encode},
     upstream::UpstreamReply,
 };
 use crate::command::Failure;
@@ -59,14 +59,22 @@ impl Request {
                 Ok(slot) => Self::on_slot(slot.unwrap_or(last), args, writes),
                 Err(error) => Self::split(command, args)?.ok_or_else(|| Failure::from(error.to_string()))?,
             };
-            for (piece, part) in whole.parts.into_iter().enumerate() {
-                let Target::Slot(slot) = part.target else { unreachable!("a command on keys goes to their slots") };
-                let part = if command.id == CommandId::Select {
-                    part.followed(&["SELECT", "0"])
-                } else {
-                    part.within(database)
+            for (piece, subrequest) in whole.subrequests.into_iter().enumerate() {
+                let Target::Slot(slot) = subrequest.target else {
+                    unreachable!("a command on keys goes to their slots")
                 };
-                let command = Queued { slot, place, piece, replies: (part.replies, part.trailing), bytes: part.bytes };
+                let subrequest = if command.id == CommandId::Select {
+                    subrequest.followed(&["SELECT", "0"])
+                } else {
+                    subrequest.within(database)
+                };
+                let command = Queued {
+                    slot,
+                    place,
+                    piece,
+                    replies: (subrequest.replies, subrequest.trailing),
+                    bytes: subrequest.bytes,
+                };
                 let shard = map.owner(slot);
                 last = slot;
                 match by_shard.iter_mut().find(|(other, _)| *other == shard) {
@@ -83,44 +91,51 @@ impl Request {
                 by_shard.push((owner, Vec::new()));
             }
         }
-        let mut parts: Vec<Part> = by_shard.into_iter().map(|(_, commands)| part(commands, writes)).collect();
-        if let [part] = &mut parts[..] {
-            part.watch(watched);
+        let mut subrequests: Vec<Subrequest> =
+            by_shard.into_iter().map(|(_, commands)| subrequest(commands, writes)).collect();
+        if let [subrequest] = &mut subrequests[..] {
+            subrequest.watch(watched);
         }
-        let is_plain = |part: &Part| part.queued.iter().all(|command| command.replies.0 == 1);
-        let is_simple = matches!(&parts[..], [part] if !part.has_several_slots() && is_plain(part));
-        Ok(Self::new(parts, if is_simple { Join::One } else { Join::Transaction(joins) }))
+        let is_plain = |subrequest: &Subrequest| subrequest.queued.iter().all(|command| command.replies.0 == 1);
+        let is_simple =
+            matches!(&subrequests[..], [subrequest] if !subrequest.has_several_slots() && is_plain(subrequest));
+        Ok(Self::new(subrequests, if is_simple { Join::One } else { Join::Transaction(joins) }))
     }
 
-    /// Returns whether this is a transaction that may have several parts.
+    /// Returns whether this is a transaction that may have several subrequests.
     pub(super) fn is_transaction(&self) -> bool {
         matches!(self.join, Join::Transaction(_))
     }
 
-    /// Decides how a transaction goes on after an attempt to send a part: a refused part on several slots is divided,
-    /// and an error ends the transaction.
+    /// Decides how a transaction goes on after an attempt to send a subrequest: a refused subrequest on several slots
+    /// is divided, and an error ends the transaction.
     pub(super) fn follow_up(&mut self) {
         if !self.is_transaction() {
             return;
         }
-        let failed = self.parts.iter().find_map(|part| match part.answer.as_ref().map(|answer| &answer.value) {
-            Some(Value::Error(why)) => Some(String::from_utf8_lossy(why).into_owned()),
-            _ => None,
+        let failed = self.subrequests.iter().find_map(|subrequest| {
+            match subrequest.answer.as_ref().map(|answer| &answer.value) {
+                Some(Value::Error(why)) => Some(String::from_utf8_lossy(why).into_owned()),
+                _ => None,
+            }
         });
         if let Some(why) = failed {
-            for part in self.parts.iter_mut().filter(|part| part.answer.is_none()) {
-                part.refusal =
+            for subrequest in self.subrequests.iter_mut().filter(|subrequest| subrequest.answer.is_none()) {
+                subrequest.refusal =
                     format!("EXECABORT Not carried out, since an earlier part of the transaction failed: {why}");
-                part.give_up();
+                subrequest.give_up();
             }
         }
-        // Watched keys must be checked together with the commands, so such a part waits until one node has all slots
-        // again.
-        let is_refused = |part: &Part| {
-            part.answer.is_none() && !part.refusal.is_empty() && part.has_several_slots() && !part.watches
+        // Watched keys must be checked together with the commands, so such a subrequest waits until one node has all
+        // slots again.
+        let is_refused = |subrequest: &Subrequest| {
+            subrequest.answer.is_none()
+                && !subrequest.refusal.is_empty()
+                && subrequest.has_several_slots()
+                && !subrequest.watches
         };
-        while let Some(index) = self.parts.iter().position(is_refused) {
-            let refused = self.parts.remove(index);
+        while let Some(index) = self.subrequests.iter().position(is_refused) {
+            let refused = self.subrequests.remove(index);
             let mut by_slot = Vec::<Vec<Queued>>::new();
             for command in refused.queued {
                 match by_slot.iter_mut().find(|commands| commands[0].slot == command.slot) {
@@ -128,13 +143,13 @@ impl Request {
                     None => by_slot.push(vec![command]),
                 }
             }
-            let pieces = by_slot.into_iter().map(|commands| part(commands, refused.writes));
-            self.parts.splice(index..index, pieces);
+            let pieces = by_slot.into_iter().map(|commands| subrequest(commands, refused.writes));
+            self.subrequests.splice(index..index, pieces);
         }
     }
 }
 
-impl Part {
+impl Subrequest {
     /// Makes the transaction depend on the versions of these keys.
     fn watch<'k>(&mut self, watched: impl Iterator<Item = (&'k [u8], Option<Stamp>)>) {
         let mut bytes = Vec::new();
@@ -152,26 +167,26 @@ impl Part {
     }
 }
 
-/// Creates the part for one node.
-fn part(commands: Vec<Queued>, writes: bool) -> Part {
+/// Creates the subrequest for one node.
+fn subrequest(commands: Vec<Queued>, writes: bool) -> Subrequest {
     let word = |word: &str| [word].into_iter().collect::<ArgsBuf>();
     let slot = commands.first().map_or(SlotRange::ALL.first, |command| command.slot);
-    let mut part = Part::new(Target::Slot(slot), word("MULTI").as_args(), writes);
+    let mut subrequest = Subrequest::new(Target::Slot(slot), word("MULTI").as_args(), writes);
     for command in &commands {
-        part.bytes.extend_from_slice(&command.bytes);
+        subrequest.bytes.extend_from_slice(&command.bytes);
     }
-    encode(word("EXEC").as_args(), &mut part.bytes);
-    part.replies = commands.iter().map(|command| command.replies.0).sum::<usize>() + 2;
-    part.queued = commands;
-    part
+    encode(word("EXEC").as_args(), &mut subrequest.bytes);
+    subrequest.replies = commands.iter().map(|command| command.replies.0).sum::<usize>() + 2;
+    subrequest.queued = commands;
+    subrequest
 }
 
-/// Writes the reply of a transaction from the replies of its parts. Returns `None`, and may have written something, if
-/// a node has sent anything but the replies of its commands.
-pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protocol: Protocol) -> Option<()> {
+/// Writes the reply of a transaction from the replies of its subrequests. Returns `None`, and may have written
+/// something, if a node has sent anything but the replies of its commands.
+pub(super) fn join(subrequests: &[Subrequest], joins: &[Join], output: &mut Vec<u8>, protocol: Protocol) -> Option<()> {
     let mut pieces = Vec::<(usize, usize, UpstreamReply)>::new();
-    for part in parts {
-        let answer = part.answer.as_ref()?;
+    for subrequest in subrequests {
+        let answer = subrequest.answer.as_ref()?;
         if answer.value == Value::Null {
             // A watched key has changed.
             Reply::new(output, protocol).null_array();
@@ -179,7 +194,7 @@ pub(super) fn join(parts: &[Part], joins: &[Join], output: &mut Vec<u8>, protoco
         }
         let is_error = matches!(answer.value, Value::Error(_));
         let mut rest = if is_error { &[][..] } else { elements(answer)? };
-        for command in &part.queued {
+        for command in &subrequest.queued {
             let reply = if is_error {
                 answer.clone()
             } else {
@@ -245,43 +260,45 @@ mod tests {
     }
 
     fn joined(request: &Request) -> String {
-        let (mut out, Join::Transaction(joins)) = (Vec::new(), &request.join) else { panic!("there is one part") };
-        join(&request.parts, joins, &mut out, Protocol::Resp2).unwrap();
+        let (mut out, Join::Transaction(joins)) = (Vec::new(), &request.join) else {
+            panic!("there is one subrequest")
+        };
+        join(&request.subrequests, joins, &mut out, Protocol::Resp2).unwrap();
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn refused_part_is_divided_by_slot_and_each_command_keeps_its_place() {
+    fn refused_subrequest_is_divided_by_slot_and_each_command_keeps_its_place() {
         let mut request = transaction(&["INCR a", "INCR b", "GET a"]);
-        assert_eq!(request.parts.len(), 1);
-        request.parts[0].refusal = "MOVED 1 x:1".to_owned();
+        assert_eq!(request.subrequests.len(), 1);
+        request.subrequests[0].refusal = "MOVED 1 x:1".to_owned();
         request.follow_up();
-        assert_eq!(request.parts.iter().map(|part| part.replies).collect::<Vec<_>>(), [4, 3]);
-        request.parts[0].answer = answer("*2\r\n:1\r\n$1\r\n1\r\n");
-        request.parts[1].answer = answer("*1\r\n:7\r\n");
+        assert_eq!(request.subrequests.iter().map(|subrequest| subrequest.replies).collect::<Vec<_>>(), [4, 3]);
+        request.subrequests[0].answer = answer("*2\r\n:1\r\n$1\r\n1\r\n");
+        request.subrequests[1].answer = answer("*1\r\n:7\r\n");
         assert_eq!(joined(&request), "*3\r\n:1\r\n:7\r\n$1\r\n1\r\n");
     }
 
     #[test]
     fn pieces_of_a_command_on_several_slots_have_one_reply() {
         let mut request = transaction(&["MSET a 1 b 2", "GET a", "MGET b a b", "DEL a b"]);
-        request.parts[0].refusal = "TRYAGAIN".to_owned();
+        request.subrequests[0].refusal = "TRYAGAIN".to_owned();
         request.follow_up();
         // The slot of b comes first.
-        request.parts[0].answer = answer("*3\r\n+OK\r\n*2\r\n$1\r\n2\r\n$1\r\n2\r\n:1\r\n");
-        request.parts[1].answer = answer("*4\r\n+OK\r\n$1\r\n1\r\n*1\r\n$1\r\n1\r\n:1\r\n");
+        request.subrequests[0].answer = answer("*3\r\n+OK\r\n*2\r\n$1\r\n2\r\n$1\r\n2\r\n:1\r\n");
+        request.subrequests[1].answer = answer("*4\r\n+OK\r\n$1\r\n1\r\n*1\r\n$1\r\n1\r\n:1\r\n");
         assert_eq!(joined(&request), "*4\r\n+OK\r\n$1\r\n1\r\n*3\r\n$1\r\n2\r\n$1\r\n1\r\n$1\r\n2\r\n:2\r\n");
         assert!(transaction_of("RENAME a b").is_err());
     }
 
     #[test]
-    fn parts_after_a_failed_one_are_not_carried_out() {
+    fn subrequests_after_a_failed_one_are_not_carried_out() {
         let mut request = transaction(&["INCR a", "INCR b", "GET a"]);
-        request.parts[0].refusal = "TRYAGAIN".to_owned();
+        request.subrequests[0].refusal = "TRYAGAIN".to_owned();
         request.follow_up();
-        request.parts[0].answer = answer("-OOM full\r\n");
+        request.subrequests[0].answer = answer("-OOM full\r\n");
         request.follow_up();
-        let Some(UpstreamReply { value: Value::Error(why), .. }) = &request.parts[1].answer else {
+        let Some(UpstreamReply { value: Value::Error(why), .. }) = &request.subrequests[1].answer else {
             panic!("not refused")
         };
         assert!(why.starts_with(b"EXECABORT ") && why.ends_with(b"OOM full"));

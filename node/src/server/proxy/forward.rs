@@ -1,9 +1,9 @@
-//! Sends the parts of a run to their nodes, repeatedly, until each part has its answer.
+//! Sends the subrequests of a run to their nodes, repeatedly, until each subrequest has its answer.
 //!
-//! A *round* sends every part without an answer to the node that the cluster map or a redirection names. All nodes get
-//! their parts at the same time, each in the order of the requests. After a round, if a part has no answer but a later
-//! part on the same slot has one, the earlier part is answered with its refusal. So a repeated part never overtakes
-//! another, and all remaining parts on a slot go to one node together.
+//! A *round* sends every subrequest without an answer to the node that the cluster map or a redirection names. All
+//! nodes get their subrequests at the same time, each in the order of the requests. After a round, if a subrequest has
+//! no answer but a later subrequest on the same slot has one, the earlier subrequest is answered with its refusal. So a
+//! repeated subrequest never overtakes another, and all remaining subrequests on a slot go to one node together.
 //!
 //! A redirection applies to one round. After that the cluster map is used again, which by then reflects the change or
 //! soon will.
@@ -22,7 +22,7 @@ use node_core::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    plan::{Join, Part, Request, Target},
+    plan::{Join, Request, Subrequest, Target},
     upstream::{Batch, Broken, UpstreamReply},
 };
 use crate::{
@@ -73,12 +73,13 @@ impl Worker {
             }
         }
         self.carry_out(&mut run, session.protocol).await;
-        if has_written || run.iter().flat_map(|request| &request.parts).any(|part| part.writes) {
+        if has_written || run.iter().flat_map(|request| &request.subrequests).any(|subrequest| subrequest.writes) {
             proxied.written.note_done(|| self.server.cluster.map());
         }
         let is_written = |slot| has_written || run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
-        let answers = run.iter().flat_map(|request| &request.parts).filter_map(|part| part.answer.as_ref());
+        let answers =
+            run.iter().flat_map(|request| &request.subrequests).filter_map(|subrequest| subrequest.answer.as_ref());
         proxied.note_replies(run.len(), answers.map(|answer| answer.bytes.len()).sum());
         for request in &run {
             request.watch_keys(session);
@@ -87,7 +88,7 @@ impl Worker {
         }
     }
 
-    /// Sends the parts of a run until each has its answer.
+    /// Sends the subrequests of a run until each has its answer.
     pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol) {
         let cluster = &self.server.cluster;
         let waits = run.iter().flat_map(|request| &request.patience).map(|patience| patience.until);
@@ -95,21 +96,21 @@ impl Worker {
         let (mut redirections, mut hops) = (Redirections::new(), 0);
         loop {
             let map = cluster.map();
-            let mut open: Vec<&mut Part> = run.iter_mut().flat_map(Request::due_parts).collect();
+            let mut open: Vec<&mut Subrequest> = run.iter_mut().flat_map(Request::due_subrequests).collect();
             redirections = self.round(&mut open, &map, redirections, protocol).await;
             keep_order(&mut open);
-            let has_advanced = open.iter().any(|part| part.answer.is_some());
+            let has_advanced = open.iter().any(|subrequest| subrequest.answer.is_some());
             run.iter_mut().for_each(Request::follow_up);
             run.iter_mut().for_each(Request::keep_waiting);
-            if open_parts(run).next().is_none() {
+            if open_subrequests(run).next().is_none() {
                 return;
             }
             if has_advanced && run.iter().any(Request::is_transaction) {
-                // The next part is due.
+                // The next subrequest is due.
                 continue;
             }
             if Instant::now() >= deadline || !map.is_founded() {
-                return open_parts(run).for_each(Part::give_up);
+                return open_subrequests(run).for_each(Subrequest::give_up);
             }
             hops += 1;
             let rest = if hops < FORWARD_HOPS_MAX && !redirections.is_empty() { Duration::ZERO } else { FORWARD_PAUSE };
@@ -119,20 +120,20 @@ impl Worker {
 
     async fn round(
         &self,
-        open: &mut [&mut Part],
+        open: &mut [&mut Subrequest],
         map: &ClusterMap,
         redirections: Redirections,
         protocol: Protocol,
     ) -> Redirections {
         let mut batches = BTreeMap::<String, (Batch, Vec<usize>)>::new();
-        for (index, part) in open.iter_mut().enumerate() {
-            match part.destination(map, &redirections) {
+        for (index, subrequest) in open.iter_mut().enumerate() {
+            match subrequest.destination(map, &redirections) {
                 Ok(Redirection { to, asking }) => {
                     let (batch, indexes) = batches.entry(to).or_default();
-                    part.add_to(batch, asking);
+                    subrequest.add_to(batch, asking);
                     indexes.push(index);
                 }
-                Err(refusal) => refusal.clone_into(&mut part.refusal),
+                Err(refusal) => refusal.clone_into(&mut subrequest.refusal),
             }
         }
         let exchanges = batches.iter().map(async |(address, (batch, _))| {
@@ -145,9 +146,9 @@ impl Worker {
         for (outcome, (_, indexes)) in outcomes.into_iter().zip(batches.values()) {
             let mut answers = outcome.answers.into_iter();
             for index in indexes {
-                let part = &mut *open[*index];
-                let own: Vec<_> = answers.by_ref().take(part.expected(&redirections)).collect();
-                part.settle(own, outcome.address, outcome.broken.as_ref(), &redirections, &mut next);
+                let subrequest = &mut *open[*index];
+                let own: Vec<_> = answers.by_ref().take(subrequest.expected(&redirections)).collect();
+                subrequest.settle(own, outcome.address, outcome.broken.as_ref(), &redirections, &mut next);
             }
         }
         next
@@ -158,11 +159,12 @@ impl Request {
     /// Watches the keys whose versions have arrived.
     fn watch_keys(&self, session: &mut Session) {
         let Join::Watched(keys) = &self.join else { return };
-        let versions = self.parts.iter().map(|part| match part.answer.as_ref().map(|answer| &answer.value) {
-            Some(Value::Null) => Some(None),
-            Some(Value::Bulk(version)) => stamp(version).ok().map(Some),
-            _ => None,
-        });
+        let versions =
+            self.subrequests.iter().map(|subrequest| match subrequest.answer.as_ref().map(|answer| &answer.value) {
+                Some(Value::Null) => Some(None),
+                Some(Value::Bulk(version)) => stamp(version).ok().map(Some),
+                _ => None,
+            });
         // If a version is missing, the client gets an error.
         if let Some(versions) = versions.collect::<Option<Vec<_>>>() {
             keys.iter().zip(versions).for_each(|(key, version)| transaction::watch_as_of(session, key, version));
@@ -171,42 +173,44 @@ impl Request {
 
     /// Changes the client's database, if a transaction with SELECT has run.
     fn select_database(&self, session: &mut Session) {
-        let has_run = |part: &Part| matches!(part.answer, Some(UpstreamReply { value: Value::Array(_), .. }));
-        if let Some(database) = self.selects.filter(|_| self.parts.iter().any(has_run)) {
+        let has_run =
+            |subrequest: &Subrequest| matches!(subrequest.answer, Some(UpstreamReply { value: Value::Array(_), .. }));
+        if let Some(database) = self.selects.filter(|_| self.subrequests.iter().any(has_run)) {
             session.select(database);
         }
     }
 
-    /// Returns the parts to send next: those without an answer, or the first of them in a transaction.
-    fn due_parts(&mut self) -> impl Iterator<Item = &mut Part> {
+    /// Returns the subrequests to send next: those without an answer, or the first of them in a transaction.
+    fn due_subrequests(&mut self) -> impl Iterator<Item = &mut Subrequest> {
         let most = if self.is_transaction() { 1 } else { usize::MAX };
-        self.parts.iter_mut().filter(|part| part.answer.is_none()).take(most)
+        self.subrequests.iter_mut().filter(|subrequest| subrequest.answer.is_none()).take(most)
     }
 }
 
-fn open_parts(run: &mut [Request]) -> impl Iterator<Item = &mut Part> {
-    run.iter_mut().flat_map(|request| &mut request.parts).filter(|part| part.answer.is_none())
+fn open_subrequests(run: &mut [Request]) -> impl Iterator<Item = &mut Subrequest> {
+    run.iter_mut().flat_map(|request| &mut request.subrequests).filter(|subrequest| subrequest.answer.is_none())
 }
 
-/// Answers parts with their refusal where a later part on the same slot has an answer. See the module documentation.
-fn keep_order(parts: &mut [&mut Part]) {
+/// Answers subrequests with their refusal where a later subrequest on the same slot has an answer. See the module
+/// documentation.
+fn keep_order(subrequests: &mut [&mut Subrequest]) {
     let mut answered = BTreeSet::new();
-    for part in parts.iter_mut().rev() {
-        let Target::Slot(slot) = part.target else { continue };
-        if part.answer.is_some() {
+    for subrequest in subrequests.iter_mut().rev() {
+        let Target::Slot(slot) = subrequest.target else { continue };
+        if subrequest.answer.is_some() {
             answered.insert(slot);
         } else if answered.contains(&slot) {
-            part.give_up();
+            subrequest.give_up();
         }
     }
 }
 
-impl Part {
+impl Subrequest {
     fn redirection<'r>(&self, redirections: &'r Redirections) -> Option<&'r Redirection> {
         if let Target::Slot(slot) = self.target { redirections.get(&slot) } else { None }
     }
 
-    /// Returns the node to which the part has to be sent.
+    /// Returns the node to which the subrequest has to be sent.
     fn destination(&self, map: &ClusterMap, redirections: &Redirections) -> Result<Redirection, &'static str> {
         if let Some(redirection) = self.redirection(redirections) {
             return Ok(redirection.clone());
@@ -235,7 +239,7 @@ impl Part {
         batch.silence_max = if is_first { self.silence_max } else { batch.silence_max.max(self.silence_max) };
     }
 
-    /// Processes the answers to this part.
+    /// Processes the answers to this subrequest.
     fn settle(
         &mut self,
         mut answers: Vec<UpstreamReply>,
@@ -277,7 +281,7 @@ impl Part {
         }
     }
 
-    /// Answers the part with its refusal.
+    /// Answers the subrequest with its refusal.
     pub(super) fn give_up(&mut self) {
         let mut bytes = Vec::new();
         Reply::new(&mut bytes, Protocol::Resp2).error(&self.refusal);
@@ -338,30 +342,30 @@ mod tests {
     }
 
     #[test]
-    fn part_that_was_overtaken_on_its_slot_is_not_sent_again() {
+    fn subrequest_that_was_overtaken_on_its_slot_is_not_sent_again() {
         let mut run = [request("a"), request("b"), request("a"), request("b")];
-        run[1].parts[0].answer = Some(answer(Value::Null));
-        run[2].parts[0].answer = Some(answer(Value::Null));
-        let mut parts: Vec<_> = run.iter_mut().flat_map(|request| &mut request.parts).collect();
-        keep_order(&mut parts);
-        let is_open: Vec<_> = parts.iter().map(|part| part.answer.is_none()).collect();
+        run[1].subrequests[0].answer = Some(answer(Value::Null));
+        run[2].subrequests[0].answer = Some(answer(Value::Null));
+        let mut subrequests: Vec<_> = run.iter_mut().flat_map(|request| &mut request.subrequests).collect();
+        keep_order(&mut subrequests);
+        let is_open: Vec<_> = subrequests.iter().map(|subrequest| subrequest.answer.is_none()).collect();
         assert_eq!(is_open, [false, false, false, true]);
     }
 
     #[test]
     fn a_redirection_is_followed_and_any_other_error_is_the_answer() {
         let mut next = Redirections::new();
-        let part = &mut request("a").parts[0];
+        let subrequest = &mut request("a").subrequests[0];
         let moved = answer(Value::Error(b"MOVED 15495 127.0.0.1:7000".to_vec()));
-        part.settle(vec![moved], "here:1", None, &Redirections::new(), &mut next);
-        assert!(part.answer.is_none());
+        subrequest.settle(vec![moved], "here:1", None, &Redirections::new(), &mut next);
+        assert!(subrequest.answer.is_none());
         let to = Redirection { to: "127.0.0.1:7000".to_owned(), asking: false };
         assert_eq!(next.values().collect::<Vec<_>>(), [&to]);
         for ipv6 in ["MOVED 1 ::1:7000", "MOVED 1 [::1]:7000"] {
             assert_eq!(Redirection::parse(ipv6).unwrap().to, "[::1]:7000");
         }
         let wrong = answer(Value::Error(b"WRONGTYPE x".to_vec()));
-        part.settle(vec![wrong], "here:1", None, &Redirections::new(), &mut next);
-        assert!(part.answer.is_some());
+        subrequest.settle(vec![wrong], "here:1", None, &Redirections::new(), &mut next);
+        assert!(subrequest.answer.is_some());
     }
 }

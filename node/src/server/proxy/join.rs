@@ -18,17 +18,18 @@ pub(super) const UNEXPECTED: &str = "ERR another node sent an unexpected type of
 pub(super) struct Unexpected;
 
 impl Request {
-    /// Writes the reply, once each part has its answer.
+    /// Writes the reply, once each subrequest has its answer.
     pub(super) fn reply(&self, output: &mut Vec<u8>, protocol: Protocol) {
         if !self.answers {
             return;
         }
-        let answers: Vec<&UpstreamReply> = self.parts.iter().filter_map(|part| part.answer.as_ref()).collect();
+        let answers: Vec<&UpstreamReply> =
+            self.subrequests.iter().filter_map(|subrequest| subrequest.answer.as_ref()).collect();
         let is_error = |answer: &&&UpstreamReply| matches!(answer.value, Value::Error(_));
         match &self.join {
             Join::Transaction(joins) if !answers.iter().all(|answer| is_error(&answer)) => {
                 let start = output.len();
-                if exec::join(&self.parts, joins, output, protocol).is_none() {
+                if exec::join(&self.subrequests, joins, output, protocol).is_none() {
                     output.truncate(start);
                     Reply::new(output, protocol).error(UNEXPECTED);
                 }

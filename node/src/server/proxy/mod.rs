@@ -7,7 +7,7 @@
 //!
 //! # The run
 //! Requests for other nodes are not forwarded one by one. They collect in a *run* until the client's pipeline ends, the
-//! run is full, or this node has to answer a command itself. Then all nodes get their parts of the run at the same
+//! run is full, or this node has to answer a command itself. Then all nodes get their share of the run at the same
 //! time, and the replies are sent in the order of the requests.
 //!
 //! While there is a run, commands on this node's own keys join it and come back to this node over its own port. That
@@ -70,7 +70,7 @@ use node_core::{
 
 pub(crate) use self::{copies::Copies, upstream::Upstreams};
 use self::{
-    plan::{Join, Part, Request, Target},
+    plan::{Join, Request, Subrequest, Target},
     waits::Written,
 };
 use super::{
@@ -196,7 +196,7 @@ impl Worker {
         let (server, slot, run) = (&self.server, Slot::of(key), &session.proxied.as_ref()?.run);
         let copied = server.copies.find(slot, key)?;
         // It must not overtake a request on its slot.
-        if run.iter().flat_map(|request| &request.parts).any(|part| part.may_concern(slot)) {
+        if run.iter().flat_map(|request| &request.subrequests).any(|subrequest| subrequest.may_concern(slot)) {
             return None;
         }
         let (mut bytes, now) = (Vec::new(), server.clock.now());
@@ -273,7 +273,7 @@ impl Worker {
         let script = |slot| {
             let args = self.script_request(command, args, database);
             forward(Request::new(
-                vec![Part::new(Target::Slot(slot), args.as_args(), writes).within(database)],
+                vec![Subrequest::new(Target::Slot(slot), args.as_args(), writes).within(database)],
                 Join::One,
             ))
         };
@@ -321,7 +321,7 @@ impl Worker {
             return (Plan::Here, slots);
         }
         match request {
-            Some(request) if watches && request.parts.len() > 1 => no(Failure::text(WATCHES_SEVERAL)),
+            Some(request) if watches && request.subrequests.len() > 1 => no(Failure::text(WATCHES_SEVERAL)),
             None => no(Failure::text(NOT_ON_KEYS)),
             Some(request) => {
                 let alone = request.is_transaction();

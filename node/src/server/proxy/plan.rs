@@ -1,12 +1,12 @@
-//! The parts of a forwarded request, each for one node, and how their replies are joined.
+//! The pieces of a forwarded request, each for one node, and how their replies are joined.
 //!
 //! A node only accepts commands whose keys lie in one slot. So a command on several slots is split by slot, and the
-//! parts for one node are sent together. Each part of an MSET succeeds or fails independently.
+//! subrequests for one node are sent together. Each subrequest of an MSET succeeds or fails independently.
 //!
 //! # Databases
 //! Connections to other nodes are in database 0, and a request names its keys as they are stored. That is all that most
-//! commands need. Those that find keys by themselves, such as scripts and KEYS, are sent [`within`](Part::within) the
-//! client's database.
+//! commands need. Those that find keys by themselves, such as scripts and KEYS, are sent [`within`](Subrequest::within)
+//! the client's database.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -25,7 +25,7 @@ use crate::command::Failure;
 
 /// A request that other nodes answer.
 pub(super) struct Request {
-    pub(super) parts: Vec<Part>,
+    pub(super) subrequests: Vec<Subrequest>,
     pub(super) join: Join,
     /// Whether the client wants the reply.
     pub(super) answers: bool,
@@ -35,8 +35,8 @@ pub(super) struct Request {
     pub(super) selects: Option<Database>,
 }
 
-/// The part of a request for one node.
-pub(super) struct Part {
+/// What one node gets of a request.
+pub(super) struct Subrequest {
     pub(super) target: Target,
     /// The encoded commands.
     pub(super) bytes: Vec<u8>,
@@ -58,11 +58,11 @@ pub(super) struct Part {
     pub(super) answer: Option<UpstreamReply>,
     /// The other replies, in their order.
     pub(super) around: Vec<UpstreamReply>,
-    /// Why the part was not carried out so far: an error without its leading `-`.
+    /// Why the subrequest was not carried out so far: an error without its leading `-`.
     pub(super) refusal: String,
 }
 
-/// The node that answers a part.
+/// The node that answers a subrequest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     /// The owner of this slot.
@@ -71,23 +71,23 @@ pub(super) enum Target {
     Shard(ShardId),
 }
 
-/// How the replies of the parts become one reply. An error of any part becomes the whole reply.
+/// How the replies of the subrequests become one reply. An error of any subrequest becomes the whole reply.
 pub(super) enum Join {
-    /// There are no parts, and this is the reply.
+    /// There are no subrequests, and this is the reply.
     Known(Vec<u8>),
     /// The only reply, passed on byte for byte.
     One,
-    /// The elements of arrays, each at its original place. Has the places of each part.
+    /// The elements of arrays, each at its original place. Has the places of each subrequest.
     Places(Vec<Vec<usize>>),
     /// The first reply, since all are alike.
     Same,
     /// The sum of integers.
     Sum,
-    /// There are no parts; the owners of slots are asked until the wait is over.
+    /// There are no subrequests; the owners of slots are asked until the wait is over.
     Waited(Box<Asked>),
     /// The tokens, joined by commas.
     Tokens,
-    /// There are no parts; the owners of slots are asked until all slots are covered.
+    /// There are no subrequests; the owners of slots are asked until all slots are covered.
     Surveyed(Box<Survey>),
     /// The replies of a transaction, each at the place of its command. Has how the replies to each command are joined.
     Transaction(Vec<Join>),
@@ -99,7 +99,7 @@ pub(super) enum Join {
     Watched(Vec<Vec<u8>>),
 }
 
-impl Part {
+impl Subrequest {
     pub(super) fn new(target: Target, args: Args<'_>, writes: bool) -> Self {
         let mut bytes = Vec::new();
         encode(args, &mut bytes);
@@ -120,7 +120,7 @@ impl Part {
         }
     }
 
-    /// Returns whether the part may have keys of a slot.
+    /// Returns whether the subrequest may have keys of a slot.
     pub(super) fn may_concern(&self, slot: Slot) -> bool {
         match self.target {
             Target::Slot(own) => own == slot || !self.queued.is_empty(),
@@ -154,8 +154,8 @@ impl Part {
 }
 
 impl Request {
-    pub(super) fn new(parts: Vec<Part>, join: Join) -> Self {
-        Self { parts, join, answers: true, patience: None, selects: None }
+    pub(super) fn new(subrequests: Vec<Subrequest>, join: Join) -> Self {
+        Self { subrequests, join, answers: true, patience: None, selects: None }
     }
 
     pub(super) fn answering(self, answers: bool) -> Self {
@@ -174,7 +174,7 @@ impl Request {
         if let Join::Known(reply) = &self.join {
             return reply.len();
         }
-        self.parts.iter().map(|part| part.bytes.len()).sum()
+        self.subrequests.iter().map(|subrequest| subrequest.bytes.len()).sum()
     }
 
     /// Returns whether no other request may share its run, because it concerns more than single slots, or waits.
@@ -182,12 +182,12 @@ impl Request {
         self.is_transaction()
             || self.patience.is_some()
             || matches!(self.join, Join::Watched(_) | Join::Waited(_) | Join::Surveyed(_))
-            || self.parts.iter().any(|part| matches!(part.target, Target::Shard(_)))
+            || self.subrequests.iter().any(|subrequest| matches!(subrequest.target, Target::Shard(_)))
     }
 
     /// Creates the request for a command whose keys lie in one slot.
     pub(super) fn on_slot(slot: Slot, args: Args<'_>, writes: bool) -> Self {
-        Self::new(vec![Part::new(Target::Slot(slot), args, writes)], Join::One)
+        Self::new(vec![Subrequest::new(Target::Slot(slot), args, writes)], Join::One)
     }
 
     /// Creates a request whose reply is known, and only has to keep its place in the run.
@@ -197,7 +197,9 @@ impl Request {
 
     /// Returns whether the request may change keys of a slot.
     pub(super) fn may_write(&self, slot: Slot) -> bool {
-        self.parts.iter().any(|part| (part.writes || part.fills) && part.may_concern(slot))
+        self.subrequests
+            .iter()
+            .any(|subrequest| (subrequest.writes || subrequest.fills) && subrequest.may_concern(slot))
     }
 
     /// Splits a command on keys of several slots. Returns `None` if it cannot be split.
@@ -225,32 +227,32 @@ impl Request {
             args.from(index).iter().take(width).for_each(|word| words.push(word));
             places.push(place);
         }
-        let (mut parts, mut places) = (Vec::new(), Vec::new());
-        for (slot, (words, places_of_part)) in by_slot {
-            parts.push(Part::new(Target::Slot(slot), words.as_args(), command.is(Flags::WRITE)));
-            places.push(places_of_part);
+        let (mut subrequests, mut places) = (Vec::new(), Vec::new());
+        for (slot, (words, places_of_subrequest)) in by_slot {
+            subrequests.push(Subrequest::new(Target::Slot(slot), words.as_args(), command.is(Flags::WRITE)));
+            places.push(places_of_subrequest);
         }
         let join = match command.id {
             C::Mget => Join::Places(places),
             C::Mset => Join::Same,
             _ => Join::Sum,
         };
-        Ok(Some(Self::new(parts, join)))
+        Ok(Some(Self::new(subrequests, join)))
     }
 
     /// Asks for the versions of keys that a client wants to watch.
     pub(super) fn watch<'k>(keys: impl Iterator<Item = &'k [u8]> + Clone) -> Self {
-        let part = |key: &[u8]| {
+        let subrequest = |key: &[u8]| {
             let args: ArgsBuf = [b"REGION", &b"VERSION"[..], key].into_iter().collect();
-            Part::new(Target::Slot(Slot::of(key)), args.as_args(), false)
+            Subrequest::new(Target::Slot(Slot::of(key)), args.as_args(), false)
         };
-        Self::new(keys.clone().map(part).collect(), Join::Watched(keys.map(<[u8]>::to_vec).collect()))
+        Self::new(keys.clone().map(subrequest).collect(), Join::Watched(keys.map(<[u8]>::to_vec).collect()))
     }
 
     /// Sends a command to all primaries.
     pub(super) fn everywhere(command: &Command, args: Args<'_>, join: Join, map: &ClusterMap) -> Self {
-        let part = |(shard, _)| Part::new(Target::Shard(shard), args, command.is(Flags::WRITE));
-        Self::new(map.shards().map(part).collect(), join)
+        let subrequest = |(shard, _)| Subrequest::new(Target::Shard(shard), args, command.is(Flags::WRITE));
+        Self::new(map.shards().map(subrequest).collect(), join)
     }
 }
 

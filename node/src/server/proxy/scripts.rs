@@ -37,7 +37,7 @@ impl Worker {
         words.into_iter().collect()
     }
 
-    /// Does this node's part of a SCRIPT command that all primaries get. Returns how their replies are joined.
+    /// Does this node's share of a SCRIPT command that all primaries get. Returns how their replies are joined.
     pub(super) fn manage_scripts(&self, command: &Command, args: Args<'_>, is_replica: bool) -> Join {
         let (mut runtime, scripts) = (self.scripts.borrow_mut(), &self.server.scripts);
         match command.id {

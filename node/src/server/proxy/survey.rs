@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     join::{UNEXPECTED, Unexpected, bulks, elements},
-    plan::{Join, Part, Request, Target},
+    plan::{Join, Request, Subrequest, Target},
     upstream::UpstreamReply,
     waits::{confirmed, is_of_earlier_version, owners, served},
 };
@@ -210,14 +210,15 @@ impl Rounds<'_> {
         if shards.is_empty() {
             return Err(Failed("CLUSTERDOWN Hash slot not served".to_owned()));
         }
-        let part = |shard| {
-            let part = Part::new(Target::Shard(shard), args, self.survey.writes()).within(self.survey.database);
-            part.preceded(&WHICH_SLOTS).followed(&WHICH_SLOTS)
+        let subrequest = |shard| {
+            let subrequest =
+                Subrequest::new(Target::Shard(shard), args, self.survey.writes()).within(self.survey.database);
+            subrequest.preceded(&WHICH_SLOTS).followed(&WHICH_SLOTS)
         };
-        let mut run = [Request::new(shards.into_iter().map(part).collect(), Join::Same)];
+        let mut run = [Request::new(shards.into_iter().map(subrequest).collect(), Join::Same)];
         self.worker.carry_out(&mut run, self.protocol).await;
         let [request] = run;
-        request.parts.into_iter().map(|part| Sample::of(part, &map)).collect()
+        request.subrequests.into_iter().map(|subrequest| Sample::of(subrequest, &map)).collect()
     }
 
     /// Waits before slots are asked about again.
@@ -234,16 +235,16 @@ impl Rounds<'_> {
 }
 
 impl Sample {
-    fn of(part: Part, map: &ClusterMap) -> Result<Self, Failed> {
-        let reply = part.answer.ok_or(Unexpected)?;
+    fn of(subrequest: Subrequest, map: &ClusterMap) -> Result<Self, Failed> {
+        let reply = subrequest.answer.ok_or(Unexpected)?;
         if let Value::Error(why) = &reply.value {
             return Err(Failed(String::from_utf8_lossy(why).into_owned()));
         }
-        let owned = |marker: Option<&UpstreamReply>| match (marker.map(|marker| &marker.value), part.target) {
+        let owned = |marker: Option<&UpstreamReply>| match (marker.map(|marker| &marker.value), subrequest.target) {
             (Some(value), Target::Shard(shard)) if is_of_earlier_version(value) => map.slots(shard),
             (value, _) => value.and_then(confirmed).map(|(_, slots)| slots).unwrap_or_default(),
         };
-        let (before, after) = (owned(part.around.first()), owned(part.around.last()));
+        let (before, after) = (owned(subrequest.around.first()), owned(subrequest.around.last()));
         Ok(Self { reply, slots: before.intersection(&after), is_exact: before == after })
     }
 }

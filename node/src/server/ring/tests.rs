@@ -18,7 +18,7 @@ use crate::{
     limits::{RING_BUFFER_BYTES, RING_BUFFERS, RING_BUSY_FROM, RING_CALM_CALLS},
     server::{
         connection::Connection,
-        stream::Stream,
+        socket::ClientSocket,
         testing::{Client, lone_worker},
     },
 };
@@ -159,7 +159,7 @@ fn connections_move_to_the_ring_under_load_and_back_after_it() {
         worker.ring.get_or_init(|| ring.clone());
         let connect = |_| {
             let (socket, client) = connected();
-            let stream = Stream::Plain(TcpStream::from_std(socket).unwrap());
+            let stream = ClientSocket::Plain(TcpStream::from_std(socket).unwrap());
             spawn_local(Connection::new(stream, Client::of(&worker).session).serve(worker.clone()));
             client
         };

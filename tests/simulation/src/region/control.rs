@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use node_core::cluster::{
     ClusterMap, MapCommand, NodeId, Report, Run,
-    member::{Declined, Outcome},
+    sequencer::{Declined, Outcome},
 };
 use rand::RngExt;
 
@@ -44,7 +44,9 @@ impl Region {
                 }
             }
             What::Look => self.look(index),
-            What::Worked(id, outcome) => self.member(index, |member, node| member.handle_outcome(node, id, outcome)),
+            What::Worked(id, outcome) => {
+                self.sequencer(index, |sequencer, node| sequencer.handle_outcome(node, id, outcome))
+            }
             What::Drop(id, slots, map) => self.drop_slots(index, id, &slots, map),
             What::Asked(by, work, request) => self.asked(index, by, work, *request),
             What::Leadership => {
@@ -59,7 +61,7 @@ impl Region {
             What::Reported(report, asked) => self.reported(index, report, asked),
             What::Confirmed(asked, map) => self.answer(asked, map),
             What::Standing(asked, reply) => {
-                self.member(index, |member, node| member.handle_answer(node, asked, &reply));
+                self.sequencer(index, |sequencer, node| sequencer.handle_answer(node, asked, &reply));
             }
             What::Dial(connection) => self.dial(index, connection),
             What::Pump(connection) => self.pump(index, connection),
@@ -82,7 +84,7 @@ impl Region {
             return;
         }
         process.controller.handle_map(&map);
-        self.member(index, |member, node| member.handle_map(node, map));
+        self.sequencer(index, |sequencer, node| sequencer.handle_map(node, map));
         self.has_changed |= self.processes[index].follow_regions(&self.make.peers);
     }
 
@@ -100,7 +102,7 @@ impl Region {
     pub(crate) fn append(&mut self, proposer: Option<Proposer>, command: MapCommand) {
         let is_in_term = match proposer {
             Some(Proposer::Controller(pid, term)) => self.raft.leader == pid && self.raft.term == term,
-            Some(Proposer::Member((index, _), _) | Proposer::Node((index, _))) => {
+            Some(Proposer::Sequencer((index, _), _) | Proposer::Node((index, _))) => {
                 !self.is_cut(index, self.raft.leader.0)
             }
             None => true,
@@ -108,7 +110,7 @@ impl Region {
         if is_in_term && self.is_running(self.raft.leader) {
             let number = self.raft.append(proposer, Some(command));
             self.after_ms(8, Event::Commit(number));
-            if matches!(proposer, Some(Proposer::Member(..))) && self.random.random_ratio(1, 5) {
+            if matches!(proposer, Some(Proposer::Sequencer(..))) && self.random.random_ratio(1, 5) {
                 // A failure is worst at this moment.
                 self.fail_now(self.raft.leader.0);
             }
@@ -124,7 +126,7 @@ impl Region {
                 let newest = self.raft.newest();
                 self.after_ms(5, Event::For(index, run, What::Outcome(term, newest)));
             }
-            Proposer::Member((index, run), id) => {
+            Proposer::Sequencer((index, run), id) => {
                 let late = if self.random.random_ratio(1, 4) { 200 } else { 20 };
                 self.after_ms(late, Event::For(index, run, What::Worked(id, outcome)));
             }
@@ -183,7 +185,7 @@ impl Region {
         self.after_ms(10, Event::Commit(number));
         self.soon(index, 5, What::Leadership);
         self.after_ms(2_500, Event::For(former.0, former.1, What::Leadership));
-        for proposer in lost.into_iter().filter(|proposer| matches!(proposer, Proposer::Member(..))) {
+        for proposer in lost.into_iter().filter(|proposer| matches!(proposer, Proposer::Sequencer(..))) {
             self.tell(proposer, undecided());
         }
     }
@@ -194,7 +196,7 @@ impl Region {
         let process = &mut self.processes[index];
         let now = process.clock.at(self.now);
         let (node, held) = (process.node.clone(), process.held(now));
-        let report = process.member.report(node, held, suspects);
+        let report = process.sequencer.report(node, held, suspects);
         self.send(index, self.raft.leader, What::Reported(report, now.monotonic));
     }
 

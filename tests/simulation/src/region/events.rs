@@ -6,8 +6,8 @@ use clock::Stamp;
 use node_core::{
     cluster::{
         ClusterMap, MapCommand, NodeId, Report, ReportReply, Run, Term,
-        control::Request as MemberRequest,
-        member::{Outcome as MemberOutcome, WorkId},
+        control::Request as SequencerRequest,
+        sequencer::{Outcome as SequencerOutcome, WorkId},
     },
     slot::SlotSet,
 };
@@ -57,14 +57,14 @@ pub(crate) enum What {
     Map(usize),
     /// Replication carries out the latest assignment.
     Assign,
-    /// The member looks at what has changed.
+    /// The sequencer looks at what has changed.
     Look,
-    /// Work of the member has ended.
-    Worked(WorkId, MemberOutcome),
+    /// Work of the sequencer has ended.
+    Worked(WorkId, SequencerOutcome),
     /// The slots of other shards are dropped, as this map says.
     Drop(WorkId, SlotSet, Arc<ClusterMap>),
-    /// The member of another node asks for something; `Worked` is the reply.
-    Asked(ProcessId, WorkId, Box<MemberRequest>),
+    /// The sequencer of another node asks for something; `Worked` is the reply.
+    Asked(ProcessId, WorkId, Box<SequencerRequest>),
     Leadership,
     Outcome(Term, usize),
     Reported(Report, Duration),

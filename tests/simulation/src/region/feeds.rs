@@ -60,7 +60,7 @@ pub(crate) enum Frame {
 /// Borrows only the parts of a process that its feeds change.
 macro_rules! host {
     ($process:ident) => {
-        (&mut $process.progress, $process.member.transfers_mut())
+        (&mut $process.progress, $process.sequencer.transfers_mut())
     };
 }
 
@@ -167,7 +167,7 @@ impl Region {
     pub(crate) fn pump(&mut self, index: usize, connection: u64) {
         self.connections += 1;
         let room = if self.random.random_ratio(1, 3) { self.random.random_range(1..BATCH_BYTES) } else { usize::MAX };
-        let Process { sources, followers, movers, store, clock, drops, offered, member, .. } =
+        let Process { sources, followers, movers, store, clock, drops, offered, sequencer, .. } =
             &mut self.processes[index];
         let Some(source) = sources.iter_mut().find(|source| source.connection == connection) else { return };
         let target = &source.outflow.target;
@@ -177,7 +177,7 @@ impl Region {
             return self.soon(index, 60, What::Dial(self.connections));
         }
         // With this broken rule a second copy of offered slots stays incomplete until they are offered again.
-        let is_offered = offered.is_some_and(|offered| member.transfers().has_given(offered));
+        let is_offered = offered.is_some_and(|offered| sequencer.transfers().has_given(offered));
         let stalls =
             self.broken == Some(Broken::TakesParts) && is_offered && matches!(target.purpose, Purpose::Move(_));
         let (target, mut parcels) = (target.node, Vec::new());

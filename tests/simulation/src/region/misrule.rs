@@ -64,7 +64,7 @@ impl Region {
             }
             (_, What::Reported(report, asked)) => What::Reported(self.distort_report(broken, index, report), asked),
             (Broken::WithdrawsWhatItGave, what @ (What::Look | What::Worked(..))) => {
-                let mut transfers = process.member.transfers().clone();
+                let mut transfers = process.sequencer.transfers().clone();
                 let mut prepared = process.map.moving_slots().filter_map(|(_, moving)| moving.prepared);
                 let given = prepared.find(|prepared| transfers.has_given(*prepared));
                 drop(prepared);
@@ -119,7 +119,7 @@ impl Process {
     pub(super) fn confirms_anyway(&self, until: Time, local: Duration) -> bool {
         let has_it = || self.followers.count(until) > 0;
         match self.broken {
-            Some(Broken::ConfirmsAfterLease) => has_it() && !self.member.transfers().is_unconfirmed(),
+            Some(Broken::ConfirmsAfterLease) => has_it() && !self.sequencer.transfers().is_unconfirmed(),
             Some(Broken::ConfirmsTooSoon) => has_it() && self.has_lease(local),
             _ => false,
         }

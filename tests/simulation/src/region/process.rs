@@ -16,9 +16,9 @@ use std::{
 use clock::{HighWater, Incarnation, Now, Offset, Origin, Stamp, Time};
 use node_core::{
     cluster::{
-        Access, Assignment, ClusterMap, Controller, ControllerOptions, Epoch, Followers, Founder, Held, Member,
-        MemberOptions, Peer, Progress, Regions, Route, Routing, ShardIncarnation, SlotOverride,
-        member::{RequestId, WorkId},
+        Access, Assignment, ClusterMap, Controller, ControllerOptions, Epoch, Followers, Founder, Held, Peer, Progress,
+        Regions, Route, Routing, Sequencer, SequencerOptions, ShardIncarnation, SlotOverride,
+        sequencer::{RequestId, WorkId},
     },
     resp::Value,
     slot::Slot,
@@ -30,10 +30,10 @@ use super::{
     clients::{Command, Outcome, Request},
     commands::{Parsed, Written},
     feeds::{Sink, Source},
-    member::HOLD_BUDGET,
     members::peers,
     raft::ProcessId,
     reasons::Doubts,
+    sequencer::HOLD_BUDGET,
 };
 use crate::Broken;
 
@@ -61,7 +61,7 @@ pub(crate) struct Process {
     pub(crate) clock: Clock,
     pub(crate) store: Store,
     pub(crate) controller: Controller,
-    pub(crate) member: Member,
+    pub(crate) sequencer: Sequencer,
     pub(crate) progress: Progress,
     /// The map by which clients are routed.
     pub(crate) map: Arc<ClusterMap>,
@@ -80,9 +80,9 @@ pub(crate) struct Process {
     pub(crate) followers: Followers,
     pub(crate) movers: Followers,
     pub(crate) drops: node_core::cluster::feeds::Drops,
-    /// The true time of the next look of the member.
+    /// The true time of the next look of the sequencer.
     pub(crate) looks_at: Option<Duration>,
-    /// Requests of other nodes that the member has not answered yet, and how many there were.
+    /// Requests of other nodes that the sequencer has not answered yet, and how many there were.
     pub(crate) asked: BTreeMap<RequestId, (ProcessId, WorkId)>,
     pub(crate) requests: u64,
     /// The epoch of the slots that were offered last.
@@ -158,8 +158,8 @@ impl Process {
         let lease = make.lease;
         let waits = if make.broken == Some(Broken::NoWaitForLease) { lease / 10 } else { lease };
         let options = ControllerOptions { lease: waits, fresh: lease * 3 / REPORTS, patience: PATIENCE };
-        let of_member = MemberOptions { lease, max_drift: DRIFT_MAX, hold_budget: HOLD_BUDGET };
-        let member = Member::new(node.id, node.run, of_member);
+        let of_sequencer = SequencerOptions { lease, max_drift: DRIFT_MAX, hold_budget: HOLD_BUDGET };
+        let sequencer = Sequencer::new(node.id, node.run, of_sequencer);
         let (store, has_news) = (store(make), Arc::new(AtomicBool::new(false)));
         let (told, news) = (has_news.clone(), news.clone());
         store.on_append(move || {
@@ -174,9 +174,9 @@ impl Process {
             clock,
             store,
             controller: Controller::new(options),
-            routing: member.routing().clone(),
-            map: member.map().clone(),
-            member,
+            routing: sequencer.routing().clone(),
+            map: sequencer.map().clone(),
+            sequencer,
             progress: Progress::default(),
             carried: Arc::default(),
             lease_until: Duration::ZERO,
@@ -206,10 +206,10 @@ impl Process {
         }
     }
 
-    /// Lets requests see the map, the routing and the lease of the member.
+    /// Lets requests see the map, the routing and the lease of the sequencer.
     pub(crate) fn publish(&mut self) {
-        (self.map, self.routing) = (self.member.map().clone(), self.member.routing().clone());
-        self.lease_until = self.member.lease_until();
+        (self.map, self.routing) = (self.sequencer.map().clone(), self.sequencer.routing().clone());
+        self.lease_until = self.sequencer.lease_until();
     }
 
     /// Returns whether requests may be answered.
@@ -282,7 +282,7 @@ impl Process {
         let route = routing.route(slot, access);
         let shard = self.map.shard_of(self.node.id).map(|(id, _)| id);
         let is_owner = self.progress.serving().is_some() && shard.is_some() && self.map.owner(slot) == shard;
-        let keeping = self.member.transfers().keeping(slot);
+        let keeping = self.sequencer.transfers().keeping(slot);
         let serves_anyway = match self.broken {
             Some(Broken::ReadsHeldSlots) => {
                 !access.writes && access.leased && route == Route::Hold && self.progress.serving().is_some()
@@ -341,7 +341,7 @@ impl Process {
 
     /// Returns whether enough replicas have everything that was stamped until then.
     pub(crate) fn is_replicated(&self, until: Time, local: Duration) -> bool {
-        let is_unconfirmed = self.member.transfers().is_unconfirmed();
+        let is_unconfirmed = self.sequencer.transfers().is_unconfirmed();
         let has_it = !is_unconfirmed && self.followers.count(until) > 0;
         (has_it || self.broken == Some(Broken::WaitsForNobody)) && self.has_lease(local)
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use node_core::cluster::{ClusterMap, MapCommand, Run, Term, member::WorkId};
+use node_core::cluster::{ClusterMap, MapCommand, Run, Term, sequencer::WorkId};
 
 /// A process of a node: the index of the node, and its run.
 pub(crate) type ProcessId = (usize, Run);
@@ -34,8 +34,8 @@ pub(crate) struct Entry {
 pub(crate) enum Proposer {
     /// The controller of the leader, in this term.
     Controller(ProcessId, Term),
-    /// The member of a node.
-    Member(ProcessId, WorkId),
+    /// The sequencer of a node.
+    Sequencer(ProcessId, WorkId),
     /// Another part of a node, which does not need the outcome.
     Node(ProcessId),
 }

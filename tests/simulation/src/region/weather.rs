@@ -219,7 +219,7 @@ impl Region {
         let known = followers.map(|follower| process.clock.true_time(follower.as_of)).min();
         // Slots that the process has taken but the map has not confirmed return to their former shard. So all writes to
         // them since then may be lost, even if replicas have them.
-        let taken = process.taken_at.filter(|_| process.member.transfers().is_unconfirmed());
+        let taken = process.taken_at.filter(|_| process.sequencer.transfers().is_unconfirmed());
         let known = known.map(|known| taken.map_or(known, |taken| taken.min(known)));
         let injury = PossibleLoss { from: known.unwrap_or_default(), until: None, whole: known.is_none() };
         self.injuries.push(injury);

@@ -1,4 +1,4 @@
-//! The end of a part of a stream, at a slot owner: what geo-link's `incoming` does around a [`ReceivingEnd`] and an
+//! The end of a branch of a stream, at a slot owner: what geo-link's `incoming` does around a [`ReceivingEnd`] and an
 //! [`Incoming`].
 
 use std::time::Duration;
@@ -34,7 +34,7 @@ const REPLAYED: u64 = 16;
 /// How soon a gateway tries again to connect to a process that hangs.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// The receiving end of a part of a stream.
+/// The receiving end of a branch of a stream.
 pub(super) struct IncomingEnd {
     pub(super) region: usize,
     pub(super) index: usize,
@@ -43,14 +43,14 @@ pub(super) struct IncomingEnd {
     branch: BranchId,
     pub(super) end: ReceivingEnd,
     inbox: Inbox,
-    part: Part,
+    receiving: Receiving,
     /// Whether the connection is dead: nothing passes any more, and neither end is told.
     is_dead: bool,
     alarm: Alarm,
 }
 
 /// What a slot owner applies of a stream.
-struct Part {
+struct Receiving {
     stream: Incoming,
     /// The index of the sending region.
     from: usize,
@@ -94,7 +94,7 @@ impl World {
             branch,
             end: ReceivingEnd::new(Receiver::new(options, now)),
             inbox: Inbox::new(FRAME_BYTES_MAX),
-            part: Part {
+            receiving: Receiving {
                 stream: Incoming::new(Some(slots)),
                 from: usize::from(sender.number()) - 1,
                 taken: 0,
@@ -141,8 +141,14 @@ impl World {
         let process = &self.regions[end.region].processes[end.index];
         let now = process.clock.at(self.now);
         let Some(inbound) = &mut self.inbound[end.region][end.index] else { return };
-        let mut owner =
-            Owner { id, at: (end.region, end.index), process, inbound, part: &mut end.part, displaced: Vec::new() };
+        let mut owner = Owner {
+            id,
+            at: (end.region, end.index),
+            process,
+            inbound,
+            receiving: &mut end.receiving,
+            displaced: Vec::new(),
+        };
         // An end without a timeout has finished.
         let Some(at) = end.end.poll_timeout(&mut owner, now) else { return };
         let at = process.clock.true_time(at);
@@ -181,7 +187,7 @@ impl World {
 
     /// Wakes the ends that wait for a welcome, because what they should ask for may have changed.
     pub(super) fn wishes_changed(&mut self, region: usize, index: usize) {
-        let waits = |end: &IncomingEnd| (end.region, end.index) == (region, index) && end.part.stream.waits();
+        let waits = |end: &IncomingEnd| (end.region, end.index) == (region, index) && end.receiving.stream.waits();
         let ends: Vec<EndId> = self.incoming.iter().filter(|(_, end)| waits(end)).map(|(id, _)| *id).collect();
         ends.into_iter().for_each(|id| self.wake_incoming_at(id, self.now));
     }
@@ -203,7 +209,7 @@ impl World {
     fn end_incoming(&mut self, id: EndId) {
         let Some(end) = self.incoming.get_mut(&id) else { return };
         let (split, branch, region, index) = (end.split, end.branch, end.region, end.index);
-        let (link, heard) = (std::mem::take(&mut end.part.stream).id(), end.part.heard.take());
+        let (link, heard) = (std::mem::take(&mut end.receiving.stream).id(), end.receiving.heard.take());
         let was_dead = std::mem::replace(&mut end.is_dead, true);
         self.keep_heard(heard);
         if let (Some(link), Some(inbound)) = (link, self.inbound[region][index].as_mut()) {
@@ -221,8 +227,8 @@ impl World {
     /// Handles the end of a connection that the gateway has closed or whose gateway has ended.
     pub(super) fn lose_incoming(&mut self, id: EndId) {
         let Some(mut end) = self.incoming.remove(&id) else { return };
-        self.keep_heard(end.part.heard.take());
-        if let (Some(link), Some(inbound)) = (end.part.stream.id(), self.inbound[end.region][end.index].as_mut()) {
+        self.keep_heard(end.receiving.heard.take());
+        if let (Some(link), Some(inbound)) = (end.receiving.stream.id(), self.inbound[end.region][end.index].as_mut()) {
             inbound.links.lost(link);
             self.wishes_changed(end.region, end.index);
         }
@@ -243,17 +249,17 @@ impl World {
 impl IncomingEnd {
     /// Returns whether records arrive, with no refill in progress.
     pub(super) fn is_streaming(&self) -> bool {
-        self.part.stream.id().is_some() && self.end.receiver.is_streaming()
+        self.receiving.stream.id().is_some() && self.end.receiver.is_streaming()
     }
 
     /// Returns the items since the last welcome.
     pub(super) const fn heard(&self) -> Option<&Heard> {
-        self.part.heard.as_ref()
+        self.receiving.heard.as_ref()
     }
 
     /// Returns the index of the sending region.
     pub(super) const fn from(&self) -> usize {
-        self.part.from
+        self.receiving.from
     }
 
     /// Does everything that can be done now. Returns the streams that this one has replaced, too.
@@ -268,8 +274,8 @@ impl IncomingEnd {
         if process.node.run != self.run {
             return (Err(StreamEnd::Shutdown), Vec::new());
         }
-        let (at, part) = ((self.region, self.index), &mut self.part);
-        let mut owner = Owner { id, at, process, inbound, part, displaced: Vec::new() };
+        let (at, receiving) = ((self.region, self.index), &mut self.receiving);
+        let mut owner = Owner { id, at, process, inbound, receiving, displaced: Vec::new() };
         let worked = loop {
             match self.end.step(&mut owner, &mut self.inbox, Some(&mut *out), now) {
                 Ok(Next::Rest) if !(self.end.receiver.wants_frames() && self.inbox.has_frame()) => break Ok(()),
@@ -291,7 +297,7 @@ struct Owner<'a> {
     at: (usize, usize),
     process: &'a Process,
     inbound: &'a mut Inbound,
-    part: &'a mut Part,
+    receiving: &'a mut Receiving,
     displaced: Vec<Displaced<EndId>>,
 }
 
@@ -302,10 +308,10 @@ impl Sink for Owner<'_> {
 
     fn handle_event(&mut self, event: ReceiverEvent, receiver: &mut Receiver, now: Now) {
         let (round, store, links) = (receiver.round(), &self.process.store, &mut self.inbound.links);
-        self.part.stream.handle_event(&event, receiver, store, links, now);
+        self.receiving.stream.handle_event(&event, receiver, store, links, now);
         // The simulation does not use audits, because it compares all data after every step.
         if let ReceiverEvent::Greeted(mut hello) = event {
-            distort_claim(self.part.broken, &self.process.store.matrix(), hello.origin, &mut hello.claim);
+            distort_claim(self.receiving.broken, &self.process.store.matrix(), hello.origin, &mut hello.claim);
             self.admit(&hello, receiver, now);
         }
         if receiver.round() != round {
@@ -320,19 +326,19 @@ impl Sink for Owner<'_> {
         now: Now,
     ) -> Result<(), StreamEnd> {
         let store = &self.process.store;
-        if self.part.stream.owned_slots_changed(store) {
+        if self.receiving.stream.owned_slots_changed(store) {
             return Err(StreamEnd::Moved);
         }
-        let Some(id) = self.part.stream.id() else { return Ok(()) };
+        let Some(id) = self.receiving.stream.id() else { return Ok(()) };
         let (matrix, mut changes) = (store.matrix(), Changes::default());
         for item in items {
-            let part = &mut *self.part;
-            let item = part.stream.vet(receiver, store, &matrix, item.map_err(Malformed::from)?)?;
-            part.taken += 1;
-            if let Some(heard) = &mut part.heard {
+            let receiving = &mut *self.receiving;
+            let item = receiving.stream.vet(receiver, store, &matrix, item.map_err(Malformed::from)?)?;
+            receiving.taken += 1;
+            if let Some(heard) = &mut receiving.heard {
                 heard.note(&item, receiver.sender_seen());
             }
-            if !distort(part.broken, part.taken, store, &item, now) {
+            if !distort(receiving.broken, receiving.taken, store, &item, now) {
                 changes.add(store, item, |change| self.take(receiver, id, change, now))?;
             }
         }
@@ -340,11 +346,11 @@ impl Sink for Owner<'_> {
     }
 
     fn applied(&mut self, applied: Applied) {
-        self.part.stream.applied(applied, &self.process.store, &mut self.inbound.links);
+        self.receiving.stream.applied(applied, &self.process.store, &mut self.inbound.links);
     }
 
     fn answer(&mut self, receiver: &mut Receiver, now: Now) -> Result<(), StreamEnd> {
-        let (store, links, stream) = (&self.process.store, &mut self.inbound.links, &mut self.part.stream);
+        let (store, links, stream) = (&self.process.store, &mut self.inbound.links, &mut self.receiving.stream);
         if stream.owned_slots_changed(store) {
             return Err(StreamEnd::Moved);
         }
@@ -357,21 +363,21 @@ impl Sink for Owner<'_> {
     }
 
     fn poll_timeout(&mut self) -> Option<Duration> {
-        self.part.stream.poll_timeout(&self.inbound.links)
+        self.receiving.stream.poll_timeout(&self.inbound.links)
     }
 }
 
 impl Owner<'_> {
     /// Applies one change, sometimes twice.
     fn take(&mut self, receiver: &Receiver, id: LinkId, change: &[FeedItem<'_>], now: Now) -> Result<(), StreamEnd> {
-        if self.part.broken == Some(Broken::SplitsTransactions) && change.len() > 1 {
+        if self.receiving.broken == Some(Broken::SplitsTransactions) && change.len() > 1 {
             return change.chunks(1).try_for_each(|item| self.take(receiver, id, item, now));
         }
-        let (store, part) = (&self.process.store, &mut *self.part);
-        let is_repeated = matches!(change, [FeedItem::Record { .. }, ..]) && part.taken.is_multiple_of(REPLAYED);
+        let (store, receiving) = (&self.process.store, &mut *self.receiving);
+        let is_repeated = matches!(change, [FeedItem::Record { .. }, ..]) && receiving.taken.is_multiple_of(REPLAYED);
         for _ in 0..=usize::from(is_repeated) {
-            if let Some(mut claim) = part.stream.take_change(receiver, store, change, now)? {
-                distort_claim(part.broken, &store.matrix(), id.origin, &mut claim);
+            if let Some(mut claim) = receiving.stream.take_change(receiver, store, change, now)? {
+                distort_claim(receiving.broken, &store.matrix(), id.origin, &mut claim);
                 self.inbound.links.claimed(store, id, &claim);
             }
         }
@@ -381,13 +387,13 @@ impl Owner<'_> {
 
     /// Admits or refuses a sender after its greeting.
     fn admit(&mut self, hello: &Hello, receiver: &mut Receiver, now: Now) {
-        let (store, part) = (&self.process.store, &mut *self.part);
-        let peer = (NAMES[part.from], region_id(part.from));
+        let (store, receiving) = (&self.process.store, &mut *self.receiving);
+        let peer = (NAMES[receiving.from], region_id(receiving.from));
         match self.inbound.links.admit(store, peer, hello, self.id, now) {
             Ok(welcomed) => {
                 self.displaced.extend(welcomed.displaced);
                 let link = (welcomed.id, welcomed.wish);
-                part.stream.admitted(receiver, store, link, &hello.claim.slots, now);
+                receiving.stream.admitted(receiver, store, link, &hello.claim.slots, now);
             }
             Err(refusal) => receiver.refuse(refusal),
         }
@@ -395,8 +401,8 @@ impl Owner<'_> {
 
     /// Starts to record the items for replays, after a welcome.
     fn listen(&mut self) {
-        let about = self.part.stream.about().expect("a part of a stream has slots");
-        self.part.heard = Some(Heard::new(self.at, self.process, about));
+        let about = self.receiving.stream.about().expect("a branch of a stream has slots");
+        self.receiving.heard = Some(Heard::new(self.at, self.process, about));
     }
 }
 

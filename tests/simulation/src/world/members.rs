@@ -65,7 +65,7 @@ impl World {
     pub(super) fn begin_plan(&mut self) {
         if !self.plan.steps().is_empty() {
             let pause = self.random.random_range(PAUSE_MS);
-            self.after(Duration::from_millis(pause), Event::Member(0));
+            self.after(Duration::from_millis(pause), Event::Membership(0));
         }
     }
 
@@ -89,7 +89,7 @@ impl World {
         }
         if !is_done {
             self.looks_in_part += u32::from((0..place).any(|other| self.regions[other].knows(subject)));
-            return self.after(LOOK, Event::Member(step));
+            return self.after(LOOK, Event::Membership(step));
         }
         self.note(|| format!("all others know whether {} is a member: {is_member}", NAMES[place]));
         self.steps_done = step + 1;
@@ -97,7 +97,7 @@ impl World {
         self.joined = (self.plan == Plan::Joins).then_some(now);
         let pause = if self.are_faults_suspended { 1..2 } else { PAUSE_MS };
         let pause = self.random.random_range(pause);
-        self.after(Duration::from_millis(pause), Event::Member(step + 1));
+        self.after(Duration::from_millis(pause), Event::Membership(step + 1));
     }
 
     /// Returns whether some region has forgotten stamps without waiting for the last one, after it had records of it.

@@ -269,7 +269,7 @@ enum Event {
     /// A record or batch is applied again.
     Replay,
     /// An operator continues with this step of the plan for the last region.
-    Member(usize),
+    Membership(usize),
     /// A line may accept more bytes from a socket.
     Socket(ConnectionId, Direction),
 }
@@ -538,7 +538,7 @@ impl World {
             Event::Fault => self.fault(),
             Event::Mend(fault) => self.mend(fault),
             Event::Replay => self.replay(),
-            Event::Member(step) => self.look_at_plan(step),
+            Event::Membership(step) => self.look_at_plan(step),
             Event::Socket(connection, way) => self.look_at_socket(connection, way),
         }
         for region in 0..self.regions.len() {

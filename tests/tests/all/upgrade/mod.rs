@@ -13,7 +13,7 @@ use std::{collections::BTreeSet, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
-    Builds, Lab, Load, Member, Node, Promise, Region, Release, entries, fail_over, members, note, of_one_node,
+    Builds, Lab, ListedNode, Load, Node, Promise, Region, Release, entries, fail_over, members, note, of_one_node,
     read_json, until, until_follows, until_gone, until_same_entries, verify, with_released_lab,
 };
 use node_core::slot::{SLOTS, Slot};
@@ -355,8 +355,8 @@ fn linked(node: &Node) -> Result<Vec<String>> {
 }
 
 /// Returns the members without their health.
-fn layout(members: &[Member]) -> Vec<Member> {
-    members.iter().map(|member| Member { has_failed: false, ..member.clone() }).collect()
+fn layout(members: &[ListedNode]) -> Vec<ListedNode> {
+    members.iter().map(|member| ListedNode { has_failed: false, ..member.clone() }).collect()
 }
 
 /// Writes one key in every slot, at the node that owns it.

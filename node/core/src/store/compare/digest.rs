@@ -16,9 +16,9 @@
 //!
 //! Fills are left out, and so are the keys whose values do not reach all regions.
 //!
-//! # Parts
-//! The sum is divided into [`Parts`]: runs of slots, aligned at multiples of their length, or, if a single slot is
-//! large, the buckets of that slot, by a hash of the key that is the same everywhere. Each part has its digest. A
+//! # Sections
+//! The sum is divided into [`Sections`]: runs of slots, aligned at multiples of their length, or, if a single slot is
+//! large, the buckets of that slot, by a hash of the key that is the same everywhere. Each section has its digest. A
 //! comparison begins with long runs and continues where they differ.
 //!
 //! # Under writes
@@ -102,17 +102,17 @@ pub fn content_of(bytes: &[u8]) -> u64 {
     xxh3_64(bytes)
 }
 
-/// The division of a sum into parts.
+/// The division of a sum into sections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Parts {
+pub enum Sections {
     /// Runs of this many slots, each of which begins at a multiple of that number.
     Slots(u16),
     /// This many buckets, over all slots of the range together.
     Buckets(u16),
 }
 
-impl Parts {
-    /// Returns the part that `key` in `slot` belongs to, among the parts of `slots`.
+impl Sections {
+    /// Returns the section that `key` in `slot` belongs to, among the sections of `slots`.
     fn of(self, slots: &SlotRange, slot: Slot, key: &[u8]) -> usize {
         match self {
             Self::Slots(span) => {
@@ -123,7 +123,7 @@ impl Parts {
         }
     }
 
-    /// Returns the number of parts of `slots`.
+    /// Returns the number of sections of `slots`.
     pub fn count(self, slots: &SlotRange) -> usize {
         match self {
             Self::Slots(_) => self.of(slots, slots.last, &[]) + 1,
@@ -137,8 +137,8 @@ impl Parts {
 pub struct Digests {
     /// The slots.
     pub slots: SlotRange,
-    /// The division into parts.
-    pub parts: Parts,
+    /// The division into sections.
+    pub sections: Sections,
     /// The instant for which the values are summed.
     pub at: Time,
 }
@@ -146,9 +146,9 @@ pub struct Digests {
 /// The result of one step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Portion {
-    /// The number of the first part.
+    /// The number of the first section.
     pub first: usize,
-    /// The digests of that part and the following ones, as far as this step has visited them.
+    /// The digests of that section and the following ones, as far as this step has visited them.
     pub digests: Vec<Digest>,
     /// Where the next step begins; `None` after the last.
     pub next: Option<(Slot, ScanPosition)>,
@@ -157,9 +157,9 @@ pub struct Portion {
 impl Digests {
     /// Continues the sum at `from`, with at most [`DIGEST_ENTRIES_PER_CALL`] entries.
     pub fn step(&self, store: &Store, from: (Slot, ScanPosition)) -> Portion {
-        let first = match self.parts {
-            Parts::Slots(_) => self.parts.of(&self.slots, from.0, &[]),
-            Parts::Buckets(_) => 0,
+        let first = match self.sections {
+            Sections::Slots(_) => self.sections.of(&self.slots, from.0, &[]),
+            Sections::Buckets(_) => 0,
         };
         let mut portion = Portion { first, digests: Vec::new(), next: Some(from) };
         let mut left = DIGEST_ENTRIES_PER_CALL;
@@ -172,8 +172,8 @@ impl Digests {
             portion.next = self.walk_stripe(&stripe, (slot, position), &mut hold, &mut portion);
             left -= granted - hold;
         }
-        if matches!(self.parts, Parts::Buckets(_)) || portion.next.is_none() {
-            portion.digests.resize(self.parts.count(&self.slots) - first, Digest::default());
+        if matches!(self.sections, Sections::Buckets(_)) || portion.next.is_none() {
+            portion.digests.resize(self.sections.count(&self.slots) - first, Digest::default());
         }
         portion
     }
@@ -189,11 +189,11 @@ impl Digests {
         let at_ms = self.at.unix_ms();
         loop {
             let stopped = stripe.walk_records(from.0, from.1, hold, |record| {
-                let part = self.parts.of(&self.slots, from.0, record.key) - portion.first;
-                if portion.digests.len() <= part {
-                    portion.digests.resize(part + 1, Digest::default());
+                let section = self.sections.of(&self.slots, from.0, record.key) - portion.first;
+                if portion.digests.len() <= section {
+                    portion.digests.resize(section + 1, Digest::default());
                 }
-                portion.digests[part].add(Digest::of(record, at_ms));
+                portion.digests[section].add(Digest::of(record, at_ms));
                 true
             });
             if let Some(position) = stopped {
@@ -213,7 +213,7 @@ mod tests {
     use clock::{Incarnation, Origin, RegionId, Stamp, Time};
     use proptest::prelude::{Just, Strategy, any, prop_assert_eq, prop_assert_ne, proptest};
 
-    use super::{Digest, Digests, Parts};
+    use super::{Digest, Digests, Sections};
     use crate::{
         limits::DIGEST_ENTRIES_PER_CALL,
         slot::{Slot, SlotRange},
@@ -246,10 +246,10 @@ mod tests {
     }
 
     /// Returns all digests, and how many steps they took.
-    fn digests(store: &Store, slots: SlotRange, parts: Parts) -> (Vec<Digest>, usize) {
-        let mut all = vec![Digest::default(); parts.count(&slots)];
+    fn digests(store: &Store, slots: SlotRange, sections: Sections) -> (Vec<Digest>, usize) {
+        let mut all = vec![Digest::default(); sections.count(&slots)];
         let (mut next, mut steps) = (Some((slots.first, ScanPosition::default())), 0);
-        let walk = Digests { slots, parts, at: AT };
+        let walk = Digests { slots, sections, at: AT };
         while let Some(from) = next {
             let portion = walk.step(store, from);
             for (digest, more) in all[portion.first..].iter_mut().zip(portion.digests) {
@@ -262,7 +262,7 @@ mod tests {
     }
 
     fn of_everything(store: &Store) -> Digest {
-        digests(store, SlotRange::ALL, Parts::Slots(crate::slot::SLOTS)).0[0]
+        digests(store, SlotRange::ALL, Sections::Slots(crate::slot::SLOTS)).0[0]
     }
 
     /// Generates keys, each with a value and the time of its stamp.
@@ -284,7 +284,7 @@ mod tests {
             for (key, bytes, time) in &shuffled {
                 apply(&other, &key.to_le_bytes(), stamp(*time), value(bytes));
             }
-            let of = |store| digests(store, SlotRange::ALL, Parts::Slots(span)).0;
+            let of = |store| digests(store, SlotRange::ALL, Sections::Slots(span)).0;
             prop_assert_eq!(of(&one), of(&other));
             prop_assert_eq!(of_everything(&one).count() as usize, entries.len());
         }
@@ -327,12 +327,12 @@ mod tests {
         }
 
         #[test]
-        fn parts_add_up_to_the_whole_digest(entries in entries(), span in 1..20_000_u16, buckets in 0..50_u16) {
+        fn sections_add_up_to_the_whole_digest(entries in entries(), span in 1..20_000_u16, buckets in 0..50_u16) {
             let store = store(1);
             entries.iter().for_each(|(key, bytes, time)| apply(&store, &key.to_le_bytes(), stamp(*time), value(bytes)));
-            for parts in [Parts::Slots(span), Parts::Buckets(buckets)] {
+            for sections in [Sections::Slots(span), Sections::Buckets(buckets)] {
                 let mut whole = Digest::default();
-                digests(&store, SlotRange::ALL, parts).0.into_iter().for_each(|digest| whole.add(digest));
+                digests(&store, SlotRange::ALL, sections).0.into_iter().for_each(|digest| whole.add(digest));
                 prop_assert_eq!(whole, of_everything(&store));
             }
             prop_assert_eq!(Digest::from_bytes(&of_everything(&store).to_bytes()), of_everything(&store));
@@ -342,11 +342,11 @@ mod tests {
         fn runs_of_slots_do_not_depend_on_the_start(entries in entries(), cut in 1..16_384_u16, span in 1..900_u16) {
             let store = store(1);
             entries.iter().for_each(|(key, bytes, time)| apply(&store, &key.to_le_bytes(), stamp(*time), value(bytes)));
-            let (whole, _) = digests(&store, SlotRange::ALL, Parts::Slots(span));
+            let (whole, _) = digests(&store, SlotRange::ALL, Sections::Slots(span));
             let mut sums = vec![Digest::default(); whole.len()];
             for range in [0..cut, cut..16_384] {
                 let begins = usize::from(range.start / span);
-                let (some, _) = digests(&store, SlotRange::new(range).unwrap(), Parts::Slots(span));
+                let (some, _) = digests(&store, SlotRange::new(range).unwrap(), Sections::Slots(span));
                 sums[begins..].iter_mut().zip(some).for_each(|(sum, digest)| sum.add(digest));
             }
             prop_assert_eq!(sums, whole);
@@ -359,11 +359,11 @@ mod tests {
         let count = 2 * DIGEST_ENTRIES_PER_CALL + 7;
         (0..count).for_each(|key| apply(&store, format!("{{x}}{key}").as_bytes(), stamp(key as u64 + 1), value(b"v")));
         let slot = Slot::of(b"x");
-        for parts in [Parts::Slots(1), Parts::Buckets(16)] {
-            let (parts, steps) = digests(&store, SlotRange { first: slot, last: slot }, parts);
-            assert_eq!(parts.iter().map(|digest| digest.count() as usize).sum::<usize>(), count);
+        for sections in [Sections::Slots(1), Sections::Buckets(16)] {
+            let (sections, steps) = digests(&store, SlotRange { first: slot, last: slot }, sections);
+            assert_eq!(sections.iter().map(|digest| digest.count() as usize).sum::<usize>(), count);
             assert!(steps >= 3, "{steps} steps");
-            assert!(parts.iter().all(|digest| digest.count() > 0));
+            assert!(sections.iter().all(|digest| digest.count() > 0));
         }
     }
 

@@ -4,6 +4,6 @@ mod digest;
 mod rows;
 
 pub use self::{
-    digest::{Digest, Digests, Parts, Portion, bucket_of, content_of},
+    digest::{Digest, Digests, Portion, Sections, bucket_of, content_of},
     rows::{Rows, RowsRead},
 };

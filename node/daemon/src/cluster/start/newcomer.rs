@@ -21,7 +21,7 @@ use meridian_node::cluster::Cluster;
 use node_core::cluster::{
     ClusterMap, Founder, Health, Joins, MapCommand, NodeId, Refused,
     control::{Request, Response},
-    member::limits::CHANGE_MAX,
+    sequencer::limits::CHANGE_MAX,
 };
 use raft::{
     ControlPlane,

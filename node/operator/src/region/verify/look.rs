@@ -16,7 +16,7 @@ use futures_util::future::try_join_all;
 use node_core::{
     limits::DIGEST_BUCKETS_MAX,
     slot::{SLOTS, Slot, SlotRange},
-    store::{Digest, Parts, bucket_of},
+    store::{Digest, Sections, bucket_of},
 };
 use tokio::time::{Duration, Instant, sleep};
 
@@ -93,7 +93,7 @@ impl RegionComparison<'_> {
         for first in (0..SLOTS).step_by(usize::from(CHUNK_SLOTS)) {
             let end = (first + CHUNK_SLOTS).min(SLOTS);
             let chunk = SlotRange::new(first..end).expect("chunks lie within the slots");
-            let digests = self.digests(&chunk, Parts::Slots(SPAN)).await?;
+            let digests = self.digests(&chunk, Sections::Slots(SPAN)).await?;
             for (keys, digests) in findings.keys.iter_mut().zip(&digests) {
                 *keys += digests.iter().map(|digest| u64::from(digest.count())).sum::<u64>();
             }
@@ -118,7 +118,7 @@ impl RegionComparison<'_> {
 
     /// Returns those of some slots that differ.
     async fn suspects(&mut self, slots: &SlotRange) -> Result<Suspects, AskError> {
-        let digests = self.digests(slots, Parts::Slots(1)).await?;
+        let digests = self.digests(slots, Sections::Slots(1)).await?;
         let at = |index: usize| slots.at(index).expect("there is a digest for each slot");
         Ok(differing(&digests).map(|(index, keys)| (at(index), keys)).collect())
     }
@@ -173,16 +173,16 @@ impl RegionComparison<'_> {
         let wanted: Vec<u16> = if buckets == 1 {
             vec![0]
         } else {
-            let digests = self.digests(&SlotRange { first: slot, last: slot }, Parts::Buckets(buckets)).await?;
+            let digests = self.digests(&SlotRange { first: slot, last: slot }, Sections::Buckets(buckets)).await?;
             differing(&digests).map(|(bucket, _)| bucket as u16).collect()
         };
         let (rows, at_ms) = self.rows(slot, buckets, &wanted).await?;
         Ok(Case { pending: Pending::new(slot, &rows, at_ms), buckets })
     }
 
-    async fn digests(&mut self, slots: &SlotRange, parts: Parts) -> Result<Vec<Vec<Digest>>, AskError> {
+    async fn digests(&mut self, slots: &SlotRange, sections: Sections) -> Result<Vec<Vec<Digest>>, AskError> {
         let at_ms = self.at_ms();
-        try_join_all(self.regions.iter_mut().map(|region| region.digests(slots, parts, at_ms))).await
+        try_join_all(self.regions.iter_mut().map(|region| region.digests(slots, sections, at_ms))).await
     }
 
     /// Returns the rows of all regions, and the instant as of which to compare them.
@@ -202,13 +202,15 @@ impl RegionComparison<'_> {
     }
 }
 
-/// Returns the parts in which regions differ, with the number of keys in the region that holds most.
+/// Returns the sections in which regions differ, with the number of keys in the region that holds most.
 fn differing(digests: &[Vec<Digest>]) -> impl Iterator<Item = (usize, u32)> {
-    let parts = digests.first().map_or(0, Vec::len);
-    (0..parts).filter(|part| digests.iter().any(|region| region[*part] != digests[0][*part])).map(|part| {
-        let keys = digests.iter().map(|region| region[part].count()).max();
-        (part, keys.unwrap_or_default())
-    })
+    let sections = digests.first().map_or(0, Vec::len);
+    (0..sections).filter(|section| digests.iter().any(|region| region[*section] != digests[0][*section])).map(
+        |section| {
+            let keys = digests.iter().map(|region| region[section].count()).max();
+            (section, keys.unwrap_or_default())
+        },
+    )
 }
 
 /// Returns the slots from the first to the last of several runs. A run is its first slot and the one after its last.
@@ -225,7 +227,7 @@ mod tests {
     use super::{covering_range, differing};
 
     #[test]
-    fn parts_differ_if_regions_have_different_digests() {
+    fn sections_differ_if_regions_have_different_digests() {
         let record = |key| Record { key, stamp: clock::Stamp::ZERO, state: State::Value { bytes: b"v", expiry: None } };
         let [one, other] = [&b"1"[..], b"2"].map(|key| Digest::of(&record(key), 0));
         let none = Digest::default();

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use clock::{Incarnation, RegionId, Time};
 
 use super::{
-    Declined, Effect, Member, MemberOptions, NodeState, Outcome, RequestId, Work, WorkId,
+    Declined, Effect, NodeState, Outcome, RequestId, Sequencer, SequencerOptions, Work, WorkId,
     limits::{FOLLOWER_MAX, HAND_OVER_MAX, HOLD_BUDGET, QUIET_MAX, SUCCESSION_MAX},
 };
 use crate::{
@@ -21,9 +21,9 @@ const REQUEST: RequestId = RequestId(1);
 const WRITE: Access =
     Access { writes: true, readonly_session: false, asking: false, over_tls: false, leased: true, waited: false };
 
-/// A node, and the effects of its member that were not looked at yet.
+/// A node, and the effects of its sequencer that were not looked at yet.
 struct Node {
-    member: Member,
+    sequencer: Sequencer,
     now: Duration,
     serving: Option<Incarnation>,
     replicas: Followers,
@@ -60,23 +60,23 @@ impl Node {
     /// Returns a primary that serves under the first map, with a connected replica.
     fn primary() -> Self {
         let (lease, max_drift) = (Duration::from_secs(1), Duration::from_millis(500));
-        let member = Member::new(id(0), RUN, MemberOptions { lease, max_drift, hold_budget: HOLD_BUDGET });
+        let sequencer = Sequencer::new(id(0), RUN, SequencerOptions { lease, max_drift, hold_budget: HOLD_BUDGET });
         let now = Duration::from_secs(100);
-        let mut node = Self { member, now, serving: incarnation(&map()), replicas: Followers::default() };
+        let mut node = Self { sequencer, now, serving: incarnation(&map()), replicas: Followers::default() };
         node.replicas.expect(id(1), Epoch::default());
         node.acknowledge();
-        node.call(|member, node| member.handle_map(node, Arc::new(map())));
+        node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(map())));
         node.finish();
         node
     }
 
-    fn call(&mut self, call: impl FnOnce(&mut Member, NodeState<'_>)) {
+    fn call(&mut self, call: impl FnOnce(&mut Sequencer, NodeState<'_>)) {
         let (now, serving, movers) = (self.now, self.serving, Followers::default());
-        call(&mut self.member, NodeState { now, serving, replicas: &self.replicas, movers: &movers });
+        call(&mut self.sequencer, NodeState { now, serving, replicas: &self.replicas, movers: &movers });
     }
 
     fn effects(&mut self) -> Vec<Effect> {
-        std::iter::from_fn(|| self.member.poll_effect()).collect()
+        std::iter::from_fn(|| self.sequencer.poll_effect()).collect()
     }
 
     /// Returns the work that has begun, if there is exactly one piece.
@@ -97,7 +97,9 @@ impl Node {
             }
             for effect in effects {
                 match effect {
-                    Effect::Begin(id, _) => self.call(|member, node| member.handle_outcome(node, id, Outcome::Done)),
+                    Effect::Begin(id, _) => {
+                        self.call(|sequencer, node| sequencer.handle_outcome(node, id, Outcome::Done))
+                    }
                     Effect::Assign(assignment) => next = Some(*assignment),
                     _ => {}
                 }
@@ -114,7 +116,7 @@ impl Node {
     /// Lets time pass, and returns the answer to the request, if there is one.
     fn after(&mut self, time: Duration) -> Option<Result<(), Declined>> {
         self.now += time;
-        self.call(Member::handle_change);
+        self.call(Sequencer::handle_change);
         self.effects().into_iter().find_map(|effect| match effect {
             Effect::Answer(REQUEST, outcome) => Some(outcome),
             _ => None,
@@ -122,19 +124,19 @@ impl Node {
     }
 
     fn routes(&self) -> Route<'_> {
-        self.member.routing().route(Slot::of(b"key"), WRITE)
+        self.sequencer.routing().route(Slot::of(b"key"), WRITE)
     }
 
     /// Asks the primary to hand over, up to the point at which its replica is asked to succeed.
     fn resign(&mut self) -> WorkId {
-        self.call(|member, node| member.handle_hand_over(node, REQUEST, id(1)));
+        self.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(1)));
         let (quiet, work) = self.work();
         assert!(matches!(work, Work::Quiet) && self.routes() == Route::Hold, "writes are held before they end");
         self.now += Duration::from_millis(1);
-        self.call(|member, node| member.handle_outcome(node, quiet, Outcome::Done));
+        self.call(|sequencer, node| sequencer.handle_outcome(node, quiet, Outcome::Done));
         assert!(self.effects().iter().all(|effect| !matches!(effect, Effect::Begin(..))), "the replica lacks writes");
         self.acknowledge();
-        self.call(Member::handle_change);
+        self.call(Sequencer::handle_change);
         let (told, work) = self.work();
         assert!(matches!(work, Work::Call(to, request, _) if to == id(1) && matches!(*request, Request::Succeed)));
         told
@@ -144,23 +146,23 @@ impl Node {
 #[test]
 fn replaced_primary_stops_writes_before_it_follows() {
     let mut node = Node::primary();
-    node.call(|member, node| member.handle_map(node, Arc::new(promoted())));
+    node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(promoted())));
     assert!(matches!(node.routes(), Route::Moved(_)), "clients are redirected at once");
     let (quiet, work) = node.work();
     assert!(matches!(work, Work::Quiet));
-    node.call(|member, node| member.handle_outcome(node, quiet, Outcome::Done));
+    node.call(|sequencer, node| sequencer.handle_outcome(node, quiet, Outcome::Done));
     assert!(matches!(node.finish(), Some(Assignment::Replica { primary, .. }) if primary == id(1)));
 }
 
 #[test]
 fn maps_are_carried_out_one_after_the_other() {
     let mut node = Node::primary();
-    node.call(|member, node| member.handle_map(node, Arc::new(promoted())));
+    node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(promoted())));
     let mut next = promoted();
     let former = (id(1), RUN);
     let back = MapCommand::Promote { shard: ShardId(0), node: id(0), run: RUN, former, has_all: true, at: Time::ZERO };
     next.apply(&back).expect("the promotion is valid");
-    node.call(|member, node| member.handle_map(node, Arc::new(next.clone())));
+    node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(next.clone())));
     // The former map is still being carried out, but clients already wait for this node.
     assert_eq!(node.routes(), Route::Hold);
     let Some(Assignment::Primary { incarnation: begun, .. }) = node.finish() else {
@@ -173,10 +175,10 @@ fn maps_are_carried_out_one_after_the_other() {
 fn primary_hands_over_when_its_replica_has_everything() {
     let mut node = Node::primary();
     let told = node.resign();
-    node.call(|member, node| member.handle_outcome(node, told, Outcome::Done));
-    assert_eq!(node.member.report(founder(), None, Vec::new()).resigns_to, Some((id(1), RUN)));
+    node.call(|sequencer, node| sequencer.handle_outcome(node, told, Outcome::Done));
+    assert_eq!(node.sequencer.report(founder(), None, Vec::new()).resigns_to, Some((id(1), RUN)));
     assert_eq!(node.after(Duration::ZERO), None, "the map has not changed yet");
-    node.call(|member, node| member.handle_map(node, Arc::new(promoted())));
+    node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(promoted())));
     assert_eq!(node.after(Duration::ZERO), Some(Ok(())));
     assert!(matches!(node.routes(), Route::Moved(_)));
 }
@@ -185,20 +187,20 @@ fn primary_hands_over_when_its_replica_has_everything() {
 fn primary_continues_if_the_map_does_not_change_in_time() {
     let mut node = Node::primary();
     let told = node.resign();
-    node.call(|member, node| member.handle_outcome(node, told, Outcome::Done));
+    node.call(|sequencer, node| sequencer.handle_outcome(node, told, Outcome::Done));
     assert_eq!(node.after(SUCCESSION_MAX), Some(Err(Declined::NotAgreed)));
-    assert_eq!((node.member.report(founder(), None, Vec::new()).resigns_to, node.routes()), (None, Route::Here));
+    assert_eq!((node.sequencer.report(founder(), None, Vec::new()).resigns_to, node.routes()), (None, Route::Here));
 }
 
 #[test]
 fn hand_over_is_declined_quickly_if_it_cannot_succeed() {
     let mut node = Node::primary();
-    node.call(|member, node| member.handle_hand_over(node, REQUEST, id(7)));
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(7)));
     assert_eq!(node.after(Duration::ZERO), Some(Err(Declined::NotPrimary)));
     node.replicas.lost(id(1), Epoch::default());
-    node.call(|member, node| member.handle_hand_over(node, REQUEST, id(1)));
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(1)));
     assert_eq!((node.after(Duration::ZERO), node.routes()), (None, Route::Here));
-    node.call(|member, node| member.handle_hand_over(node, RequestId(2), id(1)));
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, RequestId(2), id(1)));
     assert!(matches!(node.effects()[..], [Effect::Answer(RequestId(2), Err(Declined::Busy))]));
     assert_eq!(node.after(FOLLOWER_MAX), Some(Err(Declined::NotConnected)));
 }
@@ -206,10 +208,10 @@ fn hand_over_is_declined_quickly_if_it_cannot_succeed() {
 #[test]
 fn clients_are_not_held_for_a_replica_that_does_not_catch_up() {
     let mut node = Node::primary();
-    node.call(|member, node| member.handle_hand_over(node, REQUEST, id(1)));
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(1)));
     let (quiet, _) = node.work();
     node.now += Duration::from_millis(1);
-    node.call(|member, node| member.handle_outcome(node, quiet, Outcome::Done));
+    node.call(|sequencer, node| sequencer.handle_outcome(node, quiet, Outcome::Done));
     assert_eq!(node.after(HAND_OVER_MAX), Some(Err(Declined::NotCaughtUp)));
     assert_eq!(node.routes(), Route::Here);
 }
@@ -217,11 +219,11 @@ fn clients_are_not_held_for_a_replica_that_does_not_catch_up() {
 #[test]
 fn clients_are_not_held_for_a_long_script() {
     let mut node = Node::primary();
-    node.call(|member, node| member.handle_hand_over(node, REQUEST, id(1)));
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(1)));
     let (quiet, _) = node.work();
     assert_eq!((node.after(QUIET_MAX), node.routes()), (Some(Err(Declined::Busy)), Route::Here));
-    node.call(|member, node| member.handle_outcome(node, quiet, Outcome::Done));
-    assert!(!node.member.hands_over() && node.effects().is_empty());
+    node.call(|sequencer, node| sequencer.handle_outcome(node, quiet, Outcome::Done));
+    assert!(!node.sequencer.hands_over() && node.effects().is_empty());
 }
 
 fn founder() -> Founder {

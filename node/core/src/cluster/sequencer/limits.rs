@@ -1,4 +1,4 @@
-//! The time limits of a member.
+//! The time limits of a sequencer.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use super::{
-    Declined, Effect, Member, News, NodeState, Outcome, RequestId, Work, WorkId,
+    Declined, Effect, News, NodeState, Outcome, RequestId, Sequencer, Work, WorkId,
     limits::{CHANGE_MAX, CONFIRMED_MAX, FOLLOWER_MAX},
 };
 use crate::cluster::{
@@ -63,7 +63,7 @@ impl Taking {
     }
 }
 
-impl Member {
+impl Sequencer {
     /// Handles the question of an owner whether this node knows the map of an epoch and is ready to take slots. The
     /// answer follows.
     pub fn handle_prepared(&mut self, node: NodeState<'_>, request: RequestId, at: Epoch) {

@@ -1,4 +1,4 @@
-//! Drives the member of each process, as the agent of a real node does: tells it what happens, and carries out its
+//! Drives the sequencer of each process, as the agent of a real node does: tells it what happens, and carries out its
 //! effects, with the time that things take.
 //!
 //! Operators, the network and, in stormy weather, faults strike more often than by chance at the moment at which slots
@@ -8,9 +8,9 @@ use std::{sync::Arc, time::Duration};
 
 use node_core::{
     cluster::{
-        ClusterMap, Epoch, Followers, Member, NodeId, NodeState, Offer, OfferReply, Settled, Transfers,
+        ClusterMap, Epoch, Followers, NodeId, NodeState, Offer, OfferReply, Sequencer, Settled, Transfers,
         control::{Request, Response},
-        member::{Declined, Effect, Outcome, RequestId, Work, WorkId},
+        sequencer::{Declined, Effect, Outcome, RequestId, Work, WorkId},
     },
     slot::SlotSet,
 };
@@ -31,7 +31,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const SLOW_MS: u64 = 400;
 
 impl Process {
-    /// Returns the followers as the member sees them. Some broken rules report more than there is.
+    /// Returns the followers as the sequencer sees them. Some broken rules report more than there is.
     fn reported(&self, now: Duration) -> (Followers, Followers) {
         let (mut replicas, mut movers) = (self.followers.clone(), self.movers.clone());
         let complete = |followers: &mut Followers, is_any: bool| {
@@ -41,9 +41,9 @@ impl Process {
             }
         };
         match self.broken {
-            Some(Broken::SucceedsTooSoon) if self.member.hands_over() => complete(&mut replicas, false),
+            Some(Broken::SucceedsTooSoon) if self.sequencer.hands_over() => complete(&mut replicas, false),
             Some(Broken::GivesTooSoon) => complete(&mut movers, false),
-            Some(Broken::MovesWithoutReplicas) if !self.member.hands_over() => complete(&mut replicas, true),
+            Some(Broken::MovesWithoutReplicas) if !self.sequencer.hands_over() => complete(&mut replicas, true),
             _ => {}
         }
         (replicas, movers)
@@ -51,16 +51,16 @@ impl Process {
 
     /// If this rule is broken, a primary that hands over does not know that it has taken slots.
     fn hide_transfers(&mut self) -> Option<Transfers> {
-        let hides = self.broken == Some(Broken::ResignsThoughItTook) && self.member.hands_over();
+        let hides = self.broken == Some(Broken::ResignsThoughItTook) && self.sequencer.hands_over();
         let none = Transfers::new(self.node.id, self.node.run);
-        hides.then(|| std::mem::replace(self.member.transfers_mut(), none))
+        hides.then(|| std::mem::replace(self.sequencer.transfers_mut(), none))
     }
 
     /// Replaces the slots that the process has given and taken, and the routing.
     pub(super) fn set_transfers(&mut self, transfers: Transfers) {
-        *self.member.transfers_mut() = transfers;
-        let hold = self.member.hold(SlotSet::new());
-        self.member.release(hold);
+        *self.sequencer.transfers_mut() = transfers;
+        let hold = self.sequencer.hold(SlotSet::new());
+        self.sequencer.release(hold);
     }
 
     /// Carries out an effect that concerns the store, and returns any other.
@@ -77,16 +77,16 @@ impl Process {
 }
 
 impl Region {
-    /// Calls the member of a process, and carries out its effects.
-    pub(crate) fn member<T>(&mut self, index: usize, call: impl FnOnce(&mut Member, NodeState<'_>) -> T) -> T {
+    /// Calls the sequencer of a process, and carries out its effects.
+    pub(crate) fn sequencer<T>(&mut self, index: usize, call: impl FnOnce(&mut Sequencer, NodeState<'_>) -> T) -> T {
         let process = &mut self.processes[index];
         let (now, serving) = (process.clock.at(self.now).monotonic, process.progress.serving());
         let (replicas, movers) = process.reported(now);
         let hidden = process.hide_transfers();
-        let result = call(&mut process.member, NodeState { now, serving, replicas: &replicas, movers: &movers });
+        let result = call(&mut process.sequencer, NodeState { now, serving, replicas: &replicas, movers: &movers });
         hidden.into_iter().for_each(|hidden| process.set_transfers(hidden));
         let mut later = Vec::new();
-        while let Some(effect) = process.member.poll_effect() {
+        while let Some(effect) = process.sequencer.poll_effect() {
             later.extend(process.carry_out_at_once(effect));
         }
         process.publish();
@@ -95,22 +95,22 @@ impl Region {
         result
     }
 
-    /// Lets the member of a process look at what has changed.
+    /// Lets the sequencer of a process look at what has changed.
     pub(crate) fn look(&mut self, index: usize) {
         self.processes[index].looks_at = None;
-        self.member(index, Member::handle_change);
+        self.sequencer(index, Sequencer::handle_change);
     }
 
-    /// Lets the member look if it waits for what followers acknowledge.
+    /// Lets the sequencer look if it waits for what followers acknowledge.
     pub(crate) fn look_at_followers(&mut self, index: usize) {
-        if self.processes[index].member.awaits_followers() != (false, false) {
-            self.member(index, Member::handle_change);
+        if self.processes[index].sequencer.awaits_followers() != (false, false) {
+            self.sequencer(index, Sequencer::handle_change);
         }
     }
 
     fn look_later(&mut self, index: usize) {
         let process = &mut self.processes[index];
-        let Some(due) = process.member.poll_timeout() else { return };
+        let Some(due) = process.sequencer.poll_timeout() else { return };
         let at = process.clock.true_time(due).max(self.now);
         if process.looks_at.is_none_or(|known| at < known) {
             process.looks_at = Some(at);
@@ -157,7 +157,7 @@ impl Region {
             Work::Call(to, request, patience) => self.call(index, id, to, *request, patience),
             Work::Propose(command) => {
                 let late = if self.random.random_ratio(1, 3) { SLOW_MS } else { 10 };
-                self.after_ms(late, Event::Append(Some(Proposer::Member((index, run), id)), *command));
+                self.after_ms(late, Event::Append(Some(Proposer::Sequencer((index, run), id)), *command));
             }
         }
     }
@@ -169,7 +169,7 @@ impl Region {
         process.store.clear_slots(slots);
         process.carried = map;
         self.note_carried(index, slots);
-        self.member(index, |member, node| member.handle_outcome(node, id, Outcome::Done));
+        self.sequencer(index, |sequencer, node| sequencer.handle_outcome(node, id, Outcome::Done));
     }
 
     /// Sends a request to another node. Without an answer it fails after a while.
@@ -194,23 +194,23 @@ impl Region {
         self.after(silence, Event::For(index, by.1, What::Worked(id, failed)));
     }
 
-    /// Handles the request of another node's member.
+    /// Handles the request of another node's sequencer.
     pub(crate) fn asked(&mut self, index: usize, by: ProcessId, work: WorkId, request: Request) {
         match request {
             Request::Succeed => {
-                self.member(index, Member::handle_succession);
+                self.sequencer(index, Sequencer::handle_succession);
                 self.send(index, by, What::Worked(work, Outcome::Response(Response::Done)));
             }
             Request::Prepared { at } => {
                 let id = self.new_request(index);
                 self.processes[index].asked.insert(id, (by, work));
-                self.member(index, |member, node| member.handle_prepared(node, id, at));
+                self.sequencer(index, |sequencer, node| sequencer.handle_prepared(node, id, at));
             }
             Request::Give(offer) => {
                 let answer = self.take_slots(index, by, &offer);
                 self.send(index, by, What::Worked(work, Outcome::Response(Response::Given(answer))));
             }
-            other => unreachable!("a member does not send {other:?}"),
+            other => unreachable!("a sequencer does not send {other:?}"),
         }
     }
 
@@ -222,12 +222,12 @@ impl Region {
     /// Asks a primary to hand over to a replica, as an operator would.
     pub(crate) fn hand_over(&mut self, index: usize, to: NodeId) {
         let id = self.new_request(index);
-        self.member(index, |member, node| member.handle_hand_over(node, id, to));
+        self.sequencer(index, |sequencer, node| sequencer.handle_hand_over(node, id, to));
     }
 
     fn take_slots(&mut self, index: usize, by: ProcessId, offer: &Offer) -> OfferReply {
-        let was_unconfirmed = self.processes[index].member.transfers().is_unconfirmed();
-        let answer = self.member(index, |member, node| member.handle_offer(node, offer));
+        let was_unconfirmed = self.processes[index].sequencer.transfers().is_unconfirmed();
+        let answer = self.sequencer(index, |sequencer, node| sequencer.handle_offer(node, offer));
         if answer == OfferReply::Taken {
             let process = &mut self.processes[index];
             process.taken_at = process.taken_at.filter(|_| was_unconfirmed).or(Some(self.now));

@@ -1,8 +1,8 @@
-//! How a member carries out a map, one at a time; see the module documentation of `member` for the order.
+//! How a sequencer carries out a map, one at a time; see the module documentation of `sequencer` for the order.
 
 use std::sync::Arc;
 
-use super::{Effect, Member, News, NodeState, Work, WorkId};
+use super::{Effect, News, NodeState, Sequencer, Work, WorkId};
 use crate::{
     cluster::{
         assignment::{Assignment, foreign},
@@ -43,7 +43,7 @@ impl CarryOut {
     }
 }
 
-impl Member {
+impl Sequencer {
     /// Begins to carry out the map by which clients are routed, once the former one is carried out.
     pub(super) fn begin_carrying_out(&mut self, node: NodeState<'_>) {
         if self.carry_out.current.is_some() || self.carry_out.map.epoch() >= self.map.epoch() {

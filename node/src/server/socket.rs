@@ -21,7 +21,7 @@ use super::ring::{self, Ring};
 use crate::clients::Client;
 
 /// The socket of a client.
-pub(crate) enum Stream {
+pub(crate) enum ClientSocket {
     Plain(TcpStream),
     /// Plain, on io_uring.
     Ring(ring::Socket),
@@ -29,7 +29,7 @@ pub(crate) enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Stream {
+impl ClientSocket {
     /// Moves a plain socket to the ring if the worker is busy, and back if it is not.
     #[inline]
     pub(super) fn follow_load(self, ring: &Rc<Ring>, client: &Arc<Client>) -> io::Result<Self> {
@@ -50,7 +50,7 @@ impl Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for ClientSocket {
     #[inline]
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
@@ -61,7 +61,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for ClientSocket {
     #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {

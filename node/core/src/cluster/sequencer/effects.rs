@@ -1,4 +1,4 @@
-//! What a member wants to be done, and how it learns of the outcome.
+//! What a sequencer wants to be done, and how it learns of the outcome.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WorkId(pub(super) u64);
 
-/// The number under which the shell knows a request that the member answers later.
+/// The number under which the shell knows a request that the sequencer answers later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// Something that the shell does for a member.
+/// Something that the shell does for a sequencer.
 ///
 /// The first four concern the store, and take effect before any client is routed in the new way.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub enum Effect {
     Hurry(Duration),
     /// The node reports to the leader at once.
     Report,
-    /// Work begins. [`Member::handle_outcome`](super::Member::handle_outcome) learns how it ended.
+    /// Work begins. [`Sequencer::handle_outcome`](super::Sequencer::handle_outcome) learns how it ended.
     Begin(WorkId, Work),
     /// A request has its answer.
     Answer(RequestId, Result<(), Declined>),
@@ -74,7 +74,7 @@ pub enum Outcome {
     Failed(Declined),
 }
 
-/// Why a member did not carry out a request, or could not move slots.
+/// Why a sequencer did not carry out a request, or could not move slots.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Declined {
     /// Only the primary of a shard can do this.

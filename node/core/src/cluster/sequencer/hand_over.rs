@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use super::{
-    Declined, Effect, Hold, Member, NodeState, Outcome, RequestId, Work, WorkId,
+    Declined, Effect, Hold, NodeState, Outcome, RequestId, Sequencer, Work, WorkId,
     limits::{FOLLOWER_MAX, HAND_OVER_MAX, QUIET_MAX, SUCCESSION_MAX},
 };
 use crate::{
@@ -65,7 +65,7 @@ impl HandOver {
     }
 }
 
-impl Member {
+impl Sequencer {
     /// Handles the request to hand this primary's role to a replica. The answer follows.
     pub fn handle_hand_over(&mut self, node: NodeState<'_>, request: RequestId, to: NodeId) {
         if self.tenure.successor(&self.map, to, node.serving).is_none() {

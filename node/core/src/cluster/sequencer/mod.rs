@@ -1,10 +1,10 @@
-//! The member: how one node follows the cluster map, step by step.
+//! The sequencer: how one node follows the cluster map, step by step.
 //!
 //! The map says which node has which role. This state machine decides in which order a node takes up a role and gives
 //! it up, so that two nodes never have the same one; how a primary hands over to its replica; and how slots change
 //! hands. It does nothing itself: the shell tells it what happens (`handle_*`), carries out its [`Effect`]s, and
-//! publishes [`routing`](Member::routing) and [`lease_until`](Member::lease_until) to the threads that serve clients.
-//! The simulation drives it in the same way.
+//! publishes [`routing`](Sequencer::routing) and [`lease_until`](Sequencer::lease_until) to the threads that serve
+//! clients. The simulation drives it in the same way.
 //!
 //! # Following the map
 //! Each new map is carried out in this order (`carry_out`):
@@ -23,8 +23,8 @@
 //! # Duties of the shell
 //! - It calls one method at a time. After each call it carries out all effects in order; those that concern the store
 //!   at once, before it publishes routing and lease, and before it begins any work.
-//! - It calls [`handle_change`](Member::handle_change) at the time of [`poll_timeout`](Member::poll_timeout), and when
-//!   followers have acknowledged something while [`awaits_followers`](Member::awaits_followers).
+//! - It calls [`handle_change`](Sequencer::handle_change) at the time of [`poll_timeout`](Sequencer::poll_timeout), and
+//!   when followers have acknowledged something while [`awaits_followers`](Sequencer::awaits_followers).
 //! - All times are the node's monotonic time.
 
 mod carry_out;
@@ -56,9 +56,9 @@ use super::{
 };
 use crate::slot::SlotSet;
 
-/// The parameters of a member.
+/// The parameters of a sequencer.
 #[derive(Clone, Copy, Debug)]
-pub struct MemberOptions {
+pub struct SequencerOptions {
     /// The length of a lease.
     pub lease: Duration,
     /// How far the clocks of the region may differ.
@@ -82,10 +82,10 @@ pub struct NodeState<'a> {
 
 /// See the module documentation.
 #[derive(Debug)]
-pub struct Member {
+pub struct Sequencer {
     me: NodeId,
     run: Run,
-    options: MemberOptions,
+    options: SequencerOptions,
     /// The map by which clients are routed.
     map: Arc<ClusterMap>,
     routing: Arc<Routing>,
@@ -111,9 +111,9 @@ pub struct Member {
     has_changed: bool,
 }
 
-impl Member {
-    /// Returns the member of a process that has just started, and is in no cluster yet.
-    pub fn new(me: NodeId, run: Run, options: MemberOptions) -> Self {
+impl Sequencer {
+    /// Returns the sequencer of a process that has just started, and is in no cluster yet.
+    pub fn new(me: NodeId, run: Run, options: SequencerOptions) -> Self {
         let map = Arc::new(ClusterMap::new());
         Self {
             me,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use clock::{Incarnation, RegionId, Time};
 
 use super::{
-    Effect, Member, MemberOptions, News, NodeState, Outcome, Work, WorkId,
+    Effect, News, NodeState, Outcome, Sequencer, SequencerOptions, Work, WorkId,
     limits::{HOLD_BUDGET, HOLD_BUDGET_MAX},
 };
 use crate::{
@@ -45,7 +45,7 @@ fn map() -> ClusterMap {
 
 /// The owner of a slot that moves, and a target that acknowledges everything `late`.
 struct Owner {
-    member: Member,
+    sequencer: Sequencer,
     map: ClusterMap,
     late: Duration,
     now: Duration,
@@ -59,25 +59,25 @@ struct Owner {
 impl Owner {
     fn new(late: Duration) -> Self {
         let (lease, max_drift) = (Duration::from_secs(1), Duration::from_millis(500));
-        let member = Member::new(id(0), RUN, MemberOptions { lease, max_drift, hold_budget: HOLD_BUDGET });
+        let sequencer = Sequencer::new(id(0), RUN, SequencerOptions { lease, max_drift, hold_budget: HOLD_BUDGET });
         let (map, now, mut movers) = (map(), Duration::from_secs(100), Followers::default());
         let since = map.moving(Slot::of(b"key")).expect("the slot moves").since;
         movers.expect(id(1), since);
         let serving = map.shard(ShardId(0)).map(|shard| shard.incarnation);
-        let mut owner = Self { member, map, late, now, serving, movers, coming: BTreeMap::new(), held: Vec::new() };
+        let mut owner = Self { sequencer, map, late, now, serving, movers, coming: BTreeMap::new(), held: Vec::new() };
         owner.acknowledge(Duration::ZERO);
         owner.learn_map();
         owner
     }
 
-    fn call(&mut self, call: impl FnOnce(&mut Member, NodeState<'_>)) {
+    fn call(&mut self, call: impl FnOnce(&mut Sequencer, NodeState<'_>)) {
         let (now, serving, replicas) = (self.now, self.serving, Followers::default());
-        call(&mut self.member, NodeState { now, serving, replicas: &replicas, movers: &self.movers });
+        call(&mut self.sequencer, NodeState { now, serving, replicas: &replicas, movers: &self.movers });
     }
 
     fn learn_map(&mut self) {
         let map = Arc::new(self.map.clone());
-        self.call(|member, node| member.handle_map(node, map));
+        self.call(|sequencer, node| sequencer.handle_map(node, map));
     }
 
     fn acknowledge(&mut self, as_of: Duration) {
@@ -88,7 +88,7 @@ impl Owner {
     /// Carries out all effects, and returns whether the slot has moved.
     fn carry_out(&mut self) -> bool {
         let mut has_moved = false;
-        while let Some(effect) = self.member.poll_effect() {
+        while let Some(effect) = self.sequencer.poll_effect() {
             match effect {
                 Effect::Hurry(moment) => _ = self.coming.insert(self.now + self.late, moment),
                 Effect::Begin(id, work) => self.work(id, work),
@@ -103,7 +103,7 @@ impl Owner {
     fn work(&mut self, id: WorkId, work: Work) {
         let outcome = match work {
             Work::Propose(command) => {
-                self.map.apply(&command).expect("the member proposes valid changes");
+                self.map.apply(&command).expect("the sequencer proposes valid changes");
                 self.learn_map();
                 Outcome::Done
             }
@@ -112,7 +112,7 @@ impl Owner {
             }
             _ => Outcome::Done,
         };
-        self.call(|member, node| member.handle_outcome(node, id, outcome));
+        self.call(|sequencer, node| sequencer.handle_outcome(node, id, outcome));
     }
 
     /// Lets time pass until the slot has moved, and returns how long that took.
@@ -121,7 +121,7 @@ impl Owner {
         while !self.carry_out() {
             let next = self.coming.keys().next().copied();
             let next =
-                next.into_iter().chain(self.member.poll_timeout()).min().expect("the member waits for something");
+                next.into_iter().chain(self.sequencer.poll_timeout()).min().expect("the sequencer waits for something");
             // A hold is too long only after its budget has passed.
             self.now = next.max(self.now + Duration::from_micros(1));
             assert!(self.now < began + PATIENCE, "the slot never moves; it was held for {:?}", self.held);
@@ -129,7 +129,7 @@ impl Owner {
                 let moment = entry.remove();
                 self.acknowledge(moment);
             }
-            self.call(Member::handle_change);
+            self.call(Sequencer::handle_change);
         }
         self.now - began
     }

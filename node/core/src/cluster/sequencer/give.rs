@@ -31,7 +31,7 @@
 use std::time::Duration;
 
 use super::{
-    Declined, Effect, Hold, Member, News, NodeState, Outcome, Work, WorkId,
+    Declined, Effect, Hold, News, NodeState, Outcome, Sequencer, Work, WorkId,
     limits::{CHANGE_MAX, GIVE_MAX, GIVE_PAUSE, HOLD_BUDGET_MAX, MOVE_PAUSE, MOVE_REST, MOVE_TRIES, MOVE_TRIES_AGAIN},
 };
 use crate::{
@@ -138,7 +138,7 @@ impl Giving {
     }
 }
 
-impl Member {
+impl Sequencer {
     /// Continues to hand over slots as far as possible.
     pub(super) fn advance_giving(&mut self, node: NodeState<'_>) {
         if self.giving.current.is_none() {
