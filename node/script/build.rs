@@ -28,15 +28,16 @@ const PATCHES: &[Patch] = &[
     ("ldo.c", "(c == LUA_SIGNATURE[0])", "((void)c, 0)"),
     // The least integer is a key like any other, and does not overflow.
     ("ltable.c", "cast(unsigned int, key-1)", "cast(unsigned int, key) - 1"),
-    // A state has a ceiling for its memory, and an allocator that ignores it.
-    ("lstate.h", "int gcstepmul;", "lu_mem ceiling; lu_mem tight; lua_Alloc insist; @"),
-    ("lstate.c", "g->gcstepmul = LUAI_GCMUL;", "@ g->ceiling = g->tight = MAX_LUMEM; g->insist = f;"),
+    // A state has a ceiling for its memory, an allocator that ignores it, and a function that counts work on texts.
+    ("lstate.h", "int gcstepmul;", "lu_mem ceiling; lu_mem tight; lua_Alloc insist; lua_Count count; @"),
+    ("lstate.c", "g->gcstepmul = LUAI_GCMUL;", "@ g->ceiling = g->tight = MAX_LUMEM; g->insist = f; g->count = NULL;"),
     (
         "lapi.c",
         "LUA_API void lua_setallocf (",
-        "LUA_API void lua_setceiling (lua_State *L, size_t ceiling, lua_Alloc insist) {
+        "LUA_API void lua_setlimits (lua_State *L, size_t ceiling, lua_Alloc insist, lua_Count count) {
            G(L)->ceiling = ceiling;
            G(L)->insist = insist;
+           G(L)->count = count;
            luaC_fullgc(L);
          }
          @",
@@ -55,6 +56,21 @@ const PATCHES: &[Patch] = &[
          }",
     ),
     ("lgc.c", "g->gcdept += g->totalbytes", "if (g->totalbytes >= g->tight) { luaC_fullgc(L); return; } @"),
+    // One instruction can read a long text without allocating: to find its copy, to compare it, or as a number. That
+    // work counts towards the next check for SCRIPT KILL.
+    (
+        "lstate.h",
+        "struct lua_longjmp;",
+        "@
+         typedef void (*lua_Count) (lua_State *L, size_t bytes);
+         #define countbytes(L,n) ((n) > SHORT_BYTES_MAX && G(L)->count ? G(L)->count(L, n) : (void)0)
+         #define counttext(L,o) (ttisstring(o) ? countbytes(L, tsvalue(o)->len) : (void)0)",
+    ),
+    ("lstring.c", "for (l1=l; l1>=step;", "countbytes(L, l); @"),
+    ("lvm.c", "l_strcmp(rawtsvalue(l), rawtsvalue(r)) < 0", "counttext(L, l), @"),
+    ("lvm.c", "l_strcmp(rawtsvalue(l), rawtsvalue(r)) <= 0", "counttext(L, l), @"),
+    ("lvm.c", "(b = luaV_tonumber(rb, &tempb))", "counttext(L, rb), counttext(L, rc), @"),
+    ("lvm.h", "((o) = luaV_tonumber(o,n))", "counttext(L, o), @"),
 ];
 
 /// The argument with which this program runs itself, to find the source.
@@ -85,6 +101,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     if env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() {
         build.define("LUA_USE_APICHECK", None);
     }
+    // The same length as in `src/lua/state.rs`.
+    build.define("SHORT_BYTES_MAX", "4096");
     // `mlua-sys` comes later on the linker's command line, and needs parts of the library, too.
     build.define("LUA_USE_POSIX", None).warnings(false).link_lib_modifier("+whole-archive").try_compile("lua")?;
     Ok(())

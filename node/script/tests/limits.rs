@@ -116,6 +116,19 @@ fn a_killed_script_ends_whatever_it_catches() {
 }
 
 #[test]
+fn a_script_is_killed_within_few_instructions_if_they_read_long_texts() {
+    let mut runner = Runner::new();
+    let texts = "local s = (' '):rep(1e6) .. '1' local t = s .. ' '";
+    for work in ["local u = s .. ' '", "local u = s < t", "local u = s <= t", "local u = s + 1", "for i = s, 0 do end"]
+    {
+        // Too few instructions for a check, but a gigabyte to read.
+        let body = format!("{texts} for _ = 1, 1000 do {work} end");
+        runner.fails(&body, 2, "Script killed");
+        runner.fails(&format!("coroutine.wrap(function() {body} end)()"), 2, "Script killed");
+    }
+}
+
+#[test]
 fn the_error_of_a_killed_script_tells_where_it_was() {
     let error = Runner::new().run("\nlocal function f()\n while true do end\n end f()", 3).expect_err("it is killed");
     let text = "ERR Script killed by user with SCRIPT KILL... script: 042a3243de78da6b1a8689581642c7f07c500781, \

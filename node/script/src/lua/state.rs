@@ -19,7 +19,7 @@ use std::{
 
 use mlua_sys::{
     LUA_MASKCOUNT, LUA_MINSTACK, lua_Alloc, lua_Debug, lua_State, lua_checkstack, lua_close, lua_error, lua_getallocf,
-    lua_newstate, lua_sethook, lua_tolstring, luaL_argerror,
+    lua_gethookcount, lua_newstate, lua_sethook, lua_tolstring, luaL_argerror,
 };
 
 use super::{raise::Raise, stack::Stack};
@@ -38,9 +38,13 @@ const COUNTED_STEP_BYTES: usize = 64 << 10;
 static ALL_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 unsafe extern "C-unwind" {
-    /// Makes the collector keep the memory under a ceiling, and sets the second allocator. `build.rs` adds it to Lua.
-    fn lua_setceiling(lua: *mut lua_State, ceiling: usize, insist: lua_Alloc);
+    /// Makes the collector keep the memory under a ceiling, and sets the second allocator and the counter of work.
+    /// `build.rs` adds it to Lua.
+    fn lua_setlimits(lua: *mut lua_State, ceiling: usize, insist: lua_Alloc, count: Count);
 }
+
+/// A function that Lua calls before it reads a long text, with the length in bytes.
+type Count = unsafe extern "C" fn(*mut lua_State, usize);
 
 /// A Lua state of one thread.
 pub(crate) struct State {
@@ -109,7 +113,7 @@ impl State {
         let lua = unsafe { lua_newstate(allocate, context.as_ptr().cast()) };
         let lua = NonNull::new(lua).expect("the allocator does not refuse the memory of a new state");
         // SAFETY: both allocators take the same context, and manage the same blocks.
-        unsafe { lua_setceiling(lua.as_ptr(), memory_bytes, insist) };
+        unsafe { lua_setlimits(lua.as_ptr(), memory_bytes, insist, count) };
         let state = Self { lua, context };
         state.context().main.set(lua.as_ptr());
         state.watch();
@@ -328,6 +332,21 @@ unsafe extern "C" fn insist(context: *mut c_void, block: *mut c_void, old: usize
         let allocated = allocate(context, block, old, new);
         strict.set(was_strict);
         allocated
+    }
+}
+
+/// Counts a long text that a thread of Lua is about to read. If a check is due, a coroutine makes it, too.
+///
+/// # Safety
+/// As for [`Context::of`].
+unsafe extern "C" fn count(lua: *mut lua_State, bytes: usize) {
+    // SAFETY: as the caller ensures. Hooks may be read and changed at any time.
+    unsafe {
+        let context = Context::of(lua);
+        context.count_bytes(bytes);
+        if lua_gethookcount(context.main.get()) == 1 {
+            lua_sethook(lua, Some(watch), LUA_MASKCOUNT, 1);
+        }
     }
 }
 
