@@ -86,7 +86,10 @@ fn run_inside(name: &str) -> Result<()> {
     }
     let program = env::current_exe()?;
     let mut command = unshared(program.to_str().context("the path of the test is not valid UTF-8")?);
-    command.args(["--exact", name, "--nocapture"]).env(INSIDE, "1").env("MERIDIAN_TEST_BINARY", meridian()?);
+    command
+        .args(["--exact", name, "--nocapture", "--include-ignored"])
+        .env(INSIDE, "1")
+        .env("MERIDIAN_TEST_BINARY", meridian()?);
     command.run()
 }
 

@@ -2,7 +2,7 @@
 //! until the time is up.
 //!
 //! Each simulation is a test that `cargo test` runs too; here it runs repeatedly, with seeds that have not been tried.
-//! A seed that fails is printed with the error and added to its file in `tests/seeds`, so that `cargo test` replays it
+//! A seed that fails is printed with the error and added to its file in `tests/seeds`, so that CI replays it
 //! from then on. The exit code is 0 if no seed fails.
 
 mod soak;

@@ -34,7 +34,8 @@ impl Seed {
 
     /// Prints the seed, with the command that replays the run.
     pub fn announce(self, test: &str) {
-        crate::note(&format!("seed {self}; replay with {SEED}={self} cargo test -p meridian-tests --test all {test}"));
+        let command = format!("cargo test -p meridian-tests --test all {test} -- --include-ignored");
+        crate::note(&format!("seed {self}; replay with {SEED}={self} {command}"));
     }
 }
 

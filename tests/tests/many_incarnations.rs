@@ -18,6 +18,7 @@ const KEYS: usize = 100;
 const LAST: usize = 50;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_that_has_restarted_hundreds_of_times_still_replicates() {
     let incarnations = env::var("MERIDIAN_TEST_INCARNATIONS")
         .ok()

@@ -16,6 +16,7 @@ use meridian_model::{
 };
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn designed_rules_keep_every_guarantee_in_any_order_of_steps() {
     let mut failed = Vec::new();
     for configuration in configurations::ALL {

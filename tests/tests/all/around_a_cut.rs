@@ -5,6 +5,7 @@ use meridian_tests::{Lab, Region, of_one_node, until, until_same_entries, with_l
 use serde_json::json;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn writes_are_relayed_around_a_cut_and_sent_directly_again_after_it() {
     for shape in [of_one_node(&["--wan=none"]), vec!["--wan=none", "--replicas=0"]] {
         with_lab(&shape, |lab| {
@@ -38,6 +39,7 @@ fn writes_of_a_lost_region_spread_from_the_one_survivor_that_has_them() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn each_record_arrives_once_directly_and_once_around_a_cut() {
     const KEYS: u64 = 500;
     with_lab(&["--wan=none", "--replicas=0"], |lab| {

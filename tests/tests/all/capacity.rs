@@ -7,6 +7,7 @@ use meridian_tests::{Lab, fail_over, key_of, members, meridian, of_one_node, unt
 use redis::{Commands, Connection, cmd};
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn proxy_answers_a_hot_key_from_a_copy_that_writes_and_failovers_end() {
     // With this maximum age, only an invalidation can end a copy in time.
     let settings = ["--node-set=hotkeys.threshold=50", "--node-set=hotkeys.proxy_max_age=1h"];

@@ -29,6 +29,7 @@ const END: &str = "meridian_certificate_end_timestamp_seconds{purpose=\"links\"}
 const END_FOR_CLIENTS: &str = "meridian_certificate_end_timestamp_seconds{purpose=\"clients\"}";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn renewed_certificates_are_loaded_without_a_reconnect_and_used_for_new_connections() {
     with_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab| {
         let [new, foreign] = [authority()?, authority()?];
@@ -72,6 +73,7 @@ fn renewed_certificates_are_loaded_without_a_reconnect_and_used_for_new_connecti
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_unreadable_unusable_and_expiring_certificates_help() {
     monitored(&of_one_node(&["--regions=us-east,eu-west"]), |lab, alerts| {
         let (node, file) = (lab.region("us-east"), |name: &str| lab.dir.path().join(name));

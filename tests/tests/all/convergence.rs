@@ -35,6 +35,7 @@ const SKEW: Duration = Duration::from_millis(20);
 const PHASES: usize = 3;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn regions_that_write_the_same_keys_during_a_cut_converge() {
     with_lab(&of_one_node(&[]), |lab| {
         let mut writers = Writers::new(lab)?;

@@ -20,6 +20,7 @@ const CHANGES: usize = 50;
 const BYTES_MAX: usize = 4;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn decoders_accept_or_reject_any_input_without_a_panic() -> Result<()> {
     let seed = Seed::choose()?;
     seed.announce("decoders");

@@ -21,6 +21,7 @@ const CHECK: &str = "meridian config check meridian/*/*/*.toml";
 const PASSWORDS: &str = "--password-file meridian/us-east/node-1/password,meridian/eu-west/node-1/password";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn three_hosts_lose_a_primary_replace_it_and_grow_to_four_regions_without_losing_a_key() {
     with_deployment(10, |deployment| {
         deployment.follow(guide("meridian config new us-east")?)?;
@@ -61,6 +62,7 @@ fn three_hosts_lose_a_primary_replace_it_and_grow_to_four_regions_without_losing
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn shard_without_a_working_node_is_reported_and_comes_back_with_the_keys_of_another_region() {
     with_deployment(6, |deployment| {
         let printed = deployment.run(guide("meridian config new us-east")?)?;

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{Client, Lab, Node, members, note, operate, until, until_follows, until_members, with_lab};
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_on_slow_disks_replaces_a_primary_that_dies() {
     let lab = ["--regions=us-east", "--primaries=1", "--replicas=2", "--node-set=node.disk_delay=400ms"];
     with_lab(&lab, |lab| {
@@ -32,6 +33,7 @@ fn region_on_slow_disks_replaces_a_primary_that_dies() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_that_grew_on_slow_disks_survives_the_loss_of_its_first_node() {
     // The new nodes use the certificates of the lab's region, but form a cluster of their own.
     with_lab(&["--regions=us-east", "--primaries=1", "--replicas=1"], |lab| {

@@ -40,6 +40,7 @@ const BY_THE_NEW_PRIMARY: &str = "by the heir";
 const LATE: usize = 100;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn writes_acknowledged_by_wait_survive_a_killed_primary() {
     with_lab(CLUSTER, |lab| {
         let region = &mut lab.regions[0];
@@ -73,6 +74,7 @@ fn writes_acknowledged_by_wait_survive_a_killed_primary() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn primary_that_hung_for_longer_than_its_lease_refuses_writes() {
     with_lab(CLUSTER, |lab| {
         let region = &lab.regions[0];
@@ -135,6 +137,7 @@ fn primary_that_is_cut_off_one_way_refuses_writes_after_its_lease_ends() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn writes_that_only_the_former_primary_had_return_without_overwriting_newer_ones() {
     with_lab(CLUSTER, |lab| {
         let region = &lab.regions[0];

@@ -76,6 +76,7 @@ const PAIRS: [[FaultAt; 2]; 9] = [
 ];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn regions_end_equal_and_correct_after_any_fault() -> Result<()> {
     let seed = Seed::choose()?;
     seed.announce("fault_combinations");

@@ -20,6 +20,7 @@ type Found = (String, Option<String>, Option<String>);
 const CLUSTERS: [&str; 4] = ["--regions=a,b", "--primaries=2", "--wan=none", "--node-set=cluster.proxy=127.0.0.1:0"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn fills_stay_in_their_region_through_failovers_and_moves_until_another_deletes_them() {
     with_lab(&[&CLUSTERS[..], &["--replicas=1", "--prefix=row:,reach=deletes"]].concat(), |lab| {
         let lab: &Lab = lab;
@@ -43,6 +44,7 @@ fn fills_stay_in_their_region_through_failovers_and_moves_until_another_deletes_
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn readers_behind_the_proxies_of_two_regions_have_one_filler() {
     let rule = "--prefix=,ship_fills=true,election=5s,fill_timeout=1m";
     with_lab(&[&CLUSTERS[..], &["--replicas=0", rule]].concat(), |lab| {
@@ -87,6 +89,7 @@ fn rules_name_regions_are_reloaded_and_show_when_they_differ() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn examples_query_the_database_once_for_each_row() {
     const PRINTED: &str = "query\nno row\nno row\nquery\nAda\nAda\n";
     let go = || {

@@ -12,6 +12,7 @@ const NEW: &str = "meridian config new us-east=10.0.1.1 eu-west=10.0.2.1,10.0.2.
 const CLUSTER_STATUS: &str = "meridian cluster status --config meridian/eu-west/node-1/node.toml";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn generated_files_start_three_regions_that_converge_and_are_monitored() {
     if !Prometheus::is_installed() {
         return;
@@ -36,6 +37,7 @@ fn generated_files_start_three_regions_that_converge_and_are_monitored() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_an_ending_certificate_and_of_a_node_that_does_not_return_help() {
     if !Prometheus::is_installed() {
         return;

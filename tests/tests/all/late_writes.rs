@@ -10,6 +10,7 @@ const KEYS: usize = 50;
 
 /// If each side simply applied the other's write, the values would swap and stay different.
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn writes_that_cross_leave_the_same_value_on_both_sides() {
     with_lab(&["--regions=us-east,eu-west", "--replicas=0"], |lab| {
         let [us, eu] = &lab.regions[..] else { panic!("two regions") };
@@ -39,6 +40,7 @@ fn a_delete_beats_an_older_write_that_arrives_later() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn an_expiry_beats_an_older_write_that_arrives_later() {
     with_lab(&of_one_node(&TWO), |lab| {
         let keys = written_and_on_their_way(lab)?;
@@ -50,6 +52,7 @@ fn an_expiry_beats_an_older_write_that_arrives_later() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn an_older_write_that_arrives_after_a_newer_one_was_evicted_is_a_miss() {
     let small = ["--node-set=b:memory.maxmemory=1mb", "--node-set=b:memory.maxmemory_policy=allkeys-lru"];
     with_lab(&of_one_node(&[&TWO[..], &small].concat()), |lab| {

@@ -21,6 +21,7 @@ const PROMISED: u64 = 300;
 const CONTENDED: usize = 100;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn streams_continue_through_the_other_gateway_when_one_is_killed() {
     with_lab(&[REGIONS, "--gateways=2"], |lab| {
         let [a, b] = &lab.regions[..] else { panic!("two regions") };
@@ -77,6 +78,7 @@ fn promised_writes_of_a_killed_primary_reach_the_other_region() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn regions_converge_after_slots_have_moved_in_both_under_load() {
     with_lab(&[REGIONS], |lab| {
         let lab: &meridian_tests::Lab = lab;
@@ -111,6 +113,7 @@ fn regions_converge_after_slots_have_moved_in_both_under_load() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn cut_that_exceeds_the_tombstone_budget_causes_misses_but_no_deleted_value_returns() {
     const KEYS: usize = 3_000;
     // Room for about a hundred deletes at each node.

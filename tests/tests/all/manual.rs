@@ -49,6 +49,7 @@ fn page_of_metrics_lists_those_of_the_source() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn nodes_and_gateways_export_the_types_and_labels_on_the_page_of_metrics() {
     with_lab(&["--regions=us-east,eu-west", "--primaries=1", "--replicas=1", "--wan=none"], |lab| {
         let region = &lab.regions[0];

@@ -9,6 +9,7 @@ use meridian_tests::{Client, Lab, Node, members, operate, until, until_follows, 
 const OF_TWO: [&str; 3] = ["--regions=us-east", "--primaries=1", "--replicas=1"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_of_two_survives_the_death_of_either() {
     for victim in [0, 1] {
         with_lab(&OF_TWO, |lab| {
@@ -55,6 +56,7 @@ fn dead_node_of_two_can_be_removed() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_continues_without_a_majority_when_its_operator_recovers_it() {
     let lab = ["--regions=us-east", "--primaries=1", "--replicas=2"];
     with_lab(&lab, |lab| {

@@ -19,6 +19,7 @@ use meridian_tests::{ChildProcess, DEADLINE, has_namespaces, is_installed, merid
 use serde_json::Value;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn package_runs_a_node_and_a_lab_where_nothing_else_is_installed() {
     if !is_installed("dpkg-deb")
         || !has_namespaces("the test of the package").unwrap_or_else(|error| panic!("{error:#}"))

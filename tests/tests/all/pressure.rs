@@ -8,6 +8,7 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn eviction_in_one_region_removes_nothing_from_the_others() {
     const KEYS: usize = 4_000;
     const VALUE: usize = 1_000;
@@ -59,6 +60,7 @@ fn burst_of_writes_to_one_key_crosses_a_slow_link_as_few_records() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn link_that_is_reset_repeatedly_loses_nothing() {
     const KEYS: usize = 2_000;
     const RESETS: usize = 10;
@@ -87,6 +89,7 @@ fn link_that_is_reset_repeatedly_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn primary_and_replica_stay_near_their_memory_limit_for_any_value_sizes() {
     const MIB: usize = 1024 * 1024;
     const LIMIT: usize = 64 * MIB;

@@ -21,6 +21,7 @@ use serde_json::Value;
 const FASTER: &str = "--prometheus=5";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn alerts_fire_when_a_link_is_cut_and_resolve_when_it_is_healed() {
     if !Prometheus::is_installed() {
         return;

@@ -22,6 +22,7 @@ struct Step {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn every_command_of_the_readme_does_what_it_says() {
     if !["redis-cli", "curl"].iter().all(|tool| Command::new(tool).arg("--version").output().is_ok()) {
         note("SKIPPED: the commands of the README need redis-cli and curl");

@@ -20,6 +20,7 @@ const PROMISED: u64 = 1_000;
 const SLOTS: usize = 16_384;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn primary_is_added_and_removed_under_load_without_losing_a_write() {
     with_lab(CLUSTER, |lab| {
         let lab: &Lab = lab;
@@ -61,6 +62,7 @@ fn primary_is_added_and_removed_under_load_without_losing_a_write() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn slots_that_return_to_a_shard_also_return_to_its_replica() {
     with_lab(CLUSTER, |lab| {
         let lab: &Lab = lab;

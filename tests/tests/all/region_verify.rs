@@ -14,6 +14,7 @@ use meridian_tests::{
 const KEYS: usize = 3_000;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn regions_of_different_shapes_with_the_same_data_agree() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", "--replicas=0"], |lab| {
         let lab: &Lab = lab;
@@ -66,6 +67,7 @@ fn lost_records_are_listed_by_key_and_repaired() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn background_comparison_reports_differences_until_they_are_repaired() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none", "--node-set=gateway.audit_interval=1s"]), |lab| {
         let [a, b, c] = &lab.regions[..] else { panic!("three regions") };
@@ -96,6 +98,7 @@ fn background_comparison_reports_differences_until_they_are_repaired() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn clusters_with_different_slot_owners_are_compared() {
     let shapes = ["--regions=us-east,eu-west", "--wan=none", "--replicas=0", "--node-set=gateway.audit_interval=1s"];
     with_lab(&shapes, |lab| {
@@ -117,6 +120,7 @@ fn clusters_with_different_slot_owners_are_compared() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_difference_in_a_large_slot_is_found_without_listing_the_slot() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
         let [a, b, c] = &lab.regions[..] else { panic!("three regions") };
@@ -153,6 +157,7 @@ fn repair_does_not_restore_a_key_whose_delete_was_forgotten() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn repair_restores_values_that_a_region_has_lost_under_its_floor_to_its_replica_too() {
     let small = ["--node-set=b:memory.maxmemory=4mb", "--node-set=b:memory.maxmemory_policy=allkeys-lru"];
     with_lab(&[&["--regions=a,b", "--primaries=1", "--wan=none"], &small[..]].concat(), |lab| {
@@ -248,6 +253,7 @@ fn writes_on_both_sides_of_a_cut_conflict_until_it_heals() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn keys_that_a_small_region_has_evicted_are_reported_as_missing_there() {
     let small = ["--node-set=b:memory.maxmemory=2mb", "--node-set=b:memory.maxmemory_policy=allkeys-lru"];
     with_lab(&of_one_node(&[&["--regions=a,b", "--wan=none"], &small[..]].concat()), |lab| {
@@ -271,6 +277,7 @@ fn keys_that_a_small_region_has_evicted_are_reported_as_missing_there() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn regions_agree_while_both_are_written_to() {
     with_lab(&["--regions=us-east,eu-west", "--replicas=0"], |lab| {
         let lab: &Lab = lab;

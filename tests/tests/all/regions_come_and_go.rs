@@ -12,11 +12,13 @@ use meridian_tests::{
 const KEYS: usize = 200;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_of_one_node_is_removed_and_returns_with_a_new_incarnation() {
     with_lab(&of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab| leaves_and_returns(lab));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn clustered_region_is_removed_and_returns_with_a_new_incarnation_of_each_shard() {
     let regions = ["--regions=us-east,eu-west,ap-south", "--primaries=2", "--replicas=0", "--gateways=1"];
     with_lab(&regions, |lab| leaves_and_returns(lab));

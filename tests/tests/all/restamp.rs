@@ -23,6 +23,7 @@ const US: usize = 0;
 const EU: usize = 1;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn restamped_cluster_keeps_everything_that_it_wrote_with_a_clock_ahead() {
     with_lab(&["--regions=us-east,eu-west", "--primaries=2", "--replicas=1", "--clock-offset=eu-west=1h"], |lab| {
         let keys: Vec<_> = (0..KEYS).map(|index| format!("key:{index}")).collect();
@@ -68,6 +69,7 @@ fn restamped_cluster_keeps_everything_that_it_wrote_with_a_clock_ahead() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn restamped_node_with_a_clock_mark_in_the_future_does_not_wait_for_it() {
     with_lab(&of_one_node(&["--regions=us-east,eu-west", "--clock-offset=eu-west=1h"]), |lab| {
         let keys: Vec<_> = (0..KEYS).map(|index| format!("key:{index}")).collect();

@@ -6,6 +6,7 @@ use meridian_tests::{Lab, delete, of_one_node, set, until, until_same_entries, w
 const KEYS: usize = 500;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_that_restarts_empty_serves_immediately_and_is_refilled() {
     with_lab(&of_one_node(&[]), |lab| {
         let keys: Vec<_> = (0..KEYS).map(|index| format!("key:{index}")).collect();

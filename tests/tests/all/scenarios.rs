@@ -21,6 +21,7 @@ struct Outcome {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_killed_primary_loses_no_shared_write() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let outcome = run("primary-killed", &["--speed", "2", "--dir", &dir.path().display().to_string()])?;
@@ -34,6 +35,7 @@ fn a_killed_primary_loses_no_shared_write() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_flapping_link_loses_nothing() -> Result<()> {
     let outcome = run("flapping-link", &[])?;
     ensure!(outcome.code == Some(0), "{}", outcome.said);
@@ -41,6 +43,7 @@ fn a_flapping_link_loses_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
     let outcome = run("lone-region", &[])?;
     ensure!(outcome.code == Some(0), "{}", outcome.said);
@@ -52,6 +55,7 @@ fn copies_of_slots_keep_every_bystander() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_node_with_an_old_map_helps() -> Result<()> {
     if Prometheus::is_installed() && has_namespaces("the alert for an old cluster map")? {
         let outcome = run("alert-maps-disagree", &[])?;

@@ -22,6 +22,7 @@ const RANDOM_REQUESTS: usize = 2_000;
 const SHOWN_MAX: usize = 20;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn replies_to_scripts_are_those_of_redis() -> Result<()> {
     let Some(redis) = Redis::start() else { return Ok(()) };
     let seed = Seed::choose()?;

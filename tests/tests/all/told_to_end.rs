@@ -52,6 +52,7 @@ fn terminated_primary_hands_over_first_and_no_write_is_lost() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn clients_see_only_redirections_during_planned_failovers() {
     with_lab(CLUSTER, |lab| {
         let region = &lab.regions[0];

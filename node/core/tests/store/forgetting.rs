@@ -80,6 +80,7 @@ fn detects_reuse_of_the_old_origin() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn detects_incarnations_that_are_forgotten_without_a_round() {
     shows_in(Broken::NoRound, 6, World::that_restarts);
 }

@@ -284,6 +284,7 @@ fn number(value: &[u8]) -> u64 {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn regions_serve_the_latest_life_with_its_latest_expiry_or_nothing() {
     let mut served = 0;
     for seed in 0..WORLDS {

@@ -19,6 +19,7 @@ const PAIRS: usize = 50;
 const REGIONS: [&str; 2] = ["--regions=a,b", "--wan=none"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn transfers_keep_their_sum_in_another_region() {
     with_lab(&of_one_node(&REGIONS), |lab| keep_their_sum(&lab.regions[0], &lab.regions[1]));
 }
@@ -29,6 +30,7 @@ fn transfers_keep_their_sum_on_a_replica() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn transfers_keep_their_sum_on_a_replica_in_another_region() {
     with_lab(&[&REGIONS[..], &["--primaries=1"]].concat(), |lab| {
         keep_their_sum(&lab.regions[0], &lab.regions[1].nodes[1])

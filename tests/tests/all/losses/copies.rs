@@ -20,16 +20,19 @@ const KEYS_EACH: usize = 10;
 const PAUSE: Duration = Duration::from_millis(30);
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn slots_move_with_all_their_keys_while_others_are_deleted() {
     with_lab(&["--regions=a", "--primaries=2", "--replicas=0"], |lab| moves(lab, Readers::Plain));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn slots_move_with_all_their_keys_while_deletes_are_held_for_fills() {
     with_lab(&["--regions=a", "--primaries=2", "--replicas=1"], |lab| moves(lab, Readers::Filling));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn slots_that_move_in_one_region_keep_their_keys_in_all() {
     with_lab(&["--regions=a,b", "--primaries=2", "--replicas=0", "--wan=none"], |lab| moves(lab, Readers::Filling));
 }
@@ -54,6 +57,7 @@ fn restarted_replica_has_all_keys_when_it_takes_over() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn restarted_region_is_refilled_with_all_keys() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
         let kept = write(lab, Readers::Filling)?;
@@ -67,6 +71,7 @@ fn restarted_region_is_refilled_with_all_keys() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn restarted_shard_is_refilled_with_all_keys_and_so_is_its_replica() {
     with_lab(&["--regions=a,b", "--primaries=1", "--replicas=1", "--wan=none"], |lab| {
         let kept = write(lab, Readers::Filling)?;
@@ -88,6 +93,7 @@ fn restarted_shard_is_refilled_with_all_keys_and_so_is_its_replica() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn added_region_is_cloned_with_all_keys() {
     with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
         let id = lab.regions[1].id.to_string();

@@ -14,16 +14,19 @@ const LIFE: &str = "3";
 const EXTENDED_EVERY: Duration = Duration::from_millis(200);
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn sessions_that_were_extended_during_a_long_cut_come_back() {
     with_lab(&of_one_node(&["--regions=us-east,eu-west,ap-south", "--wan=none"]), |lab| outlast_a_cut(lab));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn sessions_that_were_extended_during_a_long_cut_come_back_to_primaries_and_replicas() {
     with_lab(&["--regions=us-east,eu-west", "--primaries=1", "--wan=none"], |lab| outlast_a_cut(lab));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn expiries_reach_a_region_that_got_the_values_while_it_ran_the_first_release() {
     with_released_lab(Release::First, &["--regions=us-east,eu-west", "--primaries=1", "--wan=none"], |lab, builds| {
         let [ended, persisted, extended, changed_there] =

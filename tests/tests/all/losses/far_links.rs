@@ -13,6 +13,7 @@ fn single_nodes_connect_again_at_two_seconds_each_way() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn clusters_connect_again_at_two_seconds_each_way() {
     with_lab(&[REGIONS, "--replicas=0"], |lab| connects_again(lab));
 }

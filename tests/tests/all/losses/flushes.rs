@@ -132,6 +132,7 @@ fn flush_ends_the_values_that_its_region_has_evicted() {
 
 /// No time is checked. Instead: the flush leaves no tombstones, and the link carries no record for each key.
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn large_flush_needs_no_tombstones_and_travels_as_one_record() {
     const MANY: usize = 100_000;
     let shape = ["--primaries=1", "--replicas=1", "--node-set=memory.tombstone_budget=256KiB"];
@@ -169,6 +170,7 @@ fn large_flush_needs_no_tombstones_and_travels_as_one_record() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_follows_its_slots_to_other_shards_and_replicas() {
     with_lab(&[&REGIONS[..], &["--primaries=2", "--replicas=1"]].concat(), |lab| {
         let (kept, flushed) = kept_and_flushed();

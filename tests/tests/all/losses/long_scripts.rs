@@ -21,6 +21,7 @@ const SCRIPT: &str = "redis.call('SET', ARGV[1], 'new') \
     redis.call('SET', ARGV[2], 'new') return 'done'";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn long_script_costs_no_lease_and_reaches_replicas_and_regions_whole() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", "--primaries=1", "--replicas=2"], |lab| {
         let region = &lab.regions[0];
@@ -87,6 +88,7 @@ fn nothing_is_kept_of_a_script_that_ends_with_its_node() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn slot_moves_with_all_of_a_script_that_ran_meanwhile() {
     with_lab(&["--regions=us-east", "--primaries=3", "--replicas=0"], |lab| {
         let (region, members) = (&lab.regions[0], members(&lab.regions[0])?);
@@ -108,6 +110,7 @@ fn slot_moves_with_all_of_a_script_that_ran_meanwhile() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn proxy_waits_for_a_long_script_unless_its_node_fails() {
     with_lab(&[CLUSTER, &["--node-set=cluster.proxy=127.0.0.1:0"]].concat(), |lab| {
         let region = &lab.regions[0];

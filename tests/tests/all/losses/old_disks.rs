@@ -11,11 +11,13 @@ const CLUSTERS: &[&str] = &["--regions=us-east,eu-west", "--wan=lab", "--primari
 const KEYS: usize = 40;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn cluster_from_old_disks_rejoins() {
     with_lab(CLUSTERS, |lab| rejoins(lab, put_back));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn cluster_that_is_founded_anew_rejoins() {
     with_lab(CLUSTERS, |lab| {
         rejoins(lab, |lab| {
@@ -35,6 +37,7 @@ fn cluster_that_is_founded_anew_rejoins() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn single_node_from_an_old_disk_rejoins() {
     with_lab(&of_one_node(&[]), |lab| rejoins(lab, put_back));
 }

@@ -94,6 +94,7 @@ const ON_ALL_SLOTS: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn proxy_replies_as_a_lone_node_does_in_every_database_and_protocol() {
     with_lab(&LAB, |lab| {
         let region = lab.region("us-east");
@@ -103,6 +104,7 @@ fn proxy_replies_as_a_lone_node_does_in_every_database_and_protocol() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn proxy_works_with_nodes_and_regions_of_the_released_version() {
     let proxy = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).unwrap().to_string();
     with_released_lab(Release::Previous, &["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
@@ -177,6 +179,7 @@ fn script_lists_all_keys_of_a_pattern_or_changes_nothing() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pipeline_of_large_replies_is_forwarded_in_bounded_memory() {
     with_lab(&LAB, |lab| {
         let replica = &lab.regions[0].nodes[2];
@@ -195,6 +198,7 @@ fn pipeline_of_large_replies_is_forwarded_in_bounded_memory() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn proxy_of_a_replica_answers_a_transaction_with_a_script_without_keys() {
     with_lab(&LAB, |lab| {
         let replica = &lab.regions[0].nodes[2];

@@ -17,6 +17,7 @@ const RULES: [&str; 6] = [
 ];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn values_with_a_limited_reach_survive_the_restart_of_another_region() {
     with_lab(&of_one_node(&RULES), |lab| {
         let own = ["listed", "large", "local", "shared"].map(|prefix| Keys::new(prefix, KEYS));
@@ -38,6 +39,7 @@ fn fills_survive_the_restart_of_another_region() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn listed_values_come_back_although_slots_change_hands_during_the_refill() {
     let regions = ["--regions=a,b,c", "--primaries=2", "--replicas=1", "--wan=none", "--prefix=listed,regions=b+c"];
     with_lab(&regions, |lab| {

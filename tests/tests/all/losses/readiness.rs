@@ -37,6 +37,7 @@ fn rolling_restart_keeps_all_keys() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn rolling_restart_of_single_nodes_keeps_all_keys() {
     with_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab| {
         set(&lab.regions[0], (0..KEYS).map(|key| (key.to_string(), "value")))?;

@@ -14,6 +14,7 @@ const BRIEFLY: u64 = 200;
 const PATIENTLY: u64 = 25_000;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn waits_say_no_until_the_new_owner_has_sent_the_moved_slots() {
     with_lab(&[&LAB[..], &["--replicas=0"]].concat(), |lab| {
         let (us, eu) = (lab.region("us-east"), lab.region("eu-west"));
@@ -48,6 +49,7 @@ fn waits_say_no_until_the_new_owner_has_sent_the_moved_slots() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn waits_finish_with_the_writes_after_moves_in_both_regions_and_failovers() {
     with_lab(&LAB, |lab| {
         let (us, eu) = (lab.region("us-east"), lab.region("eu-west"));

@@ -28,6 +28,7 @@ use crate::container::container;
 const FASTEST: &str = "--prometheus=10";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_wrong_clocks_long_pauses_and_lag_help() {
     monitored(&of_one_node(&["--regions=us-east,eu-west", "--clock-offset=us-east=-5h"]), |lab, alerts| {
         alerts.fires("MeridianClockSkew")?;
@@ -59,6 +60,7 @@ fn pages_of_wrong_clocks_long_pauses_and_lag_help() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_differing_regions_early_forgetting_and_a_dead_region_help() {
     let regions =
         ["--regions=a,b,c", "--node-set=gateway.audit_interval=1s", "--node-set=memory.tombstone_budget=4KiB"];
@@ -118,6 +120,7 @@ fn pages_of_differing_regions_early_forgetting_and_a_dead_region_help() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_lost_gateways_replicas_and_voters_help() {
     monitored(&["--regions=a,b", "--primaries=1", "--replicas=1", "--gateways=2"], |lab, alerts| {
         let [in_a, in_b] = [0, 1].map(|region| lab.regions[region].nodes[0].name.clone());
@@ -152,6 +155,7 @@ fn pages_of_lost_gateways_replicas_and_voters_help() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_a_dead_shard_and_of_a_replica_that_does_not_return_help() {
     monitored(&["--regions=a", "--primaries=3", "--replicas=0"], |lab, alerts| {
         let first = lab.regions[0].nodes[0].name.clone();
@@ -177,6 +181,7 @@ fn pages_of_a_dead_shard_and_of_a_replica_that_does_not_return_help() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_clock_that_was_ahead_helps() {
     monitored(&of_one_node(&["--regions=a,b", "--clock-offset=a=1h"]), |lab, alerts| {
         alerts.fires("MeridianClockSkew")?;
@@ -196,6 +201,7 @@ fn page_of_a_clock_that_was_ahead_helps() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_replica_that_lags_helps() {
     monitored(&["--regions=a", "--primaries=3", "--replicas=0"], |lab, alerts| {
         let (primary, line) = (&lab.regions[0].nodes[0], TcpListener::bind("127.0.0.1:0")?);
@@ -219,6 +225,7 @@ fn page_of_a_replica_that_lags_helps() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_full_node_helps_with_another_shard() {
     monitored(&["--regions=a", "--primaries=1", "--replicas=2", "--node-set=memory.maxmemory=8MiB"], |lab, alerts| {
         let node = &lab.regions[0].nodes[0];
@@ -237,6 +244,7 @@ fn page_of_a_full_node_helps_with_another_shard() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn pages_of_full_memory_and_of_early_eviction_help() {
     monitored(&of_one_node(&["--regions=a,b", "--wan=none", "--node-set=a:memory.maxmemory=8MiB"]), |lab, alerts| {
         let node = lab.region("a");
@@ -258,6 +266,7 @@ fn pages_of_full_memory_and_of_early_eviction_help() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_process_that_outgrows_its_container_helps() -> Result<()> {
     let wrapper = container("echo 160M | numfmt --from=iec >memory.max")?;
     let Some(wrapper) = wrapper.filter(|_| Prometheus::is_installed()) else { return Ok(()) };

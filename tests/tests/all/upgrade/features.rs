@@ -31,6 +31,7 @@ const TRANSFER: &str = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call
 const ACCOUNTS: [&str; 2] = ["{bank}from", "{bank}to"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn every_feature_works_at_each_step_of_an_upgrade() {
     with_released_lab(Release::Previous, &LAB, |lab, builds| {
         let mut application = Application::start(lab)?;

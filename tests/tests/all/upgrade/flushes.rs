@@ -40,6 +40,7 @@ fn flush_of_the_previous_release_ends_no_other_database_in_the_new_version() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_of_a_new_primary_ends_no_more_at_its_older_replica_and_is_complete_after_the_upgrade() {
     with_released_lab(Release::Previous, &["--regions=us-east", "--primaries=1"], |lab, builds| {
         builds.new.roll(lab, 0, 1)?;

@@ -32,6 +32,7 @@ const EXCHANGED: usize = 100;
 const CHANGES: usize = 520;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_is_upgraded_one_process_at_a_time_while_linked_to_a_released_one() {
     with_released_lab(Release::Previous, &["--regions=us-east,eu-west"], |lab, builds| {
         let load = start_load(&lab.regions[0]);
@@ -48,6 +49,7 @@ fn region_is_upgraded_one_process_at_a_time_while_linked_to_a_released_one() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn upgraded_nodes_can_be_downgraded_while_others_still_run_the_released_version() {
     with_released_lab(Release::Previous, &["--regions=us-east"], |lab, builds| {
         let load = start_load(&lab.regions[0]);
@@ -66,11 +68,13 @@ fn region_of_one_node_is_upgraded_and_refilled_by_a_released_one() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_of_one_node_is_upgraded_and_refilled_by_one_of_the_first_release() {
     is_upgraded_and_refilled(Release::First);
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn upgraded_cluster_is_linked_to_one_of_the_first_release() {
     with_released_lab(Release::First, &["--regions=us-east,eu-west", "--primaries=1"], |lab, builds| {
         let _gateways = builds.new.roll_region(lab, 0)?;
@@ -92,6 +96,7 @@ fn is_upgraded_and_refilled(release: Release) {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn new_version_opens_the_state_directories_of_a_released_cluster() {
     with_released_lab(Release::Previous, &["--regions=us-east"], |lab, builds| {
         let config = lab.dir.path().join("us-east-1.toml");
@@ -129,6 +134,7 @@ fn new_version_opens_the_state_directories_of_a_released_cluster() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn new_version_opens_the_state_directories_of_released_single_nodes() {
     with_released_lab(Release::Previous, &of_one_node(&["--regions=us-east,eu-west,ap-south"]), |lab, builds| {
         let (left, remaining) = (&lab.regions[0], ["eu-west".to_owned(), "sa-east".to_owned()]);

@@ -1,6 +1,7 @@
 //! Chooses the seeds of a simulation test: those that once failed, followed by as many others as the test asks for.
 //!
-//! The failed seeds are in a file of `tests/seeds`, and every run replays them. The other seeds are fixed too, so a
+//! The failed seeds are in a file of `tests/seeds`. A run with `--include-ignored`, as in CI, has all seeds; any other
+//! run has a sample. The other seeds are fixed too, so a
 //! test gives the same result on every machine. Two environment variables change that. `MERIDIAN_TEST_SEED` is the
 //! first seed of a run, or `new` for seeds that no run has tried yet. `MERIDIAN_TEST_SEEDS` is their number. The test
 //! prints the first seed, and each failure with the command that replays it.
@@ -10,6 +11,7 @@
 use std::{
     env,
     hash::{BuildHasher, RandomState},
+    io::{self, Write},
     str::FromStr,
 };
 
@@ -19,6 +21,9 @@ const FIRST: u64 = 1;
 const ASKS_FOR_NEW: &str = "new";
 /// The range of new seeds: above the fixed ones, and short enough to type.
 const NEW: std::ops::Range<u64> = 1_000_000..1_000_000_000;
+
+/// A quick run takes one of this many seeds.
+const SAMPLE: usize = 10;
 
 /// The seeds of one run.
 #[derive(Debug)]
@@ -47,11 +52,20 @@ impl Seeds {
         };
         let lines = file.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
         let replays = |line: &&str| !line.is_empty() && named.as_deref().is_none_or(|named| named == ASKS_FOR_NEW);
-        Self {
-            kept: lines.filter(replays).map(number).collect(),
-            first,
-            count: variable("MERIDIAN_TEST_SEEDS").unwrap_or(count),
-        }
+        let given = variable("MERIDIAN_TEST_SEEDS");
+        let all = Self { kept: lines.filter(replays).map(number).collect(), first, count: given.unwrap_or(count) };
+        let is_full = given.is_some() || env::args().any(|argument| argument == "--include-ignored");
+        if is_full { all } else { all.sample() }
+    }
+
+    /// Returns the seeds of a quick run, and says how many it leaves out.
+    fn sample(&self) -> Self {
+        let kept = self.kept.iter().copied().step_by(SAMPLE).collect();
+        let sample = Self { kept, first: self.first, count: self.count.div_ceil(SAMPLE as u64) };
+        let (some, all) = (sample.all().count(), self.all().count());
+        // Directly to stderr: the test harness hides what a passing test prints.
+        let _ = writeln!(io::stderr(), "a sample of {some} seeds; --include-ignored runs all {all}");
+        sample
     }
 
     /// Returns all seeds of the run.
