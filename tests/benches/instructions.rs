@@ -1,8 +1,8 @@
 //! Counts the instructions of a worker in user space per GET and SET, with and without the features that could slow
 //! them, and those that a record costs on a link.
 //!
-//! Pipelines of 16, values of 100 bytes, 100,000 keys. The count does not depend on what else the machine does. It
-//! needs valgrind. `MERIDIAN_TEST_BINARY` names another build to compare with.
+//! Pipelines of 16, values of 100 bytes, 100,000 keys. The counts of a link rise on a busy machine, so compare on an
+//! idle one. It needs valgrind. `MERIDIAN_TEST_BINARY` names another build to compare with.
 
 #[allow(dead_code, reason = "another bench uses the rest")]
 mod flood;
