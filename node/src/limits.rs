@@ -13,6 +13,9 @@ pub const READ_BYTES: usize = 64 * 1024;
 /// Bytes of requests after which a turn ends. Policy: other connections have their turns first.
 pub const TURN_BYTES_MAX: usize = 2 * READ_BYTES;
 
+/// How long the calls of a turn that are not short may take together. Policy: as for [`TURN_BYTES_MAX`].
+pub const TURN_MAX: Duration = Duration::from_millis(5);
+
 /// For a client that does not read, requests are executed only while it has this many times more bytes of them waiting
 /// than of replies. So what the node holds is in proportion to the smaller of the two.
 pub const REQUESTS_PER_REPLY_BYTE: usize = 2;
@@ -223,6 +226,9 @@ pub const RUN_REQUESTS_FIRST: usize = 4;
 
 /// Bytes of replies that a run should have. Policy: the next run is shorter.
 pub const RUN_REPLY_BYTES: usize = 1024 * 1024;
+
+/// Bytes of replies to a run that the proxy takes from one node. Policy: the remaining reads are sent again later.
+pub const RUN_REPLY_BYTES_MAX: usize = 16 * RUN_REPLY_BYTES;
 
 /// Bytes of requests that the proxy collects before it forwards them. A larger request is forwarded on its own.
 pub const RUN_BYTES_MAX: usize = 256 * 1024;

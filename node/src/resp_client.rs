@@ -98,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespClient<S> {
         limits: ReplyLimits,
         mut receive: impl FnMut(Received<'_>),
     ) -> io::Result<()> {
-        let (mut unsent, mut is_flushed, mut missing) = (requests, false, replies);
+        let (mut unsent, mut is_flushed, mut missing) = (requests, requests.is_empty(), replies);
         let mut decoder = Decoder::new(limits.bytes_max);
         loop {
             while missing > 0 {

@@ -7,6 +7,9 @@
 //!
 //! A redirection applies to one round. After that the cluster map is used again, which by then reflects the change or
 //! soon will.
+//!
+//! All replies of a run are held at once. If those of a node turn out to be large, the run is *cut short*: the reads
+//! after the node's last write get no answer, and are sent again when the client has the replies before them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -78,6 +81,8 @@ impl Worker {
         }
         let is_written = |slot| has_written || run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
+        let answered = run.iter().take_while(|request| request.is_answered()).count();
+        proxied.run.splice(..0, run.drain(answered..));
         let answers =
             run.iter().flat_map(|request| &request.subrequests).filter_map(|subrequest| subrequest.answer.as_ref());
         proxied.note_replies(run.len(), answers.map(|answer| answer.bytes.len()).sum());
@@ -88,7 +93,7 @@ impl Worker {
         }
     }
 
-    /// Sends the subrequests of a run until each has its answer.
+    /// Sends the subrequests of a run until each has its answer, or the run is cut short after its first request.
     pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol) {
         let cluster = &self.server.cluster;
         let waits = run.iter().flat_map(|request| &request.patience).map(|patience| patience.until);
@@ -96,13 +101,15 @@ impl Worker {
         let (mut redirections, mut hops) = (Redirections::new(), 0);
         loop {
             let map = cluster.map();
+            let needed = run.iter_mut().take(1).flat_map(Request::due_subrequests).count();
             let mut open: Vec<&mut Subrequest> = run.iter_mut().flat_map(Request::due_subrequests).collect();
-            redirections = self.round(&mut open, &map, redirections, protocol).await;
+            let is_cut_short;
+            (redirections, is_cut_short) = self.round(&mut open, needed, &map, redirections, protocol).await;
             keep_order(&mut open);
             let has_advanced = open.iter().any(|subrequest| subrequest.answer.is_some());
             run.iter_mut().for_each(Request::follow_up);
             run.iter_mut().for_each(Request::keep_waiting);
-            if open_subrequests(run).next().is_none() {
+            if run.iter().all(Request::is_answered) || is_cut_short && run[0].is_answered() {
                 return;
             }
             if has_advanced && run.iter().any(Request::is_transaction) {
@@ -118,19 +125,22 @@ impl Worker {
         }
     }
 
+    /// Sends these subrequests once. Returns the redirections, and whether the run is cut short, which spares the first
+    /// `needed` subrequests.
     async fn round(
         &self,
         open: &mut [&mut Subrequest],
+        needed: usize,
         map: &ClusterMap,
         redirections: Redirections,
         protocol: Protocol,
-    ) -> Redirections {
+    ) -> (Redirections, bool) {
         let mut batches = BTreeMap::<String, (Batch, Vec<usize>)>::new();
         for (index, subrequest) in open.iter_mut().enumerate() {
             match subrequest.destination(map, &redirections) {
                 Ok(Redirection { to, asking }) => {
                     let (batch, indexes) = batches.entry(to).or_default();
-                    subrequest.add_to(batch, asking);
+                    subrequest.add_to(batch, asking, index < needed);
                     indexes.push(index);
                 }
                 Err(refusal) => refusal.clone_into(&mut subrequest.refusal),
@@ -142,8 +152,9 @@ impl Worker {
             Outcome { address, answers, broken }
         });
         let outcomes = join_all(exchanges).await;
-        let mut next = Redirections::new();
-        for (outcome, (_, indexes)) in outcomes.into_iter().zip(batches.values()) {
+        let (mut next, mut is_cut_short) = (Redirections::new(), false);
+        for (outcome, (batch, indexes)) in outcomes.into_iter().zip(batches.values()) {
+            is_cut_short |= outcome.broken.is_none() && outcome.answers.len() < batch.replies;
             let mut answers = outcome.answers.into_iter();
             for index in indexes {
                 let subrequest = &mut *open[*index];
@@ -151,11 +162,15 @@ impl Worker {
                 subrequest.settle(own, outcome.address, outcome.broken.as_ref(), &redirections, &mut next);
             }
         }
-        next
+        (next, is_cut_short)
     }
 }
 
 impl Request {
+    fn is_answered(&self) -> bool {
+        self.subrequests.iter().all(|subrequest| subrequest.answer.is_some())
+    }
+
     /// Watches the keys whose versions have arrived.
     fn watch_keys(&self, session: &mut Session) {
         let Join::Watched(keys) = &self.join else { return };
@@ -227,7 +242,7 @@ impl Subrequest {
         self.replies + usize::from(self.redirection(redirections).is_some_and(|redirection| redirection.asking))
     }
 
-    fn add_to(&self, batch: &mut Batch, asking: bool) {
+    fn add_to(&self, batch: &mut Batch, asking: bool, is_needed: bool) {
         let (before, command) = self.bytes.split_at(self.asking_at);
         batch.bytes.extend_from_slice(before);
         if asking {
@@ -235,7 +250,9 @@ impl Subrequest {
         }
         let is_first = batch.replies == 0;
         batch.bytes.extend_from_slice(command);
-        batch.replies += self.replies + usize::from(asking);
+        let replies = self.replies + usize::from(asking);
+        batch.replies += replies;
+        batch.optional = if is_needed || self.writes || self.fills { 0 } else { batch.optional + replies };
         batch.silence_max = if is_first { self.silence_max } else { batch.silence_max.max(self.silence_max) };
     }
 

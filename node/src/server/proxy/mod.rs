@@ -129,9 +129,11 @@ impl Proxied {
         matches!(&self.run[..], [request] if request.patience.is_some() || matches!(request.join, Join::Waited(_)))
     }
 
+    /// Takes the requests to forward next. Some may stay after a run that was cut short.
     fn take_run(&mut self) -> Vec<Request> {
         self.run_bytes = 0;
-        std::mem::take(&mut self.run)
+        let rest = self.run.split_off(self.requests_max.min(self.run.len()));
+        std::mem::replace(&mut self.run, rest)
     }
 
     /// Fits the next run to the size of the last one's replies. All replies of a run are held at once.

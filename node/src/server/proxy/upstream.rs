@@ -7,7 +7,14 @@
 //!
 //! The meaning of a broken connection depends on when it broke, which only this file knows: see [`Broken`].
 
-use std::{cell::RefCell, collections::BTreeMap, io, mem::MaybeUninit, rc::Rc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    io,
+    mem::MaybeUninit,
+    rc::Rc,
+    time::Duration,
+};
 
 use node_core::resp::{ArgsBuf, Protocol, Value};
 use socket2::SockRef;
@@ -16,7 +23,7 @@ use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
 use super::super::worker::Worker;
 use crate::{
     command::NODE,
-    limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
+    limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
     resp_client::{Received, ReplyLimits, RespClient, put_command},
 };
 
@@ -58,6 +65,8 @@ pub(super) enum Broken {
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     pub(super) replies: usize,
+    /// How many replies at the end are not needed if the others are large, because their requests can be repeated.
+    pub(super) optional: usize,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
     /// Whether the node waits for replicas or regions before it replies.
@@ -65,7 +74,7 @@ pub(super) struct Batch {
 }
 
 impl Worker {
-    /// Sends a batch to a node, and adds the replies to `answers` as they arrive.
+    /// Sends a batch to a node, and adds the replies to `answers` as they arrive. Optional replies may be missing.
     ///
     /// # Errors
     /// [`Broken`]; `answers` then has the replies that arrived before.
@@ -93,7 +102,7 @@ impl Worker {
         let bytes_max = self.server.parameters.output_bytes_max();
         self.while_running(address, batch, upstream.exchange(batch, bytes_max, answers)).await.map_err(Broken::Lost)?;
         let mut idle = pool.idle.borrow_mut();
-        if idle.len() < UPSTREAMS_MAX {
+        if idle.len() < UPSTREAMS_MAX && answers.len() == batch.replies {
             idle.push(upstream);
         }
         Ok(())
@@ -189,12 +198,22 @@ impl Upstream {
 
     async fn exchange(&mut self, batch: &Batch, bytes_max: usize, answers: &mut Vec<UpstreamReply>) -> io::Result<()> {
         let limits = ReplyLimits { bytes_max, silence_max: batch.silence_max };
-        let mut bytes = Vec::new();
-        let receive = |received: Received<'_>| match received {
+        let (mut bytes, total) = (Vec::new(), Cell::new(0));
+        let mut receive = |received: Received<'_>| match received {
             Received::Bytes(more) => bytes.extend_from_slice(more),
-            Received::Reply(value) => answers.push(UpstreamReply { bytes: std::mem::take(&mut bytes), value }),
+            Received::Reply(value) => {
+                total.set(total.get() + bytes.len());
+                answers.push(UpstreamReply { bytes: std::mem::take(&mut bytes), value });
+            }
         };
-        self.0.exchange(&batch.bytes, batch.replies, limits, receive).await
+        self.0.exchange(&batch.bytes, batch.replies - batch.optional, limits, &mut receive).await?;
+        for _ in 0..batch.optional {
+            if total.get() > RUN_REPLY_BYTES_MAX {
+                break;
+            }
+            self.0.exchange(&[], 1, limits, &mut receive).await?;
+        }
+        Ok(())
     }
 }
 

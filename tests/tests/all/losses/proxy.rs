@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, net::TcpListener, thread};
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until_follows, with_lab, with_released_lab};
+use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until, until_follows, with_lab, with_released_lab};
 use node_core::resp::Value;
 use redis::{Connection, cmd};
 
@@ -185,14 +185,48 @@ fn pipeline_of_large_replies_is_forwarded_in_bounded_memory() {
         let replica = &lab.regions[0].nodes[2];
         let (mut proxy, value) = (lab.connect_to_proxy(replica)?, vec![b'x'; 2 << 20]);
         cmd("SET").arg("key").arg(&value).exec(&mut proxy)?;
-        proxy.send_packed_command(&cmd("GET").arg("key").get_packed_command().repeat(150))?;
-        for _ in 0..150 {
-            ensure!(matches!(proxy.recv_response()?, redis::Value::BulkString(read) if read == value));
+        let [large, small] = ["key", "other"].map(|key| cmd("GET").arg(key).get_packed_command());
+        let count = cmd("INCR").arg("other").get_packed_command();
+        // The second time, the proxy expects small replies.
+        for (counted, before) in [(1, 0), (2, 1_000)] {
+            proxy.send_packed_command(
+                &[small.repeat(before), count.clone(), large.repeat(150), small.clone()].concat(),
+            )?;
+            for _ in 0..before {
+                ensure!(proxy.recv_response()? == redis::Value::BulkString(b"1".to_vec()));
+            }
+            ensure!(proxy.recv_response()? == redis::Value::Int(counted));
+            for _ in 0..150 {
+                ensure!(matches!(proxy.recv_response()?, redis::Value::BulkString(read) if read == value));
+            }
+            ensure!(proxy.recv_response()? == redis::Value::BulkString(counted.to_string().into_bytes()));
         }
         let status = fs::read_to_string(format!("/proc/{}/status", replica.pid))?;
         let peak =
             status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB")).context("no peak")?;
         ensure!(peak.trim().parse::<u32>()? < 200 * 1_024, "the node has held {peak} KiB");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn client_that_waits_at_the_proxy_may_leave() {
+    with_lab(&LAB, |lab| {
+        let replica = &lab.regions[0].nodes[2];
+        let until_blocked = |count: u8| {
+            let has = |info: String| info.contains(&format!("blocked_clients:{count}\r")).then_some(());
+            until(&format!("{count} clients are blocked"), || Ok(has(replica.run(&["INFO", "clients"])?)))
+        };
+        for request in ["WAIT 9 0", "CACHE GET row WAIT 600000"] {
+            let mut waiter = lab.connect_to_proxy(replica)?;
+            cmd("CACHE").arg(&["GET", "row", "TIMEOUT", "600000"]).exec(&mut waiter)?;
+            cmd("SET").arg("key").arg(1).exec(&mut waiter)?;
+            waiter.send_packed_command(format!("{request}\r\n").as_bytes())?;
+            until_blocked(1)?;
+            drop(waiter);
+            until_blocked(0)?;
+        }
         Ok(())
     });
 }
