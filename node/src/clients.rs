@@ -84,8 +84,13 @@ impl Clients {
 
     /// Returns all clients that are not being closed, in the order of their arrival.
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
+        self.matching(|_| true)
+    }
+
+    /// As [`all`](Self::all), but only the clients that are wanted.
+    pub(crate) fn matching(&self, is_wanted: impl Fn(&Client) -> bool) -> Vec<Arc<Client>> {
         let by_id = self.by_id.lock().unwrap_or_else(PoisonError::into_inner);
-        by_id.values().filter(|client| !client.is_closing()).cloned().collect()
+        by_id.values().filter(|client| is_wanted(client) && !client.is_closing()).cloned().collect()
     }
 
     /// Returns a client by its id, unless it is being closed.

@@ -2,6 +2,7 @@
 
 use std::{
     fmt::Write as _,
+    net::SocketAddr,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -163,8 +164,9 @@ fn describe(server: &Server, client: &Client, now: Duration) -> String {
 #[derive(Default)]
 struct Filter {
     id: Option<u64>,
-    address: Option<String>,
-    local: Option<String>,
+    /// `Some(None)` for a text that is no address, here and in `local`.
+    address: Option<Option<SocketAddr>>,
+    local: Option<Option<SocketAddr>>,
     of_other_type: bool,
     max_age: Option<Duration>,
     includes_self: bool,
@@ -176,7 +178,7 @@ impl Filter {
     fn parse(args: Args<'_>) -> Result<(Self, bool), Failure> {
         let mut filter = Self::default();
         if args.len() == 1 {
-            filter.address = Some(utf8(&args[0]).into_owned());
+            filter.address = Some(utf8(&args[0]).parse().ok());
             filter.includes_self = true;
             return Ok((filter, true));
         }
@@ -185,8 +187,8 @@ impl Filter {
             let value = words.next().ok_or(Failure::SYNTAX)?;
             match word.to_ascii_lowercase().as_slice() {
                 b"id" => filter.id = Some(client_id(value)?),
-                b"addr" => filter.address = Some(utf8(value).into_owned()),
-                b"laddr" => filter.local = Some(utf8(value).into_owned()),
+                b"addr" => filter.address = Some(utf8(value).parse().ok()),
+                b"laddr" => filter.local = Some(utf8(value).parse().ok()),
                 b"type" => filter.of_other_type |= !is_type(value)?,
                 b"user" if value == b"default" => {}
                 b"user" => return Err(format!("ERR No such user '{}'", utf8(value)).into()),
@@ -203,10 +205,10 @@ impl Filter {
     }
 
     fn takes(&self, client: &Client, now: Duration) -> bool {
-        let address = |wanted: &Option<String>, is: String| wanted.as_ref().is_none_or(|wanted| *wanted == is);
+        let address = |wanted: Option<Option<SocketAddr>>, is| wanted.is_none_or(|wanted| wanted == Some(is));
         self.id.is_none_or(|id| id == client.id)
-            && address(&self.address, client.address.to_string())
-            && address(&self.local, client.local.to_string())
+            && address(self.address, client.address)
+            && address(self.local, client.local)
             && !self.of_other_type
             && self.max_age.is_none_or(|least| now.saturating_sub(client.since) >= least)
     }
@@ -217,9 +219,9 @@ pub(super) fn kill(call: Context<'_, '_, '_>) -> Done {
     let (filter, is_old_form) = Filter::parse(call.args.from(2))?;
     let (own, now) = (call.session.client.id, call.keyspace.now().monotonic);
     let mut closed = 0;
-    for client in call.server().clients.all() {
+    for client in call.server().clients.matching(|client| filter.takes(client, now)) {
         let own = client.id == own;
-        if !filter.takes(&client, now) || own && !filter.includes_self {
+        if own && !filter.includes_self {
             continue;
         }
         closed += 1;

@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{
     command::{self, Context, Failure},
-    limits::SCRIPT_LONG,
     slowlog, tracking, transaction,
 };
 
@@ -116,9 +115,7 @@ impl Worker {
             if failed || nanos >= turn.note_from_nanos {
                 self.note(session, command, args, nanos, failed.then(|| reply.since(start)), turn);
             }
-            if nanos >= SCRIPT_LONG.as_nanos() as u64 {
-                self.catch_up(session, turn);
-            }
+            turn.spend(nanos);
         }
     }
 

@@ -91,6 +91,10 @@ impl Connection {
             (output, next) = match next {
                 Next::Read => poll_fn(|cx| self.poll_turn(cx, &worker)).await?,
                 Next::Execute => self.requests.execute_pending(&worker),
+                Next::Yield => {
+                    yield_now().await;
+                    (Vec::new(), Next::Execute)
+                }
                 Next::Wait if self.requests.session.wait.reason == Reason::Aside => {
                     Box::pin(self.execute_aside(&worker)).await?
                 }

@@ -39,6 +39,7 @@ use super::{
 use crate::{
     clients::Limit,
     command::{self, Confirmation, Failure},
+    limits::TURN_MAX,
     pause::Paused,
     scripts::Obstacle,
     stats::{Run, SHORT_NANOS_MAX},
@@ -71,7 +72,7 @@ pub(crate) enum Flow {
     Forward,
 }
 
-/// One turn of a connection. The clocks are read at its start, and after a long call.
+/// One turn of a connection. The clocks are read at its start.
 pub(crate) struct Turn<'w> {
     pub(super) now: Now,
     routed: Routed<'w>,
@@ -82,9 +83,28 @@ pub(crate) struct Turn<'w> {
     /// From how many nanoseconds on a command is recorded by name.
     pub(super) note_from_nanos: u64,
     key_bytes_max: usize,
+    /// The bytes of replies after which the turn ends.
+    pub(super) flush_bytes: usize,
+    /// How long the calls that were recorded on their own have taken, in nanoseconds.
+    spent_nanos: u64,
     /// The calls that are not recorded yet.
     pub(super) run: Run<'w>,
     _changes: tracking::Batch<'w>,
+}
+
+impl Turn<'_> {
+    /// Counts the time of a call. A turn that is long ends after this call.
+    pub(super) const fn spend(&mut self, nanos: u64) {
+        self.spent_nanos += nanos;
+        if self.is_long() {
+            self.flush_bytes = 0;
+        }
+    }
+
+    /// Returns whether other connections have waited for long enough.
+    pub(super) const fn is_long(&self) -> bool {
+        self.spent_nanos >= TURN_MAX.as_nanos() as u64
+    }
 }
 
 impl Worker {
@@ -103,6 +123,8 @@ impl Worker {
             covered: self.server.mark.covers(now.wall),
             note_from_nanos,
             key_bytes_max: self.server.parameters.key_bytes_max(),
+            flush_bytes: self.flush_bytes,
+            spent_nanos: 0,
             run: Run::new(&self.stats, &self.ticks, long),
             _changes: tracking::Batch::begin(&self.server),
         }
@@ -169,14 +191,6 @@ impl Worker {
     #[cold]
     fn sample(&self, session: &Session, command: &Command, args: Args<'_>) -> u32 {
         self.server.hot_keys.count(self.index, command.keys_of(args).filter(|_| session.authenticated))
-    }
-
-    /// Reads the clocks again after a long call. Otherwise the rest of a pipeline would set expiries in the past.
-    #[cold]
-    pub(super) fn catch_up(&self, session: &Session, turn: &mut Turn<'_>) {
-        turn.now = self.server.clock.now();
-        turn.covered = self.server.mark.covers(turn.now.wall);
-        session.client.note_active(turn.now.monotonic);
     }
 
     /// Decides whether a command may run.

@@ -31,6 +31,8 @@ pub(super) enum Next {
     Read,
     /// Executes the remaining requests once the replies are written.
     Execute,
+    /// The same after a long turn, when the worker has looked for other connections with requests.
+    Yield,
     /// Waits, because the next request may not be executed yet.
     Wait,
     /// Forwards the requests that have collected for other nodes.
@@ -154,7 +156,12 @@ fn execute_one(
     turn: &mut Turn<'_>,
 ) -> Option<Progress> {
     let (consumed, next) = match worker.execute(session, args, known, output, turn) {
-        Flow::Next if output.len() < worker.flush_bytes => return None,
+        Flow::Next if output.len() < turn.flush_bytes => return None,
+        Flow::Next if turn.is_long() => {
+            // The client was not idle meanwhile.
+            session.client.note_active(worker.server.clock.now().monotonic);
+            (bytes.end, Next::Yield)
+        }
         Flow::Next => (bytes.end, Next::Execute),
         Flow::Close => (bytes.end, Next::Close),
         Flow::Wait => (bytes.start, Next::Wait),

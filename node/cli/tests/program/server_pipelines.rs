@@ -89,6 +89,17 @@ fn a_value_beyond_the_limit_of_buffers_passes_a_slow_connection() {
 }
 
 #[test]
+fn a_pipeline_of_slow_commands_lets_other_connections_have_their_turns() {
+    let server = Server::start(options().workers(1));
+    let (mut client, mut other) = (server.connect(), server.connect());
+    // Each KEYS visits all slots. The other client's write arrives after the first of them.
+    client.send(&[&b"SET begun 1\r\n"[..], &b"KEYS none*\r\n".repeat(2_000), b"GET other\r\n"].concat());
+    client.expect(b"+OK\r\n");
+    other.ask("SET other 1", &[], b"+OK\r\n");
+    client.expect(&[&b"*0\r\n".repeat(2_000)[..], b"$1\r\n1\r\n"].concat());
+}
+
+#[test]
 fn a_client_that_is_still_sending_gets_its_protocol_error() {
     let server = Server::start(options().toml("[limits]\nproto_max_bulk_len = \"1MiB\""));
     let mut client = sender(&server);
