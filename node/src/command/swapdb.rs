@@ -69,6 +69,7 @@ mod tests {
         caller.gives(&[("EVAL return(redis.call('get','d')) 0", "$1 4")]);
         watcher.gives(&[("EXEC", "*-1")]);
         assert_eq!(caller.turn("DBSIZE").1, Flow::Wait);
+        assert_eq!(caller.turn("EVAL return(redis.call('randomkey')) 0").1, Flow::Wait);
 
         server.swap.finish(&mut keyspace()).unwrap();
         caller.gives(&[("DBSIZE", ":6"), ("MGET a f", "*2 $1 7 $1 6"), ("SELECT 1", "+OK"), ("DBSIZE", ":0")]);

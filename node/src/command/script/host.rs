@@ -126,6 +126,8 @@ pub(super) enum Outcome {
     TooLong,
     /// It may take long and is about to write, so it has to run again aside. It has changed nothing.
     Risky,
+    /// It needs all keys while SWAPDB is carried out, and has to run again after that. It has changed nothing.
+    BesideSwap,
 }
 
 /// The host of one run of a script.
@@ -199,7 +201,7 @@ impl<'h, 's> Host<'h, 's> {
 
     /// Returns whether the run was given up.
     const fn is_void(&self) -> bool {
-        matches!(self.outcome, Outcome::StartOver | Outcome::TooLong | Outcome::Risky)
+        !matches!(self.outcome, Outcome::Stayed | Outcome::Strayed)
     }
 
     /// Calls a command and appends its reply. Returns an error, and appends nothing, if the script may not call it.
@@ -216,6 +218,14 @@ impl<'h, 's> Host<'h, 's> {
             stored = self.session.database.request(command, args);
             stored.as_args()
         };
+        if command.is(Flags::ALL_KEYS)
+            && self.worker.server.swap.is_running()
+            && self.may_start_over
+            && !self.has_written
+        {
+            self.outcome = Outcome::BesideSwap;
+            return Err(KEYS_IN_USE);
+        }
         self.reach(command, args)?;
         self.has_listed |= matches!(command.id, CommandId::Keys | CommandId::Scan);
         if command.is(Flags::WRITE) && !self.has_written {

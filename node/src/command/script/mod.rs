@@ -128,12 +128,16 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
         match outcome {
             Outcome::Stayed => program.reached().note(Reach::Keys),
             Outcome::Strayed | Outcome::StartOver => program.reached().note(Reach::Anything),
-            Outcome::TooLong | Outcome::Risky => {}
+            Outcome::TooLong | Outcome::Risky | Outcome::BesideSwap => {}
         }
         if matches!(outcome, Outcome::Stayed | Outcome::Strayed) {
             return Ok(done?);
         }
         reply.truncate(start);
+        if outcome == Outcome::BesideSwap {
+            session.wait.reason = Reason::Swap;
+            return Err(Failure::Waits);
+        }
         // Beside a long script, this worker would block on the other stripes.
         if outcome != Outcome::StartOver || worker.has_aside() && worker.server.scripts.is_any_long() {
             return Err(go_aside(session));
