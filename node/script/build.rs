@@ -1,6 +1,10 @@
 //! Builds Lua 5.1.5 from the crate `lua-src`, with the changes in [`PATCHES`]. `LUA.md` lists the published faults of
 //! this Lua, and how each is closed.
 
+#[allow(dead_code, unreachable_pub, reason = "Lua itself keeps only one of the limits")]
+#[path = "src/limits.rs"]
+mod limits;
+
 use std::{
     env,
     error::Error,
@@ -101,8 +105,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     if env::var_os("CARGO_CFG_DEBUG_ASSERTIONS").is_some() {
         build.define("LUA_USE_APICHECK", None);
     }
-    // The same length as in `src/lua/state.rs`.
-    build.define("SHORT_BYTES_MAX", "4096");
+    build.define("SHORT_BYTES_MAX", &*limits::SHORT_BYTES_MAX.to_string());
     // `mlua-sys` comes later on the linker's command line, and needs parts of the library, too.
     build.define("LUA_USE_POSIX", None).warnings(false).link_lib_modifier("+whole-archive").try_compile("lua")?;
     Ok(())

@@ -20,6 +20,8 @@ impl Default for Limits {
 pub const MEMORY_BYTES_MAX: usize = 1 << 30;
 /// How many instructions of Lua run between two calls of [`Host::is_killed`](crate::Host::is_killed).
 pub const INSTRUCTIONS_PER_CHECK: u32 = 20_000;
+/// Texts up to this length do not count towards the next such call, in bytes: the instructions that they need do.
+pub(crate) const SHORT_BYTES_MAX: usize = 4 << 10;
 /// How long the text of a library may run while it is loaded. Policy: the library is refused.
 pub const LOAD_MAX: Duration = Duration::from_millis(500);
 /// The number of scripts, and of libraries, that an interpreter keeps compiled. Policy: all are dropped, and compiled

@@ -23,13 +23,15 @@ use mlua_sys::{
 };
 
 use super::{raise::Raise, stack::Stack};
-use crate::{host::Host, limits::INSTRUCTIONS_PER_CHECK, session::Session};
+use crate::{
+    host::Host,
+    limits::{INSTRUCTIONS_PER_CHECK, SHORT_BYTES_MAX},
+    session::Session,
+};
 
 /// After how many bytes that were allocated, read or written the host is asked whether the script has to end, whatever
 /// the number of instructions. A script that appends to a long text copies it with each instruction.
 const BYTES_PER_CHECK: usize = 64 << 20;
-/// Texts up to this length do not count, in bytes: the instructions that they need do.
-const SHORT_BYTES_MAX: usize = 4 << 10;
 /// The alignment of Lua's objects: that of pointers and doubles.
 const ALIGNMENT: usize = 8;
 /// The step in which a state adds its memory to [`ALL_BYTES`], so that threads rarely share that line.
