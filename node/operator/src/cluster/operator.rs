@@ -6,6 +6,7 @@
 //! A request is sent again only if it was certainly not carried out. If an answer was lost, the map shows the outcome,
 //! and the caller knows what to look for there.
 
+use futures_util::future::join_all;
 use node_core::cluster::{
     ClusterMap, Health, MapCommand, Node, NodeId,
     control::{Request, Response},
@@ -131,7 +132,7 @@ impl Operator {
         self.send(address, &Request::FailOver { node: replica }).await.map(drop)
     }
 
-    /// Waits until `is_known` holds for the maps of all nodes that are up, then reads the map again.
+    /// Waits until `is_known` holds for the maps of all nodes that are up and answer, then reads the map again.
     ///
     /// # Errors
     /// [`OperateError::NotKnown`], or those of [`refresh`](Self::refresh).
@@ -141,7 +142,10 @@ impl Operator {
         told: impl FnMut(usize, usize),
     ) -> Result<(), OperateError> {
         let up = self.staying().filter(|(_, node)| node.health == Health::Up);
-        let addresses: Vec<_> = up.map(|(_, node)| node.addresses.bus()).collect();
+        let mut addresses: Vec<_> = up.map(|(_, node)| node.addresses.bus()).collect();
+        // The cluster may not have found a failure yet. Such a node learns of the change when it returns.
+        let mut maps = join_all(addresses.iter().map(|address| self.caller.map(address))).await.into_iter();
+        addresses.retain(|_| !matches!(maps.next(), Some(Err(OperateError::Unreachable { .. }))));
         self.caller.until_known(&addresses, is_known, told).await?;
         self.refresh().await
     }

@@ -213,6 +213,20 @@ async fn requests_go_around_a_node_that_is_gone() {
     region.stop().await;
 }
 
+#[tokio::test]
+async fn a_change_does_not_wait_for_a_dead_node_that_the_map_shows_as_up() {
+    let mut region = Region::founded(3, 0).await;
+    let mut operator = region.operator().await;
+    region.silence(2).await;
+    operator.change(&MapCommand::SetWeight { shard: ShardId(1), weight: 50 }).await.unwrap();
+    let mut progress = (0, 0);
+    let is_known = |map: &ClusterMap| map.shard(ShardId(1)).unwrap().weight == 50;
+    operator.until_known(is_known, |known, of| progress = (known, of)).await.unwrap();
+    assert_eq!(progress, (2, 2));
+    operator.hang_up().await;
+    region.stop().await;
+}
+
 const QUICK: Pace = Pace { poll: Duration::from_millis(1), stalled: Duration::from_secs(60) };
 
 #[derive(Parser)]
