@@ -61,8 +61,7 @@ pub(super) fn get(Context { session, args, keyspace, reply, .. }: Context<'_, '_
             return Err(Failure::Waits);
         }
     }
-    read.answer(keyspace, reply, || 1.0 - rand::random::<f64>());
-    Ok(())
+    Ok(read.answer(keyspace, reply, || 1.0 - rand::random::<f64>())?)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, thread, time::Duration};
 
-use node_core::number;
+use node_core::{keyspace::Value, number, slot::Slot};
 
 use super::{
     Context, Done, Failure,
@@ -113,17 +113,15 @@ const NO_DEBUG: Failure =
 
 /// `DEBUG OBJECT key`
 pub(super) fn debug_object(call: Context<'_, '_, '_>) -> Done {
-    let (key, now) = (&call.args[2], call.keyspace.now());
-    let described = call.keyspace.on(key, |stripe, at| {
-        let bytes = stripe.entry_bytes(at, key, now.wall)?;
-        let idle = stripe.access(at, key, now.wall)?.idle_seconds;
-        let found = stripe.peek(at, key, now.wall)?;
+    let (key, slot, now) = (&call.args[2], Slot::of(&call.args[2]), call.keyspace.now());
+    let described = call.keyspace.with(key, |mut key| {
+        let (bytes, idle) = (key.memory_bytes()?, key.access()?.idle_seconds);
+        let Value::String(found) = key.peek()?;
         let (length, stamp) = (found.value.len(), found.stamp);
         let lru = (now.unix_ms() / 1_000).saturating_sub(idle) & 0x00ff_ffff;
         Some(format!(
             "Value at:0x0 refcount:1 encoding:raw serializedlength:{length} lru:{lru} lru_seconds_idle:{idle} \
-             slot:{} bytes:{bytes} stamp:{stamp:?}",
-            at.slot
+             slot:{slot} bytes:{bytes} stamp:{stamp:?}"
         ))
     });
     let described = described.ok_or(Failure::text("ERR no such key"))?;

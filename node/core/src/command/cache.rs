@@ -78,16 +78,19 @@ impl<'a> Read<'a> {
     }
 
     /// Looks up the keys and replies. `random` returns numbers above 0 and up to 1.
-    pub fn answer(&self, keyspace: &mut Keyspace<'_>, reply: &mut Reply<'_>, mut random: impl FnMut() -> f64) {
+    ///
+    /// # Errors
+    /// [`CommandError::WrongType`].
+    pub fn answer(&self, keyspace: &mut Keyspace<'_>, reply: &mut Reply<'_>, mut random: impl FnMut() -> f64) -> Done {
         if !self.is_single {
             keyspace.hold(self.keys.iter());
             reply.array(self.keys.len());
         }
-        let now = keyspace.now().wall;
         for key in self.keys.iter() {
             let asking = Asking { timeout: self.timeout, lead: -self.beta * random().ln() };
-            keyspace.on(key, |stripe, at| write_lookup(stripe.look_up(at, key, asking, now), reply));
+            keyspace.with(key, |mut key| key.look_up_string(asking).map(|lookup| write_lookup(lookup, reply)))?;
         }
+        Ok(())
     }
 }
 

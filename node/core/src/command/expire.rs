@@ -107,16 +107,15 @@ fn change_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static s
     let (args, now) = (call.args, call.keyspace.now());
     let conditions = Conditions::parse(args.from(3))?;
     let expiry = form.resolve(integer(&args[2])?, command, now.unix_ms())?;
-    let key = &args[1];
-    let changed = call.keyspace.on(key, |stripe, at| {
-        let Some(found) = stripe.probe(at, key, now.wall) else { return Ok(false) };
+    let changed = call.keyspace.with(&args[1], |mut key| {
+        let Some(found) = key.probe() else { return Ok(false) };
         if !conditions.allow(found.expiry, expiry) {
             return Ok(false);
         }
         if expiry.is_in_the_past(now.unix_ms()) {
-            stripe.delete(at, key, now.wall)?;
+            key.delete()?;
         } else {
-            stripe.set_expiry(at, key, Some(expiry), now.wall)?;
+            key.set_expiry(Some(expiry))?;
         }
         Ok::<_, CommandError>(true)
     })?;

@@ -12,18 +12,14 @@
 //! also delete a key that another region has just written.
 
 use super::{Call, CommandError, Done};
-use crate::{
-    keyspace::Type,
-    store::{Address, Stripe},
-};
+use crate::keyspace::{Key, Type};
 
 /// `DEL key [key …]`, and UNLINK.
 ///
 /// # Errors
 /// [`CommandError::HeapFull`]; the keys before it are deleted.
 pub fn del(call: &mut Call<'_, '_, '_>) -> Done {
-    let now = call.keyspace.now().wall;
-    count(call, |stripe, at, key| Ok(stripe.delete(at, key, now)?))
+    count(call, |mut key| Ok(key.delete()?))
 }
 
 /// `EXISTS key [key …]`
@@ -31,8 +27,7 @@ pub fn del(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn exists(call: &mut Call<'_, '_, '_>) -> Done {
-    let now = call.keyspace.now().wall;
-    count(call, |stripe, at, key| Ok(stripe.probe(at, key, now).is_some()))
+    count(call, |mut key| Ok(key.probe().is_some()))
 }
 
 /// `TOUCH key [key …]`
@@ -40,8 +35,7 @@ pub fn exists(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn touch(call: &mut Call<'_, '_, '_>) -> Done {
-    let now = call.keyspace.now().wall;
-    count(call, |stripe, at, key| Ok(stripe.note_access(at, key, now)))
+    count(call, |mut key| Ok(key.touch()))
 }
 
 /// `TYPE key`
@@ -55,13 +49,13 @@ pub fn type_of(call: &mut Call<'_, '_, '_>) -> Done {
 }
 
 /// Replies with the number of keys for which `act` returns true.
-fn count(call: &mut Call<'_, '_, '_>, act: impl Fn(&mut Stripe, Address, &[u8]) -> Result<bool, CommandError>) -> Done {
+fn count(call: &mut Call<'_, '_, '_>, act: impl Fn(Key<'_>) -> Result<bool, CommandError>) -> Done {
     let (keys, mut count) = (call.args.from(1), 0);
     if keys.len() > 1 {
         call.keyspace.hold(keys.iter());
     }
     for key in keys.iter() {
-        count += i64::from(call.keyspace.on(key, |stripe, at| act(stripe, at, key))?);
+        count += i64::from(call.keyspace.with(key, &act)?);
     }
     call.reply.integer(count);
     Ok(())

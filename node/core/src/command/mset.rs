@@ -27,9 +27,9 @@ pub fn mset(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// As for MSET.
 pub fn msetnx(call: &mut Call<'_, '_, '_>) -> Done {
-    let (pairs, now) = (Pairs::parse(call.args, "msetnx")?, call.keyspace.now().wall);
+    let pairs = Pairs::parse(call.args, "msetnx")?;
     call.keyspace.hold(pairs.keys());
-    let taken = pairs.keys().any(|key| call.keyspace.on(key, |stripe, at| stripe.probe(at, key, now).is_some()));
+    let taken = pairs.keys().any(|key| call.keyspace.with(key, |mut key| key.probe().is_some()));
     if !taken {
         pairs.write(call.keyspace)?;
     }
@@ -52,9 +52,8 @@ impl<'a> Pairs<'a> {
 
     /// Writes all pairs. A key that is given twice gets its last value.
     fn write(&self, keyspace: &mut Keyspace<'_>) -> Result<(), CommandError> {
-        let now = keyspace.now().wall;
         for ((key, value), at) in self.keys().zip(self.0.from(1).iter().step_by(2)).zip(keyspace.hold(self.keys())) {
-            keyspace.at(at, |stripe, at| stripe.write(at, key, value, None, now))?;
+            keyspace.with_at(key, at, |mut key| key.set_string(value, None))?;
         }
         Ok(())
     }

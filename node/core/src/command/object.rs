@@ -18,7 +18,7 @@ use super::{Call, CommandError, Done, integer};
 use crate::{
     keyspace::Value,
     number,
-    store::{Access, Address, Found, Stripe, Usage},
+    store::{Access, Found, Usage},
 };
 
 /// The greatest length in bytes at which Redis stores a string in one block with its header.
@@ -61,8 +61,7 @@ pub fn idletime(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn refcount(call: &mut Call<'_, '_, '_>) -> Done {
-    let now = call.keyspace.now().wall;
-    let count = about(call, 2, |stripe, at, key| stripe.probe(at, key, now).map(|_| 1));
+    let count = call.keyspace.with(&call.args[2], |mut key| key.probe().map(|_| 1));
     reply_integer_or_null(call, count)
 }
 
@@ -71,31 +70,19 @@ pub fn refcount(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// [`CommandError::Syntax`], [`CommandError::NotAnInteger`]. The number of samples is checked but not used.
 pub fn memory_usage(call: &mut Call<'_, '_, '_>) -> Done {
-    let (options, now) = (call.args.from(3), call.keyspace.now().wall);
-    let mut options = options.iter();
+    let mut options = call.args.from(3).iter();
     while let Some(option) = options.next() {
         let samples = options.next().filter(|_| option.eq_ignore_ascii_case(b"samples")).ok_or(CommandError::Syntax)?;
         if integer(samples)? < 0 {
             return Err(CommandError::Syntax);
         }
     }
-    let bytes = about(call, 2, |stripe, at, key| stripe.entry_bytes(at, key, now));
+    let bytes = call.keyspace.with(&call.args[2], |mut key| key.memory_bytes());
     reply_integer_or_null(call, bytes.map(|bytes| bytes as i64))
 }
 
-/// Calls `ask` with the stripe of the key that is the argument at `index`.
-fn about<T>(
-    call: &mut Call<'_, '_, '_>,
-    index: usize,
-    ask: impl FnOnce(&mut Stripe, Address, &[u8]) -> Option<T>,
-) -> Option<T> {
-    let key = &call.args[index];
-    call.keyspace.on(key, |stripe, at| ask(stripe, at, key))
-}
-
 fn reply_access(call: &mut Call<'_, '_, '_>, measure: impl Fn(Access) -> Result<i64, CommandError>) -> Done {
-    let now = call.keyspace.now().wall;
-    let access = about(call, 2, |stripe, at, key| stripe.access(at, key, now));
+    let access = call.keyspace.with(&call.args[2], |mut key| key.access());
     let number = access.map(measure).transpose()?;
     reply_integer_or_null(call, number)
 }

@@ -50,7 +50,7 @@ pub fn scan(call: &mut Call<'_, '_, '_>) -> Done {
     let cursor = ScanCursor::parse(&args[1])?;
     let options = Options::parse(args.from(2))?;
     let (slots, owned) = (options.pattern.slots(), call.keyspace.store().owned());
-    let mut next = cursor.and_then(|cursor| cursor.within(&slots)).filter(|_| options.wants_strings);
+    let mut next = cursor.and_then(|cursor| cursor.within(&slots)).filter(|_| options.wanted != Some(None));
     let mut left =
         Budget { keys: options.count, entries: options.count.saturating_mul(SCAN_ENTRIES_PER_KEY * SCAN_DILUTION_MAX) };
     // The reply has the next cursor before the keys, but the cursor is known only after them.
@@ -61,8 +61,8 @@ pub fn scan(call: &mut Call<'_, '_, '_>) -> Done {
     {
         let stripe = call.keyspace.store().stripe_of(from.slot);
         next = call.keyspace.on_stripe(stripe, |stripe| {
-            scan_stripe(stripe, from, (&slots, owned.as_deref()), now, (database, &mut left), |key| {
-                if options.pattern.matches(key) {
+            scan_stripe(stripe, from, (&slots, owned.as_deref()), now, (database, &mut left), |key, held| {
+                if options.takes(key, held) {
                     list.bulk(key);
                     count += 1;
                 }
@@ -91,7 +91,7 @@ pub fn keys(call: &mut Call<'_, '_, '_>) -> Done {
                 return None;
             }
             let (start, mut no_bound) = (ScanPosition::default(), usize::MAX);
-            stripe.scan_keys(slot, start, now, &mut no_bound, |key| {
+            stripe.scan_keys(slot, start, now, &mut no_bound, |key, _| {
                 if let Some(key) = call.database.name_of(key).filter(|key| pattern.matches(key)) {
                     call.reply.bulk(key);
                     count += 1;
@@ -121,7 +121,7 @@ fn scan_stripe(
     (slots, owned): (&SlotRange, Option<&SlotSet>),
     now: Time,
     (database, left): (Database, &mut Budget),
-    mut visit: impl FnMut(&[u8]),
+    mut visit: impl FnMut(&[u8], Type),
 ) -> Option<ScanCursor> {
     let census = stripe.census();
     let dilution = (census.values / census.of(database).values.max(1)).clamp(1, SCAN_DILUTION_MAX);
@@ -129,9 +129,9 @@ fn scan_stripe(
     let granted = left.entries.div_ceil(price).min(SCAN_ENTRIES_PER_HOLD);
     let mut hold = granted;
     let next = loop {
-        let look = |key: &[u8]| {
+        let look = |key: &[u8], present| {
             if let Some(name) = database.name_of(key) {
-                visit(name);
+                visit(name, Type::of(present));
                 left.keys -= 1;
             }
             left.keys > 0
@@ -247,13 +247,13 @@ impl ScanCursor {
 struct Options<'a> {
     pattern: Pattern<'a>,
     count: usize,
-    /// Whether the requested type, if any, is `string`, the only one that exists.
-    wants_strings: bool,
+    /// The requested type; `Some(None)` if there is no such type.
+    wanted: Option<Option<Type>>,
 }
 
 impl<'a> Options<'a> {
     fn parse(options: Args<'a>) -> Result<Self, CommandError> {
-        let mut parsed = Self { pattern: Pattern(b"*"), count: COUNT_DEFAULT, wants_strings: true };
+        let mut parsed = Self { pattern: Pattern(b"*"), count: COUNT_DEFAULT, wanted: None };
         let mut options = options.iter();
         while let Some(option) = options.next() {
             let argument = options.next().ok_or(CommandError::Syntax)?;
@@ -263,11 +263,15 @@ impl<'a> Options<'a> {
                     count @ 1.. => parsed.count = usize::try_from(count).unwrap_or(usize::MAX),
                     _ => return Err(CommandError::Syntax),
                 },
-                b"type" => parsed.wants_strings = argument.eq_ignore_ascii_case(Type::String.name().as_bytes()),
+                b"type" => parsed.wanted = Some(Type::named(argument)),
                 _ => return Err(CommandError::Syntax),
             }
         }
         Ok(parsed)
+    }
+
+    fn takes(&self, key: &[u8], held: Type) -> bool {
+        self.wanted.is_none_or(|wanted| wanted == Some(held)) && self.pattern.matches(key)
     }
 }
 

@@ -57,10 +57,9 @@ pub fn pexpiretime(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// [`HeapFull`](super::CommandError::HeapFull); nothing changed.
 pub fn persist(call: &mut Call<'_, '_, '_>) -> Done {
-    let (key, now) = (&call.args[1], call.keyspace.now().wall);
-    let persisted = call.keyspace.on(key, |stripe, at| {
-        let ends = stripe.probe(at, key, now).is_some_and(|found| found.expiry.is_some());
-        if ends { stripe.set_expiry(at, key, None, now) } else { Ok(false) }
+    let persisted = call.keyspace.with(&call.args[1], |mut key| {
+        let ends = key.probe().is_some_and(|found| found.expiry.is_some());
+        if ends { key.set_expiry(None) } else { Ok(false) }
     })?;
     call.reply.integer(i64::from(persisted));
     Ok(())
@@ -68,7 +67,7 @@ pub fn persist(call: &mut Call<'_, '_, '_>) -> Done {
 
 fn reply_end(call: &mut Call<'_, '_, '_>, measure: impl Fn(Expiry, u64) -> u64) -> Done {
     let (key, now) = (&call.args[1], call.keyspace.now());
-    let reply = call.keyspace.on(key, |stripe, at| match stripe.probe(at, key, now.wall) {
+    let reply = call.keyspace.with(key, |mut key| match key.probe() {
         None => ABSENT,
         Some(found) => found.expiry.map_or(NEVER_ENDS, |expiry| {
             // Another region may have sent an expiry that does not fit into the protocol's integers.

@@ -6,7 +6,7 @@
 
 use clock::Time;
 
-use crate::store::{Address, Expiry, Found, HeapFull, Present, Stripe};
+use crate::store::{Access, Address, Asking, Expiry, Found, HeapFull, Lookup, Present, Stripe};
 
 /// A key whose stripe is locked.
 pub struct Key<'k> {
@@ -74,6 +74,22 @@ impl<'k> Key<'k> {
         self.stripe.peek(self.at, self.stored, self.now).map(Value::String)
     }
 
+    /// Records an access without counting a hit or a miss. Returns whether there is a value.
+    #[inline]
+    pub fn touch(&mut self) -> bool {
+        self.stripe.note_access(self.at, self.stored, self.now)
+    }
+
+    /// Returns how the value was used. Records no access.
+    pub fn access(&mut self) -> Option<Access> {
+        self.stripe.access(self.at, self.stored, self.now)
+    }
+
+    /// Returns the bytes that the key and its value take. Records no access.
+    pub fn memory_bytes(&mut self) -> Option<usize> {
+        self.stripe.entry_bytes(self.at, self.stored, self.now)
+    }
+
     /// Returns a copy of the value. Records no access.
     pub fn copy(&mut self) -> Option<Copied> {
         self.peek().map(|Value::String(found)| Copied { string: found.value.to_vec(), expiry: found.expiry })
@@ -126,6 +142,15 @@ impl Key<'_> {
         self.peek().map(Value::string).transpose()
     }
 
+    /// As [`read_string`](Self::read_string), for a reader that can fill the key.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    pub fn look_up_string(&mut self, asking: Asking) -> Result<Lookup<'_>, WrongType> {
+        self.string_length()?;
+        Ok(self.stripe.look_up(self.at, self.stored, asking, self.now))
+    }
+
     /// Returns the length of a string in bytes; 0 if the key is absent. Records no access.
     ///
     /// # Errors
@@ -157,8 +182,14 @@ impl Key<'_> {
 }
 
 impl Type {
-    const fn of(_: Present) -> Self {
+    /// Returns the type of a value.
+    pub const fn of(_: Present) -> Self {
         Self::String
+    }
+
+    /// Returns the type with this name, in any case.
+    pub fn named(name: &[u8]) -> Option<Self> {
+        [Self::String].into_iter().find(|known| name.eq_ignore_ascii_case(known.name().as_bytes()))
     }
 
     /// Returns the name that TYPE replies.

@@ -161,7 +161,7 @@ fn recount(store: &Store) -> BTreeMap<Vec<u8>, (Stamp, Vec<u8>, Option<Expiry>)>
     let mut found = BTreeSet::new();
     for slot in Slot::all() {
         let (stripe, mut budget) = (store.lock(store.stripe_of(slot)), usize::MAX);
-        let rest = stripe.scan_keys(slot, ScanPosition::default(), Time::ZERO, &mut budget, |key| {
+        let rest = stripe.scan_keys(slot, ScanPosition::default(), Time::ZERO, &mut budget, |key, _| {
             found.insert(key.to_vec());
             true
         });

@@ -29,7 +29,7 @@ pub(crate) fn getkeysinslot(call: Context<'_, '_, '_>) -> Done {
     let (mut keys, mut no_bound) = (Vec::<Vec<u8>>::new(), usize::MAX);
     if count > 0 {
         call.keyspace.on_stripe(stripe, |stripe| {
-            stripe.scan_keys(slot, ScanPosition::default(), now, &mut no_bound, |key| {
+            stripe.scan_keys(slot, ScanPosition::default(), now, &mut no_bound, |key, _| {
                 keys.extend(database.name_of(key).map(<[u8]>::to_vec));
                 keys.len() < count
             })

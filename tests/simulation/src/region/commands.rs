@@ -95,7 +95,7 @@ impl Process {
             let mut call = Call { args, keyspace, reply, value_bytes_max: VALUE_BYTES_MAX, random: 0, database };
             let done = match command.id {
                 CommandId::CacheGet => {
-                    cache::Read::parse(args).map(|read| read.answer(call.keyspace, call.reply, || 1.0))
+                    cache::Read::parse(args).and_then(|read| read.answer(call.keyspace, call.reply, || 1.0))
                 }
                 CommandId::Flushall if self.broken == Some(Broken::FlushesOneStripe) => {
                     self.flush_one_stripe(now);

@@ -33,6 +33,13 @@ pub struct Present {
     pub stamp: Stamp,
 }
 
+impl Present {
+    #[inline]
+    pub(super) fn of(held: Entry<'_>) -> Self {
+        Self { length: held.length(), expiry: held.expiry(), stamp: held.newest() }
+    }
+}
+
 impl Stripe {
     /// Looks up a key for a client: counts a hit or a miss, records the access, and drops the value if it has expired.
     // Inlined, so that a caller pays only for the fields that it uses.
@@ -55,8 +62,7 @@ impl Stripe {
 
     /// As [`peek`](Self::peek), for a caller that does not need the bytes of the value.
     pub fn probe(&mut self, at: Address, key: &[u8], now: Time) -> Option<Present> {
-        let held = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle))?;
-        Some(Present { length: held.length(), expiry: held.expiry(), stamp: held.newest() })
+        self.find_value(at, key, now).map(|handle| Present::of(Entry::at(&self.heap, handle)))
     }
 
     /// Returns the record that is held of a key, whatever its state, as of its latest change. Records no access.

@@ -4,7 +4,7 @@
 
 use clock::{Stamp, Time};
 
-use super::Stripe;
+use super::{Present, Stripe};
 use crate::{
     limits::{PREFETCHED_KEYS, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
@@ -122,14 +122,14 @@ impl Stripe {
         from: ScanPosition,
         now: Time,
         budget: &mut usize,
-        mut visit: impl FnMut(&[u8]) -> bool,
+        mut visit: impl FnMut(&[u8], Present) -> bool,
     ) -> Option<ScanPosition> {
         let now_ms = now.unix_ms();
         let table = self.table(slot);
         let stopped = table.walk(table.recall(from.0), |handle| {
             *budget = budget.saturating_sub(1);
             let held = Entry::at(&self.heap, handle);
-            (!self.is_visible(slot, held, now_ms) || visit(held.key())) && *budget > 0
+            (!self.is_visible(slot, held, now_ms) || visit(held.key(), Present::of(held))) && *budget > 0
         });
         stopped.map(ScanPosition)
     }
