@@ -20,6 +20,8 @@ const ONCE_FAILED: &str = include_str!("../../../../tests/seeds/forgetting.txt")
 const ONCE_FAILED_DRIFTING: &str = include_str!("../../../../tests/seeds/drifting.txt");
 /// Seeds that once found a bug, for worlds in which regions often start new incarnations.
 const ONCE_FAILED_RESTARTING: &str = include_str!("../../../../tests/seeds/restarting.txt");
+/// Seeds that once found a bug, for worlds in which expiries change.
+const ONCE_FAILED_EXPIRIES: &str = include_str!("../../../../tests/seeds/expiries.txt");
 /// The default number of worlds in one run, which takes some seconds.
 const SEEDS: u64 = 50;
 /// The number of worlds with wrong clocks. It is low, because links scan every slot after each clock error.
@@ -27,6 +29,8 @@ const SEEDS_THAT_DRIFT: u64 = 10;
 /// The number of worlds in which regions often start new incarnations. It is low, because each incarnation starts with
 /// a clone.
 const SEEDS_THAT_RESTART: u64 = 8;
+/// The number of worlds in which expiries change.
+const SEEDS_WITH_EXPIRIES: u64 = 150;
 /// The number of worlds in which a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 4_000;
 
@@ -35,7 +39,7 @@ fn no_value_ever_comes_back_and_regions_agree_at_rest() {
     let seeds = Seeds::choose(ONCE_FAILED, SEEDS);
     let (mut worlds, mut pristine, mut lossy, mut winners, mut misses) = (0, 0, 0, 0, 0);
     for seed in seeds.all() {
-        let summary = judge(seed);
+        let summary = judge(World::new, seed, "no_value_ever");
         worlds += 1;
         pristine += u64::from(summary.pristine);
         lossy += u64::from(summary.lossy);
@@ -51,7 +55,7 @@ fn no_value_ever_comes_back_and_regions_agree_at_rest() {
 
 #[test]
 fn detects_a_missing_floor() {
-    shows(Broken::Rule(Sabotage::NoFloor), 12);
+    shows(Broken::Rule(Sabotage::NoFloor), 19);
 }
 
 #[test]
@@ -82,7 +86,7 @@ fn detects_reuse_of_the_old_origin() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn detects_incarnations_that_are_forgotten_without_a_round() {
-    shows_in(Broken::NoRound, 6, World::that_restarts);
+    shows_in(Broken::NoRound, 11, World::that_restarts);
 }
 
 #[test]
@@ -90,13 +94,7 @@ fn thousands_of_incarnations_are_forgotten_and_their_numbers_used_again() {
     let seeds = Seeds::choose(ONCE_FAILED_RESTARTING, SEEDS_THAT_RESTART);
     let (mut worlds, mut incarnations) = (0, 0);
     for seed in seeds.all() {
-        let summary = World::that_restarts(seed, None).run().unwrap_or_else(|(wrong, trace)| {
-            let replay = format!(
-                "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-node-core --test \
-                 store thousands_of_incarnations -- --nocapture"
-            );
-            panic!("seed {seed}: {wrong}\n{}\nreplay: {replay}", trace.join("\n"));
-        });
+        let summary = judge(World::that_restarts, seed, "thousands_of_incarnations");
         (worlds, incarnations) = (worlds + 1, incarnations + summary.incarnations);
     }
     println!("{worlds} worlds that restart, new ones from seed {}: {incarnations} incarnations", seeds.first);
@@ -111,13 +109,7 @@ fn a_region_comes_back_from_the_future_and_takes_nothing_with_it() {
     let seeds = Seeds::choose(ONCE_FAILED_DRIFTING, SEEDS_THAT_DRIFT);
     let (mut worlds, mut pristine, mut lossy, mut restamped) = (0, 0, 0, 0);
     for seed in seeds.all() {
-        let summary = World::that_drifts(seed, None).run().unwrap_or_else(|(wrong, trace)| {
-            let replay = format!(
-                "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-node-core --test \
-                 store from_the_future -- --nocapture"
-            );
-            panic!("seed {seed}: {wrong}\n{}\nreplay: {replay}", trace.join("\n"));
-        });
+        let summary = judge(World::that_drifts, seed, "from_the_future");
         worlds += 1;
         pristine += u64::from(summary.pristine);
         lossy += u64::from(summary.lossy);
@@ -131,17 +123,31 @@ fn a_region_comes_back_from_the_future_and_takes_nothing_with_it() {
     assert!(count < SEEDS_THAT_DRIFT || restamped > 0, "no record was ever stamped in the future");
 }
 
-fn judge(seed: u64) -> Summary {
-    World::new(seed, None).run().unwrap_or_else(|(wrong, trace)| {
+#[test]
+fn regions_serve_the_latest_life_with_its_latest_expiry_or_nothing() {
+    let seeds = Seeds::choose(ONCE_FAILED_EXPIRIES, SEEDS_WITH_EXPIRIES);
+    let summaries = seeds.all().map(|seed| judge(World::with_expiries, seed, "the_latest_life"));
+    let served: usize = summaries.map(|summary| summary.winners - summary.misses).sum();
+    assert!(seeds.count < SEEDS_WITH_EXPIRIES || served as u64 > seeds.count, "only {served} keys are served at rest");
+}
+
+#[test]
+fn detects_an_expiry_that_rewrites_the_value() {
+    shows_in(Broken::ExpiryWrites, 3, World::with_expiries);
+}
+
+/// Runs a world with all rules intact. `test` selects the test that replays it.
+fn judge(world: impl Fn(u64, Option<Broken>) -> World, seed: u64, test: &str) -> Summary {
+    world(seed, None).run().unwrap_or_else(|(wrong, trace)| {
         let replay = format!(
             "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-node-core --test store \
-             no_value_ever -- --nocapture"
+             {test} -- --nocapture"
         );
         panic!("seed {seed}: {wrong}\n{}\nreplay: {replay}", trace.join("\n"));
     })
 }
 
-/// Requires that a broken rule is detected. `likely` is a world in which it was detected before.
+/// Requires a world that fails with a broken rule, and passes without. `likely` is a world that did so before.
 fn shows(broken: Broken, likely: u64) {
     shows_in(broken, likely, World::new);
 }
@@ -153,5 +159,6 @@ fn shows_in(broken: Broken, likely: u64, world: impl Fn(u64, Option<Broken>) -> 
         Some((seed, wrong))
     });
     let (seed, wrong) = shown.unwrap_or_else(|| panic!("{broken:?} is not detected in {SEEDS_TO_SHOW} worlds"));
+    assert!(world(seed, None).run().is_ok(), "world {seed} fails with all rules intact, too");
     println!("{broken:?} is detected in world {seed}: {wrong}");
 }

@@ -7,7 +7,6 @@ mod fills;
 mod forgetting;
 mod laws;
 mod layers;
-mod lives;
 mod losses;
 mod news;
 mod parts;

@@ -3,7 +3,10 @@
 use node_core::store::{Computed, Digest, Expiry, Record, Rule, ScanPosition};
 use proptest::{collection::vec, prelude::ProptestConfig, prop_assert_eq, proptest};
 
-use crate::fills::regions::{Regions, slot};
+use crate::{
+    fills::cache::{Cache, id},
+    world::timed::slot,
+};
 
 const RULE: Rule = Rule { ships_fills: true, ..Rule::DEFAULT };
 
@@ -32,14 +35,14 @@ proptest! {
 }
 
 /// Returns regions of which the first two compress.
-fn regions(from: usize) -> Regions {
-    let cache = Regions::new(RULE);
-    let stores = cache.regions[..2].iter().flat_map(|region| [&region.primary, &region.replica]);
+fn regions(from: usize) -> Cache {
+    let cache = Cache::new(RULE);
+    let stores = [0, 1].into_iter().flat_map(|region| [cache.primary(region), cache.world.replica(id(region))]);
     stores.for_each(|store| store.settings().set_compress_from(from));
     cache
 }
 
-fn act(cache: &mut Regions, action: u8, region: usize, value: &[u8]) {
+fn act(cache: &mut Cache, action: u8, region: usize, value: &[u8]) {
     let expiry = Some(Expiry::at_unix_ms(cache.now(region).unix_ms() + 500));
     cache.on(region, "k", |stripe, at, key, now| match action {
         0 => _ = stripe.write(at, key, value, None, now),
@@ -58,7 +61,7 @@ fn act(cache: &mut Regions, action: u8, region: usize, value: &[u8]) {
     }
 }
 
-fn look(cache: &Regions, region: usize) -> impl PartialEq + std::fmt::Debug + use<> {
+fn look(cache: &Cache, region: usize) -> impl PartialEq + std::fmt::Debug + use<> {
     cache.on(region, "k", |stripe, at, key, now| {
         let mut digest = Digest::default();
         stripe.walk_records(slot(), ScanPosition::default(), &mut 10, |record| {

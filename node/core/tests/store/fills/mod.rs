@@ -1,8 +1,8 @@
-//! Fills, reach, compression and tracked keys, with the real stores and feeds of three regions in virtual time.
+//! Fills, reach, compression and tracked keys, in timed worlds of three regions.
 
+mod cache;
 mod compression;
 mod reach;
-mod regions;
 mod rules;
 mod staleness;
 mod stampede;

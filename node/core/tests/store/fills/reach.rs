@@ -3,8 +3,12 @@
 use node_core::store::{Expiry, Reach, Rule, ScanPosition};
 
 use crate::{
-    fills::regions::{ALL, Regions, id, set_rule, slot},
-    support::parcel::{OwnedState, Parcel},
+    fills::cache::{ALL, Cache, id},
+    support::{
+        parcel::{OwnedState, Parcel},
+        region,
+    },
+    world::timed::{set_rule, slot},
 };
 
 /// Enough for a relay, and for the frontier to follow.
@@ -20,7 +24,7 @@ fn each_reach_sends_what_it_names_and_no_more() {
     ] {
         // More writes than the log holds make the links scan.
         for others in [0, 100] {
-            let mut cache = Regions::new(rule(reach));
+            let mut cache = Cache::new(rule(reach));
             cache.set(1, "k", 1);
             cache.pass(SETTLE_MS);
             cache.set(0, "k", 2);
@@ -28,7 +32,7 @@ fn each_reach_sends_what_it_names_and_no_more() {
             cache.pass(SETTLE_MS);
             assert_eq!(cache.get_all("k"), after_sets, "{reach:?}");
             assert_eq!(has_got_values(&cache, 2), reach == Reach::Values, "{reach:?}");
-            assert_eq!(cache.wires[0][2].sent.is_empty(), matches!(reach, Reach::Deletes | Reach::Nothing));
+            assert_eq!(cache.world.link(id(0), id(2)).0.is_empty(), matches!(reach, Reach::Deletes | Reach::Nothing));
             assert_eq!(is_compared(&cache), reach == Reach::Values, "{reach:?}");
             cache.delete(2, "k");
             cache.pass(SETTLE_MS);
@@ -39,7 +43,8 @@ fn each_reach_sends_what_it_names_and_no_more() {
 
 #[test]
 fn values_do_not_pass_through_a_region_that_may_not_see_them_but_their_ends_do() {
-    let mut cache = Regions::new(Rule { regions: Some(vec![id(0), id(1)]), ships_fills: true, ..Rule::DEFAULT });
+    let mut cache =
+        Cache::new(Rule { regions: Some(vec![region(id(0)), region(id(1))]), ships_fills: true, ..Rule::DEFAULT });
     ["replaced", "expired"].into_iter().for_each(|key| cache.set(0, key, 1));
     cache.read_through(0, "filled", 1);
     cache.pass(SETTLE_MS);
@@ -55,19 +60,19 @@ fn values_do_not_pass_through_a_region_that_may_not_see_them_but_their_ends_do()
 
 #[test]
 fn keys_that_stay_at_home_outlast_a_slot_that_arrives_whole() {
-    let mut cache = Regions::new(rule(Reach::Nothing));
+    let mut cache = Cache::new(rule(Reach::Nothing));
     cache.set(0, "lock", 1);
     cache.primary(1).settings().set_tombstone_budget(0);
     cache.delete(1, "other");
     cache.pass(SETTLE_MS);
-    assert_eq!(cache.primary(0).lock(0).floor(slot()).origin.region(), id(1));
+    assert_eq!(cache.primary(0).lock(0).floor(slot()).origin.region(), region(id(1)));
     cache.fail_over(0);
     assert_eq!(cache.get(0, "lock"), Some(1));
 }
 
 #[test]
 fn regions_that_disagree_show_it_and_the_narrower_rule_counts() {
-    let mut cache = Regions::new(Rule::DEFAULT);
+    let mut cache = Cache::new(Rule::DEFAULT);
     cache.set(0, "k", 1);
     cache.pass(SETTLE_MS);
     set_rule(cache.primary(1), rule(Reach::Invalidations));
@@ -75,15 +80,15 @@ fn regions_that_disagree_show_it_and_the_narrower_rule_counts() {
     cache.set(0, "k", 2);
     cache.pass(SETTLE_MS);
     assert_eq!(cache.get_all("k"), [Some(2), None, Some(1)]);
-    assert!(cache.prefixes_differ(0, 1) && cache.prefixes_differ(1, 0));
+    assert!(prefixes_differ(&cache, 0, 1) && prefixes_differ(&cache, 1, 0));
     set_rule(cache.primary(0), rule(Reach::Invalidations));
     cache.pass(SETTLE_MS);
-    assert!(!cache.prefixes_differ(0, 1) && !cache.prefixes_differ(1, 0));
+    assert!(!prefixes_differ(&cache, 0, 1) && !prefixes_differ(&cache, 1, 0));
 }
 
 #[test]
 fn first_set_under_reach_deletes_ends_an_earlier_value_everywhere() {
-    let mut cache = Regions::new(Rule::DEFAULT);
+    let mut cache = Cache::new(Rule::DEFAULT);
     cache.set(0, "k", 1);
     cache.pass(SETTLE_MS);
     ALL.into_iter().for_each(|region| set_rule(cache.primary(region), rule(Reach::Deletes)));
@@ -96,13 +101,18 @@ fn rule(reach: Reach) -> Rule {
     Rule { reach, ..Rule::DEFAULT }
 }
 
-fn has_got_values(cache: &Regions, region: usize) -> bool {
-    let mut sent = cache.wires.iter().flat_map(|wires| &wires[region].sent);
+/// Returns whether a region shows that another one has other rules.
+fn prefixes_differ(cache: &Cache, from: usize, to: usize) -> bool {
+    cache.world.link(id(from), id(to)).1.prefixes_differ(cache.primary(to))
+}
+
+fn has_got_values(cache: &Cache, region: usize) -> bool {
+    let mut sent = ALL.into_iter().flat_map(|from| cache.world.link(id(from), id(region)).0);
     sent.any(|parcel| matches!(parcel, Parcel::Record { state: OwnedState::Value(..), .. } | Parcel::Fill { .. }))
 }
 
 /// Returns whether digests and rows of the first region contain anything.
-fn is_compared(cache: &Regions) -> bool {
+fn is_compared(cache: &Cache) -> bool {
     let mut is_compared = false;
     cache.primary(0).lock(0).walk_records(slot(), ScanPosition::default(), &mut 1_000, |_| {
         is_compared = true;

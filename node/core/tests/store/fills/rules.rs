@@ -1,8 +1,11 @@
 //! Fills are kept for as long as that is safe: the other half of what `staleness` checks.
 
-use node_core::store::{Computed, EvictionPolicy, Reach, Rule};
+use node_core::store::{Computed, Reach, Rule};
 
-use crate::fills::regions::{Regions, TICK_MS, ms, slot};
+use crate::{
+    fills::cache::{Cache, ms},
+    world::timed::{TICK_MS, slot},
+};
 
 const HOLD_MS: u64 = 500;
 const RULE: Rule = Rule { hold: ms(HOLD_MS), ..Rule::DEFAULT };
@@ -10,7 +13,7 @@ const DELETES: Rule = Rule { reach: Reach::Deletes, ..RULE };
 
 #[test]
 fn fill_within_a_hold_ends_with_it_and_other_keys_are_not_held() {
-    let mut cache = Regions::new(DELETES);
+    let mut cache = Cache::new(DELETES);
     cache.delete(1, "k");
     cache.pass(HOLD_MS - 100);
     ["k", "other"].into_iter().for_each(|key| cache.set(0, key, 1));
@@ -24,7 +27,7 @@ fn fill_within_a_hold_ends_with_it_and_other_keys_are_not_held() {
 
 #[test]
 fn fills_outlast_failovers_and_moves_but_tokens_do_not() {
-    let mut cache = Regions::new(RULE);
+    let mut cache = Cache::new(RULE);
     // While the frontier stands still, each fill has a tombstone beside it.
     [0, 1].into_iter().for_each(|from| cache.cut(from, 2, true));
     let keys: Vec<_> = (0..20).map(|number| number.to_string()).collect();
@@ -43,12 +46,11 @@ fn fills_outlast_failovers_and_moves_but_tokens_do_not() {
 
 #[test]
 fn replaced_fill_does_not_return_from_a_replica_that_missed_its_successor() {
-    let mut cache = Regions::new(DELETES);
+    let mut cache = Cache::new(DELETES);
     cache.set(0, "k", 1);
     cache.pass(TICK_MS);
     cache.set(0, "k", 2);
     let store = cache.primary(0);
-    store.settings().set_policy(EvictionPolicy::AllKeysRandom);
     store.lock(0).evict_one(cache.now(0).wall);
     assert_eq!(store.census().tombstones, 0, "a fill leaves no marker");
     assert_eq!(store.lock(0).floor(slot()), clock::Stamp::ZERO);
@@ -60,7 +62,7 @@ fn replaced_fill_does_not_return_from_a_replica_that_missed_its_successor() {
 
 #[test]
 fn flush_ends_later_fills_of_other_regions_once() {
-    let mut cache = Regions::new(RULE);
+    let mut cache = Cache::new(RULE);
     cache.primary(0).flush(None, cache.now(0).wall);
     cache.read_through(2, "k", 1);
     let token = cache.token(2, "late");
@@ -74,7 +76,7 @@ fn flush_ends_later_fills_of_other_regions_once() {
 
 #[test]
 fn unused_tokens_are_bounded_and_end() {
-    let mut cache = Regions::new(RULE);
+    let mut cache = Cache::new(RULE);
     cache.primary(0).settings().set_max_memory(16 << 20);
     (0..20_000).for_each(|number| _ = cache.token(0, &number.to_string()));
     assert!((1_000_000..1_100_000).contains(&cache.primary(0).settings().used_bytes()));

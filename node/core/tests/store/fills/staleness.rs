@@ -1,17 +1,23 @@
 //! The promise: delete in one region, and no region serves the old row for longer than its lag plus twice the hold.
 //!
 //! Writers commit rows to a database and then delete their keys in any region. Readers miss, read a replica of the
-//! database that lags, and store the row late. Meanwhile links are cut and relayed, replicas fall behind and are
-//! promoted, tombstones are forgotten early, and values are evicted. The oracle judges every read.
+//! database that lags, and store the row late. Meanwhile the world cuts and relays links, lets replicas fall
+//! behind and promotes them, forgets tombstones early, and evicts values. The oracle judges every read.
 
-use clock::Stamp;
-use node_core::store::{Computed, EvictionPolicy, Reach, Rule, Sabotage};
+use std::collections::BTreeSet;
+
+use clock::{Origin, Stamp};
+use node_core::store::{Computed, Reach, Rule, Sabotage};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use crate::{
-    fills::regions::{ALL, Regions, SKEW_MS, TICK_MS, ms, slot},
+    fills::cache::{ALL, Cache, id, ms},
     support::seeds::Seeds,
+    world::{
+        Broken, World,
+        timed::{SKEW_MS, TICK_MS, slot},
+    },
 };
 
 /// The greatest lag of a replica of the database.
@@ -46,25 +52,37 @@ fn plain_readers_get_no_old_row_where_only_deletes_travel() {
 
 #[test]
 fn last_writer_wins_alone_serves_old_rows() {
-    assert!(old_reads(Setup { reach: Reach::Values, ..PLAIN }) > 0);
+    shows(PLAIN, &[Setup { reach: Reach::Values, ..PLAIN }]);
 }
 
 #[test]
 fn each_broken_rule_serves_old_rows() {
     let broken = |sabotage, setup| Setup { sabotage: Some(sabotage), ..setup };
-    for setup in [
-        broken(Sabotage::TokensSurvive, TOKENS),
-        broken(Sabotage::FillsIgnoreArrivals, TOKENS),
-        broken(Sabotage::FillsIgnoreLosers, TOKENS),
-        broken(Sabotage::FillsSurviveResets, TOKENS),
-        broken(Sabotage::NoReset, TOKENS),
-        broken(Sabotage::NoDeleteOfAbsent, TOKENS),
-        broken(Sabotage::ShipAsOfArrival, SHIPPED),
-        Setup { hold_ms: 0, ..TOKENS },
-        Setup { hold_ms: HOLD_MS - DATABASE_LAG_MS, ..TOKENS },
-        Setup { hold_ms: HOLD_MS, ..PLAIN },
-    ] {
-        assert!((1..=WORLDS).any(|seed| World::run(setup, seed).old > 0), "{setup:?} is not detected");
+    shows(
+        TOKENS,
+        &[
+            broken(Sabotage::TokensSurvive, TOKENS),
+            broken(Sabotage::FillsIgnoreArrivals, TOKENS),
+            broken(Sabotage::FillsIgnoreLosers, TOKENS),
+            broken(Sabotage::FillsSurviveResets, TOKENS),
+            broken(Sabotage::NoReset, TOKENS),
+            broken(Sabotage::NoDeleteOfAbsent, TOKENS),
+            Setup { hold_ms: 0, ..TOKENS },
+            Setup { hold_ms: HOLD_MS - DATABASE_LAG_MS, ..TOKENS },
+        ],
+    );
+    shows(SHIPPED, &[broken(Sabotage::ShipAsOfArrival, SHIPPED)]);
+    shows(PLAIN, &[Setup { hold_ms: HOLD_MS, ..PLAIN }]);
+}
+
+/// Requires for each broken setup a world that serves old rows with it, and none with the intact one.
+fn shows(intact: Setup, broken: &[Setup]) {
+    let first = |setup: &Setup| {
+        let seed = (1..=WORLDS).find(|seed| Application::run(*setup, *seed).old > 0);
+        seed.unwrap_or_else(|| panic!("{setup:?} is not detected"))
+    };
+    for seed in broken.iter().map(first).collect::<BTreeSet<_>>() {
+        assert_eq!(Application::run(intact, seed).old, 0, "world {seed} fails with {intact:?}, too");
     }
 }
 
@@ -72,14 +90,14 @@ fn each_broken_rule_serves_old_rows() {
 fn old_reads(setup: Setup) -> usize {
     let (mut reads, mut hits, mut old) = (0, 0, 0);
     for seed in Seeds::choose("", WORLDS).all() {
-        let world = World::run(setup, seed);
-        if world.old > 0 && old == 0 {
+        let run = Application::run(setup, seed);
+        if run.old > 0 && old == 0 {
             println!(
                 "replay: MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-node-core \
                  --test store fills"
             );
         }
-        (reads, hits, old) = (reads + TICKS * READS_PER_TICK, hits + world.hits, old + world.old);
+        (reads, hits, old) = (reads + TICKS * READS_PER_TICK, hits + run.hits, old + run.old);
     }
     println!("{setup:?}: {reads} reads, {hits} hits, {old} older than promised");
     assert!(hits > reads / 2, "a cache that serves nothing is never stale");
@@ -95,10 +113,11 @@ struct Setup {
     sabotage: Option<Sabotage>,
 }
 
-struct World {
+/// The clients of the cache, and their database.
+struct Application {
     setup: Setup,
     random: Pcg64,
-    cache: Regions,
+    cache: Cache,
     /// For each key, the times of its commits. A row is the time of its commit.
     database: Vec<Vec<u64>>,
     /// For each key, its deletes.
@@ -124,53 +143,41 @@ struct Reader {
     row: u64,
 }
 
-impl World {
+impl Application {
     fn run(setup: Setup, seed: u64) -> Self {
         let (reach, hold, fill_timeout) = (setup.reach, ms(setup.hold_ms), ms(2 * PATIENCE_MS));
         let rule = Rule { reach, hold, fill_timeout, ships_fills: setup.ships, ..Rule::DEFAULT };
-        let mut world = Self {
+        let mut application = Self {
             setup,
             random: Pcg64::seed_from_u64(seed),
-            cache: Regions::sabotaged(rule, setup.sabotage),
+            cache: Cache { world: World::timed(seed, setup.sabotage.map(Broken::Rule), rule) },
             database: vec![vec![0]; KEYS],
             deletes: (0..KEYS).map(|_| Vec::new()).collect(),
             readers: Vec::new(),
             hits: 0,
             old: 0,
         };
-        (0..TICKS).for_each(|_| world.tick());
-        world
+        (0..TICKS).for_each(|_| application.tick());
+        application
     }
 
     fn tick(&mut self) {
         self.cache.pass(TICK_MS);
-        let (region, key) = self.pick();
-        let store = self.cache.primary(region);
-        match self.random.random_range(0..1_000) {
-            0..80 => {
-                self.database[key].push(self.cache.ms);
-                self.delete(region, key, self.cache.ms);
-            }
-            80..180 => {
-                store.settings().set_policy(EvictionPolicy::AllKeysRandom);
-                store.lock(0).evict_one(self.cache.now(region).wall);
-            }
-            180..200 => {
-                store.settings().set_tombstone_budget(0);
-                store.lock(0).collect(usize::MAX);
-                store.settings().set_tombstone_budget(usize::MAX);
-            }
-            200..220 => self.cache.cut(region, key % 3, true),
-            220..320 if self.cache.wires[region][key % 3].is_cut => self.cache.cut(region, key % 3, false),
-            320..323 if self.cache.regions[region].is_copied => self.fail_over(region),
-            _ => {}
+        if let Some(failed) = self.cache.world.disturb() {
+            self.repeat_lost_deletes(failed);
         }
-        let lags = ALL.map(|region| self.cache.lag_ms(region));
+        let now = self.cache.world.ms();
+        if self.random.random_ratio(8, 100) {
+            let (region, key) = self.pick();
+            self.database[key].push(now);
+            self.delete(region, key, now);
+        }
+        let lags = ALL.map(|region| self.cache.world.lag(id(region)).as_millis() as u64);
         for _ in 0..READS_PER_TICK {
             let (region, key) = self.pick();
             self.read(region, key, lags[region]);
         }
-        for Reader { region, key, token, row, .. } in self.readers.extract_if(.., |of| of.stores_at <= self.cache.ms) {
+        for Reader { region, key, token, row, .. } in self.readers.extract_if(.., |of| of.stores_at <= now) {
             match token {
                 Some(token) => _ = self.cache.fill(region, &key.to_string(), token, row, Computed::default()),
                 None => self.cache.set(region, &key.to_string(), row),
@@ -186,13 +193,12 @@ impl World {
         self.cache.delete(region, &key.to_string());
         let store = self.cache.primary(region);
         let stamp = Stamp { time: store.last_stamp(), origin: store.origin() };
-        self.deletes[key].push(Delete { row, ms: self.cache.ms, stamp });
+        self.deletes[key].push(Delete { row, ms: self.cache.world.ms(), stamp });
     }
 
     /// Writers WAIT for the replica, so they repeat the deletes that a failover loses.
-    fn fail_over(&mut self, region: usize) {
-        let failed = self.cache.primary(region).origin();
-        self.cache.fail_over(region);
+    fn repeat_lost_deletes(&mut self, failed: Origin) {
+        let region = usize::from(failed.region().number() - 1);
         let kept = self.cache.primary(region).lock(0).seen().at(slot(), failed);
         for key in 0..KEYS {
             let lost = self.deletes[key].extract_if(.., |of| of.stamp.origin == failed && of.stamp.time > kept);
@@ -203,7 +209,7 @@ impl World {
     }
 
     fn read(&mut self, region: usize, key: usize, lag_ms: u64) {
-        let (now, name) = (self.cache.ms, key.to_string());
+        let (now, name) = (self.cache.world.ms(), key.to_string());
         let (found, token) = if self.setup.tokens {
             let (_, found, token) = self.cache.look_up(region, &name, 0.0);
             (found, token)

@@ -15,12 +15,15 @@ impl World {
         let (now, name) = (self.now(id), KEYS[key]);
         self.value += 1;
         let mut value = self.value.to_string().into_bytes();
+        // Where expiries change, each value identifies its write.
+        let is_plain = self.lives.is_some();
         if self.random.random_ratio(1, 10) {
-            value.resize(self.random.random_range(0..5_000), b'.');
+            value.resize(self.random.random_range(if is_plain { value.len() } else { 0 }..5_000), b'.');
         }
-        let expiry = (!self.drifts && self.random.random_ratio(1, 6)).then(|| self.random.random_range(1..300));
+        let expires = !self.drifts && !is_plain && self.random.random_ratio(1, 6);
+        let expiry = expires.then(|| self.random.random_range(1..300));
         let expiry = expiry.map(|ms| Expiry::at_unix_ms(now.unix_ms() + ms));
-        let how = self.random.random_range(0..8);
+        let how = self.random.random_range(if is_plain { 2 } else { 0 }..8);
         let store = &self.regions[&id].store;
         if store.make_room(now.wall).is_err() {
             return;
@@ -28,7 +31,7 @@ impl World {
         let at = store.address(name);
         let mut stripe = store.lock(store.stripe_of(at.slot));
         let done = match how {
-            // Writes the same value with another expiry. `store/lives` tests changes within a life.
+            // Writes the same value with another expiry. `lives` has changes within a life.
             0 => {
                 let found = stripe.peek(at, name, now.wall).map(|found| found.value.to_vec());
                 found.is_some_and(|value| stripe.write(at, name, &value, expiry, now.wall).is_ok())
@@ -42,6 +45,7 @@ impl World {
         }
         let (stamp, value, expiry) = held(&self.regions[&id].store, name).expect("the value was just written");
         self.note(format!("{id} writes {key} {stamp} expiry {expiry:?}"));
+        self.lives.iter_mut().for_each(|lives| _ = lives.values.insert(value.clone(), stamp));
         self.wrote(id, key, stamp, Some((value, expiry)));
     }
 
@@ -84,7 +88,7 @@ impl World {
     }
 
     pub(super) fn knows(&mut self, id: u8, key: usize, stamp: Stamp) {
-        let region = self.regions.get_mut(&id).expect("regions are never removed");
+        let region = self.region_mut(id);
         let known = region.known.entry(key).or_insert(stamp);
         *known = stamp.max(*known);
     }
@@ -95,8 +99,8 @@ impl World {
         self.note(format!("{id} evicts near {key}: {evicted:?}"));
     }
 
-    pub(super) fn forget_early(&mut self, id: u8) {
-        let (items, region) = (self.random.random_range(1..4), &self.regions[&id]);
+    pub(super) fn forget_early(&mut self, id: u8, items: usize) {
+        let region = &self.regions[&id];
         region.store.settings().set_tombstone_budget(0);
         each_stripe(&region.store, |stripe| _ = stripe.collect(items));
         region.store.settings().set_tombstone_budget(region.config.budget);

@@ -3,13 +3,14 @@
 use clock::{Incarnation, Origin, Stamp, Time};
 use node_core::{
     slot::Slot,
-    store::{Feed, Forgetting, Intake, Matrix, Polled, Restamping, Scope, Store},
+    store::{Feed, Forgetting, Intake, Matrix, Polled, Restamping, Scope, Seen, Store},
 };
 use rand::RngExt;
 
 use super::{
     Broken, Config, Copy, FORGETTING, HORIZON, KEYS, Link, MAX_DRIFT, Value, World, dropped, each_stripe, introduce,
     links::{drain, take},
+    lives::held_life,
 };
 use crate::support::{held, origin, parcel::Parcel, region};
 
@@ -24,7 +25,7 @@ const _: () = assert!(NUMBERS * NUMBERS_APART == INCARNATIONS);
 impl World {
     /// Returns the next incarnation of a region, and the time at which its clock starts.
     pub(super) fn next_incarnation(&mut self, id: u8) -> (Origin, Time) {
-        let region = self.regions.get_mut(&id).expect("regions are never removed");
+        let region = self.region_mut(id);
         region.incarnations += 1;
         let incarnations = region.incarnations;
         let next = if self.forgets_incarnations {
@@ -140,7 +141,7 @@ impl World {
         let mut copy =
             Copy { feed: Feed::clone_all(from, Scope::Everything, origin), store, intake: Intake::default() };
         drain(&mut copy.feed, from, self.now(id), &copy.store, &mut copy.intake, self.now(id), usize::MAX);
-        self.regions.get_mut(&id).expect("regions are never removed").copy = Some(copy);
+        self.region_mut(id).copy = Some(copy);
         self.note(format!("{id} is copied"));
     }
 
@@ -165,7 +166,7 @@ impl World {
             self.wrong = Some(format!("region {id} shows {:?} after {before:?}", self.shown(id)));
         }
         self.break_links(id);
-        self.regions.get_mut(&id).expect("regions are never removed").birth = limit;
+        self.region_mut(id).birth = limit;
         self.copy_follows_restamped(id, restamping);
         // Records of other regions are within the allowed drift, unless they came from this clock.
         let is_changed = |stamp: &Stamp| stamp.time > limit.after(HORIZON) && stamp.origin.region() == region(id);
@@ -177,7 +178,7 @@ impl World {
             let stamp = stamp_of(store, name).unwrap_or_else(floor);
             // Except if the write was lost earlier with the region's memory.
             let is_lost = self.lossy && stamp.origin != incarnation;
-            let known = &mut self.regions.get_mut(&id).expect("regions are never removed").known;
+            let known = &mut self.region_mut(id).known;
             known
                 .entry(key)
                 .and_modify(|known| *known = if known.time > limit.after(HORIZON) { stamp } else { *known });
@@ -223,7 +224,7 @@ impl World {
                 // there was a later write.
                 let flushed = KEYS.iter().zip(&mut shown).filter(|(key, _)| is_flushed_by(parcel, &store, key));
                 flushed.for_each(|(_, shown)| *shown = None);
-                take(&store, &mut intake, parcel, now, &mut heard);
+                take(&store, &mut intake, parcel, &Seen::new(), now, &mut heard);
             }
             let here = shown.iter().zip(shown_by(source)).map(|(before, source)| before.is_some() && source.is_some());
             if here.zip(shown_by(&store)).any(|(was_here, after)| was_here && after.is_none()) {
@@ -238,11 +239,11 @@ impl World {
             intake.drop_replaced(&store);
         }
         store.begin_incarnation(incarnation, restamping.birth, restamping.birth);
-        self.regions.get_mut(&id).expect("regions are never removed").copy = Some(Copy { feed, store, intake });
+        self.region_mut(id).copy = Some(Copy { feed, store, intake });
     }
 
     pub(super) fn younger(&mut self, id: u8) -> Origin {
-        let region = self.regions.get_mut(&id).expect("regions are never removed");
+        let region = self.region_mut(id);
         region.incarnations += 1;
         origin(id, region.incarnations)
     }
@@ -254,14 +255,16 @@ impl World {
 
     pub(super) fn copy_follows(&mut self, id: u8) {
         let (now, bytes) = (self.now(id), self.random.random_range(1..200));
-        let region = self.regions.get_mut(&id).expect("regions are never removed");
+        let region = self.region_mut(id);
         let Some(copy) = &mut region.copy else { return };
         let mut parcels = Vec::new();
         copy.feed.poll(&region.store, now, bytes, |item| {
             parcels.push(Parcel::of(item));
             parcels[parcels.len() - 1].bytes()
         });
-        parcels.iter().for_each(|parcel| take(&copy.store, &mut copy.intake, parcel, now, &mut Vec::new()));
+        parcels
+            .iter()
+            .for_each(|parcel| take(&copy.store, &mut copy.intake, parcel, &Seen::new(), now, &mut Vec::new()));
         self.note(format!("{id}'s copy follows"));
     }
 
@@ -283,8 +286,13 @@ impl World {
     pub(super) fn restart(&mut self, id: u8, store: Store, birth: Time) {
         self.lossy = true;
         self.break_links(id);
-        let known = KEYS.iter().enumerate().filter_map(|(key, name)| Some((key, held(&store, name)?.0))).collect();
-        let region = self.regions.get_mut(&id).expect("regions are never removed");
+        let known = KEYS
+            .iter()
+            .enumerate()
+            .filter_map(|(key, name)| Some((key, held_life(self.lives.as_ref(), &store, name)?.0)))
+            .collect();
+        let region = self.region_mut(id);
+        region.versions.clear();
         region.dropped_before += dropped(&region.store);
         (region.store, region.birth, region.known, region.copy) = (store, birth, known, None);
         if self.forgets_incarnations {
@@ -299,7 +307,7 @@ impl World {
     pub(super) fn break_links(&mut self, id: u8) {
         for (pair, link) in &mut self.links {
             if pair.0 == id || pair.1 == id {
-                *link = Link { up: link.up, ..Link::default() };
+                *link = Link::new(link.up);
             }
         }
     }

@@ -6,7 +6,7 @@ use clock::Stamp;
 use node_core::{slot::Slot, store::Expiry};
 use rand::RngExt;
 
-use super::{KEYS, Link, ROUND, ROUNDS_MAX, World, dropped};
+use super::{KEYS, Link, ROUND, ROUNDS_MAX, World, dropped, lives::held_life};
 use crate::support::held;
 
 impl World {
@@ -19,7 +19,7 @@ impl World {
         self.note("everything is restored".to_owned());
         let anew = self.random.random_ratio(1, 2);
         for link in self.links.values_mut().filter(|link| anew || !link.up) {
-            *link = Link { up: true, ..Link::default() };
+            *link = Link::new(true);
         }
         let (mut before, mut quiet) = (Vec::new(), 0);
         for _ in 0..ROUNDS_MAX {
@@ -56,7 +56,7 @@ impl World {
         }
         for (id, region) in &mut self.regions {
             for (key, name) in KEYS.iter().enumerate() {
-                let Some((stamp, ..)) = held(&region.store, name) else { continue };
+                let Some((stamp, ..)) = held_life(self.lives.as_ref(), &region.store, name) else { continue };
                 let known = region.known.entry(key).or_insert(stamp);
                 if stamp < *known {
                     return Err(format!("key {key}: region {id} serves {stamp} after {known}"));
@@ -72,7 +72,7 @@ impl World {
                 }
             }
         }
-        Ok(())
+        self.check_lives()
     }
 
     pub(super) fn check_at_rest(&self) -> Result<Summary, String> {
@@ -87,7 +87,9 @@ impl World {
             let copies: BTreeMap<u8, _> = self
                 .regions
                 .iter()
-                .map(|(id, region)| (*id, held(&region.store, name).as_ref().and_then(served)))
+                .map(|(id, region)| {
+                    (*id, held_life(self.lives.as_ref(), &region.store, name).as_ref().and_then(served))
+                })
                 .collect();
             let best = self.regions.values().filter_map(|region| region.known.get(&key)).max();
             let winner = self.winners.get(&key).and_then(|(stamp, value)| {

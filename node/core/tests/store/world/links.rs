@@ -7,7 +7,7 @@ use node_core::{
 };
 use rand::RngExt;
 
-use super::{KEYS, Link, Sent, WINDOW, World, introduce};
+use super::{KEYS, Link, Sent, WINDOW, World, introduce, timed};
 use crate::support::{parcel::Parcel, region};
 
 impl World {
@@ -15,7 +15,7 @@ impl World {
         let pairs = self.pairs();
         let pair = pairs[self.random.random_range(0..pairs.len())];
         let up = !self.links[&pair].up;
-        self.links.insert(pair, Link { up, ..Link::default() });
+        self.links.insert(pair, Link::new(up));
         self.note(format!("{pair:?} is {}", if up { "restored" } else { "cut" }));
     }
 
@@ -25,8 +25,14 @@ impl World {
         let (source, sink) = (&self.regions[&from], &self.regions[&to]);
         introduce(source, sink);
         let seen = sink.store.seen_table(self.now(to));
-        let feed = Feed::resume(&source.store, Scope::Region(region(from)), sink.store.origin(), seen);
-        self.links.insert((from, to), Link { up: true, feed: Some(feed), ..Link::default() });
+        let mut feed = Feed::resume(&source.store, Scope::Region(region(from)), sink.store.origin(), seen);
+        let mut link = Link::new(true);
+        if self.rule.is_some() {
+            let deaf = self.peers_of(to).filter(|peer| !self.links[&(*peer, to)].up);
+            feed.relay(&source.store, &deaf.map(region).collect());
+            link.intake = Intake::of_region(Some(timed::slots()));
+        }
+        self.links.insert((from, to), Link { feed: Some(feed), ..link });
         self.note(format!("{from} connects to {to}"));
     }
 
@@ -38,9 +44,10 @@ impl World {
         if self.links[&(from, to)].feed.is_none() {
             self.connect(from, to);
         }
-        let (now, orphans) = (self.now(from), self.random.random_ratio(1, 6));
+        let is_timed = self.rule.is_some();
+        let (now, orphans) = (self.now(from), is_timed || self.random.random_ratio(1, 6));
         let link = self.links.get_mut(&(from, to)).expect("links are never removed");
-        if link.queue.len() > WINDOW {
+        if !is_timed && link.queue.len() > WINDOW {
             return false;
         }
         let store = &self.regions[&from].store;
@@ -48,26 +55,48 @@ impl World {
         if orphans {
             feed.queue_orphans(store);
         }
-        let polled = feed.poll(store, now, bytes_max, |item| {
+        if is_timed || self.lives.is_some() {
+            let arrives = self.wall.unix_ms() + if is_timed { timed::DELAY_MS } else { 0 };
+            link.queue.push_back(Sent::Header(arrives, store.seen_minima(now)));
+        }
+        let mut send = |item: &FeedItem<'_>| {
             let parcel = Parcel::of(item);
             let bytes = parcel.bytes();
+            link.sent.extend((is_timed && item.stamp().is_some()).then(|| parcel.clone()));
             link.queue.push_back(Sent::Item(parcel));
             bytes
-        });
+        };
+        let mut polled = feed.poll(store, now, bytes_max, &mut send);
+        while is_timed && polled == Polled::More {
+            polled = feed.poll(store, now, bytes_max, &mut send);
+        }
         link.queue.push_back(Sent::Report(store.origin(), store.seen_minima(now)));
         polled == Polled::Drained
     }
 
-    /// Delivers up to `count` parcels of a link to its receiver.
+    /// Delivers up to `count` parcels of a link to its receiver. Where expiries change, it completes the last run, as
+    /// a real receiver does: a record shows its new expiry, and the part with that stamp follows later in the run.
     pub(super) fn deliver(&mut self, from: u8, to: u8, count: usize) {
         let now = self.now(to);
         let mut heard = Vec::new();
         let link = self.links.get_mut(&(from, to)).expect("links are never removed");
         let store = &self.regions[&to].store;
-        for _ in 0..count {
-            match link.queue.pop_front_if(|sent| !sent.is_too_far_ahead(now)) {
+        let is_due = |sent: &mut Sent| match sent {
+            Sent::Header(arrives, _) => *arrives <= self.wall.unix_ms(),
+            Sent::Item(parcel) => !parcel.is_too_far_ahead(now),
+            Sent::Report(..) => true,
+        };
+        let mut run = None;
+        for taken in 0_usize.. {
+            let slot = if let Some(Sent::Item(parcel)) = link.queue.front() { parcel.item().slot() } else { None };
+            let continues_run = std::mem::replace(&mut run, slot) == slot && slot.is_some() && self.lives.is_some();
+            if taken >= count && !continues_run {
+                break;
+            }
+            match link.queue.pop_front_if(is_due) {
+                Some(Sent::Header(_, seen)) => link.seen = seen,
                 Some(Sent::Item(parcel)) => {
-                    take(store, &mut link.intake, &parcel, now, &mut heard);
+                    take(store, &mut link.intake, &parcel, &link.seen, now, &mut heard);
                     if heard.last().is_some() {
                         self.trace.push(format!("{from} -> {to} {parcel:?}"));
                     }
@@ -118,14 +147,16 @@ pub(super) fn drain(
             parcels.push(Parcel::of(item));
             parcels[parcels.len() - 1].bytes()
         });
-        parcels.truncate(parcels_max);
-        parcels_max -= parcels.len();
+        // A record and its part are applied at once.
+        let parts = parcels.iter().skip(parcels_max).take_while(|parcel| matches!(parcel, Parcel::Part { .. }));
+        parcels.truncate(parcels_max.saturating_add(parts.count()));
+        parcels_max = parcels_max.saturating_sub(parcels.len());
         if let Some(held) = parcels.iter().position(|parcel| parcel.is_too_far_ahead(to_now)) {
             // The transfer ends before a parcel that is too far ahead.
             parcels.truncate(held);
             parcels_max = 0;
         }
-        parcels.iter().for_each(|parcel| take(to, intake, parcel, to_now, &mut heard));
+        parcels.iter().for_each(|parcel| take(to, intake, parcel, &Seen::new(), to_now, &mut heard));
         if parcels_max == 0 {
             return heard;
         }
@@ -136,14 +167,20 @@ pub(super) fn drain(
     }
 }
 
-/// Applies one parcel, and adds the keys with newer data to `heard`.
-pub(super) fn take(store: &Store, intake: &mut Intake, parcel: &Parcel, now: Now, heard: &mut Vec<(usize, Stamp)>) {
+/// Applies one parcel of a sender that had `seen` this, and adds the keys with newer data to `heard`.
+pub(super) fn take(
+    store: &Store,
+    intake: &mut Intake,
+    parcel: &Parcel,
+    seen: &Seen,
+    now: Now,
+    heard: &mut Vec<(usize, Stamp)>,
+) {
     let before = intake.tally().applied;
-    intake.take(store, &parcel.item(), &Seen::new(), now).expect("the heap has room");
+    intake.take(store, &parcel.item(), seen, now).expect("the heap has room");
     match parcel.item() {
         FeedItem::Record { record, .. } if intake.tally().applied > before => {
-            let key = KEYS.iter().position(|name| *name == record.key).expect("no other keys are written");
-            heard.push((key, record.stamp));
+            heard.extend(KEYS.iter().position(|name| *name == record.key).map(|key| (key, record.stamp)));
         }
         FeedItem::Flush { slots, flush } => {
             let flushed = (0..KEYS.len()).filter(|key| slots.contains(Slot::of(KEYS[*key])));

@@ -5,7 +5,8 @@
 //! deletes, flushes, expiry, eviction, discarding at the frontier and before it, cuts, transfers from a third region, a
 //! region that loses everything, and a failover to a copy that lags. In some worlds the clock of one region at a time
 //! is an hour ahead, so that its links hold until the clock is corrected and the region is restamped. At the end the
-//! links are restored, and the data of the regions is checked.
+//! links are restored, and the data of the regions is checked. In some worlds expiries change (see `lives`). In others
+//! time passes in ticks, and tests bring their own clients and checks (see `timed`).
 //!
 //! Checks after every step:
 //! - A region never serves a value that is older than one that it had before.
@@ -22,6 +23,8 @@ mod deeds;
 mod incarnations;
 mod judge;
 mod links;
+mod lives;
+pub(crate) mod timed;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -31,17 +34,20 @@ use std::{
 
 use clock::{Now, Offset, Origin, Stamp, Time};
 use node_core::store::{
-    Claim, EvictionPolicy, Expiry, Feed, Forgetting, Forgotten, Intake, Sabotage, Seen, Store, StoreOptions, Stripe,
+    EvictionPolicy, Expiry, Feed, Forgetting, Forgotten, Intake, Rule, Sabotage, Seen, Store, StoreOptions, Stripe,
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
 pub(crate) use self::judge::Summary;
+use self::lives::{Lives, Version};
 use crate::support::{COLLIDING, HASH_SEED, START_MS, origin, parcel::Parcel, region};
 
 /// Three keys of one slot, two of which collide, and two of another slot in the other half of the key space.
 static KEYS: LazyLock<[&[u8]; 5]> = LazyLock::new(|| [&COLLIDING[0], &COLLIDING[1], b"{a}r", b"{c}p", b"{c}q"]);
 const STEPS: usize = 120;
+/// The number of steps in a world in which expiries change.
+const STEPS_OF_LIVES: usize = 250;
 /// The number of steps in a world in which regions often start new incarnations.
 const STEPS_OF_INCARNATIONS: usize = 400;
 /// The settings for forgetting ended incarnations in such a world: as early as possible.
@@ -72,6 +78,8 @@ pub(crate) enum Broken {
     SameOrigin,
     /// Ended incarnations are forgotten without a round.
     NoRound,
+    /// A change of an expiry writes the value again.
+    ExpiryWrites,
 }
 
 /// The severity of the faults in a world. Calm worlds get the strictest checks.
@@ -109,6 +117,10 @@ pub(crate) struct World {
     drifts: bool,
     /// Whether ended incarnations are forgotten as early as the rule allows, and their numbers reused soon.
     forgets_incarnations: bool,
+    /// The values and expiries so far, in a world in which expiries change.
+    lives: Option<Lives>,
+    /// The rule of all keys, in a timed world.
+    rule: Option<Rule>,
     /// The region whose clock is wrong.
     ahead: Option<u8>,
     /// An error that restamping caused.
@@ -130,6 +142,8 @@ struct Region {
     config: Config,
     /// The greatest stamp that this region ever had, by key.
     known: BTreeMap<usize, Stamp>,
+    /// The latest life and expiry that this region served or deleted, by key.
+    versions: BTreeMap<usize, Version>,
     copy: Option<Copy>,
     /// The number of values and tombstones that this region's former stores evicted or discarded early.
     dropped_before: u64,
@@ -156,23 +170,25 @@ struct Link {
     feed: Option<Feed>,
     queue: VecDeque<Sent>,
     intake: Intake,
+    /// What the sender had seen, according to the latest header.
+    seen: Seen,
+    /// Everything about single keys that was sent on this connection, in a timed world.
+    sent: Vec<Parcel>,
 }
 
-impl Default for Link {
-    fn default() -> Self {
-        Self { up: false, feed: None, queue: VecDeque::new(), intake: Intake::of_region(None) }
+impl Link {
+    fn new(up: bool) -> Self {
+        let intake = Intake::of_region(None);
+        Self { up, feed: None, queue: VecDeque::new(), intake, seen: Seen::new(), sent: Vec::new() }
     }
 }
 
 enum Sent {
+    /// When the following items arrive, in milliseconds since the Unix epoch, and what their sender had seen. In worlds
+    /// without headers, items arrive at once and receivers know nothing of the sender.
+    Header(u64, Seen),
     Item(Parcel),
     Report(Origin, Seen),
-}
-
-impl Sent {
-    fn is_too_far_ahead(&self, now: Now) -> bool {
-        matches!(self, Self::Item(parcel) if parcel.is_too_far_ahead(now))
-    }
 }
 
 impl Parcel {
@@ -217,52 +233,66 @@ impl World {
         Self::of(seed, broken, true)
     }
 
+    /// Returns the world of a seed, in which expiries change.
+    pub(crate) fn with_expiries(seed: u64, broken: Option<Broken>) -> Self {
+        Self { lives: Some(Lives::default()), ..Self::of(seed, broken, false) }
+    }
+
     fn of(seed: u64, broken: Option<Broken>, drifts: bool) -> Self {
-        let mut random = Pcg64Mcg::seed_from_u64(seed);
+        let mut world = Self { drifts, ..Self::empty(seed, broken) };
+        let random = &mut world.random;
         let count = if random.random_ratio(1, 2) { 3 } else { random.random_range(2..=4) };
-        let start = Time::from_unix_ms(START_MS);
         let skewed = random.random_ratio(1, 2);
-        let weather = [Weather::Calm, Weather::Rough, Weather::Storm, Weather::Storm][random.random_range(0..4)];
-        let mut world = Self {
-            random,
+        world.weather = [Weather::Calm, Weather::Rough, Weather::Storm, Weather::Storm][random.random_range(0..4)];
+        for id in 1..=count {
+            let config = world.config();
+            let offset_ns = if skewed { world.random.random_range(-50_000_000..50_000_000) } else { 0 };
+            world.add_region(id, count, config, Offset::from_nanos(offset_ns));
+        }
+        world
+    }
+
+    fn empty(seed: u64, broken: Option<Broken>) -> Self {
+        Self {
+            random: Pcg64Mcg::seed_from_u64(seed),
             broken,
-            wall: start.after(Duration::from_secs(1)),
+            wall: Time::from_unix_ms(START_MS).after(Duration::from_secs(1)),
             regions: BTreeMap::new(),
             links: BTreeMap::new(),
             writes: Vec::new(),
             written: BTreeMap::new(),
             winners: BTreeMap::new(),
-            weather,
+            weather: Weather::Calm,
             lossy: false,
-            drifts,
+            drifts: false,
             forgets_incarnations: false,
+            lives: None,
+            rule: None,
             ahead: None,
             wrong: None,
             restamped: 0,
             value: 0,
             incarnations: 0,
             trace: Vec::new(),
+        }
+    }
+
+    /// Adds one of `count` regions, and its links to the others.
+    fn add_region(&mut self, id: u8, count: u8, config: Config, offset: Offset) {
+        let (birth, peers) = (Time::from_unix_ms(START_MS), (1..=count).filter(|peer| *peer != id));
+        self.links.extend(peers.clone().map(|peer| ((id, peer), Link::new(true))));
+        let region = Region {
+            store: self.store(origin(id, 0), birth, &config, peers),
+            birth,
+            offset,
+            incarnations: 0,
+            config,
+            known: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            copy: None,
+            dropped_before: 0,
         };
-        for id in 1..=count {
-            let config = world.config();
-            let offset_ns = if skewed { world.random.random_range(-50_000_000..50_000_000) } else { 0 };
-            let store = world.store(origin(id, 0), start, &config, (1..=count).filter(|peer| *peer != id));
-            let region = Region {
-                store,
-                birth: start,
-                offset: Offset::from_nanos(offset_ns),
-                incarnations: 0,
-                config,
-                known: BTreeMap::new(),
-                copy: None,
-                dropped_before: 0,
-            };
-            world.regions.insert(id, region);
-        }
-        for (from, to) in world.pairs() {
-            world.links.insert((from, to), Link { up: true, ..Link::default() });
-        }
-        world
+        self.regions.insert(id, region);
     }
 
     /// Runs the world, restores the links, and checks the result.
@@ -270,7 +300,8 @@ impl World {
     /// # Errors
     /// The first failed check, and the events.
     pub(crate) fn run(mut self) -> Result<Summary, (String, Vec<String>)> {
-        for _ in 0..if self.forgets_incarnations { STEPS_OF_INCARNATIONS } else { STEPS } {
+        let steps = if self.lives.is_some() { STEPS_OF_LIVES } else { STEPS };
+        for _ in 0..if self.forgets_incarnations { STEPS_OF_INCARNATIONS } else { steps } {
             if self.forgets_incarnations {
                 self.step_of_incarnations();
             }
@@ -310,6 +341,10 @@ impl World {
         store.settings().set_policy(config.policy);
         store.settings().set_tombstone_budget(config.budget);
         store.settings().set_max_memory(config.max_memory);
+        if let Some(rule) = &self.rule {
+            store.set_owned(timed::slots(), 0);
+            timed::set_rule(&store, rule.clone());
+        }
         if let Some(Broken::Rule(rule)) = self.broken {
             store.settings().sabotage(rule);
         }
@@ -324,7 +359,11 @@ impl World {
         ids.iter().flat_map(|from| ids.iter().map(|to| (*from, *to))).filter(|(from, to)| from != to).collect()
     }
 
-    fn now(&self, id: u8) -> Now {
+    fn region_mut(&mut self, id: u8) -> &mut Region {
+        self.regions.get_mut(&id).expect("regions are never removed")
+    }
+
+    pub(crate) fn now(&self, id: u8) -> Now {
         let wall = self.wall.shifted(self.regions[&id].offset);
         let wall = if self.ahead == Some(id) { wall.after(WRONG) } else { wall };
         Now { wall, monotonic: wall.unix() }
@@ -357,13 +396,19 @@ impl World {
                 Some(id) => self.restamp(id),
             }
         }
+        if self.lives.is_some() && self.random.random_ratio(1, 3) {
+            return self.change_expiry(id, key);
+        }
         match self.random.random_range(0..1_000) {
             0..200 => self.write(id, key),
             200..300 => self.delete(id, key),
             300..410 if self.weather == Weather::Calm => self.write(id, key),
             520..524 | 546..556 if self.weather != Weather::Storm => self.delete(id, key),
             300..370 => self.evict(id, key),
-            370..410 => self.forget_early(id),
+            370..410 => {
+                let items = self.random.random_range(1..4);
+                self.forget_early(id, items);
+            }
             410..470 => self.collect(id),
             470..510 => self.toggle_link(),
             510..520 => self.resume_from_third(id),
@@ -389,8 +434,8 @@ impl World {
 
 /// Tells two regions of each other, as in a handshake.
 fn introduce(a: &Region, b: &Region) {
-    a.store.update_matrix(|matrix| matrix.announce(b.store.origin(), b.birth, &Claim::all()));
-    b.store.update_matrix(|matrix| matrix.announce(a.store.origin(), a.birth, &Claim::all()));
+    a.store.update_matrix(|matrix| matrix.announce(b.store.origin(), b.birth, &b.store.claim()));
+    b.store.update_matrix(|matrix| matrix.announce(a.store.origin(), a.birth, &a.store.claim()));
 }
 
 fn each_stripe(store: &Store, mut act: impl FnMut(&mut Stripe)) {
