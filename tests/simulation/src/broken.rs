@@ -90,6 +90,8 @@ pub enum Broken {
     AssumesSeen,
     /// Other regions do not learn that slots have new owners.
     OwnersNeverEnd,
+    /// A primary does not relay the records of a region that its peer cannot hear.
+    RelaysNothing,
 
     // The leader, its reports and leases.
     /// The leader waits only for a tenth of a lease before it replaces a primary.

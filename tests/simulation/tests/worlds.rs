@@ -14,10 +14,13 @@ use simulation::{Broken, World, WorldOptions};
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
 const SEEDS: u64 = 120;
+/// How many worlds with links under strain one run has.
+const SEEDS_STRAINED: u64 = 24;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
 const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
+const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -30,10 +33,25 @@ fn regions_keep_their_promises_whatever_goes_wrong() {
 }
 
 #[test]
+fn regions_keep_their_promises_with_links_under_strain() {
+    let mut busy_turns = 0;
+    for options in Seeds::choose(ONCE_FAILED_STRAINED, SEEDS_STRAINED).all().map(strained) {
+        busy_turns += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).busy_turns;
+    }
+    println!("streams were busy in {busy_turns} turns");
+    assert!(busy_turns > 0 || seeds::variable::<u64>("MERIDIAN_TEST_SEEDS").is_some(), "no stream was ever busy");
+}
+
+#[test]
+fn relay_detects_a_region_that_relays_nothing() {
+    shows(Broken::RelaysNothing, "relay", strained, 8);
+}
+
+#[test]
 fn same_seed_makes_the_same_world_byte_for_byte() {
-    for (seed, is_stormy) in [(3, false), (4, true)] {
+    for options @ WorldOptions { seed, .. } in [WorldOptions::new(3, false), WorldOptions::new(4, true), strained(7)] {
         let traces = [(); 2].map(|()| {
-            let mut world = World::new(WorldOptions { is_traced: true, ..WorldOptions::new(seed, is_stormy) });
+            let mut world = World::new(WorldOptions { is_traced: true, ..options });
             let verdict = world.run();
             (world.trace(), verdict)
         });
@@ -55,7 +73,7 @@ fn run_all(is_stormy: bool) {
                     ((bystanders.0 + owed, bystanders.1 + all), thorough + u64::from(owed * 2 > all));
                 verdict.judged.into_iter().for_each(|(name, count)| *judged.entry(name).or_insert(0) += count);
             }
-            Err(wrong) => fail(seed, is_stormy, &wrong),
+            Err(wrong) => fail(WorldOptions::new(seed, is_stormy), &wrong),
         }
     }
     let Seeds { first, count, .. } = seeds;
@@ -68,10 +86,18 @@ fn run_all(is_stormy: bool) {
     assert!(worlds < SEEDS || thorough * 2 > worlds, "too many bystanders are excused");
 }
 
-fn fail(seed: u64, is_stormy: bool, wrong: &str) -> ! {
-    let mut world = World::new(WorldOptions { is_traced: true, ..WorldOptions::new(seed, is_stormy) });
+fn strained(seed: u64) -> WorldOptions {
+    WorldOptions { is_strained: true, pace: Some(1), ..WorldOptions::new(seed, true) }
+}
+
+fn fail(options: WorldOptions, wrong: &str) -> ! {
+    let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
-    let test = if is_stormy { "whatever_goes_wrong" } else { "in_calm_weather" };
+    let (seed, test) = match options {
+        WorldOptions { seed, is_strained: true, .. } => (seed, "under_strain"),
+        WorldOptions { seed, is_stormy: true, .. } => (seed, "whatever_goes_wrong"),
+        WorldOptions { seed, .. } => (seed, "in_calm_weather"),
+    };
     let replay = format!(
         "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-simulation --test worlds {test}"
     );
@@ -84,21 +110,21 @@ macro_rules! shows {
     ($($test:ident: $broken:ident to $only:literal $is_stormy:literal $seed:literal,)*) => {$(
         #[test]
         fn $test() {
-            shows(Broken::$broken, $only, $is_stormy, $seed);
+            shows(Broken::$broken, $only, |seed| WorldOptions::new(seed, $is_stormy), $seed);
         }
     )*};
 }
 
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
-    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 5,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 5,
+    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 2,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 9,
     register_detects_answers_of_replicas: ReplicaAnswers to "register" false 3,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
     equality_detects_lost_records: LosesRecords to "equality" false 1,
     winner_detects_winning_by_arrival: ArrivalDecides to "winner" false 1,
-    ledger_detects_lost_records: LosesRecords to "ledger" false 1,
+    ledger_detects_lost_records: LosesRecords to "ledger" false 3,
     seen_detects_lost_records: LosesRecords to "seen" false 1,
     primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 16,
     stamps_detects_a_primary_that_stamps_by_wall_clock: StampsByTheWall to "stamps" true 1,
@@ -110,12 +136,13 @@ shows! {
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,
     winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
-    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 8,
+    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 31,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 1,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 42,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 4,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 20,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
+    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 72,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
@@ -130,10 +157,8 @@ shows! {
     refusals_detects_a_frontier_that_runs_ahead: FrontierRunsAhead to "refusals" false 7,
 }
 
-fn shows(broken: Broken, only: &'static str, is_stormy: bool, likely: u64) {
-    let world = |seed, broken| {
-        World::new(WorldOptions { broken, only: Some(only), ..WorldOptions::new(seed, is_stormy) }).run()
-    };
+fn shows(broken: Broken, only: &'static str, options: impl Fn(u64) -> WorldOptions, likely: u64) {
+    let world = |seed, broken| World::new(WorldOptions { broken, only: Some(only), ..options(seed) }).run();
     let breaks = |seed| {
         let wrong = world(seed, Some(broken)).err().filter(|wrong| wrong.starts_with(only))?;
         // The same world must pass with the rule intact, so that the failure is due to the broken rule.

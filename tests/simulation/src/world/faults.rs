@@ -86,7 +86,7 @@ impl World {
         self.after(Duration::from_millis(length), Event::Mend(fault));
     }
 
-    fn strike(&mut self, fault: Fault) {
+    pub(super) fn strike(&mut self, fault: Fault) {
         match fault {
             Fault::Cut(from, to) => self.change_line(from, to, LineChange::state(State::Blackhole)),
             Fault::Reset(from, to) => self.change_line(from, to, LineChange::state(State::Reset)),

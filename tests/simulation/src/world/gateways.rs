@@ -28,7 +28,7 @@ pub(super) struct Gateway {
     pub(super) region: usize,
     pub(super) is_up: bool,
     pub(super) is_stopped: bool,
-    clock: Clock,
+    pub(super) clock: Clock,
     /// The slot owners that the gateway knows.
     owners: Arc<Owners>,
     /// The incoming streams.

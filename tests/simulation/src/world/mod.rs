@@ -14,6 +14,7 @@
 //! wires      connections between regions
 //! faults     faults between regions
 //! replays    records and batches that arrive twice
+//! strain     links under strain: bursts of writes, further welcomes, and a cut that lasts
 //! members    regions that are added and removed
 //! workers    the clients of the shared load
 //! misrule    rules that are broken on purpose
@@ -34,6 +35,7 @@ mod members;
 mod misrule;
 mod outgoing;
 mod replays;
+mod strain;
 mod verdict;
 mod wires;
 mod workers;
@@ -100,6 +102,9 @@ const LEISURELY: u64 = 8;
 const PACE: u32 = 10;
 /// The heartbeat interval of links, in a world that is not slow.
 const HEARTBEAT: Duration = Duration::from_millis(50);
+/// The range of the one-way delay of a line, and that of its jitter, in milliseconds.
+const DELAY_MS: std::ops::Range<u32> = 2..80;
+const JITTER_MS: std::ops::Range<u32> = 0..5;
 /// The pause between two checks of the invariants, in a world that is not slow.
 const LOOK: Duration = Duration::from_millis(50);
 /// The settings for forgetting ended incarnations, in worlds that forget them early.
@@ -120,6 +125,8 @@ pub struct WorldOptions {
     pub seed: u64,
     /// Whether faults happen.
     pub is_stormy: bool,
+    /// Whether links are under strain: see `strain`.
+    pub is_strained: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -143,6 +150,7 @@ impl WorldOptions {
         Self {
             seed,
             is_stormy,
+            is_strained: false,
             time,
             pace: None,
             broken: None,
@@ -183,6 +191,8 @@ pub struct World {
     workers: Workers,
     network: Network<Frame<Vec<u8>>>,
     lines: BTreeMap<(usize, usize), LineId>,
+    /// The longest one-way delay of a line without faults.
+    delay_max: Duration,
     gateways: Vec<Gateway>,
     /// The slot owners of each region, by its newest map.
     owners: Vec<Arc<Owners>>,
@@ -205,6 +215,10 @@ pub struct World {
     /// Faults between regions.
     faults: u64,
     are_faults_suspended: bool,
+    /// A link on which no connection can be made, while the way back works.
+    cut_link: Option<(usize, usize)>,
+    /// In how many turns a stream was busy.
+    busy_turns: u64,
     /// Whether clocks may jump ahead.
     has_jumps: bool,
     /// What happens to the last region, and how many steps of that are done.
@@ -266,6 +280,8 @@ enum Event {
     /// A fault starts or ends.
     Fault,
     Mend(faults::Fault),
+    /// A sender asks for a further welcome.
+    Ask,
     /// A record or batch is applied again.
     Replay,
     /// An operator continues with this step of the plan for the last region.
@@ -285,13 +301,16 @@ impl World {
         let pressed = (random.random_range(0..12_usize), random.random_range(0..2));
         let has_jumps = options.is_stormy && random.random_ratio(1, JUMPS);
         let do_nodes_fail = options.is_stormy && !random.random_ratio(1, ONLY_LINKS);
-        let journal =
-            Rc::new(Journal::new(draw_load(&mut random, options.pace()), count, options.watched.and_then(Watch::new)));
-        let plan = if options.shape.is_some() { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
+        let mut load = draw_load(&mut random, options.pace());
+        // The invariants do not follow flushes into the databases of bursts.
+        load.mix.flushall = if options.is_strained { 0 } else { load.mix.flushall };
+        let journal = Rc::new(Journal::new(load, count, options.watched.and_then(Watch::new)));
+        let stays = options.shape.is_some() || options.is_strained;
+        let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
         let single = (options.shape.is_none() && options.seed.is_multiple_of(3))
-            .then(|| (options.seed / 3 % u64::from(count)) as usize);
+            .then(|| if options.is_strained { 0 } else { (options.seed / 3 % u64::from(count)) as usize });
         let make = |random: &mut Pcg64Mcg, (place, id): (usize, &RegionId)| Make {
             id: *id,
             peers: ids.iter().copied().filter(|other| other != id && Some(*other) != late).collect(),
@@ -329,6 +348,7 @@ impl World {
             now: Duration::ZERO,
             network: Network::new(random.next_u64(), Bounds::default()),
             lines: BTreeMap::new(),
+            delay_max: Duration::ZERO,
             gateways: Vec::new(),
             owners: regions.iter().map(|region| Arc::new(gateways::owners_by(region))).collect(),
             inbound,
@@ -344,6 +364,8 @@ impl World {
             trace: Vec::new(),
             out: Vec::new(),
             faults: 0,
+            cut_link: None,
+            busy_turns: 0,
             are_faults_suspended: false,
             has_jumps,
             plan,
@@ -370,13 +392,18 @@ impl World {
         self.set_to_work()?;
         self.pass((self.options.time * self.options.pace()).saturating_sub(HEAD_START))?;
         self.mend_all();
+        self.outlast_cut()?;
         self.rest()?;
         self.pass(Duration::from_millis(300))?;
         self.end_load();
         self.pass(Duration::from_millis(500))?;
         let keys = self.settle()?;
         self.check_at_rest(&keys)?;
-        self.judge(&keys)
+        let verdict = self.judge(&keys)?;
+        self.end_idleness();
+        self.wait_for("lag", |world| world.check_low_lag(1))?;
+        self.check_relayed_lag()?;
+        Ok(verdict)
     }
 
     /// Starts the clients, the operators and the faults, once all regions are ready.
@@ -390,6 +417,7 @@ impl World {
         }
         self.after(replays::EVERY, Event::Replay);
         self.begin_plan();
+        self.begin_strain();
         if self.options.is_stormy {
             self.after(faults::EVERY * self.options.pace(), Event::Fault);
         }
@@ -537,6 +565,7 @@ impl World {
             }
             Event::Fault => self.fault(),
             Event::Mend(fault) => self.mend(fault),
+            Event::Ask => self.ask_for_welcome(),
             Event::Replay => self.replay(),
             Event::Membership(step) => self.look_at_plan(step),
             Event::Socket(connection, way) => self.look_at_socket(connection, way),
@@ -566,6 +595,15 @@ impl World {
             }
             self.pass(LOOK)?;
         }
+    }
+
+    /// Waits until the check of an invariant passes, at most for [`REST`].
+    fn wait_for(&mut self, name: &str, check: impl Fn(&Self) -> Result<(), String>) -> Result<(), String> {
+        let until = self.now + REST;
+        while self.now < until && self.asks(name, || check(self)).is_err() {
+            self.pass(LOOK)?;
+        }
+        self.asks(name, || check(self))
     }
 
     /// Checks everything that must always hold.
@@ -632,8 +670,9 @@ impl World {
         let count = self.regions.len();
         let pairs = (0..count).flat_map(|from| (0..count).filter(move |to| *to != from).map(move |to| (from, to)));
         for (from, to) in pairs {
-            let delay = Delay::from_ms(f64::from(self.random.random_range(2..80_u32))).expect("a delay is in bounds");
-            let jitter = Delay::from_ms(f64::from(self.random.random_range(0..5_u32))).expect("a jitter is in bounds");
+            let ms = [DELAY_MS, JITTER_MS].map(|range| self.random.random_range(range));
+            self.delay_max = self.delay_max.max(Duration::from_millis((ms[0] + ms[1]).into()));
+            let [delay, jitter] = ms.map(|ms| Delay::from_ms(ms.into()).expect("a delay is in bounds"));
             let settings = LineSettings { jitter, ..LineSettings::with_delay(delay) };
             let line = self.network.add_line(NAMES[from], NAMES[to], settings).expect("each pair is added once");
             self.lines.insert((from, to), line);

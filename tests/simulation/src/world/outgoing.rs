@@ -15,7 +15,10 @@ use node_core::{
 use rand::{Rng, RngExt};
 use sim_wan::model::{ConnectionId, Direction, Frame};
 
-use super::{BATCH_BYTES, EndId, Event, NAMES, TIMEOUT, World, alarm::Alarm, inbound::Inbound, wires::Wire};
+use super::{
+    BATCH_BYTES, EndId, Event, NAMES, TIMEOUT, World, alarm::Alarm, inbound::Inbound, strain::IDLE_HEARTBEAT,
+    wires::Wire,
+};
 use crate::{Broken, region::Process};
 
 /// The sending end of a stream.
@@ -58,6 +61,7 @@ impl World {
         let places: Vec<usize> = ids.map(|id| usize::from(id.number()) - 1).collect();
         self.inbound[region][index] =
             Some(Inbound::new(run, incarnation, &process.store, peers, (self.options.heartbeat(), now)));
+        self.note_start(region, index);
         places.into_iter().for_each(|to| self.begin_stream_at(region, index, incarnation, to));
     }
 
@@ -67,6 +71,7 @@ impl World {
         let id = self.next_end();
         let sender = Sender::new(SenderOptions {
             heartbeat: self.options.heartbeat(),
+            idle_heartbeat: if self.options.is_strained { IDLE_HEARTBEAT } else { Duration::ZERO },
             timeout: TIMEOUT,
             window_bytes: self.window_bytes(),
             batch_bytes: BATCH_BYTES,
@@ -169,7 +174,7 @@ impl World {
         }
     }
 
-    fn lose_outgoing(&mut self, id: EndId) {
+    pub(super) fn lose_outgoing(&mut self, id: EndId) {
         let entropy = self.random.next_u64();
         let Some(end) = self.outgoing.get_mut(&id) else { return };
         let now = self.regions[end.region].processes[end.index].clock.at(self.now);
@@ -200,6 +205,7 @@ impl World {
                 end.work(process, inbound, (peer, has_room), now, (&mut out, &mut superseded))
             });
             let (region, index) = (end.region, end.index);
+            self.busy_turns += u64::from(end.stream.sender.is_busy());
             if let Some(by) = superseded {
                 self.regions[region].now = self.now;
                 self.regions[region].superseded(index, by);
@@ -243,7 +249,7 @@ impl World {
         let is_up = |gateway: &usize| self.gateways[*gateway].is_up;
         let through: Vec<usize> = self.gateways_of(region).filter(|gateway| is_reached && is_up(gateway)).collect();
         let there: Vec<usize> = self.gateways_of(to).collect();
-        if through.is_empty() {
+        if through.is_empty() || self.cut_link == Some((region, to)) {
             return None;
         }
         let through = through[self.random.random_range(0..through.len())];
@@ -276,9 +282,8 @@ impl Outgoing {
         now: Now,
         (out, superseded): (&mut Vec<u8>, &mut Option<Incarnation>),
     ) -> Result<(), StreamEnd> {
-        let assumes_seen = process.broken == Some(Broken::AssumesSeen);
         let (store, links) = (&process.store, &mut inbound.links);
-        let mut writes = Writes { store, links, peer, superseded, now, assumes_seen };
+        let mut writes = Writes { store, links, peer, superseded, now, broken: process.broken };
         loop {
             match self.stream.turn(&mut writes, &mut self.inbox, has_room.then_some(&mut *out), now) {
                 Ok(None) if !self.inbox.has_frame() => break,
@@ -304,13 +309,13 @@ struct Writes<'a> {
     /// The incarnation that a peer knows instead of this one.
     superseded: &'a mut Option<Incarnation>,
     now: Now,
-    /// Whether a broken rule assumes that the peer has everything.
-    assumes_seen: bool,
+    broken: Option<Broken>,
 }
 
 impl Source for Writes<'_> {
     fn begin_feed(&mut self, want: Want, consumer: Origin) -> Option<Feed> {
-        let want = if self.assumes_seen { Want::Resume(self.store.seen_table(self.now)) } else { want };
+        let assumes_seen = self.broken == Some(Broken::AssumesSeen);
+        let want = if assumes_seen { Want::Resume(self.store.seen_table(self.now)) } else { want };
         want.feed(self.store, consumer)
     }
 
@@ -329,6 +334,10 @@ impl Source for Writes<'_> {
     }
 
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
+        if self.broken == Some(Broken::RelaysNothing) && !sender.deaf().is_empty() {
+            let polled = feed.poll(self.store, now, sender.room(), |item| sender.push(item));
+            return sender.fed(now, polled);
+        }
         fill(feed, sender, self.store, now);
     }
 }

@@ -34,6 +34,8 @@ pub struct Verdict {
     pub operations: usize,
     /// How many faults happened, in regions and between them.
     pub faults: u64,
+    /// In how many turns a stream was busy.
+    pub busy_turns: u64,
     /// How much each oracle has judged.
     pub judged: BTreeMap<&'static str, usize>,
     /// How many bystanders were judged, and how many were written.
@@ -159,7 +161,8 @@ impl World {
         let order = Order::new(&history);
         let faults = self.faults + self.regions.iter().map(|region| region.faults).sum::<u64>();
         let (operations, bystanders) = (history.requests().count(), bystanders::coverage(&history, &order));
-        let mut verdict = Verdict { operations, faults, judged: BTreeMap::new(), bystanders };
+        let mut verdict =
+            Verdict { operations, faults, busy_turns: self.busy_turns, judged: BTreeMap::new(), bystanders };
         for oracle in ALL.iter().filter(|oracle| self.options.only.is_none_or(|only| only == oracle.name)) {
             let finding = oracle.judge(&history, &order);
             verdict.judged.insert(oracle.name, finding.judged);

@@ -137,11 +137,17 @@ impl World {
     pub(super) fn start_workers(&mut self) {
         let count = self.regions.len() as u8;
         for seat in self.journal.load.seats::<Hatch>((0..count).map(RegionIndex)) {
-            let door = Hatch { journal: self.journal.clone(), mail: self.workers.mail.clone() };
-            let client = Client::new(door, &self.journal.load, self.options.seed, seat, count);
-            self.workers.all.push(Worker { client: Some(Box::pin(client.run())), wakes: None });
-            self.resume(self.workers.all.len() - 1, None);
+            self.start_worker(Client::new(self.door(), &self.journal.load, self.options.seed, seat, count).run());
         }
+    }
+
+    pub(super) fn door(&self) -> impl Door + use<> {
+        Hatch { journal: self.journal.clone(), mail: self.workers.mail.clone() }
+    }
+
+    pub(super) fn start_worker(&mut self, client: impl Future<Output = ()> + 'static) {
+        self.workers.all.push(Worker { client: Some(Box::pin(client)), wakes: None });
+        self.resume(self.workers.all.len() - 1, None);
     }
 
     /// Ends the load, and the pauses of its clients.

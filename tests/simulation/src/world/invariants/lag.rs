@@ -1,4 +1,4 @@
-//! The reported lag is never less than the real lag.
+//! The reported lag is never less than the real lag. At rest it is at most a heartbeat plus the latency.
 //!
 //! Lag is now minus `seen`: an upper bound for the age of the oldest missing write. It is computed from stamps. The
 //! stamps of a new primary may begin up to `max_drift` ahead of clocks that are off themselves, so the reported lag may
@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clock::Time;
 
-use super::{super::faults::AHEAD_MAX, World};
+use super::{
+    super::{NAMES, faults::AHEAD_MAX},
+    World,
+};
 use crate::{
     Broken,
     region::{DRIFT_MAX, Written},
@@ -22,6 +25,9 @@ pub(in crate::world) struct Missing(Vec<(usize, Written)>);
 /// them.
 const SLACK: Duration = Duration::from_millis(2 * 250 + 100).saturating_add(DRIFT_MAX);
 
+/// The time that gateways and timers may add to the way of a watermark.
+const HANDLING: Duration = Duration::from_millis(5);
+
 impl Missing {
     pub(super) fn note(&mut self, region: usize, written: &Written) {
         self.0.push((region, written.clone()));
@@ -29,6 +35,34 @@ impl Missing {
 }
 
 impl World {
+    /// Checks that each owner of slots is complete, and reports no more lag than this many hops take.
+    pub(in crate::world) fn check_low_lag(&self, hops: u32) -> Result<(), String> {
+        let way = hops * (self.options.heartbeat() + self.delay_max + HANDLING);
+        let mut wrong = Vec::new();
+        for to in self.members() {
+            for (process, inbound) in self.regions[to].processes.iter().zip(&self.inbound[to]) {
+                let (store, now) = (&process.store, process.clock.at(self.now));
+                let owns = store.owned().is_none_or(|owned| !owned.is_empty());
+                let Some(inbound) = inbound.as_ref().filter(|_| owns) else { continue };
+                for from in self.members().filter(|from| *from != to) {
+                    let (region, minima) = (&self.regions[from], store.seen_minima(now));
+                    let lag = inbound.links.lag(store, &minima, region.make.id, process.started, now);
+                    // Stamps of a clock that is behind look older. A link adds how far the other gateway is ahead.
+                    let behind = region.processes.iter().map(|process| now.wall.since(process.clock.at(self.now).wall));
+                    let ahead =
+                        self.gateways_of(from).map(|at| self.gateways[at].clock.at(self.now).wall.since(now.wall));
+                    let most = way + behind.max().unwrap_or_default() + ahead.max().unwrap_or_default();
+                    let is_complete = inbound.links.is_complete();
+                    if lag > most || !is_complete {
+                        let (to, from) = (NAMES[to], NAMES[from]);
+                        wrong.push(format!("{to} is {lag:?} behind {from}, {most:?} allowed, complete: {is_complete}"));
+                    }
+                }
+            }
+        }
+        if wrong.is_empty() { Ok(()) } else { Err(wrong.join("; ")) }
+    }
+
     pub(super) fn check_lag(&mut self) -> Result<(), String> {
         let missing = std::mem::take(&mut self.invariants.lag.0);
         let is_open = |(from, written): &(usize, Written)| {

@@ -7,15 +7,17 @@
 //! | invariant | what must hold |
 //! |---|---|
 //! | [`seen`] | records that count as seen are there |
+//! | [`complete`] | a primary that started empty and is complete has what all other regions had then |
 //! | [`primaries`] | a slot never has two primaries in a region |
 //! | [`stamps`] | stamps increase, also across failovers and when clocks are set back |
-//! | [`lag`] | no missing record is older than the reported lag |
+//! | [`lag`] | no missing record is older than the reported lag, and at rest the lag is low |
 //! | [`bounds`] | everything has a bound |
 //! | [`frontier`] | only current regions hold the frontier back |
 //! | [`greatest`] | at rest every region has the greatest stamp |
 //! | [`replicas`] | at rest every replica has the same data as its primary |
 
 mod bounds;
+mod complete;
 mod frontier;
 mod greatest;
 mod lag;
@@ -37,6 +39,7 @@ use crate::region::{Process, Written};
 #[derive(Debug, Default)]
 pub(super) struct Invariants {
     pub(super) seen: seen::Claims,
+    complete: complete::Owed,
     pub(super) stamps: stamps::Stamps,
     pub(super) lag: lag::Missing,
     pub(super) greatest: greatest::Greatest,
@@ -65,6 +68,8 @@ impl World {
     pub(super) fn check_invariants(&mut self) -> Result<(), String> {
         self.asks("seen", || self.check_seen())?;
         self.asks("bounds", || self.check_bounds())?;
+        let complete = self.check_complete();
+        self.asks("complete", || complete)?;
         let lag = self.check_lag();
         self.asks("lag", || lag)
     }

@@ -24,6 +24,11 @@ type Times = Vec<(Time, Duration)>;
 pub(in crate::world) struct Claims(BTreeMap<(Key, Origin), (Written, Times)>);
 
 impl Claims {
+    /// Returns a write to each key, for each origin that has written it.
+    pub(super) fn writes(&self) -> impl Iterator<Item = &Written> {
+        self.0.values().map(|(first, _)| first)
+    }
+
     pub(super) fn note(&mut self, written: &Written, load: &Load) {
         let is_lasting = matches!(written.key.kind, Kind::Shared) && written.key.number >= load.mortal();
         if is_lasting {

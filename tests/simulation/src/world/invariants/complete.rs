@@ -1,0 +1,66 @@
+//! A primary that started empty and is complete has what all other regions had then.
+//!
+//! It may clone any of them, so it is owed the least stamp that they had. Nothing is owed once one of them may have
+//! lost data itself. Like `seen`, this is checked for keys that are never deleted and never expire.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clock::Stamp;
+
+use super::{
+    super::{NAMES, members::Plan},
+    World,
+};
+use crate::region::{Region, Written};
+
+/// What primaries are owed until they are complete, by the indexes of their region and process: the time of their
+/// start, and a stamp for each key.
+#[derive(Debug, Default)]
+pub(super) struct Owed(BTreeMap<(usize, usize), (Duration, Stamps)>);
+
+type Stamps = Vec<(Written, Stamp)>;
+
+impl World {
+    /// Notes what the other regions have when a primary begins an incarnation.
+    pub(in crate::world) fn note_start(&mut self, region: usize, index: usize) {
+        // A successor with data clones nobody, and waits only for the links that are connected.
+        let process = &self.regions[region].processes[index];
+        let is_empty = process.store.census().values == 0
+            && self.invariants.seen.writes().all(|written| self.held(process, written) == Stamp::ZERO);
+        let is_judged = is_empty && self.plan == Plan::Stays && !self.regions[region].may_miss();
+        let least = |written: &Written| {
+            let held = |other: &Region| other.owner(&written.name).map(|process| self.held(process, written));
+            Some((written.clone(), self.others(region).map(held).min()??))
+        };
+        let owed = self.invariants.seen.writes().filter(|_| is_judged).filter_map(least).collect();
+        self.invariants.complete.0.insert((region, index), (self.now, owed));
+    }
+
+    pub(super) fn check_complete(&mut self) -> Result<(), String> {
+        for ((region, index), (since, mut owed)) in std::mem::take(&mut self.invariants.complete.0) {
+            let (process, Some(inbound)) = (&self.regions[region].processes[index], &self.inbound[region][index])
+            else {
+                continue;
+            };
+            if self
+                .others(region)
+                .flat_map(|other| &other.injuries)
+                .any(|injury| injury.until.is_none_or(|until| until >= since))
+            {
+                continue;
+            }
+            let owned = process.store.owned();
+            owed.retain(|(written, _)| owned.as_ref().is_none_or(|owned| owned.contains(written.address.slot)));
+            if !inbound.links.is_complete() {
+                self.invariants.complete.0.insert((region, index), (since, owed));
+            } else if let Some((written, stamp)) = owed.iter().find(|(key, stamp)| self.held(process, key) < *stamp) {
+                return Err(format!("{}{index} is complete without {stamp:?} of {}", NAMES[region], written.key));
+            }
+        }
+        Ok(())
+    }
+
+    fn others(&self, region: usize) -> impl Iterator<Item = &Region> {
+        self.regions.iter().enumerate().filter(move |(place, _)| *place != region).map(|(_, other)| other)
+    }
+}
