@@ -42,7 +42,7 @@ struct Simulation {
     name: &'static str,
 }
 
-const SIMULATIONS: [Simulation; 8] = [
+const SIMULATIONS: [Simulation; 10] = [
     Simulation {
         seeds: "forgetting",
         package: "meridian-node-core",
@@ -54,6 +54,12 @@ const SIMULATIONS: [Simulation; 8] = [
         package: "meridian-node-core",
         test: "store",
         name: "forgetting::a_region_comes_back_from_the_future_and_takes_nothing_with_it",
+    },
+    Simulation {
+        seeds: "expiries",
+        package: "meridian-node-core",
+        test: "store",
+        name: "forgetting::regions_serve_the_latest_life_with_its_latest_expiry_or_nothing",
     },
     Simulation {
         seeds: "register",
@@ -90,6 +96,12 @@ const SIMULATIONS: [Simulation; 8] = [
         package: "meridian-simulation",
         test: "worlds",
         name: "regions_keep_their_promises_whatever_goes_wrong",
+    },
+    Simulation {
+        seeds: "strained",
+        package: "meridian-simulation",
+        test: "worlds",
+        name: "regions_keep_their_promises_with_links_under_strain",
     },
 ];
 
