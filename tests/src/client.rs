@@ -1,127 +1,87 @@
-//! A cluster client that hides no errors.
+//! The cluster client of scenarios, for tests that block and use the types of redis-rs.
 //!
 //! Ordinary clients follow redirections, wait and retry as they see fit. A test of a cluster's promises needs to know
-//! more: which node answered, which errors came first, and above all whether a failed command may have been executed.
-//! So this client retries only commands that were certainly refused, counts errors by their codes, and distinguishes
-//! lost commands from refused ones ([`Failure`]).
+//! more: which node answered, which errors came first, and above all whether a failed command may have been executed
+//! ([`Failure`]).
 
-use std::{
-    collections::BTreeMap,
-    thread,
-    time::{Duration, Instant},
-};
+#[path = "../../node/lab/src/scenario/client.rs"]
+#[allow(dead_code, reason = "scenarios use the rest")]
+mod inner;
 
-use anyhow::{Result, ensure};
-use redis::{Cmd, Connection, ErrorKind, FromRedisValue, RedisError};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
-/// How long a node may take to answer. Some tests make a node hang; the client then goes on to another node.
-const ANSWER_MAX: Duration = Duration::from_millis(1_000);
+use anyhow::{Context, Result, ensure};
+use node_core::{resp::Value, slot::Slot};
+use redis::{Arg, Cmd, FromRedisValue};
+use scenario::history::{Key, Kind};
+pub use scenario::load::Failure;
+use tokio::runtime::{Builder, Runtime};
 
-/// How long a refused command is retried before it counts as failed.
-const REFUSED_MAX: Duration = Duration::from_secs(20);
+/// The limits of the client. Those of scenarios state the policies.
+mod limits {
+    use std::time::Duration;
 
-/// The pause between two attempts, unless the cluster has just answered with a redirection.
-const PAUSE: Duration = Duration::from_millis(2);
-
-/// Redirections that are followed without a pause. More than that means that two nodes redirect to each other.
-const REDIRECTIONS_AT_ONCE: usize = 4;
-
-/// Why a command has no result.
-#[derive(Debug)]
-pub enum Failure {
-    /// The command was sent, and may or may not have been executed.
-    Lost(RedisError),
-    /// The command was not executed.
-    Refused(RedisError),
+    pub(super) const ANSWER_MAX: Duration = Duration::from_secs(1);
+    /// Longer than any failover.
+    pub(super) const REFUSED_MAX: Duration = Duration::from_secs(20);
+    pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(2);
+    pub(super) const REDIRECTIONS_AT_ONCE: usize = 4;
+    pub(super) const REPLY_BYTES_MAX: usize = node_core::resp::value::REPLY_BYTES_MAX;
 }
 
 /// A client that reports every error: see the module documentation.
+#[derive(Debug)]
 pub struct Client {
-    nodes: Vec<String>,
-    connections: BTreeMap<String, Connection>,
-    /// The node that answered last for each key.
-    places: BTreeMap<String, String>,
-    /// The index of the node to ask first about a new key.
-    first: usize,
-    last: String,
-    errors: BTreeMap<String, u64>,
+    inner: inner::Client,
+    last: Option<SocketAddr>,
+    runtime: Runtime,
 }
 
 impl Client {
     /// Creates a client that discovers the cluster from these nodes. It connects when the first command needs it.
+    ///
+    /// # Panics
+    /// If a node is not `IP:PORT`, or the process can open no more files.
     pub fn new(nodes: impl IntoIterator<Item = String>) -> Self {
-        Self {
-            nodes: nodes.into_iter().collect(),
-            connections: BTreeMap::new(),
-            places: BTreeMap::new(),
-            first: 0,
-            last: String::new(),
-            errors: BTreeMap::new(),
-        }
+        let nodes = nodes.into_iter().map(|node| node.parse().expect("a node has an IP address and a port"));
+        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime starts");
+        Self { inner: inner::Client::new(nodes.collect()), last: None, runtime }
     }
 
     /// Returns the node that answered last.
-    pub fn last_node(&self) -> &str {
-        &self.last
+    pub fn last_node(&self) -> String {
+        self.last.map(|node| node.to_string()).unwrap_or_default()
     }
 
     /// Returns how many errors nodes answered, by code. Redirections count too.
     pub fn errors(&self) -> &BTreeMap<String, u64> {
-        &self.errors
+        &self.inner.refusals
     }
 
     /// Runs a command on a key.
     ///
     /// # Errors
     /// A [`Failure`], if the command has no result.
+    ///
+    /// # Panics
+    /// If an argument is not text.
     pub fn run<T: FromRedisValue>(&mut self, key: &str, command: &Cmd) -> Result<T, Failure> {
-        let start = Instant::now();
-        let mut is_asking = false;
-        for attempt in 0.. {
-            let node = self.places.get(key).unwrap_or(&self.nodes[self.first]).clone();
-            let error = match self.run_at(&node, command, is_asking) {
-                Ok(result) => {
-                    self.last = node;
-                    return Ok(result);
-                }
-                Err(Failure::Lost(error)) => {
-                    self.forget(key, &node);
-                    return Err(Failure::Lost(error));
-                }
-                Err(Failure::Refused(error)) => error,
-            };
-            if start.elapsed() > REFUSED_MAX {
-                return Err(Failure::Refused(error));
-            }
-            *self.errors.entry(error.code().unwrap_or("CONNECT").to_owned()).or_default() += 1;
-            is_asking = error.code() == Some("ASK");
-            match error.redirect_node() {
-                Some((node, _)) => {
-                    self.places.insert(key.to_owned(), node.to_owned());
-                    if attempt < REDIRECTIONS_AT_ONCE {
-                        continue;
-                    }
-                }
-                None if error.code().is_none() => self.forget(key, &node),
-                None => {}
-            }
-            thread::sleep(PAUSE);
-        }
-        unreachable!("attempts do not run out")
+        let words = command.args_iter().map(|word| match word {
+            Arg::Simple(word) => String::from_utf8(word.to_vec()).expect("an argument is text"),
+            _ => panic!("an argument is a cursor"),
+        });
+        // The client remembers a node for each number.
+        let key = Key::new(Kind::Shared, Slot::of(key.as_bytes()).number().into());
+        let reply = self.runtime.block_on(self.inner.run(key, &[words.collect()]))?;
+        self.last = Some(reply.node);
+        redis::from_redis_value(convert(reply.value)).map_err(|error| Failure::Unknown(error.to_string()))
     }
 
-    /// Waits until a replica has the last write of this client, and returns whether it has.
-    ///
-    /// # Errors
-    /// If the node that took the write does not answer.
-    pub fn is_replicated(&mut self, within: Duration) -> Result<bool> {
-        let connection = self.connections.get_mut(&self.last);
-        let Some(connection) = connection else { return Ok(false) };
-        let waited = redis::cmd("WAIT").arg(1).arg(within.as_millis() as u64).query::<i64>(connection);
-        if waited.is_err() {
-            self.connections.remove(&self.last);
-        }
-        Ok(waited? >= 1)
+    /// Waits until a replica has the write that has just succeeded, and returns whether it has.
+    pub(crate) fn is_replicated(&mut self, within: Duration) -> Result<bool> {
+        let (node, within) = (self.last.context("nothing was written")?, within.as_millis().to_string());
+        let replicas = self.runtime.block_on(self.inner.ask_at(node, 0, &["WAIT", "1", &within]))?;
+        Ok(matches!(replicas, Value::Integer(1..)))
     }
 
     /// Reads a number that [`Load`](crate::Load) or a test has written; zero if the key is absent.
@@ -131,56 +91,15 @@ impl Client {
     pub fn number(&mut self, key: &str) -> Result<u64, Failure> {
         self.run::<Option<u64>>(key, redis::cmd("GET").arg(key)).map(Option::unwrap_or_default)
     }
-
-    fn run_at<T: FromRedisValue>(&mut self, node: &str, command: &Cmd, is_asking: bool) -> Result<T, Failure> {
-        if !self.connections.contains_key(node) {
-            self.connections.insert(node.to_owned(), connect(node).map_err(Failure::Refused)?);
-        }
-        let connection = self.connections.get_mut(node).expect("the connection was just made");
-        let asked = if is_asking { redis::cmd("ASKING").exec(connection) } else { Ok(()) };
-        match asked.and_then(|()| command.query(connection)) {
-            Ok(result) => Ok(result),
-            // A node that answers with an error has not executed the command.
-            Err(error) if is_answer(&error) => Err(Failure::Refused(error)),
-            Err(error) => {
-                self.connections.remove(node);
-                Err(Failure::Lost(error))
-            }
-        }
-    }
-
-    /// Forgets the node of this key, and starts with another one next time.
-    fn forget(&mut self, key: &str, node: &str) {
-        self.connections.remove(node);
-        self.places.remove(key);
-        self.first = (self.first + 1) % self.nodes.len();
-    }
 }
 
-fn is_answer(error: &RedisError) -> bool {
-    matches!(error.kind(), ErrorKind::Server(_) | ErrorKind::Extension)
-}
-
-fn connect(node: &str) -> Result<Connection, RedisError> {
-    let client = redis::Client::open(format!("redis://{node}/"))?;
-    let connection = client.get_connection_with_timeout(ANSWER_MAX)?;
-    connection.set_read_timeout(Some(ANSWER_MAX))?;
-    connection.set_write_timeout(Some(ANSWER_MAX))?;
-    Ok(connection)
-}
-
-impl std::fmt::Debug for Client {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Client").field("last", &self.last).field("errors", &self.errors).finish_non_exhaustive()
-    }
-}
-
-impl From<Failure> for anyhow::Error {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Lost(error) => anyhow::Error::new(error).context("no answer"),
-            Failure::Refused(error) => anyhow::Error::new(error).context("refused until the deadline"),
-        }
+fn convert(value: Value) -> redis::Value {
+    match value {
+        Value::Null => redis::Value::Nil,
+        Value::Integer(number) => redis::Value::Int(number),
+        Value::Simple(bytes) | Value::Bulk(bytes) => redis::Value::BulkString(bytes),
+        Value::Array(values) => redis::Value::Array(values.into_iter().map(convert).collect()),
+        other => panic!("{other:?} is not a result in RESP2"),
     }
 }
 

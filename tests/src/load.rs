@@ -227,7 +227,7 @@ fn read(counters: &[Counter], mut client: Client, ending: &AtomicBool) -> Heard 
                 continue;
             }
         };
-        let (most, node) = (attempted.load(SeqCst), client.last_node().to_owned());
+        let (most, node) = (attempted.load(SeqCst), client.last_node());
         if !(least..=most).contains(&value) {
             heard.complain(format!("{key} was read as {value} at {node}, but must be from {least} to {most}"));
         }
@@ -243,7 +243,7 @@ fn read(counters: &[Counter], mut client: Client, ending: &AtomicBool) -> Heard 
 impl Heard {
     fn note(&mut self, failure: Failure) {
         match failure {
-            Failure::Lost(_) => self.lost += 1,
+            Failure::Unknown(_) => self.lost += 1,
             Failure::Refused(_) => self.refused += 1,
         }
     }

@@ -135,7 +135,7 @@ impl Run<'_> {
             };
             let returned = match action.1 {
                 Ok(()) => Some(self.now()),
-                Err(Failure::Lost(_)) => None,
+                Err(Failure::Unknown(_)) => None,
                 Err(Failure::Refused(_)) => continue,
             };
             let operation = Operation { called, returned, action: action.0 };

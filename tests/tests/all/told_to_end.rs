@@ -28,7 +28,7 @@ fn terminated_primary_hands_over_first_and_no_write_is_lost() {
                 match client.run::<()>(&key, redis::cmd("SET").arg(&key).arg("v")) {
                     Ok(()) => written += 1,
                     // The connection has ended, so the write is repeated.
-                    Err(Failure::Lost(_)) => {}
+                    Err(Failure::Unknown(_)) => {}
                     Err(error) => return Err(error.into()),
                 }
             }

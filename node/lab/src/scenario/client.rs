@@ -3,6 +3,9 @@
 //! It follows redirections as every cluster client does, and also makes a distinction that most clients do not. A
 //! refused command was not carried out, and may be sent again. A command whose reply was lost may have been carried
 //! out, and is never sent again. The client runs commands one by one, so that each has its own times.
+//!
+//! The test suite compiles this file too (`tests/src/client.rs`), with limits of its own. So it uses nothing of the
+//! server, which the suite's benches and fuzzers would otherwise have to build.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -10,31 +13,36 @@ use std::{
     net::SocketAddr,
 };
 
-use meridian_node::resp_client::{Received, ReplyLimits, RespClient, put_command};
-use node_core::resp::{Value, value::REPLY_BYTES_MAX};
+use node_core::resp::{
+    Protocol, Reply, Value,
+    value::{Decoder, REPLY_BYTES_MAX},
+};
 use scenario::{history::Key, load::Failure};
 use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::{self, Instant},
 };
 
 use super::limits;
 
-/// What a node may do to a connection. The whole exchange has a time limit besides.
-pub(super) const REPLIES: ReplyLimits = ReplyLimits { bytes_max: limits::REPLY_BYTES_MAX, silence_max: None };
+/// The least room for one read.
+const READ_BYTES: usize = 4_096;
 
 /// A client of one region: see the module documentation.
 #[derive(Debug)]
 pub(super) struct Client {
     nodes: Vec<SocketAddr>,
     /// By node and database.
-    connections: BTreeMap<(SocketAddr, u8), RespClient<TcpStream>>,
+    connections: BTreeMap<(SocketAddr, u8), Connection>,
     /// The node that last answered for the keys of each number.
     places: BTreeMap<u32, SocketAddr>,
     /// Whether it accepts the data of replicas, and asks another node each time.
     reads_replicas: bool,
     /// The index of the node to ask first for a new key.
     first: usize,
+    /// How many attempts were refused and repeated, by the code of the error. Redirections count too.
+    pub(super) refusals: BTreeMap<String, u64>,
 }
 
 /// A reply, and the node that sent it.
@@ -47,7 +55,8 @@ pub(super) struct RoutedReply {
 impl Client {
     /// Creates a client of these nodes. It connects on demand.
     pub(super) fn new(nodes: Vec<SocketAddr>) -> Self {
-        Self { nodes, connections: BTreeMap::new(), places: BTreeMap::new(), reads_replicas: false, first: 0 }
+        let (connections, places, refusals) = Default::default();
+        Self { nodes, connections, places, reads_replicas: false, first: 0, refusals }
     }
 
     /// Creates a client that reads from replicas too.
@@ -100,7 +109,8 @@ impl Client {
                 self.forget(key, node);
                 return Err(Failure::Refused(refused));
             }
-            is_asking = refused.starts_with("ASK ");
+            *self.refusals.entry(code(&refused).to_owned()).or_default() += 1;
+            is_asking = code(&refused) == "ASK";
             match redirection(&refused) {
                 Some(node) => {
                     self.places.insert(key.number, node);
@@ -138,26 +148,19 @@ impl Client {
     ) -> Result<Value, Failure> {
         let connection = match self.connections.entry(to) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(unknown) => unknown.insert(dial(to.0, to.1, self.reads_replicas).await?),
+            Entry::Vacant(unknown) => unknown.insert(Connection::dial(to.0, to.1, self.reads_replicas).await?),
         };
         let word = |is_sent: bool, word: &str| is_sent.then(|| vec![word.to_owned()]);
         let (asking, multi, exec) =
             (word(is_asking, "ASKING"), word(commands.len() > 1, "MULTI"), word(commands.len() > 1, "EXEC"));
         let all: Vec<_> = asking.iter().chain(&multi).chain(commands).chain(&exec).collect();
-        let (mut request, mut replies) = (Vec::new(), Vec::new());
-        all.iter().for_each(|words| put_command(words.iter().map(String::as_bytes), &mut request));
-        let receive = |received: Received<'_>| {
-            if let Received::Reply(value) = received {
-                replies.push(value);
+        match connection.exchange(&all, all.len()).await {
+            Ok(replies) => result(replies),
+            Err(error) => {
+                self.connections.remove(&to);
+                Err(Failure::Unknown(error.to_string()))
             }
-        };
-        let answered =
-            time::timeout(limits::ANSWER_MAX, connection.exchange(&request, all.len(), REPLIES, receive)).await;
-        if let Err(error) = answered.map_err(io::Error::from).flatten() {
-            self.connections.remove(&to);
-            return Err(Failure::Unknown(error.to_string()));
         }
-        result(replies)
     }
 
     /// Forgets where this key was found, and starts at another node next time.
@@ -165,6 +168,69 @@ impl Client {
         self.connections.retain(|(to, _), _| *to != node);
         self.places.retain(|number, place| *number != key.number && *place != node);
         self.first = (self.first + 1) % self.nodes.len();
+    }
+}
+
+/// A connection to a node.
+#[derive(Debug)]
+pub(super) struct Connection {
+    stream: TcpStream,
+    input: Vec<u8>,
+}
+
+impl Connection {
+    /// Connects to a database of a node. A failure counts as a refusal, since no command of the load was sent.
+    pub(super) async fn dial(node: SocketAddr, database: u8, reads_replicas: bool) -> Result<Self, Failure> {
+        let dial = async {
+            let mut connection = Self { stream: TcpStream::connect(node).await?, input: Vec::new() };
+            if database > 0
+                && connection.exchange(&[["SELECT", &database.to_string()]], 1).await? != [Value::Simple(b"OK".into())]
+            {
+                return Err(io::Error::other("SELECT is refused"));
+            }
+            if reads_replicas {
+                // A node without a cluster may refuse this, and has no replicas.
+                connection.exchange(&[["READONLY"]], 1).await?;
+            }
+            Ok(connection)
+        };
+        let dialled = time::timeout(limits::ANSWER_MAX, dial).await.map_err(io::Error::from).flatten();
+        dialled.map_err(|error| Failure::Refused(format!("cannot connect: {error}")))
+    }
+
+    /// Sends commands, and returns the next `count` replies or pushes.
+    ///
+    /// # Errors
+    /// If the connection fails or the time is up. It cannot be used after that.
+    pub(super) async fn exchange<W: AsRef<str>>(
+        &mut self,
+        commands: &[impl AsRef<[W]>],
+        count: usize,
+    ) -> io::Result<Vec<Value>> {
+        let mut bytes = Vec::new();
+        let mut request = Reply::new(&mut bytes, Protocol::Resp2);
+        for words in commands.iter().map(AsRef::as_ref) {
+            request.array(words.len());
+            words.iter().for_each(|word| request.text(word.as_ref()));
+        }
+        let exchange = async {
+            self.stream.write_all(&bytes).await?;
+            let (mut decoder, mut replies) = (Decoder::new(limits::REPLY_BYTES_MAX), Vec::new());
+            while replies.len() < count {
+                let decoded = decoder.decode(&self.input).map_err(io::Error::other)?;
+                self.input.drain(..decoded.consumed);
+                if let Some(reply) = decoded.value {
+                    replies.push(reply);
+                } else {
+                    self.input.reserve(READ_BYTES);
+                    if self.stream.read_buf(&mut self.input).await? == 0 {
+                        return Err(io::ErrorKind::UnexpectedEof.into());
+                    }
+                }
+            }
+            Ok(replies)
+        };
+        time::timeout(limits::ANSWER_MAX, exchange).await?
     }
 }
 
@@ -181,31 +247,14 @@ fn result(mut replies: Vec<Value>) -> Result<Value, Failure> {
     }
 }
 
-/// Connects to a database of a node. A failure counts as a refusal, since no command of the load was sent.
-pub(super) async fn dial(
-    node: SocketAddr,
-    database: u8,
-    reads_replicas: bool,
-) -> Result<RespClient<TcpStream>, Failure> {
-    let dial = async {
-        let mut connection = RespClient::new(TcpStream::connect(node).await?);
-        if database > 0
-            && connection.ask(&["SELECT", &database.to_string()], REPLIES).await? != Value::Simple(b"OK".into())
-        {
-            return Err(io::Error::other("SELECT is refused"));
-        }
-        if reads_replicas {
-            // A node without a cluster may refuse this, and has no replicas.
-            connection.ask(&["READONLY"], REPLIES).await?;
-        }
-        Ok(connection)
-    };
-    let dialled = time::timeout(limits::ANSWER_MAX, dial).await.map_err(io::Error::from).flatten();
-    dialled.map_err(|error| Failure::Refused(format!("cannot connect: {error}")))
+/// Returns the code of an error; `CONNECT` if no node has sent it.
+fn code(error: &str) -> &str {
+    let first = error.split(' ').next();
+    first.filter(|word| word.bytes().all(|byte| byte.is_ascii_uppercase())).unwrap_or("CONNECT")
 }
 
 /// Returns the address that `MOVED` or `ASK` names.
-fn redirection(error: &str) -> Option<SocketAddr> {
+pub(super) fn redirection(error: &str) -> Option<SocketAddr> {
     let mut words = error.split(' ');
     matches!(words.next(), Some("MOVED" | "ASK")).then_some(())?;
     words.nth(1)?.parse().ok()
@@ -223,55 +272,3 @@ pub(super) fn text(value: &Value) -> Option<String> {
 
 // The decoder must allow replies as long as this client accepts.
 const _: () = assert!(limits::REPLY_BYTES_MAX <= REPLY_BYTES_MAX);
-
-#[cfg(test)]
-mod tests {
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
-
-    use super::{Client, Failure, Key, Value, redirection};
-
-    const KEY: Key = Key::new(scenario::history::Kind::Shared, 0);
-
-    #[test]
-    fn redirections_name_the_next_node() {
-        assert_eq!(redirection("MOVED 3999 127.0.0.1:6381"), Some("127.0.0.1:6381".parse().unwrap()));
-        assert_eq!(redirection("ASK 3999 127.0.0.1:6381"), Some("127.0.0.1:6381".parse().unwrap()));
-        assert_eq!(redirection("CLUSTERDOWN The cluster is down"), None);
-    }
-
-    #[tokio::test]
-    async fn a_client_follows_redirections_and_separates_refused_from_lost() {
-        let [first, second] = [TcpListener::bind("127.0.0.1:0"), TcpListener::bind("127.0.0.1:0")];
-        let (first, second) = (first.await.unwrap(), second.await.unwrap());
-        let addresses = [first.local_addr().unwrap(), second.local_addr().unwrap()];
-        let moved = format!("-MOVED 1 {}\r\n", addresses[1]);
-        let nodes = async {
-            let (mut stream, _) = first.accept().await.unwrap();
-            read(&mut stream).await;
-            stream.write_all(moved.as_bytes()).await.unwrap();
-            let (mut stream, _) = second.accept().await.unwrap();
-            read(&mut stream).await;
-            stream.write_all(b"$-1\r\n").await.unwrap();
-            // The next request gets no answer.
-            read(&mut stream).await;
-        };
-        let client = async {
-            let mut client = Client::new(addresses.to_vec());
-            let answer = client.ask(KEY, &["GET", "key"]).await.unwrap();
-            assert_eq!((answer.value, answer.node), (Value::Null, addresses[1]));
-            assert!(matches!(client.ask(KEY, &["GET", "key"]).await, Err(Failure::Unknown(_))));
-        };
-        tokio::join!(nodes, client);
-        drop((first, second));
-        let refused = Client::new(addresses.to_vec()).ask(KEY, &["GET", "key"]).await;
-        assert!(matches!(refused, Err(Failure::Refused(_))), "no node listens, so nothing was sent");
-    }
-
-    async fn read(stream: &mut tokio::net::TcpStream) {
-        let mut request = [0; 64];
-        assert!(stream.read(&mut request).await.unwrap() > 0);
-    }
-}

@@ -16,6 +16,8 @@
 
 mod claims;
 mod client;
+#[cfg(test)]
+mod client_tests;
 mod commands;
 mod director;
 mod flush;

@@ -2,20 +2,19 @@
 
 use std::{io, net::SocketAddr};
 
-use meridian_node::resp_client::{Received, RespClient, put_command};
 use node_core::resp::Value;
 use scenario::load::Failure;
-use tokio::{net::TcpStream, time::Instant};
+use tokio::time::Instant;
 
 use super::{
-    client::{REPLIES, dial, text},
+    client::{Connection, text},
     limits,
 };
 
 /// See the module documentation.
 #[derive(Debug)]
 pub(super) struct Tracking {
-    connection: RespClient<TcpStream>,
+    connection: Connection,
     /// What the invalidations so far have named: keys, or null for all.
     told: Vec<Value>,
 }
@@ -26,7 +25,7 @@ impl Tracking {
     /// # Errors
     /// If any step fails. The command only reads, so that counts as a refusal.
     pub(super) async fn read(node: SocketAddr, database: u8, words: &[String]) -> Result<(Self, Value), Failure> {
-        let mut tracking = Self { connection: dial(node, database, false).await?, told: Vec::new() };
+        let mut tracking = Self { connection: Connection::dial(node, database, false).await?, told: Vec::new() };
         let words: Vec<_> = words.iter().map(String::as_str).collect();
         let mut value = Value::Null;
         for words in [&["HELLO", "3"][..], &["CLIENT", "TRACKING", "ON", "NOLOOP"], &words] {
@@ -55,17 +54,10 @@ impl Tracking {
 
     /// Returns the reply to a command, and notes the invalidations before it.
     async fn ask(&mut self, words: &[&str]) -> io::Result<Value> {
-        let (mut request, mut value) = (Vec::new(), Value::Null);
-        put_command(words.iter().map(|word| word.as_bytes()), &mut request);
+        let mut unsent = vec![words];
         loop {
-            let receive = |received: Received<'_>| {
-                if let Received::Reply(reply) = received {
-                    value = reply;
-                }
-            };
-            tokio::time::timeout(limits::ANSWER_MAX, self.connection.exchange(&request, 1, REPLIES, receive)).await??;
-            request.clear();
-            match std::mem::replace(&mut value, Value::Null) {
+            let received = self.connection.exchange(&std::mem::take(&mut unsent), 1).await?;
+            match received.into_iter().next().expect("one reply was asked for") {
                 Value::Push(mut message) => self.told.extend(message.pop()),
                 Value::Error(error) => return Err(io::Error::other(error.escape_ascii().to_string())),
                 reply => return Ok(reply),
