@@ -1,10 +1,12 @@
 //! A node with a wrong clock refuses writes, says why, and accepts them again once its clock is right.
 //!
 //! A primary hands over, restarts with a wrong clock, and becomes the primary again. It then refuses writes but still
-//! answers reads, until its clock is corrected.
+//! answers reads, until its clock is corrected. Other regions hold the links of a region whose clock is ahead.
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, Node, Region, fail_over, key_of, members, read_json, until, until_follows, with_lab};
+use meridian_tests::{
+    Lab, Node, Region, fail_over, key_of, members, of_one_node, read_json, until, until_follows, with_lab,
+};
 use serde_json::Value;
 
 const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=2", "--replicas=1"];
@@ -31,6 +33,28 @@ fn node_with_a_wrong_clock_refuses_writes_until_it_agrees() {
             })?;
             check_as_primary(lab, place, &primary.addr, is_off)?;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_clock_that_is_ahead_holds_only_the_links_of_its_own_region() {
+    with_lab(&of_one_node(&["--wan=none"]), |lab| {
+        // All clocks agree at first, because the lab would not start otherwise. Then one region restarts with a wrong
+        // clock.
+        lab.regions[0].set_clock_offset("5s")?;
+        lab.regions[0].kill()?;
+        lab.regions[0].restart()?;
+        let lab: &Lab = lab;
+        let [us, eu, ap] = ["us-east", "eu-west", "ap-south"].map(|name| lab.region(name));
+        us.run::<()>(&["SET", "key", "from the future"])?;
+        until("eu-west holds the link", || {
+            let status = eu.status()?;
+            Ok(status.links.incoming.iter().any(|link| link.from == "us-east" && link.state == "held").then_some(()))
+        })?;
+        eu.run::<()>(&["SET", "key", "now"])?;
+        ap.until_result(&["GET", "key"], &Some("now".to_owned()))?;
+        ensure!(eu.run::<Option<String>>(&["GET", "key"])?.as_deref() == Some("now"), "a held record was applied");
         Ok(())
     });
 }

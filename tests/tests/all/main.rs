@@ -7,8 +7,6 @@ mod capacity;
 mod certificates;
 mod clock_drift;
 mod container;
-mod convergence;
-mod cut;
 mod decoders;
 mod deployment_guide;
 mod disks;

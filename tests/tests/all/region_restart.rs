@@ -2,7 +2,9 @@
 //!
 //! All its nodes end, by a signal or a power cut, and restart in any order. Their keys are gone, because they are a
 //! cache. But the members of the cluster, the owners of the slots and the primary of each replica are on their disks,
-//! so no operator has to repair the region.
+//! so no operator has to repair the region. Its functions are on the disks too.
+
+use std::fs;
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
@@ -12,19 +14,45 @@ use rand::{SeedableRng, seq::SliceRandom};
 use rand_pcg::Pcg64Mcg;
 
 const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=2", "--replicas=1"];
+const EPOCH: &str = "meridian_cluster_epoch";
 
 #[test]
 fn region_that_was_terminated_recovers_its_cluster_map() {
-    comes_back(|region| {
-        let pids: Vec<_> = region.nodes.iter().map(|node| node.pid).collect();
-        pids.iter().try_for_each(|&pid| terminate(pid))?;
-        pids.into_iter().try_for_each(until_gone)
-    });
+    comes_back(terminate_all);
 }
 
 #[test]
 fn region_that_was_killed_recovers_its_cluster_map() {
     comes_back(|region| region.nodes.iter_mut().try_for_each(|node| node.kill()));
+}
+
+#[test]
+fn functions_reach_every_node_and_outlast_a_restart_of_all() {
+    const CODE: &str = "#!lua name=lib\n\
+        redis.register_function{function_name='seven', callback=function() return 7 end, flags={'no-writes'}}";
+    let until_all_know = |region: &Region| {
+        let mut call = redis::pipe();
+        call.cmd("READONLY").ignore().cmd("FCALL_RO").arg("seven").arg(0);
+        region.nodes.iter().try_for_each(|node| {
+            let what = format!("{} knows the function", node.name);
+            until(&what, || Ok((call.query::<(i64,)>(&mut node.connect()?)? == (7,)).then_some(())))
+        })
+    };
+    with_lab(CLUSTER, |lab| {
+        let region = &mut lab.regions[0];
+        ensure!(region.primaries()?[0].run::<String>(&["FUNCTION", "LOAD", CODE])? == "lib");
+        until_all_know(region)?;
+        terminate_all(region)?;
+        // This node gets the library from the others.
+        fs::remove_file(region.nodes[0].state_dir().join("libraries"))?;
+        region.nodes.iter_mut().try_for_each(|node| node.launch())?;
+        until_all_know(region)
+    });
+}
+
+fn terminate_all(region: &mut Region) -> Result<()> {
+    region.nodes.iter().try_for_each(|node| terminate(node.pid))?;
+    region.nodes.iter().try_for_each(|node| until_gone(node.pid))
 }
 
 fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
@@ -35,6 +63,7 @@ fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
         let region = &mut lab.regions[0];
         let before = members(region)?;
         ensure!(before.len() == 4, "the region has {before:?}");
+        let epoch = region.metric(EPOCH)?;
         end(region)?;
         let mut order: Vec<_> = (0..region.nodes.len()).collect();
         order.shuffle(&mut random);
@@ -62,7 +91,7 @@ fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
                 Ok(Some(()))
             })?;
         }
-        Ok(())
+        until("the map has a later epoch", || Ok((region.metric(EPOCH)? > epoch).then_some(())))
     });
 }
 

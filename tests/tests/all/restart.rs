@@ -40,6 +40,7 @@ fn region_that_restarts_empty_serves_immediately_and_is_refilled() {
                 _ => Some("before"),
             };
             ensure!(entry.value.as_deref() == expected, "{key} is {:?}, not {expected:?}", entry.value);
+            ensure!(entry.expires_ms < 0, "{key} expires, but no client set an expiry");
         }
         for region in &lab.regions {
             region.until_result(&["GET", "new"], &Some("life".to_owned()))?;

@@ -37,9 +37,19 @@ fn a_killed_primary_loses_no_shared_write() -> Result<()> {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn a_flapping_link_loses_nothing() -> Result<()> {
-    let outcome = run("flapping-link", &[])?;
-    ensure!(outcome.code == Some(0), "{}", outcome.said);
-    Ok(())
+    passes("flapping-link")
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn both_sides_of_a_cut_keep_working_and_converge_afterwards() -> Result<()> {
+    passes("region-isolated")
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn regions_converge_after_one_loses_its_memory_while_all_write() -> Result<()> {
+    passes("region-restarted")
 }
 
 #[test]
@@ -58,8 +68,7 @@ fn copies_of_slots_keep_every_bystander() -> Result<()> {
 #[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_node_with_an_old_map_helps() -> Result<()> {
     if Prometheus::is_installed() && has_namespaces("the alert for an old cluster map")? {
-        let outcome = run("alert-maps-disagree", &[])?;
-        ensure!(outcome.code == Some(0), "{}", outcome.said);
+        passes("alert-maps-disagree")?;
     }
     Ok(())
 }
@@ -107,6 +116,12 @@ fn every_scenario_is_valid_and_has_a_description() -> Result<()> {
         read += 1;
     }
     ensure!(read >= 20, "there are only {read} scenarios");
+    Ok(())
+}
+
+fn passes(name: &str) -> Result<()> {
+    let outcome = run(name, &[])?;
+    ensure!(outcome.code == Some(0), "{}", outcome.said);
     Ok(())
 }
 

@@ -23,4 +23,6 @@ mod step_aside;
 mod work;
 
 #[cfg(test)]
-mod cluster_tests;
+mod proxy_tests;
+#[cfg(test)]
+mod testing;

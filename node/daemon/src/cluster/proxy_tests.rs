@@ -12,7 +12,7 @@ use node_core::{
 };
 use redis::{Connection, FromRedisValue, RedisResult, cmd};
 
-use super::{Region, until};
+use super::testing::{Region, until};
 
 fn keys(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("key:{number}")).collect()

@@ -24,6 +24,32 @@ fn restarted_replica_is_ready_only_with_its_data() {
 }
 
 #[test]
+fn replica_without_its_data_refuses_reads_instead_of_finding_nothing() {
+    // With this lease the primary is not replaced while it hangs.
+    with_lab(&[CLUSTER, &["--node-set=cluster.lease=10s"]].concat(), |lab| {
+        let region = &mut lab.regions[0];
+        fill(region)?;
+        region.nodes[2].kill()?;
+        // Nothing is copied until the first refusal was seen.
+        let mut frozen = Some(Frozen::freeze(region.nodes[0].pid)?);
+        region.nodes[2].launch()?;
+        let mut read = redis::pipe();
+        read.cmd("READONLY").ignore();
+        (0..KEYS).step_by(1_000).for_each(|key| _ = read.get(key));
+        let values: Vec<Option<String>> = until("the replica answers reads", || {
+            let values = read.query(&mut region.nodes[2].connect()?);
+            if values.as_ref().is_err_and(|error| error.to_string().to_uppercase().contains("LOADING")) {
+                frozen = None;
+            }
+            Ok(Some(values?))
+        })?;
+        ensure!(values.iter().all(Option::is_some), "keys that exist were not found: {values:?}");
+        ensure!(frozen.is_none(), "no read was refused with LOADING");
+        Ok(())
+    });
+}
+
+#[test]
 fn rolling_restart_keeps_all_keys() {
     with_lab(CLUSTER, |lab| {
         fill(&lab.regions[0])?;
