@@ -19,6 +19,7 @@ use std::{
     net::Ipv4Addr,
     path::Path,
     process::{Command, Stdio},
+    thread,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -55,13 +56,15 @@ pub struct OneWayCut {
     to: Ipv4Addr,
 }
 
-/// Runs a test on a region of this many shards with one replica each. `name` is the name of the test in its file.
+/// Runs a test on a region of this many shards with one replica each.
 ///
 /// # Panics
 /// If the region does not start, or the test fails.
-pub fn with_machines(name: &str, shards: u8, test: impl FnOnce(&mut Machines) -> Result<()>) {
+pub fn with_machines(shards: u8, test: impl FnOnce(&mut Machines) -> Result<()>) {
     if env::var_os(INSIDE).is_none() {
-        return run_inside(name).unwrap_or_else(|error| panic!("{error:#}"));
+        // The harness names each thread after its test, with the module.
+        let test = thread::current();
+        return run_inside(test.name().expect("a test has a name")).unwrap_or_else(|error| panic!("{error:#}"));
     }
     let mut machines = Machines::start(shards).unwrap_or_else(|error| panic!("the machines do not start: {error:#}"));
     if let Err(error) = test(&mut machines) {
@@ -88,9 +91,14 @@ fn run_inside(name: &str) -> Result<()> {
     let mut command = unshared(program.to_str().context("the path of the test is not valid UTF-8")?);
     command
         .args(["--exact", name, "--nocapture", "--include-ignored"])
+        .stderr(Stdio::inherit())
         .env(INSIDE, "1")
         .env("MERIDIAN_TEST_BINARY", meridian()?);
-    command.run()
+    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    // A name that matches no test is a success for the harness.
+    ensure!(output.status.success() && said.contains(" 1 passed;"), "{name} has not passed: {said}");
+    Ok(())
 }
 
 /// Returns a command that runs a program as root in new namespaces.

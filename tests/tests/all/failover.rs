@@ -107,8 +107,9 @@ fn primary_that_hung_for_longer_than_its_lease_refuses_writes() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn primary_that_is_cut_off_one_way_refuses_writes_after_its_lease_ends() {
-    with_machines("primary_that_is_cut_off_one_way_refuses_writes_after_its_lease_ends", 2, |machines| {
+    with_machines(2, |machines| {
         for turn in 0..tries()?.max(2) {
             let (is_mute, region) = (turn % 2 == 0, &machines.region);
             let what = if is_mute { "its packets are lost" } else { "packets to it are lost" };
