@@ -29,9 +29,10 @@ const WRITERS: usize = 2;
 const KEYS_EACH: usize = 50;
 /// How many writes are promised before and after each fault.
 const PROMISED: u64 = 300;
-/// How long a primary hangs in the longest case.
+/// How long a primary hangs in the longest case: longer than the timeouts of connections between nodes. No node
+/// reports when it gives up a connection of the bus, so there is no condition to wait for.
 const HUNG_MAX: Duration = Duration::from_secs(10);
-/// How long a cut continues after the failover.
+/// How long a cut continues after the failover, for the same reason.
 const CUT: Duration = Duration::from_secs(3);
 /// How many keys the primary has that its replica does not have.
 const UNSHIPPED: usize = 200;
@@ -89,8 +90,11 @@ fn primary_that_hung_for_longer_than_its_lease_refuses_writes() {
             until_set(region, &lost.late, BY_THE_NEW_PRIMARY)?;
             lost.write_late()?;
             if turn == 0 {
-                // Longer than any timeout, so that all connections to this primary are closed and the cluster map has
-                // changed.
+                for node in region.nodes.iter().filter(|node| node.addr != lost.victim.member.addr) {
+                    until_members(node, "the hanging primary has failed in the cluster map", |members| {
+                        members.iter().any(|member| member.id == lost.victim.member.id && member.has_failed)
+                    })?;
+                }
                 thread::sleep(HUNG_MAX.saturating_sub(stopped.elapsed()));
             }
             drop(frozen);
@@ -128,7 +132,6 @@ fn primary_that_is_cut_off_one_way_refuses_writes_after_its_lease_ends() {
             lost.write_late()?;
             let answered = lost.refused()?.len();
             ensure!(answered == LATE, "{answered} of {LATE} late writes were answered");
-            // Longer than any connection timeout.
             thread::sleep(CUT);
             drop(cut);
             lost.comes_back(region, turn)?;
