@@ -10,7 +10,7 @@
 //! programs against any server.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt, fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -26,7 +26,7 @@ use self::{Access::*, Expected::Lacks, Language::*};
 /// either.
 const IN_SCRIPT: &str = "Unknown Redis command called from script";
 
-/// What was tried, and what is expected of it. Keep the tables in `docs/clients.md` the same.
+/// What was tried, and what is expected of it. The tables in `docs/clients.md` use the same names.
 #[rustfmt::skip]
 const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "Django cache", PLAIN),
@@ -51,7 +51,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "redis-py lock", ALL),
     (Python, "redis-py asyncio lock", ALL),
     (Python, "Celery", Lacks("lists", "unknown command 'LLEN'")),
-    (Python, "Celery results", Lacks("channels", "unknown command 'PUBLISH'")),
+    (Python, "Celery results", Lacks("pub/sub channels", "unknown command 'PUBLISH'")),
     (Python, "RQ", Lacks("sets", "unknown command 'SADD'")),
     (Python, "huey", Lacks("lists", "unknown command 'LPUSH'")),
     (Python, "arq", Lacks("sorted sets", "unknown command 'ZADD'")),
@@ -68,8 +68,8 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (NodeJs, "@fastify/rate-limit", ALL),
     (NodeJs, "rate-limit-redis", ALL),
     (NodeJs, "BullMQ", Lacks("hashes, lists, sorted sets and streams", IN_SCRIPT)),
-    (NodeJs, "bee-queue", Lacks("channels", "channels are not supported")),
-    (NodeJs, "socket.io adapter", Lacks("channels", "unknown command 'PUBSUB'")),
+    (NodeJs, "bee-queue", Lacks("pub/sub channels", "channels are not supported")),
+    (NodeJs, "socket.io adapter", Lacks("pub/sub channels", "unknown command 'PUBSUB'")),
 
     (Php, "PHP sessions", ALL),
     (Php, "PHP sessions in database 1", PLAIN),
@@ -107,6 +107,14 @@ impl Expected {
         }
     }
 
+    /// Returns the ways in which the feature works, or what it needs.
+    fn result(&self) -> String {
+        match self {
+            Self::Works(ways) => format!("{ways:?}"),
+            Lacks(what, _) => (*what).to_owned(),
+        }
+    }
+
     /// Returns what is wrong with a result, if anything. A feature that works has no error.
     fn judge(&self, error: Option<String>) -> Option<String> {
         match (self, error) {
@@ -136,6 +144,35 @@ enum Language {
     Python,
     NodeJs,
     Php,
+}
+
+#[test]
+fn manual_lists_the_results_of_all_features_with_the_tested_versions() -> Result<()> {
+    let page = include_str!("../../docs/clients.md");
+    let (_, tables) = page.split_once("\n| use |").context("no table of libraries")?;
+    let (tables, _) = tables.split_once("\n## ").context("no section after the libraries")?;
+    let (working, failing) = tables.split_once("do not work").context("no table of libraries that do not work")?;
+    let mut cells = Vec::new();
+    for (language, all, plain) in rows(working) {
+        cells.extend([(language, all, ALL.result()), (language, plain, PLAIN.result())]);
+    }
+    cells.extend(rows(failing).map(|(language, names, needs)| (language, names, needs.to_owned())));
+
+    let mut documented = BTreeSet::new();
+    for (language, names, result) in cells {
+        for item in names.split(", ").filter(|item| !item.is_empty()) {
+            let (name, version) = item.trim_end_matches(')').split_once(" (").unwrap_or((item, ""));
+            ensure!(version.is_empty() || is_pinned(name, version), "the tests do not use {item}");
+            documented.insert(format!("{name} ({language:?}): {result}"));
+        }
+    }
+    let tried =
+        FEATURES.iter().map(|(language, name, expected)| format!("{name} ({language:?}): {}", expected.result()));
+    let tried: BTreeSet<_> = tried.collect();
+    let lacking: Vec<_> = tried.difference(&documented).collect();
+    let surplus: Vec<_> = documented.difference(&tried).collect();
+    ensure!(documented == tried, "docs/clients.md lacks {lacking:?}, and lists {surplus:?}, which no test shows");
+    Ok(())
 }
 
 #[test]
@@ -181,6 +218,31 @@ fn lock_has_one_holder_at_a_time_while_its_shard_fails_over() {
         ensure!(counted == times, "the lock was held {times} times, but its holders have counted {counted}");
         Ok(())
     });
+}
+
+/// Returns the rows of a table in the manual: the language that each begins with, and its two other cells.
+fn rows(table: &str) -> impl Iterator<Item = (Language, &str, &str)> {
+    table.lines().filter_map(|line| {
+        let mut cells = line.strip_prefix('|')?.split('|').map(str::trim);
+        let language = match cells.next()?.split(':').next()? {
+            "Python" => Python,
+            "Node.js" => NodeJs,
+            "PHP" => Php,
+            _ => return None,
+        };
+        Some((language, cells.next()?, cells.next()?))
+    })
+}
+
+/// Returns whether the tests install this minor version of the package that the name of a feature begins with.
+fn is_pinned(feature: &str, version: &str) -> bool {
+    let package = match feature.split([' ', ':']).next().unwrap_or(feature) {
+        "redis-py" => "redis",
+        "catbox-redis" => "@hapi/catbox-redis",
+        package => package,
+    };
+    include_str!("../libraries/requirements.txt").contains(&format!("\n{package}=={version}."))
+        || include_str!("../libraries/package.json").contains(&format!("\"{package}\": \"{version}."))
 }
 
 /// The counter that the lock holders increment.
