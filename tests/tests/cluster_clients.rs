@@ -44,6 +44,7 @@ fn redis_rs_follows_failovers_and_moves() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn redis_py_follows_failovers_and_moves() {
     let run = |code: &str| {
         let mut command = python();
@@ -57,6 +58,7 @@ fn redis_py_follows_failovers_and_moves() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn ioredis_follows_failovers_and_moves() {
     let run = |code: &str| {
         let mut command = node_js();

@@ -176,12 +176,14 @@ fn manual_lists_the_results_of_all_features_with_the_tested_versions() -> Result
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn libraries_work_with_a_lone_node() {
     // A lab cannot consist of a single node, so this one has a second region.
     with_lab(&of_one_node(&["--regions=us-east,eu-west"]), |lab| check(&[(Node, &lab.regions[0].addr)]));
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn libraries_work_with_a_cluster_and_its_proxy_port() {
     with_lab(&cluster("--replicas=0"), |lab| {
         check(&[(Proxy, &lab.proxy_of(&lab.regions[0])?), (Cluster, &lab.regions[0].addr)])

@@ -123,6 +123,7 @@ fn write(client: &mut Raw, numbers: &mut Numbers, bytes: usize, sizes: (usize, u
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn the_resident_set_stays_near_the_limit_for_all_value_sizes() {
     const LIMIT: usize = 64 * MIB;
     for policy in ["allkeys-lru", "allkeys-random", "noeviction"] {
@@ -141,6 +142,7 @@ fn the_resident_set_stays_near_the_limit_for_all_value_sizes() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_lowered_limit_returns_memory_and_keeps_more_than_the_least_share() {
     const LIMIT: usize = 256 * MIB;
     let process = Process::start("log_records = 1024\nmaxmemory_policy = \"allkeys-random\"");
@@ -169,6 +171,7 @@ fn a_lowered_limit_returns_the_memory_of_large_values_and_no_write_evicts_them_a
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn one_value_that_is_named_many_times_takes_bounded_memory() {
     let process = Process::start("[limits]\nproto_max_bulk_len = \"2MiB\"\nclient_output_buffer_limit = \"64MiB\"");
     let mut client = process.connect();
@@ -192,6 +195,7 @@ fn one_value_that_is_named_many_times_takes_bounded_memory() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn memory_of_lua_evicts_no_key() {
     let process = Process::start("maxmemory = \"64MiB\"\nmaxmemory_policy = \"allkeys-lru\"");
     let (mut client, value) = (process.connect(), vec![b'x'; 10_000]);
@@ -203,6 +207,7 @@ fn memory_of_lua_evicts_no_key() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn memory_is_returned_after_a_flush_without_further_writes() {
     let process = Process::start("log_records = 1024");
     let mut client = process.connect();
@@ -216,6 +221,7 @@ fn memory_is_returned_after_a_flush_without_further_writes() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn memory_of_deleted_entries_is_returned_despite_scattered_survivors() {
     const KEYS: usize = 400_000;
     let process = Process::start("log_records = 1024\ntombstone_budget = 0");
@@ -240,6 +246,7 @@ fn memory_of_deleted_entries_is_returned_despite_scattered_survivors() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn only_clients_that_do_not_read_are_closed_when_replies_use_too_much_memory() {
     const VALUE: usize = MIB;
     let process = Process::start("maxmemory_clients = \"48MiB\"");

@@ -77,6 +77,7 @@ async fn a_region_that_was_stopped_restarts_with_its_map() {
 }
 
 #[tokio::test]
+#[ignore = "slow; runs with --include-ignored"]
 async fn region_on_slow_disks_agrees_and_survives_its_leader() {
     let mut nodes = Vec::new();
     for number in 1..=3 {

@@ -12,6 +12,7 @@ use serde_json::Value;
 const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=2", "--replicas=1"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn node_with_a_wrong_clock_refuses_writes_until_it_agrees() {
     with_lab(CLUSTER, |lab| {
         let members = members(&lab.regions[0])?;

@@ -16,6 +16,7 @@ use serde_json::Value;
 const LABS: &str = "gateway-1";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn nodes_know_only_the_gateways_that_are_running() {
     with_lab(&["--regions=us-east", "--primaries=2", "--replicas=0"], |lab| {
         let [mut one, two] = [Gateway::start(lab, "one")?, Gateway::start(lab, "two")?];

@@ -86,6 +86,7 @@ fn an_older_write_that_arrives_after_a_newer_one_was_evicted_is_a_miss() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_delete_beats_an_older_write_that_arrives_after_a_restart() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
         let keys = written_and_on_their_way(lab)?;

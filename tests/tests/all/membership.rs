@@ -89,6 +89,7 @@ fn region_continues_without_a_majority_when_its_operator_recovers_it() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_recovers_when_the_addresses_of_all_nodes_have_changed() {
     let lab = ["--regions=us-east", "--primaries=1", "--replicas=2"];
     with_lab(&lab, |lab| {

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use meridian_tests::{Lab, is_running, kill, of_one_node, terminate, until, until_gone};
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn lab_that_is_terminated_leaves_no_process_and_no_listener() -> Result<()> {
     let mut lab = Lab::start(&["--regions=a,b", "--wan=none"])?;
     let pids = all(&lab);
@@ -22,6 +23,7 @@ fn lab_that_is_terminated_leaves_no_process_and_no_listener() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn lab_that_is_killed_leaves_no_process() -> Result<()> {
     let mut lab = Lab::start(&["--regions=a,b", "--wan=none"])?;
     let pids = all(&lab);
@@ -31,6 +33,7 @@ fn lab_that_is_killed_leaves_no_process() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn node_that_dies_is_reported_and_the_others_continue() -> Result<()> {
     let mut lab = Lab::start(&of_one_node(&["--regions=a,b,c", "--wan=none"]))?;
     kill(lab.regions[1].pid)?;

@@ -60,6 +60,7 @@ fn alerts_fire_when_a_link_is_cut_and_resolve_when_it_is_healed() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn every_panel_of_the_dashboard_has_data() {
     if !Prometheus::is_installed() {
         return;

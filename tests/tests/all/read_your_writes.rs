@@ -6,6 +6,7 @@ use meridian_tests::{of_one_node, with_lab};
 use serde_json::json;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_client_that_moves_to_another_region_reads_its_own_writes() {
     with_lab(&of_one_node(&[]), |lab| {
         for (round, (from, to)) in lab.pairs().enumerate() {

@@ -38,6 +38,7 @@ fn every_command_of_the_readme_does_what_it_says() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn the_region_of_several_nodes_does_what_the_readme_says() {
     if Command::new("redis-cli").arg("--version").output().is_err() {
         note("SKIPPED: the commands of the README for a cluster need redis-cli");

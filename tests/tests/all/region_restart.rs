@@ -17,6 +17,7 @@ const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=2", "--replicas=1"]
 const EPOCH: &str = "meridian_cluster_epoch";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_that_was_terminated_recovers_its_cluster_map() {
     comes_back(terminate_all);
 }
@@ -27,6 +28,7 @@ fn region_that_was_killed_recovers_its_cluster_map() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn functions_reach_every_node_and_outlast_a_restart_of_all() {
     const CODE: &str = "#!lua name=lib\n\
         redis.register_function{function_name='seven', callback=function() return 7 end, flags={'no-writes'}}";

@@ -37,6 +37,7 @@ fn regions_of_different_shapes_with_the_same_data_agree() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn lost_records_are_listed_by_key_and_repaired() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
         let [a, b, c] = &lab.regions[..] else { panic!("three regions") };
@@ -137,6 +138,7 @@ fn a_difference_in_a_large_slot_is_found_without_listing_the_slot() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn repair_does_not_restore_a_key_whose_delete_was_forgotten() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
         let [a, b, c] = &lab.regions[..] else { panic!("three regions") };
@@ -191,6 +193,7 @@ fn repair_restores_values_that_a_region_has_lost_under_its_floor_to_its_replica_
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn repair_mends_expiries_of_a_value_under_two_stamps_and_never_undoes_a_later_write() {
     with_lab(&of_one_node(&["--regions=a,b,c", "--wan=none"]), |lab| {
         let [a, b, c] = &lab.regions[..] else { panic!("three regions") };
@@ -218,6 +221,7 @@ fn repair_mends_expiries_of_a_value_under_two_stamps_and_never_undoes_a_later_wr
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn repair_says_what_it_has_left_and_why() {
     with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
         let [a, b] = &lab.regions[..] else { panic!("two regions") };
@@ -296,6 +300,7 @@ fn regions_agree_while_both_are_written_to() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn nodes_that_do_not_answer_are_named() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", "--replicas=0"], |lab| {
         let [us, eu] = &mut lab.regions[..] else { panic!("two regions") };

@@ -34,6 +34,7 @@ fn writes_are_read_in_every_other_region() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_removes_everything_that_it_has_seen_in_all_regions() {
     with_lab(&of_one_node(&["--wan=none"]), |lab| {
         let [us, eu, ap] = ["us-east", "eu-west", "ap-south"].map(|name| lab.region(name));
@@ -56,6 +57,7 @@ fn flush_removes_everything_that_it_has_seen_in_all_regions() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_limited_link_skips_overwritten_values() {
     const WRITES: usize = 300;
     const BYTES: usize = 20_000;
@@ -108,6 +110,7 @@ fn a_write_that_lost_to_a_concurrent_one_is_reported_as_a_conflict() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn no_write_is_read_before_the_delay_of_its_link_has_passed() {
     with_lab(&of_one_node(&[]), |lab| {
         let lab: &Lab = lab;

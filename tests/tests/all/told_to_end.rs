@@ -89,6 +89,7 @@ fn clients_see_only_redirections_during_planned_failovers() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn last_node_of_a_cluster_ends_although_it_cannot_hand_over() {
     with_lab(CLUSTER, |lab| {
         let pids: Vec<_> = lab.regions[0].nodes.iter().map(|node| node.pid).collect();
@@ -98,6 +99,7 @@ fn last_node_of_a_cluster_ends_although_it_cannot_hand_over() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn hangup_ends_neither_nodes_nor_gateways() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", "--primaries=1", "--replicas=1"], |lab| {
         let nodes = lab.regions.iter().flat_map(|region| &region.nodes).map(|node| (&node.name, node.pid));

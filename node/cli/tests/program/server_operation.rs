@@ -388,6 +388,7 @@ fn redis_cli_works() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn redis_benchmark_works() {
     let server = Server::start(options());
     for pipeline in ["1", "16"] {

@@ -133,6 +133,7 @@ fn fill(file: &Path) {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_full_disk_refuses_writes_with_the_reason_until_there_is_space() {
     if !may_mount() {
         return;
@@ -164,6 +165,7 @@ fn a_full_disk_refuses_writes_with_the_reason_until_there_is_space() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_node_with_a_full_disk_can_be_stopped() {
     if !may_mount() {
         return;

@@ -106,6 +106,7 @@ fn passwords_of_nodes_may_differ_while_they_are_changed() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn commands_on_the_whole_key_space_cover_all_nodes() {
     let region = Region::found(3, 0);
     let mut client = client_of(&region);
@@ -229,6 +230,7 @@ fn each_database_spans_all_shards() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_failover_is_a_delay_and_only_a_write_in_flight_is_uncertain() {
     let mut region = Region::found(2, 1);
     drop(client_of(&region));

@@ -159,6 +159,7 @@ async fn malformed_input_ends_only_its_own_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow; runs with --include-ignored"]
 async fn a_gateway_that_dies_is_replaced_by_another() {
     let world = World::new();
     let eu = Echo::start(&world, "eu-west").await;

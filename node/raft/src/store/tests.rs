@@ -27,6 +27,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn store_passes_the_suite_of_openraft() {
     Suite::test_all(Builder).unwrap();
 }

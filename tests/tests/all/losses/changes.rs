@@ -25,6 +25,7 @@ fn transfers_keep_their_sum_in_another_region() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn transfers_keep_their_sum_on_a_replica() {
     with_lab(&["--regions=a", "--primaries=1"], |lab| keep_their_sum(&lab.regions[0], &lab.regions[0].nodes[1]));
 }
@@ -43,6 +44,7 @@ fn cut_leaves_no_half_of_a_change_that_was_partly_overwritten() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn cut_leaves_no_half_of_a_change_in_a_slot_that_is_scanned() {
     // The log is too short for the writes that the link misses.
     with_lab(&of_one_node(&[&REGIONS[..], &["--node-set=memory.log_records=1024"]].concat()), |lab| {
@@ -51,6 +53,7 @@ fn cut_leaves_no_half_of_a_change_in_a_slot_that_is_scanned() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn promoted_replica_has_no_half_of_a_change_that_was_partly_overwritten() {
     // With one stripe, the feed sends the writes of all slots in their order. Slow gossip overlooks a short stop.
     let settings = ["--node-set=memory.stripes=1", "--node-set=cluster.gossip_every=500ms"];

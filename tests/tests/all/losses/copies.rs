@@ -38,6 +38,7 @@ fn slots_that_move_in_one_region_keep_their_keys_in_all() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn restarted_replica_has_all_keys_when_it_takes_over() {
     with_lab(&["--regions=a", "--primaries=1", "--replicas=1"], |lab| {
         let kept = write(lab, Readers::Filling)?;

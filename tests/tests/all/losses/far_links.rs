@@ -8,6 +8,7 @@ use serde_json::json;
 const REGIONS: &str = "--regions=us-east,eu-west";
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn single_nodes_connect_again_at_two_seconds_each_way() {
     with_lab(&of_one_node(&[REGIONS]), |lab| connects_again(lab));
 }

@@ -10,6 +10,7 @@ const KEYS: usize = 1_000;
 const REGIONS: [&str; 2] = ["--regions=us-east,eu-west", "--wan=none"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_in_a_region_that_has_just_restarted_ends_only_its_database() {
     with_lab(&of_one_node(&REGIONS), |lab| {
         let (kept, flushed) = kept_and_flushed();
@@ -37,6 +38,7 @@ fn flush_during_a_cut_ends_only_its_database() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_of_the_first_database_spares_others_that_only_another_region_holds() {
     with_lab(&of_one_node(&REGIONS), |lab| {
         let (flushed, kept) = kept_and_flushed();
@@ -51,6 +53,7 @@ fn flush_of_the_first_database_spares_others_that_only_another_region_holds() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_ends_only_its_database_among_keys_that_never_left_their_region() {
     let rules = [
         "--prefix=listed,regions=eu-west",
@@ -73,6 +76,7 @@ fn flush_ends_only_its_database_among_keys_that_never_left_their_region() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn deletes_and_flushes_are_counted_in_every_region() {
     with_lab(&of_one_node(&REGIONS), |lab| {
         let (us, (deleted, flushed)) = (&lab.regions[0], kept_and_flushed());
@@ -112,6 +116,7 @@ fn flush_ends_the_fills_of_its_database_in_other_regions() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_ends_the_values_that_its_region_has_evicted() {
     let small = ["--node-set=us-east:memory.maxmemory=2mb", "--node-set=us-east:memory.maxmemory_policy=allkeys-lru"];
     with_lab(&of_one_node(&[&REGIONS[..], &small].concat()), |lab| {

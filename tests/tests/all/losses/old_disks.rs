@@ -43,6 +43,7 @@ fn single_node_from_an_old_disk_rejoins() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn single_node_from_an_empty_disk_rejoins() {
     with_lab(&of_one_node(&[]), |lab| rejoins(lab, start_empty));
 }

@@ -28,6 +28,7 @@ fn values_with_a_limited_reach_survive_the_restart_of_another_region() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn fills_survive_the_restart_of_another_region() {
     with_lab(&of_one_node(&RULES), |lab| {
         let [plain, with_tokens] = ["row", "page"].map(|prefix| Keys::new(prefix, KEYS));

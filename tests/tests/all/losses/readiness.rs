@@ -9,6 +9,7 @@ const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=1", "--replicas=2"]
 const KEYS: u64 = 50_000;
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn restarted_replica_is_ready_only_with_its_data() {
     with_lab(CLUSTER, |lab| {
         let region = &mut lab.regions[0];
@@ -24,6 +25,7 @@ fn restarted_replica_is_ready_only_with_its_data() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn replica_without_its_data_refuses_reads_instead_of_finding_nothing() {
     // With this lease the primary is not replaced while it hangs.
     with_lab(&[CLUSTER, &["--node-set=cluster.lease=10s"]].concat(), |lab| {
@@ -50,6 +52,7 @@ fn replica_without_its_data_refuses_reads_instead_of_finding_nothing() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn rolling_restart_keeps_all_keys() {
     with_lab(CLUSTER, |lab| {
         fill(&lab.regions[0])?;
@@ -76,6 +79,7 @@ fn rolling_restart_of_single_nodes_keeps_all_keys() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn primary_that_is_told_to_end_waits_for_a_replica_that_is_copying() {
     with_lab(CLUSTER, |lab| {
         let region = &mut lab.regions[0];

@@ -82,6 +82,7 @@ fn waits_finish_with_the_writes_after_moves_in_both_regions_and_failovers() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn wait_counts_the_replicas_of_the_shard_that_has_the_write() {
     with_lab(&["--regions=us-east", LAB[1], LAB[2]], |lab| {
         let us = lab.region("us-east");

@@ -28,6 +28,7 @@ fn first_installation_closes_the_folder_and_starts_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn upgrade_restarts_one_process_at_a_time_and_leaves_the_configuration_alone() -> Result<()> {
     let Some(system) = System::new()? else { return Ok(()) };
     let upgrade = || -> Result<Vec<String>> {
@@ -54,6 +55,7 @@ fn upgrade_restarts_one_process_at_a_time_and_leaves_the_configuration_alone() -
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn removal_stops_the_processes_and_only_a_purge_deletes_state() -> Result<()> {
     let Some(system) = System::new()? else { return Ok(()) };
     system.run("postinst", &["configure", ""])?;

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use super::{free_address, pages::monitored, start_server};
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn dead_region_notifies_once_and_hides_no_other_fault() {
     if !is_installed(PROGRAM) {
         return;

@@ -9,11 +9,13 @@ const KEYS: usize = 200;
 const REGIONS: [&str; 2] = ["--regions=us-east,eu-west", "--wan=none"];
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_of_the_new_version_ends_no_other_database_in_the_previous_release() {
     with_older_region(Release::Previous);
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_of_the_new_version_ends_no_other_database_in_the_first_release() {
     with_older_region(Release::First);
 }

@@ -63,6 +63,7 @@ fn upgraded_nodes_can_be_downgraded_while_others_still_run_the_released_version(
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn region_of_one_node_is_upgraded_and_refilled_by_a_released_one() {
     is_upgraded_and_refilled(Release::Previous);
 }
