@@ -28,7 +28,7 @@ fn terminated_primary_hands_over_first_and_no_write_is_lost() {
                 match client.run::<()>(&key, redis::cmd("SET").arg(&key).arg("v")) {
                     Ok(()) => written += 1,
                     // The connection has ended, so the write is repeated.
-                    Err(Failure::Lost(_)) => {}
+                    Err(Failure::Unknown(_)) => {}
                     Err(error) => return Err(error.into()),
                 }
             }
@@ -89,6 +89,7 @@ fn clients_see_only_redirections_during_planned_failovers() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn last_node_of_a_cluster_ends_although_it_cannot_hand_over() {
     with_lab(CLUSTER, |lab| {
         let pids: Vec<_> = lab.regions[0].nodes.iter().map(|node| node.pid).collect();
@@ -98,6 +99,7 @@ fn last_node_of_a_cluster_ends_although_it_cannot_hand_over() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn hangup_ends_neither_nodes_nor_gateways() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", "--primaries=1", "--replicas=1"], |lab| {
         let nodes = lab.regions.iter().flat_map(|region| &region.nodes).map(|node| (&node.name, node.pid));
