@@ -9,7 +9,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{
             AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
             Ordering::{AcqRel, Acquire, Relaxed, Release},
@@ -21,7 +21,7 @@ use std::{
 
 use node_core::command_table::{Command, CommandId, TABLE};
 
-use crate::{limits::STALL_MAX, outbox::Outbox};
+use crate::{command::Signal, limits::STALL_MAX, outbox::Outbox};
 
 /// All clients of a node.
 #[derive(Debug, Default)]
@@ -242,6 +242,8 @@ pub(crate) struct Client {
     pub(crate) no_touch: AtomicBool,
     /// Whether the client has a request that [waits](crate::server::wait).
     pub(crate) blocked: AtomicBool,
+    /// Ends its wait for members, while it has one.
+    signal: Mutex<Weak<Signal>>,
     labels: Mutex<Labels>,
     /// Messages that are not replies. The connection sends them between two turns.
     outbox: Mutex<Outbox>,
@@ -284,6 +286,7 @@ impl Client {
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
+            signal: Mutex::default(),
             labels: Mutex::new(Labels::default()),
             outbox: Mutex::default(),
             has_mail: AtomicBool::new(false),
@@ -363,6 +366,16 @@ impl Client {
     /// Records whether the client waits for something outside of its control.
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, Relaxed);
+    }
+
+    /// Records what ends the client's wait for members.
+    pub(crate) fn note_signal(&self, signal: &Arc<Signal>) {
+        *self.signal.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(signal);
+    }
+
+    /// Returns what ends the client's wait for members, if it has one.
+    pub(crate) fn signal(&self) -> Option<Arc<Signal>> {
+        self.signal.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
     }
 
     /// Sends a message that is neither a reply nor an invalidation. Closes the connection if too many wait.

@@ -172,6 +172,12 @@ const _: () = assert!(2 * HAND_OVER_MAX.as_millis() + SUCCESSION_MAX.as_millis()
 /// How often a waiting request is checked again: by then it may belong to another node.
 pub const WAIT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How often a client that waits for members looks by itself, to learn that their slot has moved.
+pub const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long such a client leaves members to one that came earlier. Policy: then it takes them.
+pub const PRECEDENCE_MAX: Duration = Duration::from_millis(100);
+
 /// How many times a task that waits for turns to end checks them without sleeping. Most turns end within microseconds.
 pub const TURN_CHECKS: usize = 64;
 

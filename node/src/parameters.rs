@@ -8,7 +8,7 @@ use std::{
     net::IpAddr,
     sync::{
         PoisonError, RwLock,
-        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -43,9 +43,14 @@ pub struct Parameters {
     pub read_only: AtomicBool,
     /// Whether clients on other machines are refused while there is no password.
     pub protected_mode: AtomicBool,
+    /// Redis's settings for the encodings of collections. They have no effect.
+    pub(crate) encodings: [AtomicI64; ENCODINGS.len()],
     maxmemory_clients: RwLock<Allowance>,
     password: RwLock<Option<Secret>>,
 }
+
+/// The defaults of [`Parameters::encodings`]. CONFIG has their names.
+const ENCODINGS: [i64; 9] = [128, 64, 512, 128, 64, 128, 64, -2, 0];
 
 /// The value of `slowlog_microseconds` for "never".
 const NEVER: u64 = u64::MAX;
@@ -73,6 +78,7 @@ impl Parameters {
             active_expire: AtomicBool::new(true),
             read_only: AtomicBool::new(config.node.read_only),
             protected_mode: AtomicBool::new(config.auth.protected_mode),
+            encodings: ENCODINGS.map(AtomicI64::new),
             maxmemory_clients: RwLock::new(config.memory.maxmemory_clients),
             password: RwLock::new(password),
         }

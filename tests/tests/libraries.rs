@@ -40,21 +40,21 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "Flask-Limiter", ALL),
     (Python, "limits: fixed window", ALL),
     (Python, "limits: sliding window", ALL),
-    (Python, "limits: moving window", Lacks("lists", IN_SCRIPT)),
+    (Python, "limits: moving window", ALL),
     (Python, "aiocache", PLAIN),
     (Python, "aiocache RedLock", PLAIN),
     (Python, "dogpile.cache", ALL),
     (Python, "dogpile.cache lock", ALL),
     (Python, "cashews", ALL),
     (Python, "cashews lock", ALL),
-    (Python, "requests-cache", Lacks("hashes", "unknown command 'HGET'")),
+    (Python, "requests-cache", ALL),
     (Python, "redis-py lock", ALL),
     (Python, "redis-py asyncio lock", ALL),
-    (Python, "Celery", Lacks("lists", "unknown command 'LLEN'")),
+    (Python, "Celery", Lacks("pub/sub channels", "channels are not supported")),
     (Python, "Celery results", Lacks("pub/sub channels", "unknown command 'PUBLISH'")),
-    (Python, "RQ", Lacks("sets", "unknown command 'SADD'")),
-    (Python, "huey", Lacks("lists", "unknown command 'LPUSH'")),
-    (Python, "arq", Lacks("sorted sets", "unknown command 'ZADD'")),
+    (Python, "RQ", Lacks("streams and pub/sub channels", "unknown command 'XREVRANGE'")),
+    (Python, "huey", PLAIN),
+    (Python, "arq", LONE),
 
     (NodeJs, "keyv", ALL),
     (NodeJs, "keyv in database 1", PLAIN),
@@ -67,7 +67,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (NodeJs, "rate-limiter-flexible", ALL),
     (NodeJs, "@fastify/rate-limit", ALL),
     (NodeJs, "rate-limit-redis", ALL),
-    (NodeJs, "BullMQ", Lacks("hashes, lists, sorted sets and streams", IN_SCRIPT)),
+    (NodeJs, "BullMQ", Lacks("streams", IN_SCRIPT)),
     (NodeJs, "bee-queue", Lacks("pub/sub channels", "channels are not supported")),
     (NodeJs, "socket.io adapter", Lacks("pub/sub channels", "unknown command 'PUBSUB'")),
 
@@ -76,14 +76,14 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Php, "PHP sessions with locking", PLAIN),
     (Php, "Predis sessions", ALL),
     (Php, "Symfony cache", ALL),
-    (Php, "Symfony cache with tags", Lacks("sets", "unknown command 'SADD'")),
-    (Php, "Symfony Lock", Lacks("sorted sets", IN_SCRIPT)),
+    (Php, "Symfony cache with tags", ALL),
+    (Php, "Symfony Lock", ALL),
     (Php, "Symfony rate limiter", ALL),
     (Php, "Laravel cache", ALL),
     (Php, "Laravel lock", ALL),
     (Php, "Laravel rate limiter", ALL),
     (Php, "Laravel funnel", ALL),
-    (Php, "Laravel throttle", Lacks("hashes", IN_SCRIPT)),
+    (Php, "Laravel throttle", ALL),
 ];
 
 /// What is expected of a feature.
@@ -97,6 +97,8 @@ enum Expected {
 const ALL: Expected = Expected::Works(&[Node, Proxy, Cluster]);
 /// For libraries that cannot be clients of a cluster, and for databases, which a cluster does not have.
 const PLAIN: Expected = Expected::Works(&[Node, Proxy]);
+/// For libraries that need keys of several slots in one step.
+const LONE: Expected = Expected::Works(&[Node]);
 
 impl Expected {
     /// Returns whether the feature is tried in this way. A missing feature is missing in all of them.
@@ -152,7 +154,8 @@ fn manual_lists_the_results_of_all_features_with_the_tested_versions() -> Result
     let (_, tables) = page.split_once("\n| use |").context("no table of libraries")?;
     let (tables, _) = tables.split_once("\n## ").context("no section after the libraries")?;
     let (working, failing) = tables.split_once("do not work").context("no table of libraries that do not work")?;
-    let mut cells = Vec::new();
+    let (working, lone) = working.split_once("need a single node").context("no table of libraries for one node")?;
+    let mut cells: Vec<_> = rows(lone).map(|(language, names, _)| (language, names, LONE.result())).collect();
     for (language, all, plain) in rows(working) {
         cells.extend([(language, all, ALL.result()), (language, plain, PLAIN.result())]);
     }

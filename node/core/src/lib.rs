@@ -8,6 +8,7 @@
 //! - [`slot`]: the 16,384 parts of the key space.
 //! - [`store`]: records, merge, stripes, the log and the feed; start reading there.
 //! - [`cluster`]: the region as nodes and shards: the cluster map, leases, failover, placement.
+//! - [`types`]: how the collections of Redis are written as members.
 //! - [`hot_copy`]: how long a proxy may answer from its copy of a hot key.
 //! - [`limits`]: every limit, and what happens when it is reached.
 
@@ -28,3 +29,4 @@ pub mod store;
 pub mod turns;
 #[cfg(test)]
 mod turns_tests;
+pub mod types;

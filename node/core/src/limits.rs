@@ -253,3 +253,39 @@ pub const LARGEST_KEYS_MAX: usize = 1_000;
 /// Tickets that the upkeep of the queues handles in one hold of a lock: some 30 microseconds. Policy: continue next
 /// time.
 pub const TICKETS_PER_HOLD: usize = 64;
+
+/// The most members, with the removed ones, that lie in the entry of their key. Policy: the collection becomes a tree.
+pub const PACKED_MEMBERS_MAX: usize = 128;
+
+/// The most bytes of those members. With a head and a short key, the entry still fits into a page of the heap.
+pub const PACKED_BYTES_MAX: usize = 1_900;
+
+/// The most members that HRANDFIELD, SRANDMEMBER or ZRANDMEMBER picks with repetitions. Policy: an error.
+pub const RANDOM_MEMBERS_MAX: i64 = 10_000_000;
+
+/// Members after which a piece of a collection ends. The receiver applies them in well under a millisecond.
+pub const PIECE_MEMBERS: usize = 512;
+
+/// Bytes of members after which a piece ends.
+pub const PIECE_BYTES: usize = 256 * 1024;
+
+/// The most origins whose latest writes a collection names. Policy: the key's floor stands for the oldest.
+pub const COLLECTION_ORIGINS_MAX: usize = 96;
+
+/// What a removed member counts for in the budget of tombstones, in bytes.
+pub const REMOVED_MEMBER_BYTES: usize = 32;
+
+/// Leaves of a collection whose removed members are forgotten in one step.
+pub const PURGED_LEAVES_PER_HOLD: usize = 16;
+
+/// Nodes of dropped collections that each write frees. The rest is freed in the background.
+pub const GARBAGE_NODES_PER_WRITE: usize = 32;
+
+/// How long after the last feed to an older node of the region no collection may be created. Policy: an error.
+pub const OLDER_NODE_MEMORY: Duration = Duration::from_secs(10);
+
+/// How long the pieces of a copy are kept for the next one. Policy: they are dropped, and the copy begins again.
+pub const COPY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// A node asks for a collection that it has dropped only if one part in this many of its memory is free.
+pub const REGAINING_SHARE: usize = 10;

@@ -16,7 +16,9 @@
 //! # Less strict comparisons
 //! - KEYS and SCAN return another order, so their lists are sorted. Cursors differ too, so SCAN asks for all keys at
 //!   once.
-//! - RANDOMKEY is random, so only null or not is compared.
+//! - The members of hashes and sets have another order, too. The lines of such a reply are sorted.
+//! - The score -0 is 0 here.
+//! - RANDOMKEY is random, so only null or not is compared. Of random members, only the number is.
 //! - OBJECT ENCODING, REFCOUNT, IDLETIME and MEMORY USAGE depend on the internals of Redis, so only the kind of the
 //!   reply is compared. Also, Redis's MEMORY USAGE still finds an expired key.
 //! - DBSIZE counts expired keys until they are read, so the test reads all keys first.
@@ -58,8 +60,8 @@ use proptest::{
 /// The words of a request.
 type Words = Vec<Vec<u8>>;
 
-/// Number of sequences in one run.
-const SEQUENCES: u32 = 3_000;
+/// Number of sequences in one run, for each command of the run.
+const SEQUENCES_PER_COMMAND: u32 = 50;
 /// Maximum number of commands in a sequence.
 const COMMANDS_MAX: usize = 40;
 /// Maximum number of runs of a sequence whose result is in doubt because a millisecond ended at the wrong time.
@@ -71,16 +73,30 @@ const SEED: u64 = 1;
 const SEED_VARIABLE: &str = "MERIDIAN_ORACLE_SEED";
 
 #[test]
-fn replies_are_those_of_redis() {
+fn replies_about_strings_are_those_of_redis() {
+    compare_sequences(COMMANDS);
+}
+
+#[test]
+fn replies_about_collections_are_those_of_redis() {
+    COLLECTION_COMMANDS.iter().for_each(|commands| compare_sequences(&[commands, ON_ANY_TYPE].concat()));
+}
+
+/// Compares random sequences of these commands.
+fn compare_sequences(commands: &[&'static str]) {
     let Some(redis) = Redis::start() else { return };
     let (redis, ours) = (RefCell::new(redis), Ours::new());
     let seed = std::env::var(SEED_VARIABLE).map_or(SEED, |seed| seed.parse().expect("a seed is a number"));
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
-    let config = ProptestConfig { cases: SEQUENCES, failure_persistence: None, ..ProptestConfig::default() };
+    let config = ProptestConfig {
+        cases: SEQUENCES_PER_COMMAND * commands.len() as u32,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &bytes));
     let protocol = select(vec![Protocol::Resp2, Protocol::Resp3]);
-    let outcome = runner.run(&(protocol, vec(command(), 1..COMMANDS_MAX)), |(protocol, commands)| {
+    let outcome = runner.run(&(protocol, vec(command(commands), 1..COMMANDS_MAX)), |(protocol, commands)| {
         compare(&mut redis.borrow_mut(), &ours, protocol, &commands).map_err(TestCaseError::fail)
     });
     if let Err(difference) = outcome {
@@ -95,6 +111,10 @@ fn compare(redis: &mut Redis, ours: &Ours, protocol: Protocol, commands: &[Step]
     for key in KEYS {
         requests.push(vec![b"GET".to_vec(), key.to_vec()]);
         requests.push(vec![b"PEXPIRETIME".to_vec(), key.to_vec()]);
+    }
+    for key in ["a", "b", "c"] {
+        let reads = ["HGETALL @", "SMEMBERS @", "ZRANGE @ 0 -1 WITHSCORES", "LRANGE @ 0 -1"];
+        requests.extend(reads.map(|read| words(&read.replace('@', key))));
     }
     let mut difference = Ok(());
     for _ in 0..RUNS_MAX {
@@ -120,6 +140,13 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
     let kind = |reply: &[u8]| (reply[0], is_null(reply));
     let agree = match request[0].to_ascii_uppercase().as_slice() {
         b"KEYS" | b"SCAN" => sorted(theirs) == sorted(mine),
+        b"HGETALL" | b"HKEYS" | b"HVALS" | b"HSCAN" | b"SMEMBERS" | b"SINTER" | b"SUNION" | b"SDIFF" | b"SSCAN"
+        | b"SPOP" | b"ZSCAN" => sorted_lines(theirs) == sorted_lines(mine),
+        b"HRANDFIELD" | b"SRANDMEMBER" | b"ZRANDMEMBER" if mine[0] == b'$' => kind(theirs) == kind(mine),
+        b"HRANDFIELD" | b"SRANDMEMBER" | b"ZRANDMEMBER" => first_line(theirs) == first_line(mine),
+        // Later versions have an option.
+        b"ZRANK" | b"ZREVRANK" if request.len() == 4 => kind(theirs) == kind(mine),
+        [b'Z', ..] if theirs != mine => with_one_zero(theirs) == with_one_zero(mine),
         b"MEMORY" if is_null(mine) => theirs[0] != b'-',
         b"RANDOMKEY" | b"MEMORY" | b"OBJECT" if mine[0] != b'-' => kind(theirs) == kind(mine),
         _ => theirs == mine,
@@ -130,6 +157,20 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
     let request: Vec<_> = request.iter().map(|word| format!("'{}'", word.escape_ascii())).collect();
     let [theirs, mine] = [theirs, mine].map(<[u8]>::escape_ascii);
     Err(format!("{}\nredis: {theirs}\n ours: {mine}", request.join(" ")))
+}
+
+fn first_line(reply: &[u8]) -> Option<&[u8]> {
+    reply.split(|byte| *byte == b'\n').next()
+}
+
+fn with_one_zero(reply: &[u8]) -> String {
+    reply.escape_ascii().to_string().replace(r"$2\r\n-0\r", r"$1\r\n0\r").replace(r",-0\r", r",0\r")
+}
+
+fn sorted_lines(reply: &[u8]) -> Vec<String> {
+    let mut lines: Vec<_> = with_one_zero(reply).split(r"\n").map(str::to_owned).collect();
+    lines.sort_unstable();
+    lines
 }
 
 /// Returns the reply with its list of keys sorted.
@@ -425,11 +466,134 @@ const COMMANDS: &[&str] = &[
     "MEMORY USAGE key memory-option*",
 ];
 
+/// The commands on each type of collection. Ranges of names need equal scores, so they have a list of their own.
+const COLLECTION_COMMANDS: [&[&str]; 5] = [
+    &[
+        "HSET of name text field*",
+        "HSET of name integer",
+        "HSET of many-pairs",
+        "HMSET of name text",
+        "HSETNX of name text",
+        "HGET of name",
+        "HMGET of name name*",
+        "HDEL of name name*",
+        "HDEL of many",
+        "HEXISTS of name",
+        "HSTRLEN of name",
+        "HLEN of",
+        "HGETALL of",
+        "HKEYS of",
+        "HVALS of",
+        "HINCRBY of name integer",
+        "HINCRBYFLOAT of F step",
+        "HRANDFIELD of",
+        "HRANDFIELD of count with-values*",
+        "HSCAN of 0 COUNT 1000 match*",
+    ],
+    &[
+        "SADD of name name*",
+        "SADD of name name*",
+        "SADD of many",
+        "SREM of name name*",
+        "SREM of many",
+        "SISMEMBER of name",
+        "SMISMEMBER of name name*",
+        "SCARD of",
+        "SMEMBERS of",
+        "SMOVE of of name",
+        "SPOP of all-or-none",
+        "SRANDMEMBER of",
+        "SRANDMEMBER of count",
+        "SINTER of of*",
+        "SUNION of of*",
+        "SDIFF of of*",
+        "SINTERSTORE of of of*",
+        "SUNIONSTORE of of of*",
+        "SDIFFSTORE of of of*",
+        "SINTERCARD sources card-option*",
+        "SSCAN of 0 COUNT 1000 match*",
+    ],
+    &[
+        "ZADD of score name scored*",
+        "ZADD of score name scored*",
+        "ZADD of add-option* score name scored*",
+        "ZADD of many-pairs",
+        "ZINCRBY of score name",
+        "ZREM of name name*",
+        "ZREM of many",
+        "ZSCORE of name",
+        "ZMSCORE of name name*",
+        "ZCARD of",
+        "ZRANK of name",
+        "ZREVRANK of name",
+        "ZCOUNT of bound bound",
+        "ZRANGE of rank rank range-option*",
+        "ZRANGE of bound bound BYSCORE range-option*",
+        "ZREVRANGE of rank rank with-scores*",
+        "ZRANGEBYSCORE of bound bound range-option*",
+        "ZREVRANGEBYSCORE of bound bound range-option*",
+        "ZRANGESTORE of of rank rank range-option*",
+        "ZRANGESTORE of of bound bound BYSCORE range-option*",
+        "ZREMRANGEBYRANK of rank rank",
+        "ZREMRANGEBYSCORE of bound bound",
+        "ZPOPMIN of count*",
+        "ZPOPMAX of count*",
+        "ZMPOP sources extreme pop-option*",
+        "ZRANDMEMBER of",
+        "ZRANDMEMBER of count with-scores*",
+        "SADD of name name*",
+        "ZUNION sources combine-option*",
+        "ZINTER sources combine-option*",
+        "ZDIFF sources with-scores*",
+        "ZUNIONSTORE of sources combine-option*",
+        "ZINTERSTORE of sources combine-option*",
+        "ZDIFFSTORE of sources",
+        "ZINTERCARD sources card-option*",
+        "ZSCAN of 0 COUNT 1000 match*",
+    ],
+    &[
+        "ZADD of 0 name 0 name 0 name",
+        "ZADD of 0 name",
+        "ZLEXCOUNT of lex lex",
+        "ZRANGE of lex lex BYLEX range-option*",
+        "ZRANGEBYLEX of lex lex range-option*",
+        "ZREVRANGEBYLEX of lex lex range-option*",
+        "ZRANGESTORE of of lex lex BYLEX range-option*",
+        "ZREMRANGEBYLEX of lex lex",
+    ],
+    &[
+        "LPUSH of name name*",
+        "RPUSH of name name*",
+        "RPUSH of many",
+        "LPUSH of many",
+        "LPUSHX of name name*",
+        "RPUSHX of name",
+        "LPOP of count*",
+        "RPOP of count*",
+        "LMPOP sources side pop-option*",
+        "LLEN of",
+        "LINDEX of rank",
+        "LRANGE of rank rank",
+        "LSET of rank name",
+        "LINSERT of place name name",
+        "LINSERT of place name name",
+        "LREM of small name",
+        "LTRIM of rank rank",
+        "LPOS of name position-option*",
+        "LMOVE of of side side",
+        "RPOPLPUSH of of",
+    ],
+];
+
+/// The commands that are mixed with those.
+const ON_ANY_TYPE: &[&str] =
+    &["SET of 1", "GET of", "DEL of", "TYPE of", "RENAME of of", "COPY of of REPLACE", "PEXPIREAT of millisecond"];
+
 /// All keys that the test uses.
 const KEYS: [&[u8]; 10] = [b"a", b"b", b"c", b"d", b"{a}x", b"", b"\xff\r\n\0", b"float:1", b"float:2", b"odd"];
 
-fn command() -> BoxedStrategy<Step> {
-    let commands = COMMANDS.iter().map(|syntax| {
+fn command(commands: &[&'static str]) -> BoxedStrategy<Step> {
+    let commands = commands.iter().map(|syntax| {
         let parts: Vec<_> = syntax.split(' ').map(part).collect();
         parts.prop_map(|parts| parts.concat())
     });
@@ -437,7 +601,8 @@ fn command() -> BoxedStrategy<Step> {
     // One request in twenty has a word too few or too many.
     let mutated = (commands, 0..40_u8, any::<bool>()).prop_map(|(mut request, mutation, lower)| {
         match mutation {
-            0 if request.len() > 1 => drop(request.pop()),
+            // SPOP without its count would remove a random member.
+            0 if request.len() > 1 && request[0] != b"SPOP" => drop(request.pop()),
             1 => request.push(b"x".to_vec()),
             _ => {}
         }
@@ -488,6 +653,33 @@ const LISTS: &[(&str, &str)] = &[
     ("cursor", "x|0x|1.5|18446744073709551616|0 COUNT 1000"),
     ("pattern", "*|?|[a-c]||{a}*|{a}x|f*|*[^1]|\\a|[|a|no"),
     ("flush-option", "ASYNC|sync|foo"),
+    ("of", "a|a|a|b|b|c"),
+    ("sources", "1 a|1 b|2 a b|2 b a|2 a a|3 a b c|2 a b|0 a|x a|4 a"),
+    ("name", "|m|n|o|p|1|2|-1|7|70|149"),
+    ("field", "m 1|n 2|7 x"),
+    ("step", "1.5|-0.25|3|0|2e0|x|inf|nan"),
+    ("count", "0|1|2|3|5|200|-1|-3|x"),
+    ("all-or-none", "0|1000|-1|x"),
+    ("rank", "0|0|1|2|5|-1|-1|-2|-5|70|-70|140|1000|-1000|x"),
+    ("score", "0|1|1|2|-1|1.5|-0.25|70|1e2|inf|-inf|+inf|nan|x|"),
+    ("scored", "1 m|2 n|-1 7|70 p|0 2"),
+    ("bound", "-inf|-inf|+inf|+inf|0|1|(1|2|(2|-1|70|(70|(inf|x|nan"),
+    ("lex", "-|-|+|+|[m|(m|[o|(o|[|(|[7|(1|m|+x"),
+    ("add-option", "NX|XX|GT|LT|CH|ch|INCR"),
+    ("range-option", "WITHSCORES|REV|LIMIT 0 2|LIMIT 1 -1|LIMIT 2 0|LIMIT -1 2|LIMIT 60 5|LIMIT x 1|LIMIT 1|foo"),
+    (
+        "combine-option",
+        "WITHSCORES|WEIGHTS 2 0.5|WEIGHTS -1 0|WEIGHTS 3|WEIGHTS x 1|AGGREGATE MIN|aggregate max|AGGREGATE x",
+    ),
+    ("card-option", "LIMIT 0|LIMIT 1|limit 3|LIMIT -1|LIMIT"),
+    ("pop-option", "COUNT 1|COUNT 3|count 200|COUNT 0|COUNT"),
+    ("position-option", "RANK 1|RANK 2|RANK -1|RANK -2|RANK 0|COUNT 0|COUNT 2|COUNT -1|MAXLEN 3|MAXLEN 0|MAXLEN -1"),
+    ("with-values", "WITHVALUES|withvalues|foo"),
+    ("with-scores", "WITHSCORES|withscores|foo"),
+    ("match", "MATCH *|MATCH 1*|MATCH [mn]|foo"),
+    ("extreme", "MIN|MAX|min|foo"),
+    ("side", "LEFT|RIGHT|left|right|foo"),
+    ("place", "BEFORE|AFTER|after|foo"),
     ("memory-option", "SAMPLES 0|samples 5|SAMPLES -1|SAMPLES x|SAMPLES|foo"),
 ];
 
@@ -505,6 +697,11 @@ fn kind(name: &str) -> BoxedStrategy<Words> {
     match name {
         // Most commands use few keys, so that these often exist.
         "key" => prop_oneof![key(&KEYS[..2]), key(&KEYS[..7])].boxed(),
+        // More members than a small collection has.
+        "many" => Just((0..150).flat_map(|number| words(&number.to_string())).collect()).boxed(),
+        "many-pairs" => {
+            Just((0..150).flat_map(|number| words(&format!("{number} {}", 149 - number))).collect()).boxed()
+        }
         "float-key" => key(&KEYS[7..9]),
         "odd-key" => key(&KEYS[9..]),
         "value" => union(vec![kind("text"), kind("integer"), bytes]),

@@ -293,12 +293,14 @@ pub(super) fn unpause(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-/// `CLIENT UNBLOCK client-id [TIMEOUT|ERROR]`. Always replies 0, because no command blocks.
+/// `CLIENT UNBLOCK client-id [TIMEOUT|ERROR]`. It ends only a wait for members.
 pub(super) fn unblock(call: Context<'_, '_, '_>) -> Done {
-    number::parse_i64(&call.args[2]).ok_or(Failure::NOT_AN_INTEGER)?;
+    let id = number::parse_i64(&call.args[2]).ok_or(Failure::NOT_AN_INTEGER)?;
     if call.args.get(3).is_some_and(|how| !is(how, "timeout") && !is(how, "error")) {
         return Err(Failure::text("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"));
     }
-    call.reply.integer(0);
+    let signal = call.server().clients.find(id.cast_unsigned()).and_then(|client| client.signal());
+    signal.iter().for_each(|signal| signal.unblock(call.args.get(3).is_some_and(|how| is(how, "error"))));
+    call.reply.integer(signal.is_some().into());
     Ok(())
 }

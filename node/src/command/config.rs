@@ -233,6 +233,20 @@ const PARAMETERS: &[Parameter] = &[
         change: Text(|text| if text.is_empty() { Ok(()) } else { Err("there are no keyspace events") }, |_, _| {}),
     },
     Parameter { name: "activerehashing", read: |_| "yes".to_owned(), change: Only(true) },
+    encoding::<0>("hash-max-listpack-entries"),
+    encoding::<0>("hash-max-ziplist-entries"),
+    encoding::<1>("hash-max-listpack-value"),
+    encoding::<1>("hash-max-ziplist-value"),
+    encoding::<2>("set-max-intset-entries"),
+    encoding::<3>("set-max-listpack-entries"),
+    encoding::<4>("set-max-listpack-value"),
+    encoding::<5>("zset-max-listpack-entries"),
+    encoding::<5>("zset-max-ziplist-entries"),
+    encoding::<6>("zset-max-listpack-value"),
+    encoding::<6>("zset-max-ziplist-value"),
+    encoding::<7>("list-max-listpack-size"),
+    encoding::<7>("list-max-ziplist-size"),
+    encoding::<8>("list-compress-depth"),
     Parameter { name: "databases", read: |_| config::Node::DATABASES.to_string(), change: Fixed },
     Parameter { name: "cluster-enabled", read: |server| yes_or_no(server.cluster.is_enabled), change: Fixed },
     Parameter {
@@ -278,6 +292,17 @@ const PARAMETERS: &[Parameter] = &[
     Parameter { name: "region", read: |server| server.config.region.name.to_string(), change: Fixed },
     Parameter { name: "region-id", read: |server| server.config.region.id.to_string(), change: Fixed },
 ];
+
+/// Returns one of Redis's settings for encodings. Its value is only remembered.
+const fn encoding<const INDEX: usize>(name: &'static str) -> Parameter {
+    Parameter {
+        name,
+        read: |server| server.parameters.encodings[INDEX].load(Relaxed).to_string(),
+        change: Number(i32::MIN as i64, i64::MAX, |server, value| {
+            server.parameters.encodings[INDEX].store(value, Relaxed)
+        }),
+    }
+}
 
 fn yes_or_no(is: bool) -> String {
     if is { "yes" } else { "no" }.to_owned()

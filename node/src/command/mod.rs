@@ -3,6 +3,7 @@
 //! Commands on keys are pure functions in [`node_core::command`]. The commands here also need the session, the
 //! configuration or the statistics. [`execute`] is the one place that tells the two kinds apart.
 
+mod blocking;
 mod cache;
 mod client;
 mod cluster;
@@ -33,6 +34,7 @@ use node_core::{
 
 use self::cluster::in_cluster;
 pub(crate) use self::{
+    blocking::{Blocked, Signal},
     cache::{FILLING, FillWait},
     confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},
@@ -127,6 +129,15 @@ pub(crate) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
 
 #[inline(never)]
 fn execute_rare(command: &Command, call: Context<'_, '_, '_>) -> Done {
+    // Transactions and scripts hold their keys, and never wait.
+    if command.is(Flags::BLOCKING) && !call.keyspace.is_holding() {
+        return blocking::execute(command, call);
+    }
+    execute_now(command, call)
+}
+
+#[inline(always)]
+fn execute_now(command: &Command, call: Context<'_, '_, '_>) -> Done {
     let mut in_core = Call {
         args: call.args,
         keyspace: call.keyspace,

@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, thread, time::Duration};
 
-use node_core::{keyspace::Value, number, slot::Slot};
+use node_core::{command::object::encoding_of, number, slot::Slot, store::Present};
 
 use super::{
     Context, Done, Failure,
@@ -116,12 +116,11 @@ pub(super) fn debug_object(call: Context<'_, '_, '_>) -> Done {
     let (key, slot, now) = (&call.args[2], Slot::of(&call.args[2]), call.keyspace.now());
     let described = call.keyspace.with(key, |mut key| {
         let (bytes, idle) = (key.memory_bytes()?, key.access()?.idle_seconds);
-        let Value::String(found) = key.peek()?;
-        let (length, stamp) = (found.value.len(), found.stamp);
+        let (Present { length, stamp, .. }, encoding) = (key.probe()?, encoding_of(&mut key)?);
         let lru = (now.unix_ms() / 1_000).saturating_sub(idle) & 0x00ff_ffff;
         Some(format!(
-            "Value at:0x0 refcount:1 encoding:raw serializedlength:{length} lru:{lru} lru_seconds_idle:{idle} \
-             slot:{slot} bytes:{bytes} stamp:{stamp:?}"
+            "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{length} lru:{lru} \
+             lru_seconds_idle:{idle} slot:{slot} bytes:{bytes} stamp:{stamp:?}"
         ))
     });
     let described = described.ok_or(Failure::text("ERR no such key"))?;

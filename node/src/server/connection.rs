@@ -125,7 +125,7 @@ impl Connection {
                 Box::pin(self.until_client_reads(&worker)).await?;
             }
         }
-        self.requests.pending = Pending::default();
+        (self.requests.pending, self.requests.session.wait.asked) = Default::default();
         self.requests.note_pending();
         Box::pin(self.wire.end(&worker, next == Next::Refuse)).await
     }

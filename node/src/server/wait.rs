@@ -4,13 +4,13 @@
 //! and called anew after each wait. So it follows a slot that has moved, and may wait for one reason after another. The
 //! connection does the same for all of them: it sleeps in [`Wait::until_next_try`], and attends to its socket.
 
-use std::mem;
+use std::{mem, time::Duration};
 
 use tokio::time::sleep;
 
 use super::worker::Worker;
 use crate::{
-    command::{Confirmation, FillWait},
+    command::{Blocked, Confirmation, FillWait},
     limits::TURN_PAUSE,
 };
 
@@ -47,6 +47,8 @@ pub(crate) enum Asked {
     Confirmation(Box<Confirmation>),
     /// The fill of another reader: CACHE GET.
     Fill(Box<FillWait>),
+    /// Members of a list or a sorted set: BLPOP and related commands.
+    Members(Box<Blocked>),
 }
 
 impl Wait {
@@ -67,6 +69,18 @@ impl Wait {
         Some(fill)
     }
 
+    /// Ends the wait, and returns it if it is one for members.
+    pub(crate) fn take_blocked(&mut self) -> Option<Box<Blocked>> {
+        let Asked::Members(blocked) = self.asked.take()? else { return None };
+        Some(blocked)
+    }
+
+    /// Returns when a wait for members ends, in monotonic time.
+    pub(crate) fn blocked_until(&self) -> Option<Duration> {
+        let Asked::Members(blocked) = self.asked.as_ref()? else { return None };
+        Some(blocked.deadline)
+    }
+
     /// Returns whether the request is dropped if its client closes the socket.
     ///
     /// The node's own delays end by themselves, and a client cannot foresee them. So a write that it sends just before
@@ -82,6 +96,7 @@ impl Wait {
         match (mem::take(&mut self.reason), &mut self.asked) {
             (Reason::Asked, Some(Asked::Confirmation(confirmation))) => confirmation.until_over(worker, now()).await,
             (Reason::Asked, Some(Asked::Fill(fill))) => fill.until_changed().await,
+            (Reason::Asked, Some(Asked::Members(blocked))) => blocked.until_changed().await,
             (Reason::Asked, None) | (Reason::Node, _) => server.until_writable().await,
             (Reason::Script | Reason::Aside, _) => server.scripts.until_next_look().await,
             (Reason::Swap, _) => sleep(TURN_PAUSE).await,

@@ -36,6 +36,7 @@ impl Watch {
         let concerns = |item: &&FeedItem<'_>| match item {
             FeedItem::Record { record, .. } => record.key == self.name,
             FeedItem::Part { part, .. } => part.key == self.name,
+            FeedItem::Piece { piece, .. } => piece.key == self.name,
             FeedItem::Fill { fill, .. } => fill.key == self.name,
             FeedItem::Flush { .. } => true,
             other => other.slot() == Some(Slot::of(&self.name)),

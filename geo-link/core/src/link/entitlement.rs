@@ -51,6 +51,7 @@ pub fn check_own(own: Origin, item: &FeedItem<'_>, issued: impl FnOnce(Slot) -> 
             let stamp = if part.stamp.origin == own { part.stamp } else { part.life };
             (*slot, Some(stamp), Time::ZERO)
         }
+        FeedItem::Piece { slot, piece } => (*slot, Some(piece.stamp), Time::ZERO),
         // A floor is the stamp of a record that was forgotten.
         FeedItem::SlotEnd { slot, floor, seen } => (*slot, *floor, seen.listed(own).unwrap_or_default()),
         FeedItem::Flush { slots, flush } => (slots.first, Some(flush.stamp), Time::ZERO),

@@ -86,7 +86,8 @@ fn items() -> impl Strategy<Value = Owned> {
                 latest,
                 withheld: stamp.time,
                 withheld_early: stamp.time.next(),
-                regions: !stamp.time.ntp64()
+                regions: !stamp.time.ntp64(),
+                lost: stamp.time.next().next(),
             }
         }),
         (slots(), any::<bool>()).prop_map(|(slot, whole)| FeedItem::SlotBegin { slot, whole }),
@@ -169,6 +170,7 @@ proptest! {
         let times: Vec<Time> = items.iter().flat_map(|item| match item.item() {
             FeedItem::Record { record, .. } => vec![record.stamp.time],
             FeedItem::Part { part, .. } => vec![part.stamp.time],
+            FeedItem::Piece { piece, .. } => vec![piece.stamp.time],
             FeedItem::Fill { fill, .. } => vec![fill.stamp.time],
             FeedItem::Flush { flush: Flush { stamp, .. }, .. } | FeedItem::Bid { stamp, .. } => vec![stamp.time],
             FeedItem::SlotEnd { floor, seen, .. } => {

@@ -27,7 +27,7 @@ use std::{
 use clock::{Now, Origin, RegionId, Time, too_far_ahead};
 use node_core::{
     slot::Slot,
-    store::{FeedItem, Fill, Seen},
+    store::{FeedItem, Fill, Piece, Record, Seen},
 };
 
 use crate::{
@@ -347,9 +347,10 @@ impl Receiver {
         let is_trusted = self.options.authority == Authority::Everything;
         let is_checked = self.options.authority == Authority::Checked;
         match item {
-            FeedItem::Record { slot, record } => {
-                if record.stamp.origin == speaker && !self.scanning.contains(slot) {
-                    self.oldest = Some(self.oldest.map_or(record.stamp.time, |oldest| oldest.min(record.stamp.time)));
+            FeedItem::Record { slot, record: Record { stamp, .. } }
+            | FeedItem::Piece { slot, piece: Piece { stamp, .. } } => {
+                if stamp.origin == speaker && !self.scanning.contains(slot) {
+                    self.oldest = Some(self.oldest.map_or(stamp.time, |oldest| oldest.min(stamp.time)));
                 }
             }
             // Parts do not count for the delay: they are small, and the records that they belong to may be old.

@@ -2,7 +2,7 @@
 
 use crate::{
     keyspace::WrongType,
-    store::{HeapFull, OutOfMemory},
+    store::{EditError, HeapFull, OutOfMemory},
 };
 
 /// The reason why a command was not executed. It displays as Redis's reply, beginning with the error code.
@@ -44,6 +44,9 @@ pub enum CommandError {
     /// An unknown option of EXPIRE, as spelled by the client. Bytes that are not UTF-8 are replaced.
     #[error("ERR Unsupported option {0}")]
     UnsupportedOption(String),
+    /// A command that combines sorted sets got none.
+    #[error("ERR at least 1 input key is needed for '{0}' command")]
+    NoInputKey(&'static str),
     /// A key holds another type.
     #[error(transparent)]
     WrongType(#[from] WrongType),
@@ -53,7 +56,20 @@ pub enum CommandError {
     /// The store cannot take another entry.
     #[error("OOM {0}.")]
     HeapFull(#[from] HeapFull),
+    /// An older node could not hold a collection.
+    #[error("ERR hashes, sets, sorted sets and lists need version 0.3.0 or later on all nodes, gateways and regions")]
+    NoCollections,
     /// Anything else, with Redis's text.
     #[error("ERR {0}")]
     Other(&'static str),
+}
+
+impl From<EditError> for CommandError {
+    fn from(error: EditError) -> Self {
+        match error {
+            EditError::WrongShape => WrongType.into(),
+            EditError::Refused => Self::NoCollections,
+            EditError::HeapFull => HeapFull.into(),
+        }
+    }
 }

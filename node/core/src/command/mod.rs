@@ -24,21 +24,28 @@
 //!   buffer. A command that writes replies after the last step that can fail, so that no partial reply precedes an
 //!   error.
 //! - For several keys, [`hold`](crate::keyspace::Keyspace::hold) them first.
-//! - A command that changes nothing writes no record. The only exception is DEL, see [`key`].
+//! - A command that changes nothing writes no record. The exceptions are those that may change something in
+//!   another region: DEL (see [`key`]), and unconditional writes of members.
 
+pub mod blocking;
 pub mod cache;
 pub mod error;
 pub mod expire;
 pub mod get;
+mod hashes;
 pub mod help;
 pub mod incr;
 pub mod key;
 pub mod keyspace_wide;
+mod lists;
+mod members;
 pub mod mset;
 pub mod object;
 pub mod rename;
 pub mod scan;
 pub mod set;
+mod sets;
+mod sorted_sets;
 pub mod substring;
 pub mod swap;
 #[cfg(test)]

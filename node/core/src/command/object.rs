@@ -16,9 +16,9 @@
 
 use super::{Call, CommandError, Done, integer};
 use crate::{
-    keyspace::Value,
+    keyspace::{Key, Value},
     number,
-    store::{Access, Found, Usage},
+    store::{Access, Shape, Usage},
 };
 
 /// The greatest length in bytes at which Redis stores a string in one block with its header.
@@ -29,7 +29,7 @@ const EMBEDDED_BYTES_MAX: usize = 44;
 /// # Errors
 /// None.
 pub fn encoding(call: &mut Call<'_, '_, '_>) -> Done {
-    let encoding = call.keyspace.with(&call.args[2], |mut key| key.peek().map(encoding_of));
+    let encoding = call.keyspace.with(&call.args[2], |mut key| encoding_of(&mut key));
     call.reply.bulk_or_null(encoding.map(str::as_bytes));
     Ok(())
 }
@@ -95,14 +95,20 @@ fn reply_integer_or_null(call: &mut Call<'_, '_, '_>, number: Option<i64>) -> Do
     Ok(())
 }
 
-fn encoding_of(Value::String(Found { value, .. }): Value<'_>) -> &'static str {
-    if number::parse_i64(value).is_some() {
-        "int"
-    } else if value.len() <= EMBEDDED_BYTES_MAX {
-        "embstr"
-    } else {
-        "raw"
-    }
+/// Returns how Redis would store the value of a key.
+pub fn encoding_of(key: &mut Key<'_>) -> Option<&'static str> {
+    let view = match key.peek()? {
+        Value::String(found) if number::parse_i64(found.value).is_some() => return Some("int"),
+        Value::String(found) => return Some(if found.value.len() <= EMBEDDED_BYTES_MAX { "embstr" } else { "raw" }),
+        Value::Collection(shape) => key.peek_collection(shape).ok()?,
+    };
+    Some(match (view.shape(), view.is_packed()) {
+        (Shape::Set, true) if view.iter().all(|(name, _)| number::parse_i64(name).is_some()) => "intset",
+        (_, true) => "listpack",
+        (Shape::Hash | Shape::Set, false) => "hashtable",
+        (Shape::SortedSet, false) => "skiplist",
+        (Shape::List, false) => "quicklist",
+    })
 }
 
 const NO_FREQUENCY: &str = "An LFU maxmemory policy is not selected, access frequency not tracked. Please note that \

@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// The default number of keys that a call examines.
-const COUNT_DEFAULT: usize = 10;
+pub(super) const COUNT_DEFAULT: usize = 10;
 
 /// `SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]`
 ///
@@ -188,12 +188,7 @@ impl ScanCursor {
     /// # Errors
     /// [`CommandError::InvalidCursor`].
     pub fn parse(text: &[u8]) -> Result<Option<Self>, CommandError> {
-        let parse = |text: &[u8]| std::str::from_utf8(text).ok().and_then(|text| text.parse::<u64>().ok());
-        let number = match text.strip_prefix(b"-") {
-            Some(digits) => parse(digits).map(u64::wrapping_neg),
-            None => parse(text),
-        };
-        let number = number.ok_or(CommandError::InvalidCursor)?;
+        let number = parse_cursor(text)?;
         let bits = |shift: u32, width: u32| number >> shift & ((1 << width) - 1);
         let position = bits(Self::BUCKET_BITS, Self::LAYOUT_BITS) << Self::LAYOUT_SHIFT | bits(0, Self::BUCKET_BITS);
         let slot = u16::try_from(number >> (Self::LAYOUT_BITS + Self::BUCKET_BITS)).ok().and_then(Slot::new);
@@ -241,6 +236,16 @@ impl ScanCursor {
             slots.contains(self.slot).then_some(self)
         }
     }
+}
+
+/// Parses the number of a cursor. A negative one wraps around.
+pub(super) fn parse_cursor(text: &[u8]) -> Result<u64, CommandError> {
+    let parse = |text: &[u8]| std::str::from_utf8(text).ok().and_then(|text| text.parse::<u64>().ok());
+    let number = match text.strip_prefix(b"-") {
+        Some(digits) => parse(digits).map(u64::wrapping_neg),
+        None => parse(text),
+    };
+    number.ok_or(CommandError::InvalidCursor)
 }
 
 /// The options of SCAN.
@@ -357,7 +362,9 @@ mod tests {
         assert_eq!(scan(&mut server, "COUNT 1000"), (keys.clone(), 1));
         assert_eq!(scan(&mut server, "COUNT 1 TYPE string").0, keys);
         assert_eq!(scan(&mut server, "MATCH * MATCH key:1?").0.len(), 10);
-        assert_eq!(scan(&mut server, "TYPE hash"), (vec![], 1));
+        assert_eq!(scan(&mut server, "TYPE unknown"), (vec![], 1));
+        server.gives(&[("HSET hash field 1", "1")]);
+        assert_eq!(scan(&mut server, "TYPE hash").0, ["hash"]);
     }
 
     #[test]

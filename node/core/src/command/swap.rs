@@ -126,7 +126,7 @@ impl Swap {
                     let mut key = Key::new(stripe, store.address_in(slot, key), key, now);
                     match taken {
                         Some(taken) => key.put(&taken),
-                        None => key.delete().map(drop),
+                        None => key.delete().map(drop).map_err(CommandError::from),
                     }?;
                 }
             }

@@ -36,6 +36,16 @@ const MOVE_NEW: &[KeySpec] = &[KeySpec::one(1, &["RW", "access", "delete"]), Key
 const RUN: &[KeySpec] = &[KeySpec::counted(3, &["RW", "access", "update"])];
 const RUN_READING: &[KeySpec] = &[KeySpec::counted(3, &["RO", "access"])];
 const DUPLICATE: &[KeySpec] = &[KeySpec::one(1, &["RO", "access"]), KeySpec::one(2, &["OW", "update"])];
+const SHRINK: &[KeySpec] = &[KeySpec::one(1, &["RW", "delete"])];
+const STORE: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::range(2, -1, &["RO", "access"])];
+const READ_COUNTED: &[KeySpec] = &[KeySpec::counted(2, &["RO", "access"])];
+const STORE_WITHIN: &[KeySpec] = &[KeySpec::one(1, &["RW", "update"]), KeySpec::range(2, -1, &["RO", "access"])];
+const TRANSFER: &[KeySpec] = &[KeySpec::one(1, &["RW", "access", "delete"]), KeySpec::one(2, &["RW", "insert"])];
+const AWAIT_COUNTED: &[KeySpec] = &[KeySpec::counted(3, &["RW", "access", "delete"])];
+const TAKE_FIRST: &[KeySpec] = &[KeySpec::range(1, -2, &["RW", "access", "delete"])];
+const STORE_COUNTED: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::counted(3, &["RO", "access"])];
+const TAKE_COUNTED: &[KeySpec] = &[KeySpec::counted(2, &["RW", "access", "delete"])];
+const STORE_ONE: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::one(2, &["RO", "access"])];
 
 const NO_TIPS: &[&str] = &[];
 const VARIES: &[&str] = &["nondeterministic_output"];
@@ -197,6 +207,275 @@ table! {
     Substr "substr" 4 [READONLY] [STRING] String READ NO_TIPS
         "1.0.0" "O(N), where N is the length of the result" "key:key start:integer end:integer"
         "Returns a part of the value of a key; the former name of GETRANGE" hot => substring::getrange;
+
+    // Hashes.
+    Hdel "hdel" -3 [WRITE FAST] [HASH] Hash SHRINK NO_TIPS
+        "2.0.0" "O(K log N) for K members" "key:key field..." "Removes fields from a hash" => hashes::hdel;
+    Hexists "hexists" 3 [READONLY FAST] [HASH] Hash LOOK NO_TIPS
+        "2.0.0" "O(log N)" "key:key field" "Returns whether a hash has a field" => hashes::hexists;
+    Hget "hget" 3 [READONLY FAST] [HASH] Hash READ NO_TIPS
+        "2.0.0" "O(log N)" "key:key field" "Returns the value of a field" => hashes::hget;
+    Hgetall "hgetall" 2 [READONLY] [HASH] Hash READ ORDER_VARIES
+        "2.0.0" "O(N)" "key:key" "Returns all fields of a hash with their values" => hashes::hgetall;
+    Hincrby "hincrby" 4 [WRITE DENYOOM FAST] [HASH] Hash MODIFY NO_TIPS
+        "2.0.0" "O(log N)" "key:key field increment:integer"
+        "Adds to the integer in a field; an absent field counts as 0" => hashes::hincrby;
+    Hincrbyfloat "hincrbyfloat" 4 [WRITE DENYOOM FAST] [HASH] Hash MODIFY NO_TIPS
+        "2.6.0" "O(log N)" "key:key field increment:double" "Adds to the number in a field; an absent field counts as 0"
+        => hashes::hincrbyfloat;
+    Hkeys "hkeys" 2 [READONLY] [HASH] Hash READ ORDER_VARIES
+        "2.0.0" "O(N)" "key:key" "Lists the fields of a hash" => hashes::hkeys;
+    Hlen "hlen" 2 [READONLY FAST] [HASH] Hash LOOK NO_TIPS
+        "2.0.0" "O(1)" "key:key" "Counts the fields of a hash" => hashes::hlen;
+    Hmget "hmget" -3 [READONLY FAST] [HASH] Hash READ NO_TIPS
+        "2.0.0" "O(K log N) for K members" "key:key field..." "Returns the values of several fields" => hashes::hmget;
+    Hmset "hmset" -4 [WRITE DENYOOM FAST] [HASH] Hash PATCH NO_TIPS
+        "2.0.0" "O(K log N) for K members" "key:key field_value=(field value)..."
+        "Sets fields of a hash, and replies OK" => hashes::hmset;
+    Hrandfield "hrandfield" -2 [READONLY RANDOM] [HASH] Hash READ VARIES
+        "6.2.0" "O(K log N) for K members" "key:key [options=(count:integer [WITHVALUES])]"
+        "Picks fields of a hash at random" => hashes::hrandfield;
+    Hscan "hscan" -3 [READONLY] [HASH] Hash READ VARIES
+        "2.8.0" "O(log N + K) for K members"
+        "key:key cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [NOVALUES]"
+        "Lists the fields of a hash in steps" => hashes::hscan;
+    Hset "hset" -4 [WRITE DENYOOM FAST] [HASH] Hash PATCH NO_TIPS
+        "2.0.0" "O(K log N) for K members" "key:key field_value=(field value)..."
+        "Sets fields of a hash, and counts the new ones" => hashes::hset;
+    Hsetnx "hsetnx" 4 [WRITE DENYOOM FAST] [HASH] Hash EXTEND NO_TIPS
+        "2.0.0" "O(log N)" "key:key field value" "Sets a field that a hash does not have yet" => hashes::hsetnx;
+    Hstrlen "hstrlen" 3 [READONLY FAST] [HASH] Hash LOOK NO_TIPS
+        "3.2.0" "O(log N)" "key:key field" "Returns the number of bytes in the value of a field" => hashes::hstrlen;
+    Hvals "hvals" 2 [READONLY] [HASH] Hash READ ORDER_VARIES
+        "2.0.0" "O(N)" "key:key" "Lists the values of a hash" => hashes::hvals;
+
+    // Sets.
+    Sadd "sadd" -3 [WRITE DENYOOM FAST] [SET] Set EXTEND NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key member..." "Puts members into a set, and counts the new ones"
+        => sets::sadd;
+    Scard "scard" 2 [READONLY FAST] [SET] Set LOOK NO_TIPS
+        "1.0.0" "O(1)" "key:key" "Counts the members of a set" => sets::scard;
+    Sdiff "sdiff" -2 [READONLY] [SET] Set READ_ALL ORDER_VARIES
+        "1.0.0" "O(M log M) for M members of all keys" "key:key..."
+        "Lists the members of the first set that no other has" => sets::sdiff;
+    Sdiffstore "sdiffstore" -3 [WRITE DENYOOM] [SET] Set STORE NO_TIPS
+        "1.0.0" "O(M log M) for M members of all keys" "destination:key key:key..."
+        "Replaces a key by the members of the first set that no other has" => sets::sdiffstore;
+    Sinter "sinter" -2 [READONLY] [SET] Set READ_ALL ORDER_VARIES
+        "1.0.0" "O(M log M) for M members of all keys" "key:key..." "Lists the members that all sets have"
+        => sets::sinter;
+    Sintercard "sintercard" -3 [READONLY MOVABLEKEYS] [SET] Set READ_COUNTED NO_TIPS
+        "7.0.0" "O(M log M) for M members of all keys" "numkeys:integer key:key... [LIMIT limit:integer]"
+        "Counts the members that all sets have" => sets::sintercard;
+    Sinterstore "sinterstore" -3 [WRITE DENYOOM] [SET] Set STORE_WITHIN NO_TIPS
+        "1.0.0" "O(M log M) for M members of all keys" "destination:key key:key..."
+        "Replaces a key by the members that all sets have" => sets::sinterstore;
+    Sismember "sismember" 3 [READONLY FAST] [SET] Set LOOK NO_TIPS
+        "1.0.0" "O(log N)" "key:key member" "Returns whether a set has a member" => sets::sismember;
+    Smembers "smembers" 2 [READONLY] [SET] Set READ ORDER_VARIES
+        "1.0.0" "O(N)" "key:key" "Lists the members of a set" => sets::smembers;
+    Smismember "smismember" -3 [READONLY FAST] [SET] Set READ NO_TIPS
+        "6.2.0" "O(K log N) for K members" "key:key member..."
+        "Returns for each of several members whether a set has it" => sets::smismember;
+    Smove "smove" 4 [WRITE FAST] [SET] Set TRANSFER NO_TIPS
+        "1.0.0" "O(log N)" "source:key destination:key member" "Takes a member out of one set and puts it into another"
+        => sets::smove;
+    Spop "spop" -2 [WRITE FAST RANDOM] [SET] Set TAKE VARIES
+        "1.0.0" "O(K log N) for K members" "key:key [count:integer]" "Takes members out of a set at random"
+        => sets::spop;
+    Srandmember "srandmember" -2 [READONLY RANDOM] [SET] Set READ VARIES
+        "1.0.0" "O(K log N) for K members" "key:key [count:integer]" "Picks members of a set at random"
+        => sets::srandmember;
+    Srem "srem" -3 [WRITE FAST] [SET] Set SHRINK NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key member..." "Removes members from a set" => sets::srem;
+    Sscan "sscan" -3 [READONLY] [SET] Set READ VARIES
+        "2.8.0" "O(log N + K) for K members" "key:key cursor:integer [MATCH pattern:pattern] [COUNT count:integer]"
+        "Lists the members of a set in steps" => sets::sscan;
+    Sunion "sunion" -2 [READONLY] [SET] Set READ_ALL ORDER_VARIES
+        "1.0.0" "O(M log M) for M members of all keys" "key:key..." "Lists the members that any of the sets has"
+        => sets::sunion;
+    Sunionstore "sunionstore" -3 [WRITE DENYOOM] [SET] Set STORE NO_TIPS
+        "1.0.0" "O(M log M) for M members of all keys" "destination:key key:key..."
+        "Replaces a key by the members that any of the sets has" => sets::sunionstore;
+
+    // Sorted sets.
+    Bzmpop "bzmpop" -5 [WRITE BLOCKING MOVABLEKEYS] [SORTEDSET] SortedSet AWAIT_COUNTED NO_TIPS
+        "7.0.0" "O(K log N) for K members"
+        "timeout:double numkeys:integer key:key... where=(MIN | MAX) [COUNT count:integer]"
+        "As ZMPOP, but waits until a key has members" => sorted_sets::pop::bzmpop;
+    Bzpopmax "bzpopmax" -3 [WRITE BLOCKING FAST] [SORTEDSET] SortedSet TAKE_FIRST NO_TIPS
+        "5.0.0" "O(log N)" "key:key... timeout:double"
+        "Takes the highest member of the first key that has any, and waits for one" => sorted_sets::pop::bzpopmax;
+    Bzpopmin "bzpopmin" -3 [WRITE BLOCKING FAST] [SORTEDSET] SortedSet TAKE_FIRST NO_TIPS
+        "5.0.0" "O(log N)" "key:key... timeout:double"
+        "Takes the lowest member of the first key that has any, and waits for one" => sorted_sets::pop::bzpopmin;
+    Zadd "zadd" -4 [WRITE DENYOOM FAST] [SORTEDSET] SortedSet PATCH NO_TIPS
+        "1.2.0" "O(K log N) for K members"
+        "key:key [condition=(NX | XX)] [comparison=(GT | LT)] [CH] [INCR] score_member=(score:double member)..."
+        "Sets the scores of members of a sorted set" => sorted_sets::zadd;
+    Zcard "zcard" 2 [READONLY FAST] [SORTEDSET] SortedSet LOOK NO_TIPS
+        "1.2.0" "O(1)" "key:key" "Counts the members of a sorted set" => sorted_sets::zcard;
+    Zcount "zcount" 4 [READONLY FAST] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.0.0" "O(log N)" "key:key min:double max:double" "Counts the members between two scores"
+        => sorted_sets::range::zcount;
+    Zdiff "zdiff" -3 [READONLY MOVABLEKEYS] [SORTEDSET] SortedSet READ_COUNTED NO_TIPS
+        "6.2.0" "O(M log M) for M members of all keys" "numkeys:integer key:key... [WITHSCORES]"
+        "Lists the members of the first sorted set that no other has" => sorted_sets::combine::zdiff;
+    Zdiffstore "zdiffstore" -4 [WRITE DENYOOM MOVABLEKEYS] [SORTEDSET] SortedSet STORE_COUNTED NO_TIPS
+        "6.2.0" "O(M log M) for M members of all keys" "destination:key numkeys:integer key:key..."
+        "Replaces a key by the result of ZDIFF" => sorted_sets::combine::zdiffstore;
+    Zincrby "zincrby" 4 [WRITE DENYOOM FAST] [SORTEDSET] SortedSet MODIFY NO_TIPS
+        "1.2.0" "O(log N)" "key:key increment:integer member"
+        "Adds to the score of a member; an absent member counts as 0" => sorted_sets::zincrby;
+    Zinter "zinter" -3 [READONLY MOVABLEKEYS] [SORTEDSET] SortedSet READ_COUNTED NO_TIPS
+        "6.2.0" "O(M log M) for M members of all keys"
+        "numkeys:integer key:key... [WEIGHTS weight:integer...] [AGGREGATE aggregate=(SUM | MIN | MAX)] \
+            [WITHSCORES]" "Lists the members that all sorted sets have" => sorted_sets::combine::zinter;
+    Zintercard "zintercard" -3 [READONLY MOVABLEKEYS] [SORTEDSET] SortedSet READ_COUNTED NO_TIPS
+        "7.0.0" "O(M log M) for M members of all keys" "numkeys:integer key:key... [LIMIT limit:integer]"
+        "Counts the members that all sorted sets have" => sorted_sets::combine::zintercard;
+    Zinterstore "zinterstore" -4 [WRITE DENYOOM MOVABLEKEYS] [SORTEDSET] SortedSet STORE_COUNTED NO_TIPS
+        "2.0.0" "O(M log M) for M members of all keys"
+        "destination:key numkeys:integer key:key... [WEIGHTS weight:integer...] [AGGREGATE aggregate=(SUM | MIN | \
+            MAX)]" "Replaces a key by the result of ZINTER" => sorted_sets::combine::zinterstore;
+    Zlexcount "zlexcount" 4 [READONLY FAST] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.8.9" "O(log N)" "key:key min max" "Counts the members between two names" => sorted_sets::range::zlexcount;
+    Zmpop "zmpop" -4 [WRITE MOVABLEKEYS] [SORTEDSET] SortedSet TAKE_COUNTED NO_TIPS
+        "7.0.0" "O(K log N) for K members" "numkeys:integer key:key... where=(MIN | MAX) [COUNT count:integer]"
+        "Takes the lowest or highest members of the first key that has any" => sorted_sets::pop::zmpop;
+    Zmscore "zmscore" -3 [READONLY FAST] [SORTEDSET] SortedSet READ NO_TIPS
+        "6.2.0" "O(K log N) for K members" "key:key member..." "Returns the scores of several members"
+        => sorted_sets::zmscore;
+    Zpopmax "zpopmax" -2 [WRITE FAST] [SORTEDSET] SortedSet TAKE NO_TIPS
+        "5.0.0" "O(K log N) for K members" "key:key [count:integer]" "Takes the members with the highest scores"
+        => sorted_sets::pop::zpopmax;
+    Zpopmin "zpopmin" -2 [WRITE FAST] [SORTEDSET] SortedSet TAKE NO_TIPS
+        "5.0.0" "O(K log N) for K members" "key:key [count:integer]" "Takes the members with the lowest scores"
+        => sorted_sets::pop::zpopmin;
+    Zrandmember "zrandmember" -2 [READONLY RANDOM] [SORTEDSET] SortedSet READ VARIES
+        "6.2.0" "O(K log N) for K members" "key:key [options=(count:integer [WITHSCORES])]"
+        "Picks members of a sorted set at random" => sorted_sets::zrandmember;
+    Zrange "zrange" -4 [READONLY] [SORTEDSET] SortedSet READ NO_TIPS
+        "1.2.0" "O(log N + K) for K members"
+        "key:key start stop [sortby=(BYSCORE | BYLEX)] [REV] [LIMIT offset_count=(offset:integer count:integer)] \
+            [WITHSCORES]" "Lists the members between two ranks, scores or names" => sorted_sets::range::zrange;
+    Zrangebylex "zrangebylex" -4 [READONLY] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.8.9" "O(log N + K) for K members" "key:key min max [LIMIT offset_count=(offset:integer count:integer)]"
+        "Lists the members between two names" => sorted_sets::range::zrangebylex;
+    Zrangebyscore "zrangebyscore" -4 [READONLY] [SORTEDSET] SortedSet READ NO_TIPS
+        "1.0.5" "O(log N + K) for K members"
+        "key:key min:double max:double [WITHSCORES] [LIMIT offset_count=(offset:integer count:integer)]"
+        "Lists the members between two scores" => sorted_sets::range::zrangebyscore;
+    Zrangestore "zrangestore" -5 [WRITE DENYOOM] [SORTEDSET] SortedSet STORE_ONE NO_TIPS
+        "6.2.0" "O(K log N) for K members"
+        "dst:key src:key min max [sortby=(BYSCORE | BYLEX)] [REV] [LIMIT offset_count=(offset:integer \
+            count:integer)]" "Replaces a key by the result of ZRANGE" => sorted_sets::range::zrangestore;
+    Zrank "zrank" -3 [READONLY FAST] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.0.0" "O(log N)" "key:key member [WITHSCORE]" "Returns how many members come before a member"
+        => sorted_sets::zrank;
+    Zrem "zrem" -3 [WRITE FAST] [SORTEDSET] SortedSet SHRINK NO_TIPS
+        "1.2.0" "O(K log N) for K members" "key:key member..." "Removes members from a sorted set" => sorted_sets::zrem;
+    Zremrangebylex "zremrangebylex" 4 [WRITE] [SORTEDSET] SortedSet SHRINK NO_TIPS
+        "2.8.9" "O(K log N) for K members" "key:key min max" "Removes the members between two names"
+        => sorted_sets::range::zremrangebylex;
+    Zremrangebyrank "zremrangebyrank" 4 [WRITE] [SORTEDSET] SortedSet SHRINK NO_TIPS
+        "2.0.0" "O(K log N) for K members" "key:key start:integer stop:integer" "Removes the members between two ranks"
+        => sorted_sets::range::zremrangebyrank;
+    Zremrangebyscore "zremrangebyscore" 4 [WRITE] [SORTEDSET] SortedSet SHRINK NO_TIPS
+        "1.2.0" "O(K log N) for K members" "key:key min:double max:double" "Removes the members between two scores"
+        => sorted_sets::range::zremrangebyscore;
+    Zrevrange "zrevrange" -4 [READONLY] [SORTEDSET] SortedSet READ NO_TIPS
+        "1.2.0" "O(log N + K) for K members" "key:key start:integer stop:integer [WITHSCORES]"
+        "Lists the members between two ranks, counted from the highest" => sorted_sets::range::zrevrange;
+    Zrevrangebylex "zrevrangebylex" -4 [READONLY] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.8.9" "O(log N + K) for K members" "key:key max min [LIMIT offset_count=(offset:integer count:integer)]"
+        "Lists the members between two names, the last first" => sorted_sets::range::zrevrangebylex;
+    Zrevrangebyscore "zrevrangebyscore" -4 [READONLY] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.2.0" "O(log N + K) for K members"
+        "key:key max:double min:double [WITHSCORES] [LIMIT offset_count=(offset:integer count:integer)]"
+        "Lists the members between two scores, the highest first" => sorted_sets::range::zrevrangebyscore;
+    Zrevrank "zrevrank" -3 [READONLY FAST] [SORTEDSET] SortedSet READ NO_TIPS
+        "2.0.0" "O(log N)" "key:key member [WITHSCORE]" "Returns how many members come after a member"
+        => sorted_sets::zrevrank;
+    Zscan "zscan" -3 [READONLY] [SORTEDSET] SortedSet READ VARIES
+        "2.8.0" "O(log N + K) for K members"
+        "key:key cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [NOSCORES]"
+        "Lists the members of a sorted set in steps" => sorted_sets::zscan;
+    Zscore "zscore" 3 [READONLY FAST] [SORTEDSET] SortedSet READ NO_TIPS
+        "1.2.0" "O(log N)" "key:key member" "Returns the score of a member" => sorted_sets::zscore;
+    Zunion "zunion" -3 [READONLY MOVABLEKEYS] [SORTEDSET] SortedSet READ_COUNTED NO_TIPS
+        "6.2.0" "O(M log M) for M members of all keys"
+        "numkeys:integer key:key... [WEIGHTS weight:integer...] [AGGREGATE aggregate=(SUM | MIN | MAX)] \
+            [WITHSCORES]" "Lists the members that any of the sorted sets has" => sorted_sets::combine::zunion;
+    Zunionstore "zunionstore" -4 [WRITE DENYOOM MOVABLEKEYS] [SORTEDSET] SortedSet STORE_COUNTED NO_TIPS
+        "2.0.0" "O(M log M) for M members of all keys"
+        "destination:key numkeys:integer key:key... [WEIGHTS weight:integer...] [AGGREGATE aggregate=(SUM | MIN | \
+            MAX)]" "Replaces a key by the result of ZUNION" => sorted_sets::combine::zunionstore;
+
+    // Lists.
+    Blmove "blmove" 6 [WRITE DENYOOM BLOCKING] [LIST] List TRANSFER NO_TIPS
+        "6.2.0" "O(log N)" "source:key destination:key wherefrom=(LEFT | RIGHT) whereto=(LEFT | RIGHT) timeout:double"
+        "As LMOVE, but waits until the source has an element" => lists::ends::blmove;
+    Blmpop "blmpop" -5 [WRITE BLOCKING MOVABLEKEYS] [LIST] List AWAIT_COUNTED NO_TIPS
+        "7.0.0" "O(K log N) for K members"
+        "timeout:double numkeys:integer key:key... where=(LEFT | RIGHT) [COUNT count:integer]"
+        "As LMPOP, but waits until a key has elements" => lists::ends::blmpop;
+    Blpop "blpop" -3 [WRITE BLOCKING] [LIST] List TAKE_FIRST NO_TIPS
+        "2.0.0" "O(log N)" "key:key... timeout:double"
+        "Takes the leftmost element of the first key that has any, and waits for one" => lists::ends::blpop;
+    Brpop "brpop" -3 [WRITE BLOCKING] [LIST] List TAKE_FIRST NO_TIPS
+        "2.0.0" "O(log N)" "key:key... timeout:double"
+        "Takes the rightmost element of the first key that has any, and waits for one" => lists::ends::brpop;
+    Brpoplpush "brpoplpush" 4 [WRITE DENYOOM BLOCKING] [LIST] List TRANSFER NO_TIPS
+        "2.2.0" "O(log N)" "source:key destination:key timeout:double"
+        "As RPOPLPUSH, but waits until the source has an element" => lists::ends::brpoplpush;
+    Lindex "lindex" 3 [READONLY] [LIST] List READ NO_TIPS
+        "1.0.0" "O(log N)" "key:key index:integer" "Returns the element with an index" => lists::lindex;
+    Linsert "linsert" 5 [WRITE DENYOOM] [LIST] List EXTEND NO_TIPS
+        "2.2.0" "O(N)" "key:key where=(BEFORE | AFTER) pivot element"
+        "Puts an element next to the first one with a given value" => lists::linsert;
+    Llen "llen" 2 [READONLY FAST] [LIST] List LOOK NO_TIPS
+        "1.0.0" "O(1)" "key:key" "Counts the elements of a list" => lists::llen;
+    Lmove "lmove" 5 [WRITE DENYOOM] [LIST] List TRANSFER NO_TIPS
+        "6.2.0" "O(log N)" "source:key destination:key wherefrom=(LEFT | RIGHT) whereto=(LEFT | RIGHT)"
+        "Takes an element from an end of one list and puts it at an end of another" => lists::ends::lmove;
+    Lmpop "lmpop" -4 [WRITE MOVABLEKEYS] [LIST] List TAKE_COUNTED NO_TIPS
+        "7.0.0" "O(K log N) for K members" "numkeys:integer key:key... where=(LEFT | RIGHT) [COUNT count:integer]"
+        "Takes elements from an end of the first key that has any" => lists::ends::lmpop;
+    Lpop "lpop" -2 [WRITE FAST] [LIST] List TAKE NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key [count:integer]" "Takes elements from the left end of a list"
+        => lists::ends::lpop;
+    Lpos "lpos" -3 [READONLY] [LIST] List READ NO_TIPS
+        "6.0.6" "O(N)" "key:key element [RANK rank:integer] [COUNT num-matches:integer] [MAXLEN len:integer]"
+        "Finds the indexes of the elements with a given value" => lists::lpos;
+    Lpush "lpush" -3 [WRITE DENYOOM FAST] [LIST] List EXTEND NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key element..." "Puts elements at the left end of a list"
+        => lists::ends::lpush;
+    Lpushx "lpushx" -3 [WRITE DENYOOM FAST] [LIST] List EXTEND NO_TIPS
+        "2.2.0" "O(K log N) for K members" "key:key element..." "As LPUSH, but only if the list exists"
+        => lists::ends::lpushx;
+    Lrange "lrange" 4 [READONLY] [LIST] List READ NO_TIPS
+        "1.0.0" "O(log N + K) for K members" "key:key start:integer stop:integer"
+        "Lists the elements between two indexes" => lists::lrange;
+    Lrem "lrem" 4 [WRITE] [LIST] List SHRINK NO_TIPS
+        "1.0.0" "O(N)" "key:key count:integer element" "Removes elements with a given value" => lists::lrem;
+    Lset "lset" 4 [WRITE DENYOOM] [LIST] List PATCH NO_TIPS
+        "1.0.0" "O(log N)" "key:key index:integer element" "Replaces the element with an index" => lists::lset;
+    Ltrim "ltrim" 4 [WRITE] [LIST] List SHRINK NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key start:integer stop:integer"
+        "Removes the elements outside two indexes" => lists::ltrim;
+    Rpop "rpop" -2 [WRITE FAST] [LIST] List TAKE NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key [count:integer]" "Takes elements from the right end of a list"
+        => lists::ends::rpop;
+    Rpoplpush "rpoplpush" 3 [WRITE DENYOOM] [LIST] List TRANSFER NO_TIPS
+        "1.2.0" "O(log N)" "source:key destination:key"
+        "Takes the rightmost element of one list and puts it at the left end of another" => lists::ends::rpoplpush;
+    Rpush "rpush" -3 [WRITE DENYOOM FAST] [LIST] List EXTEND NO_TIPS
+        "1.0.0" "O(K log N) for K members" "key:key element..." "Puts elements at the right end of a list"
+        => lists::ends::rpush;
+    Rpushx "rpushx" -3 [WRITE DENYOOM FAST] [LIST] List EXTEND NO_TIPS
+        "2.2.0" "O(K log N) for K members" "key:key element..." "As RPUSH, but only if the list exists"
+        => lists::ends::rpushx;
 
     // Keys of any type.
     Copy "copy" -3 [WRITE DENYOOM] [KEYSPACE] Generic DUPLICATE NO_TIPS

@@ -79,34 +79,22 @@ fn rows_agree_with_redis() {
     }
 }
 
-/// Returns rows for BLPOP, ZUNIONSTORE and XREAD.
-fn rows_of_other_types() -> [Command; 3] {
-    const POP: &[KeySpec] = &[KeySpec::range(1, -2, &["RW", "access", "delete"])];
-    const UNITE: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::counted(3, &["RO", "access"])];
-    const READ: &[KeySpec] = &[KeySpec::half_after("STREAMS", 1, &["RO", "access"])];
-    let row = |name, arity, flags: [Flags; 3], extra_categories, keys| {
-        let flags = flags.into_iter().fold(Flags::NONE, Flags::with);
-        Command { name, arity, flags, extra_categories, keys, ..*Command::of(CommandId::Rename) }
-    };
-    [
-        row("blpop", -3, [Flags::WRITE, Flags::NOSCRIPT, Flags::BLOCKING], Categories::LIST, POP),
-        row("zunionstore", -4, [Flags::WRITE, Flags::DENYOOM, Flags::MOVABLEKEYS], Categories::SORTEDSET, UNITE),
-        row("xread", -4, [Flags::READONLY, Flags::BLOCKING, Flags::MOVABLEKEYS], Categories::STREAM, READ),
-    ]
+/// Returns a row for XREAD, whose keys follow a keyword.
+fn xread() -> Command {
+    const KEYS: &[KeySpec] = &[KeySpec::half_after("STREAMS", 1, &["RO", "access"])];
+    let (flags, rest) =
+        (Flags::READONLY.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS), Command::of(CommandId::Rename));
+    Command { name: "xread", arity: -4, flags, extra_categories: Categories::STREAM, keys: KEYS, ..*rest }
 }
 
 #[test]
-fn rows_can_describe_commands_on_other_types_as_redis_does() {
-    let rows = rows_of_other_types();
-    let expected = [
-        "blpop -3 write,noscript,blocking 1:-2:1 write,list,slow,blocking - 1:-2:1:RW+access+delete",
-        "zunionstore -4 write,denyoom,movablekeys 1:1:1 write,sortedset,slow - 1:0:1:OW+update,2:keynum:1:RO+access",
-        "xread -4 readonly,blocking,movablekeys 0:0:0 read,stream,slow,blocking - STREAMS@1:-1/2:1:RO+access",
-    ];
-    assert_eq!(rows.each_ref().map(row_as_redis_shows_it), expected);
+fn row_can_describe_keys_after_a_keyword_as_redis_does() {
+    let expected =
+        "xread -4 readonly,blocking,movablekeys 0:0:0 read,stream,slow,blocking - STREAMS@1:-1/2:1:RO+access";
+    assert_eq!(row_as_redis_shows_it(&xread()), expected);
 
     let mut info = Vec::new();
-    answers::info(&rows[2], &mut Reply::new(&mut info, Protocol::Resp3));
+    answers::info(&xread(), &mut Reply::new(&mut info, Protocol::Resp3));
     let info = String::from_utf8(info).unwrap().replace("\r\n", " ");
     let spec = "$12 begin_search %2 $4 type $7 keyword $4 spec %2 $7 keyword $7 STREAMS $9 startfrom :1 \
                 $9 find_keys %2 $4 type $5 range $4 spec %3 $7 lastkey :-1 $7 keystep :1 $5 limit :2 ";
@@ -115,7 +103,7 @@ fn rows_can_describe_commands_on_other_types_as_redis_does() {
 
 #[test]
 fn keys_are_found_before_a_timeout_after_a_count_and_after_a_keyword() {
-    let [blpop, zunionstore, xread] = &rows_of_other_types();
+    let (blpop, zunionstore, xread) = (Command::of(CommandId::Blpop), Command::of(CommandId::Zunionstore), &xread());
     for (command, line, keys) in [
         (blpop, "blpop a 0", &["a"][..]),
         (blpop, "blpop a b c 1.5", &["a", "b", "c"]),

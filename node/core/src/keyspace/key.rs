@@ -2,11 +2,15 @@
 //!
 //! Commands read values only through [`Key`]. A method for one type fails with [`WrongType`] if the key holds another,
 //! and an absent key fits every type. Commands that take any type match on [`Value`], so a new type does not compile
-//! until they handle it. The store has only strings so far.
+//! until they handle it.
 
 use clock::Time;
 
-use crate::store::{Access, Address, Asking, Expiry, Found, HeapFull, Lookup, Present, Stripe};
+use crate::{
+    command::CommandError,
+    resp::ArgsBuf,
+    store::{Access, Address, Asking, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, View},
+};
 
 /// A key whose stripe is locked.
 pub struct Key<'k> {
@@ -21,6 +25,8 @@ pub struct Key<'k> {
 pub enum Type {
     /// Bytes, which may spell a number.
     String,
+    /// Members.
+    Collection(Shape),
 }
 
 /// A value of any type.
@@ -28,12 +34,16 @@ pub enum Type {
 pub enum Value<'a> {
     /// A string.
     String(Found<'a>),
+    /// A collection, whose members [`Key::peek_collection`] returns.
+    Collection(Shape),
 }
 
 /// A value of any type and its expiry, on the way to another key.
 #[derive(Clone, Debug)]
 pub struct Copied {
-    string: Vec<u8>,
+    value_type: Type,
+    /// A string, or the names and values of all members in turn.
+    bytes: ArgsBuf,
     expiry: Option<Expiry>,
 }
 
@@ -65,13 +75,13 @@ impl<'k> Key<'k> {
     /// Returns the value for a client: counts a hit or a miss, and records the access.
     #[inline(always)]
     pub fn read(&mut self) -> Option<Value<'_>> {
-        self.stripe.read(self.at, self.stored, self.now).map(Value::String)
+        self.stripe.read(self.at, self.stored, self.now).map(Value::of)
     }
 
     /// Returns the value. Records no access.
     #[inline]
     pub fn peek(&mut self) -> Option<Value<'_>> {
-        self.stripe.peek(self.at, self.stored, self.now).map(Value::String)
+        self.stripe.peek(self.at, self.stored, self.now).map(Value::of)
     }
 
     /// Records an access without counting a hit or a miss. Returns whether there is a value.
@@ -92,15 +102,27 @@ impl<'k> Key<'k> {
 
     /// Returns a copy of the value. Records no access.
     pub fn copy(&mut self) -> Option<Copied> {
-        self.peek().map(|Value::String(found)| Copied { string: found.value.to_vec(), expiry: found.expiry })
+        let present = self.probe()?;
+        let bytes = match self.peek()? {
+            Value::String(found) => [found.value].into_iter().collect(),
+            Value::Collection(shape) => self.peek_collection(shape).ok()?.iter().flat_map(<[_; 2]>::from).collect(),
+        };
+        Some(Copied { value_type: Type::of(present), bytes, expiry: present.expiry })
     }
 
     /// Replaces the value, whatever its type, by a copy.
     ///
     /// # Errors
-    /// [`HeapFull`]; nothing changed.
-    pub fn put(&mut self, copied: &Copied) -> Result<(), HeapFull> {
-        self.set_string(&copied.string, copied.expiry)
+    /// As for [`replace_collection`](Self::replace_collection).
+    pub fn put(&mut self, copied: &Copied) -> Result<(), CommandError> {
+        let bytes = copied.bytes.as_args();
+        let Type::Collection(shape) = copied.value_type else { return Ok(self.set_string(&bytes[0], copied.expiry)?) };
+        self.replace_collection(shape, |edit| {
+            edit.put_all(bytes.iter());
+            if copied.expiry.is_some() {
+                edit.set_expiry(copied.expiry);
+            }
+        })
     }
 
     /// Changes when the value expires. Returns whether there is a value.
@@ -181,30 +203,94 @@ impl Key<'_> {
     }
 }
 
+/// For collections. An absent key is an empty collection of any shape.
+impl Key<'_> {
+    /// As [`read`](Self::read), for a collection.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    #[inline]
+    pub fn read_collection(&mut self, shape: Shape) -> Result<View<'_>, WrongType> {
+        self.view(shape, true)
+    }
+
+    /// As [`peek`](Self::peek), for a collection.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    #[inline]
+    pub fn peek_collection(&mut self, shape: Shape) -> Result<View<'_>, WrongType> {
+        self.view(shape, false)
+    }
+
+    /// Changes a collection. Its first member creates the key, and the removal of its last one ends it. What `change`
+    /// has done stays, whatever it returns.
+    ///
+    /// # Errors
+    /// [`CommandError::WrongType`], or those of [`replace_collection`](Self::replace_collection).
+    #[inline]
+    pub fn edit_collection<T>(
+        &mut self,
+        shape: Shape,
+        change: impl FnOnce(&mut Edit<'_>) -> T,
+    ) -> Result<T, CommandError> {
+        Ok(self.stripe.edit(self.at, self.stored, (shape, false), self.now, change)?)
+    }
+
+    /// Replaces the value, whatever its type, by the members that `fill` puts. Without any, the key is deleted.
+    ///
+    /// # Errors
+    /// [`CommandError::HeapFull`], [`CommandError::NoCollections`]; nothing changed.
+    pub fn replace_collection<T>(
+        &mut self,
+        shape: Shape,
+        fill: impl FnOnce(&mut Edit<'_>) -> T,
+    ) -> Result<T, CommandError> {
+        Ok(self.stripe.edit(self.at, self.stored, (shape, true), self.now, fill)?)
+    }
+
+    #[inline]
+    fn view(&mut self, shape: Shape, is_read: bool) -> Result<View<'_>, WrongType> {
+        let view = self.stripe.view(self.at, self.stored, shape, is_read, self.now).map_err(|_| WrongType)?;
+        Ok(view.unwrap_or_else(|| View::empty(shape)))
+    }
+}
+
 impl Type {
     /// Returns the type of a value.
-    pub const fn of(_: Present) -> Self {
-        Self::String
+    pub fn of(present: Present) -> Self {
+        present.shape.map_or(Self::String, Self::Collection)
     }
 
     /// Returns the type with this name, in any case.
     pub fn named(name: &[u8]) -> Option<Self> {
-        [Self::String].into_iter().find(|known| name.eq_ignore_ascii_case(known.name().as_bytes()))
+        let mut types = Shape::ALL.map(Self::Collection).into_iter().chain([Self::String]);
+        types.find(|known| name.eq_ignore_ascii_case(known.name().as_bytes()))
     }
 
     /// Returns the name that TYPE replies.
     pub const fn name(self) -> &'static str {
         match self {
             Self::String => "string",
+            Self::Collection(Shape::Hash) => "hash",
+            Self::Collection(Shape::Set) => "set",
+            Self::Collection(Shape::SortedSet) => "zset",
+            Self::Collection(Shape::List) => "list",
         }
     }
 }
 
 impl<'a> Value<'a> {
     #[inline(always)]
+    fn of(found: Found<'a>) -> Self {
+        found.shape.map_or(Self::String(found), Self::Collection)
+    }
+
+    #[inline(always)]
     const fn string(self) -> Result<Found<'a>, WrongType> {
         match self {
             Self::String(found) => Ok(found),
+            Self::Collection(_) => Err(WrongType),
         }
     }
 }

@@ -20,10 +20,12 @@
 //! ```text
 //! records     what is stored and sent, and which of two versions wins
 //! progress    how far each node has seen the others
+//! collection  keys with members: their forms, and how they merge
 //! memory      the heap, the tables, the log and their counts
 //! settings    what an operator may change, and totals of all stripes
 //! eviction    which value gives way
 //! tracking    which clients are told of a change
+//! waiters     which clients wait for members
 //! graveyard   which tombstones and markers wait to be forgotten
 //! fills       holds and tokens
 //! stripe      the slots under one lock: every operation on their entries
@@ -32,6 +34,7 @@
 //! compare     digests and rows
 //! ```
 
+mod collection;
 mod compare;
 mod eviction;
 mod feed;
@@ -44,9 +47,11 @@ mod records;
 mod settings;
 mod stripe;
 mod tracking;
+mod waiters;
 
 pub(crate) use self::node::prefetch_in;
 pub use self::{
+    collection::{Edit, Pair, Piece, Shape, View, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
     eviction::{Access, Eviction},
     feed::{
@@ -63,6 +68,9 @@ pub use self::{
         Prefixes, Reach, Record, Rule, State, Terms, Version, merge, merge_part, merge_where_partial,
     },
     settings::{EvictionPolicy, Sabotage, Settings, Usage},
-    stripe::{Ahead, Asking, Computed, Found, Freshness, Lookup, Present, Restamping, ScanPosition, Stripe, Swept},
+    stripe::{
+        Ahead, Asking, Computed, EditError, Found, Freshness, Lookup, Present, Restamping, ScanPosition, Stripe, Swept,
+    },
     tracking::{Invalidation, Listener, NotedKey},
+    waiters::{Ticket, Waiters},
 };

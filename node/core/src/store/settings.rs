@@ -8,9 +8,10 @@ use std::sync::atomic::{
     Ordering::{Relaxed, Release},
 };
 
-use clock::Time;
+use clock::{RegionId, Time};
 
-use super::memory::News;
+use super::{memory::News, records::bit};
+use crate::limits::OLDER_NODE_MEMORY;
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -147,6 +148,10 @@ pub struct Settings {
     is_leaving: AtomicBool,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
+    /// The regions that cannot hold collections, with one bit for each id.
+    older_regions: AtomicU64,
+    /// Until when a node of this region counts that cannot hold them.
+    older_node_until: AtomicU64,
     /// The other regions, with one bit for each id.
     peers: AtomicU64,
     pub(super) prefixes_checksum: AtomicU64,
@@ -180,6 +185,8 @@ impl Default for Settings {
             lacking: AtomicUsize::new(0),
             is_leaving: AtomicBool::new(false),
             keeps_expired: AtomicBool::new(false),
+            older_regions: AtomicU64::new(0),
+            older_node_until: AtomicU64::new(0),
             peers: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
             news: News::new(),
@@ -191,6 +198,26 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Returns whether clients may create collections. They may not while an older node could get one: it could not
+    /// hold it, and would still count it as seen.
+    pub(super) fn takes_collections(&self, now: Time) -> bool {
+        self.older_regions.load(Relaxed) & self.peers() == 0 && self.older_node_until.load(Relaxed) <= now.ntp64()
+    }
+
+    /// Notes whether the consumer of a feed is too old for collections. It is another region, or else a node of this
+    /// one.
+    pub(super) fn note_consumer(&self, region: Option<RegionId>, is_older: bool, now: Time) {
+        match region.map(bit) {
+            Some(bit) if is_older != (self.older_regions.load(Relaxed) & bit != 0) => {
+                _ = self
+                    .older_regions
+                    .fetch_update(Relaxed, Relaxed, |all| Some(if is_older { all | bit } else { all & !bit }));
+            }
+            None if is_older => self.older_node_until.store(now.after(OLDER_NODE_MEMORY).ntp64(), Relaxed),
+            _ => {}
+        }
+    }
+
     /// Returns the memory limit in bytes; zero means no limit.
     #[inline]
     pub fn max_memory(&self) -> usize {

@@ -22,6 +22,8 @@ const ONCE_FAILED_DRIFTING: &str = include_str!("../../../../tests/seeds/driftin
 const ONCE_FAILED_RESTARTING: &str = include_str!("../../../../tests/seeds/restarting.txt");
 /// Seeds that once found a bug, for worlds in which expiries change.
 const ONCE_FAILED_EXPIRIES: &str = include_str!("../../../../tests/seeds/expiries.txt");
+/// Seeds that once found a bug, for worlds with collections.
+const ONCE_FAILED_COLLECTIONS: &str = include_str!("../../../../tests/seeds/collections.txt");
 /// The default number of worlds in one run, which takes some seconds.
 const SEEDS: u64 = 50;
 /// The number of worlds with wrong clocks. It is low, because links scan every slot after each clock error.
@@ -31,6 +33,8 @@ const SEEDS_THAT_DRIFT: u64 = 10;
 const SEEDS_THAT_RESTART: u64 = 8;
 /// The number of worlds in which expiries change.
 const SEEDS_WITH_EXPIRIES: u64 = 150;
+/// The number of worlds with collections.
+const SEEDS_WITH_COLLECTIONS: u64 = 100;
 /// The number of worlds in which a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 4_000;
 
@@ -134,6 +138,16 @@ fn regions_serve_the_latest_life_with_its_latest_expiry_or_nothing() {
 #[test]
 fn detects_an_expiry_that_rewrites_the_value() {
     shows_in(Broken::ExpiryWrites, 3, World::with_expiries);
+}
+
+#[test]
+fn collections_are_served_whole_and_end_where_one_server_would() {
+    let seeds = Seeds::choose(ONCE_FAILED_COLLECTIONS, SEEDS_WITH_COLLECTIONS);
+    let summaries: Vec<_> = seeds.all().map(|seed| judge(World::with_collections, seed, "served_whole")).collect();
+    let sum = |of: fn(&Summary) -> usize| summaries.iter().map(of).sum::<usize>();
+    let (pristine, winners, misses) = (sum(|it| it.pristine.into()), sum(|it| it.winners), sum(|it| it.misses));
+    println!("{} worlds from seed {}: {pristine} pristine, {misses} misses of {winners}", summaries.len(), seeds.first);
+    assert!(seeds.count < SEEDS_WITH_COLLECTIONS || pristine > 0 && misses < winners / 2);
 }
 
 /// Runs a world with all rules intact. `test` selects the test that replays it.

@@ -40,6 +40,9 @@ use crate::transaction;
 /// `REGION FETCH key`
 pub(in crate::command) fn fetch(call: Context<'_, '_, '_>) -> Done {
     let (key, reply) = (&call.args[2], call.reply);
+    if call.keyspace.on(key, |stripe, at| stripe.holds_collection(at, key)) == Some(true) {
+        return Err(Failure::text("WRONGTYPE the key holds a collection, which only a link can copy"));
+    }
     call.keyspace.on(key, |stripe, at| match (stripe.changed_life(at, key), stripe.record(at, key)) {
         (_, None) => reply.null_array(),
         (life, Some(record)) => {

@@ -96,8 +96,7 @@ impl Worker {
     /// Sends the subrequests of a run until each has its answer, or the run is cut short after its first request.
     pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol) {
         let cluster = &self.server.cluster;
-        let waits = run.iter().flat_map(|request| &request.patience).map(|patience| patience.until);
-        let deadline = waits.fold(Instant::now(), Instant::max) + FORWARD_MAX;
+        let deadline = run.iter().filter_map(Request::waits_until).fold(Instant::now(), Instant::max) + FORWARD_MAX;
         let (mut redirections, mut hops) = (Redirections::new(), 0);
         loop {
             let map = cluster.map();
@@ -122,6 +121,7 @@ impl Worker {
             hops += 1;
             let rest = if hops < FORWARD_HOPS_MAX && !redirections.is_empty() { Duration::ZERO } else { FORWARD_PAUSE };
             sleep(rest).await;
+            run.iter_mut().for_each(Request::keep_blocking);
         }
     }
 
@@ -252,6 +252,7 @@ impl Subrequest {
         batch.bytes.extend_from_slice(command);
         let replies = self.replies + usize::from(asking);
         batch.replies += replies;
+        batch.waits |= self.blocks;
         batch.optional = if is_needed || self.writes || self.fills { 0 } else { batch.optional + replies };
         batch.silence_max = if is_first { self.silence_max } else { batch.silence_max.max(self.silence_max) };
     }
@@ -267,7 +268,7 @@ impl Subrequest {
     ) {
         if answers.len() < self.expected(redirections) {
             return match broken {
-                Some(Broken::Lost(error)) if self.writes => {
+                Some(Broken::Lost(error)) if self.writes && !self.blocks => {
                     self.refusal = format!(
                         "UNCERTAIN the connection to {address} broke after the write was sent ({error}): it may have \
                          been carried out or not"

@@ -21,7 +21,7 @@
 //! a failover is a delay. Two cases end in an error:
 //!
 //! - If the connection breaks after a write was sent, the write may have been carried out. It is never sent twice; the
-//!   client gets `UNCERTAIN`.
+//!   client gets `UNCERTAIN`. Only a [`blocking`] command is, since it has almost certainly been waiting.
 //! - If a request was not carried out but a later one on its slot was, sending it again would reverse their order. The
 //!   client gets the owner's refusal. This requires a pipeline with several commands on a slot that is moving.
 //!
@@ -47,6 +47,7 @@
 //! The proxy does not use TLS to other nodes: it connects to the plain port that they announce, and cannot reach a node
 //! without one.
 
+mod blocking;
 mod cache;
 mod copies;
 mod exec;
@@ -126,7 +127,7 @@ impl Proxied {
 
     /// Returns whether the run is a request that asks to wait. Such a request is alone in its run.
     pub(super) fn may_wait(&self) -> bool {
-        matches!(&self.run[..], [request] if request.patience.is_some() || matches!(request.join, Join::Waited(_)))
+        matches!(&self.run[..], [request] if request.waits_until().is_some() || matches!(request.join, Join::Waited(_)))
     }
 
     /// Takes the requests to forward next. Some may stay after a run that was cut short.
@@ -266,12 +267,12 @@ impl Worker {
             }
             _ => {}
         }
-        let database = session.database;
+        let (database, blocked_until) = (session.database, session.wait.blocked_until());
         let Some(proxied) = session.proxied.as_mut() else { return Plan::Here };
         if writes {
             proxied.written.note(command.keys_of(args).map(Slot::of));
         }
-        let forward = |request: Request| Plan::Forward { alone: request.patience.is_some(), request };
+        let forward = |request: Request| Plan::Forward { alone: request.waits_until().is_some(), request };
         let script = |slot| {
             let args = self.script_request(command, args, database);
             forward(Request::new(
@@ -285,6 +286,10 @@ impl Worker {
             Ok(Some(_)) if !proxied.has_run() && routed.serves(command.keys_of(args), writes) => Plan::Here,
             _ if command.group == Group::Cache => Request::of_cache(command, args).map_or_else(Plan::No, forward),
             Ok(Some(slot)) if is_script(command) => script(slot),
+            Ok(Some(slot)) if command.is(Flags::BLOCKING) => {
+                let left = blocked_until.map(|until| until.saturating_sub(self.server.clock.now().monotonic));
+                forward(Request::blocking(slot, command, args, left))
+            }
             Ok(Some(slot)) => forward(Request::on_slot(slot, args, writes)),
             Err(_) => match Request::split(command, args) {
                 Ok(Some(request)) => forward(request),

@@ -1,5 +1,5 @@
-//! How long the proxy waits for a silent node. A script or a transaction may take long, so the proxy waits for it as
-//! long as the cluster finds that the node runs.
+//! How long the proxy waits for a silent node. A script, a transaction or a wait may take long, so the proxy
+//! waits as long as the cluster finds that the node runs.
 
 use std::{io, time::Duration};
 
@@ -24,7 +24,7 @@ pub(super) fn silence_max(args: Args<'_>) -> Duration {
 }
 
 impl Worker {
-    /// Waits for the exchange of a batch with the node at `address`, but not for a script on a node that has failed.
+    /// Waits for the exchange of a batch with the node at `address`, but not for long if that node has failed.
     pub(super) async fn while_running(
         &self,
         address: &str,
@@ -43,10 +43,11 @@ impl Worker {
                 sleep(WAIT_CHECK_INTERVAL).await;
             }
         };
+        let may_be_long = batch.waits || batch.silence_max == Some(FORWARD_SCRIPT_MAX);
         tokio::select! {
             biased;
             done = exchange => done,
-            () = failed, if batch.silence_max == Some(FORWARD_SCRIPT_MAX) => Err(io::ErrorKind::TimedOut.into()),
+            () = failed, if may_be_long => Err(io::ErrorKind::TimedOut.into()),
         }
     }
 }

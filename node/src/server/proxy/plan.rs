@@ -17,9 +17,11 @@ use node_core::{
     resp::{Args, ArgsBuf, Protocol, Reply},
     slot::Slot,
 };
+use tokio::time::Instant;
 
 use super::{
-    cache::Patience, exec::Queued, patience::silence_max, survey::Survey, upstream::UpstreamReply, waits::Asked,
+    blocking::Blocking, cache::Patience, exec::Queued, patience::silence_max, survey::Survey, upstream::UpstreamReply,
+    waits::Asked,
 };
 use crate::command::Failure;
 
@@ -31,6 +33,8 @@ pub(super) struct Request {
     pub(super) answers: bool,
     /// How long the client waits for the fills of others.
     pub(super) patience: Option<Patience>,
+    /// How long the client waits for members.
+    pub(super) blocking: Option<Blocking>,
     /// The client's database after a transaction with SELECT has run.
     pub(super) selects: Option<Database>,
 }
@@ -53,6 +57,8 @@ pub(super) struct Subrequest {
     pub(super) writes: bool,
     /// Whether it may store a fill. Unlike a write, that may be repeated.
     pub(super) fills: bool,
+    /// Whether it waits for members. Such a write is repeated.
+    pub(super) blocks: bool,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
     pub(super) answer: Option<UpstreamReply>,
@@ -113,6 +119,7 @@ impl Subrequest {
             watches: false,
             writes,
             fills: false,
+            blocks: false,
             silence_max: Some(silence_max(args)),
             answer: None,
             around: Vec::new(),
@@ -155,7 +162,7 @@ impl Subrequest {
 
 impl Request {
     pub(super) fn new(subrequests: Vec<Subrequest>, join: Join) -> Self {
-        Self { subrequests, join, answers: true, patience: None, selects: None }
+        Self { subrequests, join, answers: true, patience: None, blocking: None, selects: None }
     }
 
     pub(super) fn answering(self, answers: bool) -> Self {
@@ -180,9 +187,14 @@ impl Request {
     /// Returns whether no other request may share its run, because it concerns more than single slots, or waits.
     pub(super) fn is_alone(&self) -> bool {
         self.is_transaction()
-            || self.patience.is_some()
+            || self.waits_until().is_some()
             || matches!(self.join, Join::Watched(_) | Join::Waited(_) | Join::Surveyed(_))
             || self.subrequests.iter().any(|subrequest| matches!(subrequest.target, Target::Shard(_)))
+    }
+
+    /// Returns until when the client waits for a fill or for members, if it does.
+    pub(super) fn waits_until(&self) -> Option<Instant> {
+        self.patience.as_ref().map(|it| it.until).or_else(|| self.blocking.as_ref().map(|it| it.until))
     }
 
     /// Creates the request for a command whose keys lie in one slot.

@@ -3,7 +3,7 @@
 //!
 //! A run has a connection to itself, so a slow command of one client (a long KEYS, a script) does not delay the replies
 //! to another. [`UPSTREAMS_MAX`] bounds the connections to one node; at the bound a run waits until one is free. A
-//! client that waits for replicas or regions does not count: during a cut, a few of them would stop all others.
+//! client that waits for replicas, regions or members does not count: a few of them would stop all others.
 //!
 //! The meaning of a broken connection depends on when it broke, which only this file knows: see [`Broken`].
 
@@ -69,7 +69,7 @@ pub(super) struct Batch {
     pub(super) optional: usize,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
-    /// Whether the node waits for replicas or regions before it replies.
+    /// Whether the node waits for replicas, regions or members before it replies.
     pub(super) waits: bool,
 }
 

@@ -12,4 +12,3 @@ mod reach;
 mod readiness;
 mod tracking;
 mod waits;
-mod wire;

@@ -7,7 +7,7 @@ use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until, until_fo
 use node_core::resp::Value;
 use redis::{Connection, cmd};
 
-use super::wire::Wire;
+use crate::wire::Wire;
 
 const LAB: [&str; 3] = ["--regions=us-east", "--primaries=2", "--node-set=cluster.proxy=127.0.0.1:0"];
 

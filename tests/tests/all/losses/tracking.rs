@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use meridian_tests::{LoneNode, until};
 use node_core::resp::Value;
 
-use super::wire::Wire;
+use crate::wire::Wire;
 
 #[test]
 fn reader_of_a_key_that_has_just_expired_is_told_of_the_next_write() -> Result<()> {

@@ -385,6 +385,7 @@ impl Split {
             match &item {
                 FeedItem::Record { slot, .. }
                 | FeedItem::Part { slot, .. }
+                | FeedItem::Piece { slot, .. }
                 | FeedItem::Fill { slot, .. }
                 | FeedItem::Bid { slot, .. }
                 | FeedItem::SlotBegin { slot, .. }

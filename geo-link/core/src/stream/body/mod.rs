@@ -16,15 +16,16 @@
 //!           per set of owed slots: count and runs as for a claim;
 //!           per part: the origin of its life, and how far the life's time lies below the part's (varint);
 //!           per fill: which optional fields it has (one byte), then its terms; per checksum of prefixes: a varint;
-//!           per flush of one database: its number (varint); after what was forgotten: two times of withheld keys and the regions (varints)
+//!           per flush of one database: its number (varint); after what was forgotten: two times of withheld keys,
+//!           the regions, and the time of lost collections (varints)
 //! expiries= per value or part that expires, the difference from the previous expiry in ms (zigzag varint)
 //! lengths = per record or part, the length of the key; per value, also that of the value (varint)
 //! keys, values = the bytes
 //! ```
 //!
-//! A fill uses the columns of a value, a bid those of a tombstone. Parts, fills, bids and checksums of prefixes are
-//! items of version 4 of the protocol; flushes of one database, and what a sender has seen or forgotten, are items of
-//! version 5. A feed creates none that its peer does not know.
+//! A fill and a piece of a collection use the columns of a value, a bid those of a tombstone. Parts, fills, bids and
+//! checksums of prefixes are items of version 4 of the protocol; pieces, flushes of one database, and what a sender has
+//! seen or forgotten, are items of version 5. A feed creates none that its peer does not know.
 //!
 //! A record's slot is not sent: it is computed from the key, so no sender can put a key into the wrong slot.
 //!
@@ -65,6 +66,9 @@ pub enum BodyError {
     /// A part that is not later than its life.
     #[error("part is not later than its life")]
     Life,
+    /// A piece of a collection that is malformed.
+    #[error("malformed piece of a collection")]
+    Piece,
     /// The stamps do not match the range in the envelope.
     #[error("stamps outside the range of the envelope")]
     Range,
@@ -112,7 +116,8 @@ mod kind {
     pub(super) const SEEN: u8 = 17;
     pub(super) const FORGOTTEN: u8 = 18;
     pub(super) const OWED: u8 = 19;
-    pub(super) const LAST: u8 = OWED;
+    pub(super) const PIECE: u8 = 20;
+    pub(super) const LAST: u8 = PIECE;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 

@@ -7,7 +7,7 @@ use integer_encoding::VarInt;
 use node_core::{
     database::Database,
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State, Terms},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Piece, Record, Seen, State, Terms},
 };
 
 use super::{BodyError, COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
@@ -62,7 +62,7 @@ impl Layout {
                     seen.iter().for_each(|(_, time)| range.add(time));
                     sent_base(seen.base()).map(Time::from_ntp64).into_iter().for_each(|base| range.add(base));
                     if kind == kind::FORGOTTEN {
-                        (0..3).try_for_each(|_| take_number("seens", &mut reader.columns.seens).map(drop))?;
+                        (0..4).try_for_each(|_| take_number("seens", &mut reader.columns.seens).map(drop))?;
                     }
                 }
                 (kind::SPEAKS, _) => drop(reader.take_claim()?),
@@ -137,6 +137,10 @@ impl<'a> Items<'a> {
             kind::SPEAKS => self.take_claim(),
             kind::OWED => Ok(FeedItem::Owed { slots: self.take_runs()? }),
             kind::FILL => self.take_fill(byte),
+            kind::PIECE => {
+                let piece = Piece { stamp: self.take_stamp(byte)?, key: self.take_key()?, bytes: self.take_value()? };
+                piece.is_valid().then(|| FeedItem::Piece { slot: Slot::of(piece.key), piece }).ok_or(BodyError::Piece)
+            }
             kind::BID => {
                 let (stamp, key) = (self.take_stamp(byte)?, self.take_key()?);
                 Ok(FeedItem::Bid { slot: Slot::of(key), key, stamp })
@@ -218,7 +222,8 @@ impl<'a> Items<'a> {
         let (slot, latest) = (self.take_slot()?, self.take_seen()?);
         let mut number = || take_number("seens", &mut self.columns.seens);
         let (withheld, withheld_early) = (Time::from_ntp64(number()?), Time::from_ntp64(number()?));
-        let forgotten = Forgotten { latest, withheld, withheld_early, regions: number()? };
+        let forgotten =
+            Forgotten { latest, withheld, withheld_early, regions: number()?, lost: Time::from_ntp64(number()?) };
         Ok(FeedItem::SlotForgotten { slot, forgotten })
     }
 

@@ -59,6 +59,11 @@ impl BodyWriter {
         match item {
             FeedItem::Record { record, .. } => self.put_record(record),
             FeedItem::Part { part, .. } => self.put_part(part),
+            FeedItem::Piece { piece, .. } => {
+                self.put_stamped(kind::PIECE, piece.stamp);
+                self.put_key(piece.key);
+                self.put_value(piece.bytes);
+            }
             FeedItem::Fill { fill, .. } => self.put_fill(fill),
             FeedItem::Bid { key, stamp, .. } => {
                 self.put_stamped(kind::BID, *stamp);
@@ -90,6 +95,7 @@ impl BodyWriter {
                 put_varint(&mut self.seens, forgotten.withheld.ntp64());
                 put_varint(&mut self.seens, forgotten.withheld_early.ntp64());
                 put_varint(&mut self.seens, forgotten.regions);
+                put_varint(&mut self.seens, forgotten.lost.ntp64());
             }
             FeedItem::SlotEnd { slot, floor, seen } => {
                 match floor {

@@ -74,7 +74,9 @@ impl Outflow {
         let polled = feed.poll(store, now, room, |item| {
             match item {
                 FeedItem::Watermark { origin, time } if *origin == own => watermark = Some(*time),
-                FeedItem::Record { slot, .. } | FeedItem::Part { slot, .. } if returns => {
+                FeedItem::Record { slot, .. } | FeedItem::Part { slot, .. } | FeedItem::Piece { slot, .. }
+                    if returns =>
+                {
                     _ = self.returned.insert(*slot)
                 }
                 _ => {}

@@ -1,10 +1,13 @@
 //! The context of one poll of a feed: which records and watermarks the consumer is sent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
 
-use super::{Scope, Vocabulary, watermarks::Cover};
+use super::{Scope, Vocabulary, pieces::Jobs, watermarks::Cover};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
@@ -31,6 +34,8 @@ pub(super) struct Context<'a> {
     pub(super) consumer: Origin,
     pub(super) vocabulary: Vocabulary,
     pub(super) now: Now,
+    /// The collections of which only the first piece was sent, until their lane takes them over.
+    pub(super) begun: RefCell<Jobs>,
 }
 
 impl Context<'_> {

@@ -14,12 +14,13 @@ use crate::{
     limits::KEPT_MAX,
     slot::{Slot, SlotRange, SlotSet},
     store::{
+        collection::Piece,
         memory::{Entry, HeapFull},
         node::Store,
         progress::Seen,
         records::{Address, Kind, Outcome, Part, Record, State},
         settings::Sabotage,
-        stripe::{Kept, Restamping, Source, Stripe, Whole, WholeEnd},
+        stripe::{Kept, Restamping, Sender, Source, Stripe, Whole, WholeEnd},
     },
 };
 
@@ -237,8 +238,11 @@ impl Intake {
         let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
         let outcome = match *item {
             FeedItem::Record { slot, record } => {
-                self.note_kept(slot, record.key);
                 let at = stripe.address(slot, record.key);
+                // A marker does not say that the source has the members.
+                if record.state != State::Evicted || stripe.holds_collection(at, record.key) != Some(true) {
+                    self.note_kept(slot, record.key);
+                }
                 let is_old = record.stamp.time <= stripe.settings.frontier();
                 let held = if is_old { self.make_way_for_old(stripe, at, &record) } else { None };
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
@@ -269,6 +273,9 @@ impl Intake {
             }
             FeedItem::Part { slot, part } => {
                 self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
+            }
+            FeedItem::Piece { slot, piece } => {
+                self.take_piece(stripe, slot, &piece, sender_seen, now.wall, has_room)?
             }
             FeedItem::Fill { slot, fill } => {
                 self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
@@ -307,6 +314,36 @@ impl Intake {
         Ok(outcome)
     }
 
+    /// Applies a piece of a collection, or a marker in its place if the key takes no values from other regions.
+    #[inline(never)]
+    fn take_piece(
+        &mut self,
+        stripe: &mut Stripe,
+        slot: Slot,
+        piece: &Piece<'_>,
+        sender_seen: &Seen,
+        now: Time,
+        has_room: bool,
+    ) -> Result<Outcome, HeapFull> {
+        let (at, own, rule) =
+            (stripe.address(slot, piece.key), stripe.hlc.origin().region(), stripe.prefixes.rule(piece.key));
+        if self.source == Source::Region && !rule.shares_values_with(own) {
+            let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
+            return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
+        }
+        let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
+        let outcome = stripe.apply_piece(at, piece, Sender { source: self.source, seen }, has_room, now)?;
+        // A string that is newer than the piece may still be older than what the source has forgotten.
+        if stripe.holds_collection(at, piece.key) != Some(false) {
+            self.note_kept(slot, piece.key);
+        }
+        if self.source == Source::Replica && outcome == Outcome::Applied {
+            // The regions may have forgotten its incarnation.
+            stripe.resend(at, now);
+        }
+        Ok(outcome)
+    }
+
     /// Returns whether the source gives its slots to this node.
     fn is_move(&self) -> bool {
         self.source == Source::Original && self.slots.is_some()
@@ -319,7 +356,7 @@ impl Intake {
     #[cold]
     fn make_way_for_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Kind> {
         let handle = stripe.find(at, record.key)?;
-        let held = Entry::at(&stripe.heap, handle).version();
+        let held = Some(Entry::at(&stripe.heap, handle)).filter(|held| !held.is_collection())?.version();
         let is_in_the_way = held.kind == Kind::Tombstone && held.stamp > record.stamp;
         if self.source == Source::Original && is_in_the_way && held.stamp.time <= stripe.settings.frontier() {
             stripe.forget_as(at.slot, handle, false);
@@ -407,12 +444,13 @@ impl Intake {
     fn give_way(&mut self, stripe: &mut Stripe, item: &FeedItem<'_>) {
         let Some((restamping, kept)) = &mut self.restamping else { return };
         match item {
-            FeedItem::Record { slot, record } => {
-                if !kept.contains(record.key) {
-                    stripe.remove_replaced(stripe.address(*slot, record.key), record, *restamping);
+            FeedItem::Record { slot, record: Record { key, stamp, .. } }
+            | FeedItem::Piece { slot, piece: Piece { key, stamp, .. } } => {
+                if !kept.contains(*key) {
+                    stripe.remove_replaced(stripe.address(*slot, key), key, *restamping);
                 }
-                if restamping.has_replaced(record.stamp) {
-                    kept.insert(record.key.into());
+                if restamping.has_replaced(*stamp) {
+                    kept.insert((*key).into());
                 }
             }
             FeedItem::Part { slot, part } => {

@@ -11,6 +11,7 @@ use super::{FeedItem, Scope, Vocabulary, context::Context};
 use crate::{
     slot::Slot,
     store::{
+        collection::Wanted,
         memory::Entry,
         progress::Seen,
         records::{Address, Kind, Reach, Record, State},
@@ -29,6 +30,9 @@ impl Context<'_> {
         news: News,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
+        if entry.is_collection() {
+            return self.emit_collection(stripe, slot, entry, Wanted::Whole, emit);
+        }
         let has_life = news.life && !entry.is_partial();
         if let Some(region) = self.other_region()
             && let rule = stripe.prefixes.rule(entry.key())
@@ -70,12 +74,16 @@ impl Context<'_> {
         stripe: &Stripe,
         slot: Slot,
         entry: Entry<'_>,
-        whole: bool,
-        since: &Seen,
+        (whole, since, low): (bool, &Seen, Time),
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let is_wanted = |stamp| stripe.is_wanted(stamp, whole, since);
         let mut emit_record = |entry: Entry<'_>| {
+            if let Some(stored) = stripe.stored(entry) {
+                let wanted =
+                    stripe.wanted_of(stored, whole, since, low).filter(|_| !self.is_idle(stripe, slot, entry, since));
+                return wanted.map_or(0, |wanted| self.emit_collection(stripe, slot, entry, wanted, emit));
+            }
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));
             let life = is_wanted(entry.stamp()) && !self.is_idle(stripe, slot, entry, since);
             let bytes = self.emit_record(stripe, slot, entry, News { life, part }, emit);

@@ -7,7 +7,7 @@ use std::{
 
 use clock::{Origin, Stamp, Time};
 
-use super::{FeedItem, answers::Asked, context::Context, scan::Scan};
+use super::{FeedItem, answers::Asked, context::Context, pieces::Jobs, scan::Scan};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
@@ -39,6 +39,9 @@ pub(super) struct Lane {
     /// If the consumer is another region: the latest time that it had seen of this region when the feed began.
     pub(super) overlap: Option<Time>,
     pub(super) asked: Asked,
+    pub(super) jobs: Jobs,
+    /// The frontier when there was last nothing left to send. The consumer has all that was forgotten up to it.
+    pub(super) caught_up: Time,
     /// Everything that this stripe has stamped up to here was sent.
     pub(super) watermark: Option<Stamp>,
     /// What this stripe has seen of others in the covered slots, and the version of `seen` that this was computed from.
@@ -59,6 +62,8 @@ impl Lane {
             scan: None,
             overlap: None,
             asked: Asked::default(),
+            jobs: Jobs::default(),
+            caught_up: Time::ZERO,
             watermark: None,
             minima: (u64::MAX, Seen::new()),
         }
@@ -76,6 +81,7 @@ impl Lane {
     /// Takes the watermark of a stripe that has nothing left to send. Returns its time, which is at least `least`.
     pub(super) fn settle(&mut self, stripe: &mut Stripe, least: Time) -> Time {
         let time = stripe.watermark(least);
+        self.caught_up = stripe.settings.frontier();
         self.watermark = Some(Stamp { time, origin: stripe.hlc.origin() });
         time
     }
@@ -90,6 +96,7 @@ impl Lane {
         self.position >= stripe.log.end()
             && self.scan.is_none()
             && self.waiting.is_empty()
+            && self.jobs.is_empty()
             && self.flushes == stripe.flushes.version()
     }
 
@@ -113,7 +120,7 @@ impl Lane {
 
     /// Returns the slots whose scan is not complete.
     pub(super) fn unscanned(&self) -> impl Iterator<Item = Slot> {
-        self.scan.iter().map(|scan| scan.slot).chain(self.waiting.iter().copied())
+        self.scan.iter().map(|scan| scan.slot).chain(self.waiting.iter().copied()).chain(self.jobs.slots())
     }
 
     pub(super) fn queue(&mut self, slot: Slot) {
@@ -148,6 +155,7 @@ impl Lane {
         let Some(slots) = slots else { return };
         self.waiting.retain(|slot| slots.contains(*slot));
         self.queued = self.queued.intersection(slots);
+        self.jobs.keep_only(slots);
         self.reset.retain(|slot| slots.contains(*slot));
         self.scan = self.scan.take().filter(|scan| slots.contains(scan.slot));
     }

@@ -35,6 +35,7 @@
 //! answers    sends values that the consumer has asked for
 //! context    decides what the consumer is sent
 //! items      turns entries into items, as far as their reach allows
+//! pieces     does so for collections, in several steps if they are large
 //! watermarks says how far everything was sent, and for which slots
 //! backlog    says what is left to send
 //! ```
@@ -47,11 +48,13 @@ mod context;
 pub(super) mod intake;
 mod items;
 mod lane;
+mod pieces;
 mod scan;
 mod tail;
 mod watermarks;
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
@@ -64,6 +67,7 @@ use self::{
     watermarks::Cover,
 };
 use super::{
+    collection::Piece,
     node::Store,
     progress::{Forgotten, Seen, SeenTable},
     records::{Fill, Flush, Part, Record},
@@ -89,6 +93,13 @@ pub enum FeedItem<'a> {
         slot: Slot,
         /// The change, its stamp and its life.
         part: Part<'a>,
+    },
+    /// A state of some members of a collection.
+    Piece {
+        /// The key's slot.
+        slot: Slot,
+        /// The members, and what is known beside them.
+        piece: Piece<'a>,
     },
     /// A value that a reader has stored after a miss.
     Fill {
@@ -173,11 +184,12 @@ pub enum FeedItem<'a> {
 }
 
 impl FeedItem<'_> {
-    /// Returns the stamp of a record, a part or a fill.
+    /// Returns the stamp of a record, a part, a piece or a fill.
     pub const fn stamp(&self) -> Option<Stamp> {
         match self {
             Self::Record { record, .. } => Some(record.stamp),
             Self::Part { part, .. } => Some(part.stamp),
+            Self::Piece { piece, .. } => Some(piece.stamp),
             Self::Fill { fill, .. } => Some(fill.stamp),
             _ => None,
         }
@@ -188,6 +200,7 @@ impl FeedItem<'_> {
         match self {
             Self::Record { slot, .. }
             | Self::Part { slot, .. }
+            | Self::Piece { slot, .. }
             | Self::Fill { slot, .. }
             | Self::Bid { slot, .. }
             | Self::SlotBegin { slot, .. }
@@ -606,7 +619,9 @@ impl Feed {
             consumer: self.consumer,
             vocabulary: self.vocabulary,
             now,
+            begun: RefCell::default(),
         };
+        store.settings().note_consumer(context.other_region(), self.vocabulary < Vocabulary::All, now.wall);
         let visited =
             context.slots.filter(|_| walk == Walk::Records).map_or(u64::MAX, |slots| store.stripes_with(slots));
         if walk == Walk::Records {
@@ -632,9 +647,11 @@ impl Feed {
             };
             if !lane.is_drained(stripe) {
                 lane.tell_flushes(stripe, &context, &self.seen, &mut emit);
-                let read = lane.tail(stripe, &context, &self.seen, &mut emit);
+                let read =
+                    lane.tail(stripe, &context, &self.seen, &mut emit) + lane.continue_job(stripe, &context, &mut emit);
                 let scanned = lane.scan(stripe, &context, &mut self.seen, &mut emit);
                 looks += 1 + read + scanned.unwrap_or(0) + lane.answer(stripe, &context, &mut emit);
+                lane.jobs.take_over(&context);
                 self.slots_scanned += u64::from(scanned.is_some() && lane.scan.is_none());
             }
             if self.scope == Scope::Everything && lane.is_drained(stripe) {

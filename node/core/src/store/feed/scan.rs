@@ -67,6 +67,8 @@ enum Stage {
     Beginning { is_run: bool },
     /// A piece was sent.
     Sending,
+    /// Only the rest of large collections is left to send.
+    Ending,
 }
 
 #[derive(Debug)]
@@ -88,6 +90,9 @@ impl Lane {
         seen: &mut SeenTable,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> Option<usize> {
+        if !self.jobs.is_empty() {
+            return None;
+        }
         let mut scan = self.scan.take().or_else(|| {
             let slot = self.waiting.pop_front()?;
             // From here on the tail must send changes to entries that the scan has already passed.
@@ -99,7 +104,12 @@ impl Lane {
             scan = Scan::new(scan.slot, true, stripe, context, seen);
         }
         let mut looks = 0;
-        if !scan.step(stripe, context, &mut looks, emit) {
+        let is_sent = scan.step(stripe, context, self.caught_up, &mut looks, emit);
+        self.jobs.take_over(context);
+        if is_sent {
+            scan.stage = Stage::Ending;
+        }
+        if !is_sent || !self.jobs.is_empty() {
             self.scan = Some(scan);
             return Some(looks);
         }
@@ -187,23 +197,34 @@ impl Scan {
         &mut self,
         stripe: &Stripe,
         context: &Context<'_>,
+        caught_up: Time,
         looks: &mut usize,
         emit: &mut E,
     ) -> bool {
-        let (slot, whole, since) = (self.slot, self.whole, &self.since);
-        let is_wanted = |stamp| stripe.is_wanted(stamp, whole, since);
-        let mut has_vouched = false;
+        let (slot, whole, since, low) = (self.slot, self.whole, &self.since, self.low.max(caught_up));
+        let is_wanted = |entry: Entry<'_>| match stripe.stored(entry) {
+            Some(stored) => stripe.wanted_of(stored, whole, since, low).is_some(),
+            None => stripe.is_wanted(entry.stamp(), whole, since) || stripe.is_wanted(entry.newest(), whole, since),
+        };
+        let (mut has_vouched, claimed) = (false, &mut self.seen);
         let mut send = |entry: Entry<'_>, emit: &mut E| {
-            let is_first =
-                (is_wanted(entry.stamp()) || is_wanted(entry.newest())) && !std::mem::replace(&mut has_vouched, true);
+            let is_first = !has_vouched && is_wanted(entry);
+            has_vouched |= is_first;
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
-            bytes + context.emit_scanned(stripe, slot, entry, whole, since, emit)
+            if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
+                // The consumer is not told of these, so it has to wait for the feeds of their origins.
+                for Stamp { time, origin } in head.lacks.iter().filter(|it| !context.carries(it.origin, Some(slot))) {
+                    let most = if time > since.at(origin) { since.at(origin) } else { Time::MAX };
+                    *claimed = claimed.with(|of, seen| Some(if of == origin { seen.min(most) } else { seen }));
+                }
+            }
+            bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)
         };
         let limits = match &mut self.stage {
             Stage::Surveying(survey) => {
                 let stopped = stripe.scan_slot(slot, self.position, PIECE, |entry| {
                     *looks += 1;
-                    survey.note(stripe, slot, entry, is_wanted(entry.stamp()) || is_wanted(entry.newest()));
+                    survey.note(stripe, slot, entry, is_wanted(entry));
                     0
                 });
                 self.position = stopped.unwrap_or_default();
@@ -230,6 +251,7 @@ impl Scan {
                 if *is_run { RUN } else { PIECE }
             }
             Stage::Sending => PIECE,
+            Stage::Ending => return true,
         };
         let stopped = stripe.scan_slot(slot, self.position, limits, |entry| {
             *looks += 1;
@@ -243,7 +265,7 @@ impl Scan {
 impl Survey {
     fn note(&mut self, stripe: &Stripe, slot: Slot, entry: Entry<'_>, is_wanted: bool) {
         if is_wanted && self.keys.insert(stripe.address(slot, entry.key())) {
-            self.bytes += entry.key().len() + entry.length();
+            self.bytes += entry.key().len() + entry.length() + stripe.stored(entry).map_or(0, |it| it.bytes());
         }
     }
 

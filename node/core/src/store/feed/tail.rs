@@ -12,7 +12,10 @@
 //!
 //! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use clock::{Stamp, Time};
 
@@ -141,7 +144,10 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
     /// Sends the run that begins with `first`, the first item of a slot in a change. Returns where it ends.
     #[inline]
     fn send_run(&mut self, slot: Slot, first: Item, change: Range<LogPosition>) -> Result<LogPosition, NeedsScan> {
-        if change.end == change.start.next() && !self.is_for_scans(slot, first.stamp()) && self.send_if_current(first) {
+        if change.end == change.start.next()
+            && !self.is_for_scans(slot, first.stamp())
+            && self.send_if_current(first, change.start)
+        {
             return Ok(change.end);
         }
         let end = self.run_end(slot, change.clone())?;
@@ -165,11 +171,15 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
 
     /// Sends the record that an item names, unless it has changed since. Most writes take this path.
     #[inline(always)]
-    fn send_if_current(&mut self, item: Item) -> bool {
+    fn send_if_current(&mut self, item: Item, position: LogPosition) -> bool {
         let (Some(at), stamp, mut is_current) = (item.address(), item.stamp(), false) else { return false };
         self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
-            self.send_entry(at.slot, entry, News { life, part: !life });
+            if entry.is_collection() {
+                self.send_recent(at.slot, entry, stamp.time, position);
+            } else {
+                self.send_entry(at.slot, entry, News { life, part: !life });
+            }
             is_current = true;
         });
         is_current
@@ -204,8 +214,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 // A foreign change may have arrived in a scan, and then the log does not show all its keys.
                 // A large slot is too costly to scan for each conflict.
                 let is_overwritten = || {
+                    let mut records = stripe.entries_at(at).filter(|entry| !entry.is_fill() && !entry.is_collection());
                     stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD
-                        && stripe.entries_at(at).any(|entry| !entry.is_fill() && self.is_foreign(slot, entry.newest()))
+                        && records.any(|entry| self.is_foreign(slot, entry.newest()))
                 };
                 (!is_current || is_news) && stripe.is_forgotten(item) || !is_current && is_news && is_overwritten()
             }
@@ -222,6 +233,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let (mut end, mut last) = (positions.start, None);
         // Foreign changes that have overwritten something. The consumer must not get them in part.
         let mut overwriting = BTreeSet::new();
+        // For each collection, the least time and the first position of its items. It is sent once, at the end.
+        let mut collections = BTreeMap::new();
         for (position, item) in stripe.log.items_of(slot, positions) {
             // A piece ends between two changes, unless a single change is too large.
             let most = if last.replace(item.stamp()) == last { 2 * RUN_BYTES_MAX } else { RUN_BYTES_MAX };
@@ -233,7 +246,12 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 continue;
             }
             match item.subject() {
-                Subject::Key(..) => {
+                Subject::Key(at) => {
+                    for entry in stripe.entries_at(at).filter(|entry| entry.is_collection()) {
+                        let time = item.stamp().time;
+                        let (_, from, _) = collections.entry(entry.key()).or_insert((entry, time, position));
+                        *from = time.min(*from);
+                    }
                     let carries = |stamp: Stamp| context.carries(stamp.origin, Some(slot));
                     for (entry, news) in stripe.resolve(item, carries) {
                         overwriting.extend(Some(entry.newest()).filter(|stamp| self.is_foreign(slot, *stamp)));
@@ -248,7 +266,14 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 Subject::Regained(_) | Subject::Flush | Subject::Reset(_) => {}
             }
         }
+        collections.into_values().for_each(|(entry, from, position)| self.send_recent(slot, entry, from, position));
         end
+    }
+
+    #[inline(never)]
+    fn send_recent(&mut self, slot: Slot, entry: Entry<'_>, from: Time, position: LogPosition) {
+        let since = (from, self.stripe.log.length_at(position));
+        self.bytes += self.context.emit_recent(self.stripe, slot, entry, since, &mut self.emit);
     }
 
     #[inline(always)]

@@ -142,12 +142,14 @@ pub(in crate::store) struct Log {
     start: u64,
     /// Per origin, the greatest stamp that dropped off the ring.
     lost: Seen,
+    /// The items before this number had other numbers when they were appended.
+    renumbered: u64,
 }
 
 impl Log {
     /// Creates an empty ring for `capacity` items, at least one. Memory is allocated as it fills.
     pub(in crate::store) fn new(capacity: usize) -> Self {
-        Self { items: Vec::new(), capacity: capacity.max(1), oldest: 0, start: 0, lost: Seen::new() }
+        Self { items: Vec::new(), capacity: capacity.max(1), oldest: 0, start: 0, lost: Seen::new(), renumbered: 0 }
     }
 
     #[inline(always)]
@@ -179,8 +181,14 @@ impl Log {
         let (newer, older) = self.items.split_at(self.oldest);
         let kept = older.iter().chain(newer).filter(|item| !gone(item.stamp())).copied().collect();
         (self.items, self.oldest, self.start) = (kept, 0, end.0);
+        self.renumbered = self.end().0;
         let lowered = |(origin, time)| if gone(Stamp { time, origin }) { time.min(limit) } else { time };
         self.lost = self.lost.iter().map(|lost| (lost.0, lowered(lost))).collect();
+    }
+
+    /// Returns how many items the log had at least when the one at this position was appended.
+    pub(in crate::store) const fn length_at(&self, position: LogPosition) -> u64 {
+        if position.0 < self.renumbered { 0 } else { position.0 }
     }
 
     /// Returns the times of all items, in no particular order.

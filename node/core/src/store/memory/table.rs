@@ -67,6 +67,9 @@ pub(in crate::store) struct SlotTable {
     pub(in crate::store) withheld_floors: [Time; 2],
     /// The regions for whose records the floor counts, with one bit for each id.
     pub(in crate::store) floor_regions: u64,
+    /// The part of the floor that is due to collections which other nodes may still have. An absent key may lack what
+    /// was written up to this time.
+    pub(in crate::store) lost: Time,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(in crate::store) fills_dropped: Time,
     /// No entry expires before this, in milliseconds since the Unix epoch.
@@ -96,6 +99,7 @@ impl SlotTable {
             flushed: Time::ZERO,
             withheld_floors: [Time::ZERO; 2],
             floor_regions: 0,
+            lost: Time::ZERO,
             fills_dropped: Time::ZERO,
             due_ms: NEVER,
             has_early_drops: false,

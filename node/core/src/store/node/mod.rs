@@ -43,6 +43,7 @@ use super::{
     settings::Settings,
     stripe::{Shared, Stripe},
     tracking::{Listener, Listening},
+    waiters::Waiters,
 };
 use crate::{
     limits::STRIPES_MAX,
@@ -77,6 +78,7 @@ pub struct Store {
     ledger: Arc<Ledger>,
     order: Arc<Order>,
     listening: Arc<Listening>,
+    waiters: Arc<Waiters>,
     matrix: Mutex<Arc<Matrix>>,
     /// The bits of the origin that stamps local writes.
     origin: AtomicU16,
@@ -135,8 +137,9 @@ impl Store {
     /// If `options.stripes` is not a power of two up to [`STRIPES_MAX`].
     pub fn new(options: &StoreOptions) -> Self {
         assert!(options.stripes.is_power_of_two() && options.stripes <= STRIPES_MAX, "stripes must be 1, 2, 4 .. 64");
-        let (settings, ledger, order, listening) = Default::default();
-        let shared = Shared { hasher: FixedState::with_seed(options.hash_seed), settings, ledger, order, listening };
+        let (settings, ledger, order, listening, waiters) = Default::default();
+        let shared =
+            Shared { hasher: FixedState::with_seed(options.hash_seed), settings, ledger, order, listening, waiters };
         let width = SLOTS / options.stripes as u16;
         let stripe = |index: u16| {
             let slots =
@@ -146,7 +149,7 @@ impl Store {
         };
         let stripes = (0..options.stripes as u16).map(|index| StripeLock(Mutex::new(stripe(index)))).collect();
         let matrix = Matrix::new(options.origin, options.start, options.peers.iter().copied());
-        let Shared { hasher, settings, ledger, order, listening } = shared;
+        let Shared { hasher, settings, ledger, order, listening, waiters } = shared;
         settings.set_peers(matrix.peers());
         Self {
             stripes,
@@ -156,6 +159,7 @@ impl Store {
             ledger,
             order,
             listening,
+            waiters,
             matrix: Mutex::new(Arc::new(matrix)),
             origin: AtomicU16::new(options.origin.bits()),
             owned: Mutex::default(),
@@ -468,6 +472,11 @@ impl Store {
     /// Returns how many keys have readers.
     pub fn tracked_keys(&self) -> usize {
         self.listening.noted()
+    }
+
+    /// Returns the clients that wait for members.
+    pub const fn waiters(&self) -> &Arc<Waiters> {
+        &self.waiters
     }
 
     /// Sets the prefixes of the keys whose every change the listener wants.

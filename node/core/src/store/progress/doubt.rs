@@ -36,6 +36,8 @@ pub struct Forgotten {
     pub withheld_early: Time,
     /// The regions whose records may have been replaced by forgotten ones, with one bit for each id.
     pub regions: u64,
+    /// The latest write of a collection that was dropped, and not deleted.
+    pub lost: Time,
 }
 
 /// Returns the origin that stands for all origins of a region.
@@ -48,7 +50,7 @@ impl Forgotten {
     pub(in crate::store) fn guess(floor: Stamp, seen: &Seen) -> Self {
         let times = seen.iter().chain([(floor.origin, floor.time)]).filter(|(_, time)| *time > Time::ZERO);
         let latest = times.map(|(origin, time)| (all_of(origin.region()), time.min(floor.time))).collect();
-        Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX }
+        Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX, lost: floor.time }
     }
 
     /// Raises entries of regions above what a node that was removed has `seen` of them, where it may lack their record

@@ -55,7 +55,13 @@ impl Stripe {
             self.disturb_fill(at, record.key, record.stamp, Outcome::Refused);
             return Ok(if found.is_some() { Outcome::Stale } else { Outcome::Refused });
         }
-        let held = found.map(|handle| Entry::at(&self.heap, handle).version());
+        let entry = found.map(|handle| Entry::at(&self.heap, handle));
+        if entry.is_some_and(|entry| entry.is_collection() && entry.stamp() >= record.stamp) {
+            let outcome = self.apply_under_collection(at, record, now);
+            self.disturb_fill(at, record.key, record.stamp, outcome);
+            return Ok(outcome);
+        }
+        let held = entry.map(Entry::version);
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);
         let floor = if sabotaged { Stamp::ZERO } else { self.floor_for(at.slot, record.stamp) };
         let outcome = match found.map(|handle| Entry::at(&self.heap, handle)) {
@@ -112,6 +118,10 @@ impl Stripe {
         }
         self.drop_flushed(at);
         let mut found = self.find(at, part.key);
+        let entry = found.map(|handle| Entry::at(&self.heap, handle));
+        if entry.is_some_and(|entry| entry.is_collection() && entry.stamp() >= part.life) {
+            return Ok(Outcome::Stale);
+        }
         if let Some(handle) = found {
             found = Some(self.adopt_name(at, handle, part, now)?);
         }
@@ -206,7 +216,7 @@ impl Stripe {
         self.resends.clear(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
-        (table.withheld_floors, table.floor_regions) = ([Time::ZERO; 2], 0);
+        (table.withheld_floors, table.floor_regions, table.lost) = ([Time::ZERO; 2], 0, Time::ZERO);
         self.graveyard.forgotten.clear(slot);
         self.fills.tokens.void_slot(slot);
         self.seen.clear(slot);

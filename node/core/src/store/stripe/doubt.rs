@@ -18,7 +18,7 @@ impl Stripe {
         let table = self.table(slot);
         let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
         let [withheld, withheld_early] = table.withheld_floors;
-        Forgotten { latest, withheld, withheld_early, regions: table.floor_regions }
+        Forgotten { latest, withheld, withheld_early, regions: table.floor_regions, lost: table.lost }
     }
 
     /// Returns whether the floor of a slot counts even for the records of strangers.

@@ -68,11 +68,14 @@ impl Stripe {
         if self.settings.keeps_expired() {
             return false;
         }
-        // A region that has just begun has seen nothing of the others yet.
-        let is_alone = !self.settings.has_peers() && self.seen().origins().next().is_none();
         let after = Time::from_unix_ms(expiry.unix_ms() + 1);
-        let settled = held.is_fill() || is_alone || self.is_behind_frontier(slot, after);
+        let settled = held.is_fill() || self.is_alone() || self.is_behind_frontier(slot, after);
         settled || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
+    }
+
+    /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet.
+    pub(super) fn is_alone(&self) -> bool {
+        !self.settings.has_peers() && self.seen().origins().next().is_none()
     }
 
     /// Drops expired values, slot by slot, until `visits_max` entries were examined. The next call continues there,
@@ -141,7 +144,7 @@ impl Stripe {
         self.counters.expired += ended.len() as u64;
         for handle in ended {
             let at = Address { slot, hash: self.hash_of(handle) };
-            self.drop_value(at, handle);
+            self.expire_value(at, handle);
         }
     }
 }

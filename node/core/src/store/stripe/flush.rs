@@ -196,13 +196,27 @@ impl Stripe {
     #[cold]
     #[inline(never)]
     fn drop_flushed_at(&mut self, at: Address) {
-        let is_flushed = |handle: &Handle| self.is_flushed(at.slot, Entry::at(&self.heap, *handle));
+        let is_flushed = |handle: &Handle| self.has_flushed_data(at.slot, *handle);
         let ended: Vec<_> = self.table(at.slot).with_hash(at.hash).filter(is_flushed).collect();
         self.remove_flushed(at.slot, &ended);
     }
 
+    /// Returns whether an entry has anything that a flush has ended.
+    fn has_flushed_data(&self, slot: Slot, handle: Handle) -> bool {
+        let entry = Entry::at(&self.heap, handle);
+        self.is_flushed(slot, entry) || self.is_partly_flushed(slot, entry)
+    }
+
     fn remove_flushed(&mut self, slot: Slot, ended: &[Handle]) {
-        ended.iter().for_each(|handle| self.remove(slot, self.hash_of(*handle), *handle));
+        let mut collections = Vec::new();
+        for handle in ended {
+            match Entry::at(&self.heap, *handle) {
+                entry if self.is_flushed(slot, entry) => self.remove(slot, self.hash_of(*handle), *handle),
+                entry => collections.push(entry.key().to_vec()),
+            }
+        }
+        // Opening a collection clears what a flush has ended.
+        collections.iter().for_each(|key| self.change_collection(self.address(slot, key), key, |_| {}));
         self.publish();
     }
 
@@ -227,7 +241,7 @@ impl Stripe {
             if let Some(slot) = self.slots.at(index).filter(|_| table.is_unswept) {
                 let mut ended = Vec::new();
                 bucket = table.walk(bucket.unwrap_or_else(|| table.first_bucket()), |handle| {
-                    ended.extend(self.is_flushed(slot, Entry::at(&self.heap, handle)).then_some(handle));
+                    ended.extend(self.has_flushed_data(slot, handle).then_some(handle));
                     visits += 1;
                     visits < visits_max
                 });

@@ -8,6 +8,7 @@ use super::Stripe;
 use crate::{
     slot::{Slot, SlotSet},
     store::{
+        collection::Collection,
         graveyard::Grave,
         memory::{Entry, Handle},
         records::{Address, Kind, Record, State},
@@ -20,7 +21,7 @@ impl Stripe {
     /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
     /// to do.
     pub fn collect(&mut self, items_max: usize) -> bool {
-        self.sweep_flushed(items_max) | self.collect_buried(items_max)
+        self.sweep_flushed(items_max) | self.tidy(items_max) | self.collect_buried(items_max)
     }
 
     fn collect_buried(&mut self, items_max: usize) -> bool {
@@ -35,6 +36,7 @@ impl Stripe {
             }
             self.graveyard.take_oldest();
             match buried {
+                Some(handle) if self.serve_if_begun(grave.slot, handle) => {}
                 Some(handle) if waits => self.forget(grave.slot, handle),
                 Some(handle) => self.forget_as(grave.slot, handle, false),
                 None => {}
@@ -74,6 +76,9 @@ impl Stripe {
             return;
         }
         let key = held.key().to_vec();
+        if held.is_collection() {
+            return self.change_collection(at, &key, Collection::drop_members);
+        }
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
         self.become_marker(at, handle, &marker);
         self.publish();
@@ -91,17 +96,22 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
         let is_withheld = self.prefixes.rule(held.key()).is_withheld();
+        let is_lost = held.is_collection() && (early || held.kind() != Kind::Tombstone);
+        let writes = self.writes_of(held);
         self.remove(slot, self.hash_of(handle), handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
             return;
+        }
+        if is_lost {
+            self.note_lost(slot, stamp.time);
         }
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.raise_floor(slot, stamp);
         }
-        self.note_forgotten(slot, stamp, is_withheld, early);
+        writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, early));
     }
 
     /// Returns whether every region, and this slot itself, has seen everything up to `time`.
@@ -120,7 +130,7 @@ impl Stripe {
     }
 
     /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
-    pub(super) fn arrived(&self, slot: Slot) -> Time {
+    pub(in crate::store) fn arrived(&self, slot: Slot) -> Time {
         let own = self.hlc.origin();
         let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
         self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
@@ -135,7 +145,13 @@ impl Stripe {
         slots
     }
 
-    fn owns(&self, slot: Slot) -> bool {
+    /// Notes that other nodes may have collections of a slot, written up to this time, of which nothing is left here.
+    pub(super) fn note_lost(&mut self, slot: Slot, time: Time) {
+        let table = self.table_mut(slot);
+        table.lost = table.lost.max(time);
+    }
+
+    pub(super) fn owns(&self, slot: Slot) -> bool {
         self.owned.as_ref().is_none_or(|owned| owned.contains(slot))
     }
 
@@ -167,7 +183,10 @@ impl Stripe {
     fn buried(&self, grave: Grave) -> Option<Handle> {
         self.table(grave.slot).with_hash(grave.hash).find(|handle| {
             let held = Entry::at(&self.heap, *handle);
-            held.kind() != Kind::Value && Grave::new(self.address(grave.slot, held.key()), held.newest()) == grave
+            let at = self.address(grave.slot, held.key());
+            held.kind() != Kind::Value
+                && Grave::new(at, held.newest()) == grave
+                && !self.collections.copying.contains_key(&at)
         })
     }
 }

@@ -126,9 +126,13 @@ impl Stripe {
         // Inside a region that evicts, most markers are of its own evictions.
         let passing_on = sender != marker.stamp.origin.region() && (sender != own || self.counters.evicted == 0);
         if rule.lists(own) || passing_on && rule.shares_values_with(own) {
-            let (life, change) = (marker.stamp, Change::Expiry(None));
-            self.add_lack(slot, &Part { key: marker.key, life, stamp: life, change }, now);
+            self.ask_for(slot, marker.key, marker.stamp, now);
         }
+    }
+
+    /// Notes a key whose latest write has this stamp.
+    pub(super) fn ask_for(&mut self, slot: Slot, key: &[u8], stamp: Stamp, now: Time) {
+        self.add_lack(slot, &Part { key, life: stamp, stamp, change: Change::Expiry(None) }, now);
     }
 
     fn add_lack(&mut self, slot: Slot, part: &Part<'_>, now: Time) {
@@ -156,8 +160,8 @@ impl Stripe {
         }
     }
 
-    fn end_lack(&mut self, slot: Slot, key: &[u8]) {
-        if self.lacks.keys.remove(&(slot, key.into())).is_some() {
+    pub(super) fn end_lack(&mut self, slot: Slot, key: &[u8]) {
+        if !self.lacks.is_empty() && self.lacks.keys.remove(&(slot, key.into())).is_some() {
             self.lacks.bytes -= Lacks::bytes_of(key);
             self.settings.lacking.fetch_sub(1, Relaxed);
         }
@@ -248,10 +252,15 @@ impl Stripe {
 
 /// Returns whether a node that holds this of a key has a use for the life that a part names.
 fn is_lacking(held: Option<Entry<'_>>, life: Stamp, part: Stamp) -> bool {
-    held.is_none_or(|held| held.kind() == Kind::Evicted && held.stamp() == life || may_be_renamed(held, life, part))
+    let is_missing = |held: Entry<'_>| held.kind() == Kind::Evicted && (held.stamp() == life || held.is_collection());
+    held.is_none_or(|held| is_missing(held) || may_be_renamed(held, life, part))
 }
 
 /// Returns whether an entry may be the life that a part names, under the stamp of an earlier part.
 fn may_be_renamed(held: Entry<'_>, life: Stamp, part: Stamp) -> bool {
-    held.kind() != Kind::Tombstone && !held.is_partial() && life < held.stamp() && held.newest() < part
+    held.kind() != Kind::Tombstone
+        && !held.is_partial()
+        && !held.is_collection()
+        && life < held.stamp()
+        && held.newest() < part
 }

@@ -12,6 +12,7 @@
 
 mod apply;
 mod census;
+mod collections;
 mod compact;
 mod compress;
 mod doubt;
@@ -23,8 +24,10 @@ mod forget;
 mod incarnations;
 pub(super) mod lacks;
 mod lookup;
+mod pieces;
 mod resend;
 mod restamp;
+mod tidy;
 mod tracking;
 mod values;
 mod walk;
@@ -38,20 +41,22 @@ use std::{
 use clock::{Hlc, Stamp, Time};
 use foldhash::fast::FixedState;
 
-pub(super) use self::{
-    expire::LATE_EXTENSION_MAX,
-    lacks::LackKey,
-    restamp::horizon,
-    walk::{News, Stretch},
-    whole::{Kept, Source, Whole, WholeEnd},
-};
-use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends};
+use self::{collections::Collections, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends};
 pub use self::{
+    collections::EditError,
     expire::Swept,
     lookup::{Asking, Computed, Freshness, Lookup},
     restamp::{Ahead, Restamping},
     values::{Found, Present},
     walk::ScanPosition,
+};
+pub(super) use self::{
+    expire::LATE_EXTENSION_MAX,
+    lacks::LackKey,
+    pieces::Sender,
+    restamp::horizon,
+    walk::{News, Stretch},
+    whole::{Kept, Source, Whole, WholeEnd},
 };
 use super::{
     eviction::{Access, Evictor, Order, access},
@@ -62,6 +67,7 @@ use super::{
     records::{Address, Expiry, KeyHash, Kind, Ledger, Prefixes, Record, State},
     settings::Settings,
     tracking::{Listening, Readers},
+    waiters::Waiters,
 };
 use crate::slot::{Slot, SlotRange, SlotSet};
 
@@ -85,6 +91,7 @@ pub(super) struct Shared {
     pub(super) ledger: Arc<Ledger>,
     pub(super) order: Arc<Order>,
     pub(super) listening: Arc<Listening>,
+    pub(super) waiters: Arc<Waiters>,
 }
 
 /// The slots that share a lock. See the module documentation.
@@ -128,6 +135,10 @@ pub struct Stripe {
     pub(super) census: Census,
     pub(super) settings: Arc<Settings>,
     readers: Readers,
+    /// Whether an entry is being rewritten without a change that a reader could see.
+    is_quiet: bool,
+    collections: Collections,
+    waiters: Arc<Waiters>,
     pub(super) fills: Fills,
     pub(super) flushes: Flushes,
     pub(super) lacks: Lacks,
@@ -144,7 +155,7 @@ pub struct Stripe {
 
 impl Stripe {
     pub(super) fn new(slots: SlotRange, hlc: Hlc, log_records: usize, shared: Shared) -> Self {
-        let Shared { hasher, settings, ledger, order, listening } = shared;
+        let Shared { hasher, settings, ledger, order, listening, waiters } = shared;
         Self {
             tables: slots.iter().map(|_| SlotTable::new()).collect(),
             heap: Heap::new(),
@@ -163,6 +174,9 @@ impl Stripe {
             counters: Counters::default(),
             settings,
             readers: Readers::new(listening, hasher.clone()),
+            is_quiet: false,
+            collections: Collections::default(),
+            waiters,
             fills: Fills::default(),
             flushes: Flushes::default(),
             lacks: Lacks::default(),
@@ -202,7 +216,8 @@ impl Stripe {
     pub fn entry_bytes(&mut self, at: Address, key: &[u8], now: Time) -> Option<usize> {
         let handle = self.find_value(at, key, now)?;
         let table = self.table(at.slot);
-        Some(self.heap.block_size(handle) + table.bytes() / table.len().max(1))
+        let beside = self.stored(Entry::at(&self.heap, handle)).map_or(0, |stored| stored.bytes());
+        Some(self.heap.block_size(handle) + beside + table.bytes() / table.len().max(1))
     }
 
     /// Returns what eviction knows about the use of a key.
@@ -347,6 +362,20 @@ impl Stripe {
         former: Handle,
         write: impl FnOnce(&mut Heap) -> Result<Handle, HeapFull>,
     ) -> Result<Handle, HeapFull> {
+        let account = self.account(former);
+        let handle = self.exchange(at, former, write)?;
+        account.into_iter().for_each(|account| self.collections.release(account));
+        Ok(handle)
+    }
+
+    /// As [`replace`](Self::replace), for a caller that answers for the collection of the former entry.
+    #[inline(always)]
+    fn exchange(
+        &mut self,
+        at: Address,
+        former: Handle,
+        write: impl FnOnce(&mut Heap) -> Result<Handle, HeapFull>,
+    ) -> Result<Handle, HeapFull> {
         self.uncount(at.slot, former);
         let written = write(&mut self.heap);
         let kept = *written.as_ref().unwrap_or(&former);
@@ -390,7 +419,7 @@ impl Stripe {
             Some(expiry) => {
                 if self.is_expired_for_good(at.slot, held, expiry, now.unix_ms()) {
                     self.counters.expired += 1;
-                    self.as_no_client(|stripe| stripe.drop_value(at, handle));
+                    self.as_no_client(|stripe| stripe.expire_value(at, handle));
                 }
                 None
             }
@@ -486,6 +515,11 @@ impl Stripe {
         if table.remove(hash, handle, |handle| KeyHash::of(hasher, Entry::at(heap, handle).key())) {
             self.table_bytes = self.table_bytes + table.bytes() - before;
         }
+        self.release(handle);
+    }
+
+    fn release(&mut self, handle: Handle) {
+        self.account(handle).into_iter().for_each(|account| self.collections.release(account));
         self.heap.release(handle);
     }
 
@@ -499,7 +533,7 @@ impl Stripe {
         self.table_bytes -= bytes;
         for handle in handles {
             self.uncount(slot, handle);
-            self.heap.release(handle);
+            self.release(handle);
         }
     }
 
@@ -516,6 +550,7 @@ impl Stripe {
         self.table_bytes = 0;
         self.heap = Heap::new();
         self.graveyard.empty();
+        self.collections.empty();
         self.census = Census::default();
         self.reset_eviction();
     }
@@ -531,6 +566,7 @@ impl Stripe {
     /// Returns the bytes that entries, tables, the graveyard, fill tokens and the queues of eviction hold.
     pub fn used_bytes(&self) -> usize {
         self.heap.used_bytes()
+            + self.collections.bytes
             + self.table_bytes
             + self.graveyard.queue_bytes()
             + self.fills.tokens.bytes()
@@ -539,7 +575,7 @@ impl Stripe {
 
     /// Returns the bytes that entries hold, rounding included.
     pub const fn entries_bytes(&self) -> usize {
-        self.heap.used_bytes()
+        self.heap.used_bytes() + self.collections.bytes
     }
 
     /// Returns the bytes in the heap's pages that are held but not in use.
@@ -559,7 +595,7 @@ impl Stripe {
 
     /// Publishes the memory use of this stripe to the shared totals.
     pub(super) fn publish(&mut self) {
-        let (used, tombstones) = (self.used_bytes(), self.graveyard.bytes());
+        let (used, tombstones) = (self.used_bytes(), self.graveyard.bytes() + self.collections.removed_bytes());
         if used != self.published_bytes {
             self.settings.used_bytes.fetch_add(used.wrapping_sub(self.published_bytes), Relaxed);
             self.published_bytes = used;

@@ -8,7 +8,7 @@ use crate::{
     slot::Slot,
     store::{
         memory::{Entry, Handle, Item, entry},
-        records::{Address, KeyHash, Kind, Part, Record},
+        records::{Address, KeyHash, Kind, Part},
     },
 };
 
@@ -119,6 +119,7 @@ impl Stripe {
             let table = self.table_mut(slot);
             let is_withheld = table.withheld_floors[0] > horizon;
             (table.floor, table.withheld_floors) = (floor, table.withheld_floors.map(|time| time.min(floor.time)));
+            table.lost = table.lost.min(floor.time);
             self.note_forgotten(slot, floor, is_withheld, true);
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
@@ -136,7 +137,12 @@ impl Stripe {
             let table = self.table_mut(*slot);
             table.newest = limit.max(table.floor.time);
         }
+        let mut collections = Vec::new();
         for (_, slot, mut handle) in entries {
+            if Entry::at(&self.heap, handle).is_collection() {
+                collections.push((slot, Entry::at(&self.heap, handle).key().to_vec()));
+                continue;
+            }
             let stamp = self.hlc.issue(limit, Time::ZERO);
             // If the life itself lies in the future, it gets the new stamp together with its parts. Otherwise only the
             // part gets it.
@@ -157,6 +163,7 @@ impl Stripe {
             }
             self.append(Item::key(slot, hash, stamp));
         }
+        collections.iter().for_each(|(slot, key)| self.restamp_collection(*slot, key, limit, horizon));
     }
 
     pub(in crate::store) fn follow_restamped(&mut self, restamping: Restamping) -> Ahead {
@@ -174,15 +181,16 @@ impl Stripe {
             // The primary's floor is above everything that this slot has refused, and is sent with the slot.
             table.floor.time = if table.floor.time > horizon { birth } else { table.floor.time };
             table.withheld_floors = table.withheld_floors.map(|time| time.min(table.floor.time));
+            table.lost = table.lost.min(table.floor.time);
         }
         self.lower_flushes(horizon, |stamp| Stamp { time: birth, ..stamp });
         self.publish();
         ahead
     }
 
-    /// Removes a replaced record of the key of `record`, so that `record` is installed whatever its stamp.
-    pub(in crate::store) fn remove_replaced(&mut self, at: Address, record: &Record<'_>, restamping: Restamping) {
-        let handle = self.find(at, record.key);
+    /// Removes a replaced record of a key, so that the next one is installed whatever its stamp.
+    pub(in crate::store) fn remove_replaced(&mut self, at: Address, key: &[u8], restamping: Restamping) {
+        let handle = self.find(at, key);
         let is_replaced = |handle: &Handle| restamping.has_replaced(Entry::at(&self.heap, *handle).newest());
         if let Some(handle) = handle.filter(is_replaced) {
             self.remove(at.slot, at.hash, handle);

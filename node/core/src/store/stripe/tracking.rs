@@ -71,7 +71,7 @@ impl Stripe {
     #[cold]
     fn tell_readers(&mut self, slot: Slot, handle: Handle) {
         let entry = Entry::at(&self.heap, handle);
-        if entry.kind() == Kind::Value {
+        if entry.kind() == Kind::Value && !self.is_quiet {
             self.readers.tell(slot, entry.key(), self.writer);
         }
     }

@@ -4,8 +4,9 @@
 
 use clock::{Stamp, Time};
 
-use super::Stripe;
+use super::{EditError, Stripe, collections::shape_of};
 use crate::store::{
+    collection::Shape,
     memory::{End, Entry, Handle, HeapFull, entry},
     records::{Address, Expiry, Kind, Record, State},
     settings::Sabotage,
@@ -20,6 +21,8 @@ pub struct Found<'a> {
     pub expiry: Option<Expiry>,
     /// The version: the stamp of the latest change.
     pub stamp: Stamp,
+    /// The shape of the value, if it is a collection. Its bytes and their number then have no meaning.
+    pub shape: Option<Shape>,
 }
 
 /// What is known of a value without reading it.
@@ -31,12 +34,14 @@ pub struct Present {
     pub expiry: Option<Expiry>,
     /// The version: the stamp of the latest change.
     pub stamp: Stamp,
+    /// The shape of the value, if it is a collection. Its bytes and their number then have no meaning.
+    pub shape: Option<Shape>,
 }
 
 impl Present {
     #[inline]
     pub(super) fn of(held: Entry<'_>) -> Self {
-        Self { length: held.length(), expiry: held.expiry(), stamp: held.newest() }
+        Self { length: held.length(), expiry: held.expiry(), stamp: held.newest(), shape: shape_of(held) }
     }
 }
 
@@ -66,8 +71,10 @@ impl Stripe {
     }
 
     /// Returns the record that is held of a key, whatever its state, as of its latest change. Records no access.
+    /// A collection has none.
     pub fn record(&mut self, at: Address, key: &[u8]) -> Option<Record<'_>> {
-        let handle = self.find(at, key).filter(|handle| !self.is_flushed(at.slot, Entry::at(&self.heap, *handle)));
+        let is_held = |held: Entry<'_>| !held.is_collection() && !self.is_flushed(at.slot, held);
+        let handle = self.find(at, key).filter(|handle| is_held(Entry::at(&self.heap, *handle)));
         handle.map(|handle| Entry::at(&self.heap, handle).plain(&mut self.unpacked).as_of_newest())
     }
 
@@ -87,7 +94,10 @@ impl Stripe {
 
     /// Returns the version of a key as WATCH sees it: two equal answers mean that the key was not written in between.
     pub fn version(&mut self, at: Address, key: &[u8], now: Time) -> Option<Stamp> {
-        self.probe(at, key, now).map(|found| found.stamp)
+        let held = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle))?;
+        // A late change of a member leaves the stamp as it is. So their number is mixed into its highest bits.
+        let late = self.stored(held).map_or(0, |stored| u64::from(stored.head().late) << 48);
+        Some(Stamp { time: Time::from_ntp64(held.newest().time.ntp64() ^ late), ..held.newest() })
     }
 
     /// Sets the value of a key: a client's write.
@@ -160,6 +170,10 @@ impl Stripe {
     /// [`HeapFull`]; nothing changed.
     pub fn set_expiry(&mut self, at: Address, key: &[u8], expiry: Option<Expiry>, now: Time) -> Result<bool, HeapFull> {
         let Some(handle) = self.find_value(at, key, now) else { return Ok(false) };
+        if let Some(shape) = shape_of(Entry::at(&self.heap, handle)) {
+            let changed = self.edit(at, key, (shape, false), now, |edit| edit.set_expiry(expiry));
+            return if changed == Err(EditError::HeapFull) { Err(HeapFull) } else { Ok(true) };
+        }
         if self.touch(handle, now).is_fill() {
             return self.set_fill_expiry(at, key, handle, expiry, now).map(|()| true);
         }
@@ -253,5 +267,5 @@ impl Stripe {
 
 #[inline(always)]
 fn found(entry: Entry<'_>) -> Found<'_> {
-    Found { value: entry.value(), expiry: entry.expiry(), stamp: entry.newest() }
+    Found { value: entry.value(), expiry: entry.expiry(), stamp: entry.newest(), shape: shape_of(entry) }
 }

@@ -9,9 +9,10 @@ use crate::{
     limits::{PREFETCHED_KEYS, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::Slot,
     store::{
+        collection::{Stored, Wanted},
         memory::{Bucket, Entry, Item, LogPosition, SlotTable, Subject},
         progress::Seen,
-        records::{Address, KeyHash, Kind, Record},
+        records::{Address, KeyHash, Kind, Record, State},
         settings::Sabotage,
     },
 };
@@ -103,9 +104,21 @@ impl Stripe {
             let held = Entry::at(&self.heap, handle);
             let is_shared =
                 !held.is_fill() && !self.is_flushed(slot, held) && self.prefixes.rule(held.key()).is_everywhere();
-            (!is_shared || visit(&held.plain(&mut Vec::new()).as_of_newest())) && *budget > 0
+            (!is_shared || visit(&self.comparable(held, &mut Vec::new()))) && *budget > 0
         });
         stopped.map(ScanPosition)
+    }
+
+    /// Returns a record that is the same in regions that agree. The value of a collection is its shape and digest.
+    fn comparable<'e>(&'e self, entry: Entry<'e>, buffer: &'e mut Vec<u8>) -> Record<'e> {
+        let Some(stored) = self.stored(entry) else { return entry.plain(buffer).as_of_newest() };
+        buffer.extend([stored.shape() as u8].into_iter().chain(stored.view().digest().to_le_bytes()));
+        let state = match entry.record().state {
+            State::Value { expiry, .. } => State::Value { bytes: buffer, expiry },
+            // Unlike a delete, the removal of the last member ends nothing else.
+            State::Tombstone | State::Evicted => State::Evicted,
+        };
+        Record { key: entry.key(), stamp: stored.head().top, state }
     }
 
     /// Returns the first position of a slot.
@@ -249,7 +262,10 @@ impl Stripe {
     pub(in crate::store) fn is_forgotten(&self, item: Item) -> bool {
         let Some(at) = item.address().filter(|at| item.stamp() <= self.floor(at.slot)) else { return false };
         // Only the exact stamp counts: a newer one might belong to another key with this hash.
-        !self.entries_at(at).any(|held| !held.is_fill() && [held.stamp(), held.newest()].contains(&item.stamp()))
+        !self.entries_at(at).any(|held| match self.stored(held).map(|stored| stored.head()) {
+            Some(head) => head.latest.covers(item.stamp()) && item.stamp() > head.gone,
+            None => !held.is_fill() && [held.stamp(), held.newest()].contains(&item.stamp()),
+        })
     }
 
     /// Returns the current records that an item of the log may name, each with the parts of it that are news.
@@ -259,8 +275,8 @@ impl Stripe {
         item: Item,
         comes_again: impl Fn(Stamp) -> bool,
     ) -> impl Iterator<Item = (Entry<'_>, News)> {
-        let records = item.address().into_iter().flat_map(|at| self.entries_at(at)).filter(|held| !held.is_fill());
-        records.filter_map(move |held| {
+        let records = item.address().into_iter().flat_map(|at| self.entries_at(at));
+        records.filter(|held| !held.is_fill() && !held.is_collection()).filter_map(move |held| {
             let (life, part) = (held.stamp(), held.end().map(|end| end.stamp));
             let is_due = |stamp| stamp <= item.stamp() || !comes_again(stamp);
             // An item later than the life names a part of it, if there is one at least as late. The life has its own,
@@ -269,6 +285,23 @@ impl Stripe {
             let news = News { life: is_due(life) && !names_part, part: part.is_some_and(is_due) };
             (news.life || news.part).then_some((held, news))
         })
+    }
+
+    /// Returns what a scan sends of a collection to a consumer that has seen `since`, and all that was forgotten up to
+    /// `low`.
+    pub(in crate::store) fn wanted_of(
+        &self,
+        stored: Stored<'_>,
+        whole: bool,
+        since: &Seen,
+        low: Time,
+    ) -> Option<Wanted> {
+        let head = stored.head();
+        if whole || low < head.gone.time && head.cleared < head.gone {
+            return Some(Wanted::Whole);
+        }
+        let has_news = head.latest.iter().chain(head.lacks.iter()).any(|stamp| self.is_wanted(stamp, false, since));
+        has_news.then(|| Wanted::News(since.clone()))
     }
 
     /// Returns whether a scan sends a record to a consumer that has seen `since`.

@@ -68,7 +68,7 @@ pub(in crate::store) struct WholeEnd<'a> {
 struct Doubts {
     /// Records of keys whose values reach all regions.
     records: Time,
-    /// Fills of those keys.
+    /// Fills and collections of those keys. Not even an older source has been sent all of them.
     fills: Time,
     /// Records and fills of keys whose values reach some regions, or none.
     withheld: Time,
@@ -109,6 +109,7 @@ impl Stripe {
         };
         let doubts = judge.others;
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
+        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, forgotten.lost.min(doubts.fills));
         if source == Source::Original {
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
@@ -148,7 +149,7 @@ impl Stripe {
             _ if judge.regions & bit(region) == 0 => Time::ZERO,
             rule if rule.is_withheld() => doubts.withheld,
             rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
-            _ if entry.is_fill() => doubts.fills,
+            _ if entry.is_fill() || entry.is_collection() => doubts.fills,
             _ => doubts.records,
         }
     }
@@ -169,7 +170,11 @@ impl Stripe {
                 self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
                 // A third region may lack this record, although it has seen all that the source has forgotten.
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
-                self.note_forgotten(slot, stamp, is_withheld, true);
+                let writes = self.writes_of(entry);
+                if entry.is_collection() {
+                    self.note_lost(slot, stamp.time);
+                }
+                writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, true));
             }
             let entry = Entry::at(&self.heap, *handle);
             match entry.part().filter(|part| part.stamp > end.floor) {
@@ -187,6 +192,20 @@ impl Stripe {
             }
         }
         !gone.is_empty()
+    }
+
+    /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
+    /// have not come here. Returns whether any may have changed.
+    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, lost: Time) -> bool {
+        self.note_lost(slot, lost);
+        let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
+        let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
+            let (doubt, is_shared) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).is_everywhere());
+            (doubt > Time::ZERO).then(|| (entry.key().to_vec(), doubt, if is_shared { lost } else { Time::ZERO }))
+        });
+        let doubtful: Vec<_> = doubtful.collect();
+        doubtful.iter().for_each(|(key, doubt, lost)| self.doubt_collection(slot, key, *doubt, *lost));
+        !doubtful.is_empty()
     }
 
     /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clock::{Origin, Stamp, Time};
 use node_core::{
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State},
+    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Piece, Record, Seen, State},
 };
 
 /// A [`FeedItem`] that owns its bytes.
@@ -13,6 +13,7 @@ use node_core::{
 pub(crate) enum Parcel {
     Record { slot: Slot, key: Vec<u8>, stamp: Stamp, state: OwnedState },
     Part { slot: Slot, key: Vec<u8>, life: Stamp, stamp: Stamp, change: Change },
+    Piece { slot: Slot, key: Vec<u8>, stamp: Stamp, bytes: Vec<u8> },
     Fill { slot: Slot, key: Vec<u8>, value: Vec<u8>, rest: Fill<'static> },
     Bid { slot: Slot, key: Vec<u8>, stamp: Stamp },
     Prefixes { checksum: u64 },
@@ -51,6 +52,9 @@ impl Parcel {
             FeedItem::Part { slot, part: Part { key, life, stamp, change } } => {
                 Self::Part { slot: *slot, key: key.to_vec(), life: *life, stamp: *stamp, change: *change }
             }
+            FeedItem::Piece { slot, piece: Piece { key, stamp, bytes } } => {
+                Self::Piece { slot: *slot, key: key.to_vec(), stamp: *stamp, bytes: bytes.to_vec() }
+            }
             FeedItem::Fill { slot, fill } => Self::Fill {
                 slot: *slot,
                 key: fill.key.to_vec(),
@@ -88,6 +92,9 @@ impl Parcel {
             Self::Part { slot, key, life, stamp, change } => {
                 FeedItem::Part { slot: *slot, part: Part { key, life: *life, stamp: *stamp, change: *change } }
             }
+            Self::Piece { slot, key, stamp, bytes } => {
+                FeedItem::Piece { slot: *slot, piece: Piece { key, stamp: *stamp, bytes } }
+            }
             Self::Fill { slot, key, value, rest } => FeedItem::Fill { slot: *slot, fill: Fill { key, value, ..*rest } },
             Self::Bid { slot, key, stamp } => FeedItem::Bid { slot: *slot, key, stamp: *stamp },
             Self::Owed { slots } => FeedItem::Owed { slots: slots.clone() },
@@ -109,9 +116,9 @@ impl Parcel {
     /// Returns the approximate size in a batch, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
-            Self::Record { key, state: OwnedState::Value(value, _), .. } | Self::Fill { key, value, .. } => {
-                20 + key.len() + value.len()
-            }
+            Self::Record { key, state: OwnedState::Value(value, _), .. }
+            | Self::Piece { key, bytes: value, .. }
+            | Self::Fill { key, value, .. } => 20 + key.len() + value.len(),
             Self::Record { key, .. } | Self::Part { key, .. } | Self::Bid { key, .. } => 20 + key.len(),
             Self::Flush { .. } | Self::Prefixes { .. } | Self::SlotSeen { .. } | Self::SlotForgotten { .. } => 14,
             Self::SlotBegin { .. }

@@ -12,6 +12,9 @@ use crate::support::held;
 
 impl World {
     pub(super) fn write(&mut self, id: u8, key: usize) {
+        if self.collections.is_some() {
+            return self.write_members(id, key);
+        }
         let (now, name) = (self.now(id), KEYS[key]);
         self.value += 1;
         let mut value = self.value.to_string().into_bytes();
@@ -76,6 +79,7 @@ impl World {
     }
 
     pub(super) fn wrote(&mut self, id: u8, key: usize, stamp: Stamp, value: Option<Value>) {
+        self.note_cleared(key, stamp);
         self.writes.push((key, stamp));
         if self.drifts {
             self.written.insert((key, stamp), value.clone());

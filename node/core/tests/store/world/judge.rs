@@ -6,7 +6,7 @@ use clock::Stamp;
 use node_core::{slot::Slot, store::Expiry};
 use rand::RngExt;
 
-use super::{KEYS, Link, ROUND, ROUNDS_MAX, World, dropped, lives::held_life};
+use super::{KEYS, Link, ROUND, ROUNDS_MAX, World, lives::held_life};
 use crate::support::held;
 
 impl World {
@@ -54,6 +54,9 @@ impl World {
         if let Some(wrong) = self.wrong.take() {
             return Err(wrong);
         }
+        if self.collections.is_some() {
+            return self.check_members();
+        }
         for (id, region) in &mut self.regions {
             for (key, name) in KEYS.iter().enumerate() {
                 let Some((stamp, ..)) = held_life(self.lives.as_ref(), &region.store, name) else { continue };
@@ -76,7 +79,10 @@ impl World {
     }
 
     pub(super) fn check_at_rest(&self) -> Result<Summary, String> {
-        let pristine = !self.lossy && self.regions.values().all(|region| dropped(&region.store) == 0);
+        if self.collections.is_some() {
+            return self.check_members_at_rest();
+        }
+        let pristine = self.is_pristine();
         let (lossy, restamped, incarnations) = (self.lossy, self.restamped, self.incarnations);
         let mut summary = Summary { pristine, lossy, restamped, incarnations, ..Summary::default() };
         let now_ms = self.wall.unix_ms();

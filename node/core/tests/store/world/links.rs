@@ -52,6 +52,9 @@ impl World {
         }
         let store = &self.regions[&from].store;
         let feed = link.feed.as_mut().expect("the link was just connected");
+        if self.collections.is_some() {
+            feed.send_again(link.asker.poll(&self.regions[&to].store, region(from), |_| true, self.wall));
+        }
         if orphans {
             feed.queue_orphans(store);
         }
@@ -97,8 +100,8 @@ impl World {
                 Some(Sent::Header(_, seen)) => link.seen = seen,
                 Some(Sent::Item(parcel)) => {
                     take(store, &mut link.intake, &parcel, &link.seen, now, &mut heard);
-                    if heard.last().is_some() {
-                        self.trace.push(format!("{from} -> {to} {parcel:?}"));
+                    if parcel.item().slot().is_none_or(is_used) {
+                        self.trace.push(format!("{from} -> {to} {:?}", parcel.item()));
                     }
                 }
                 Some(Sent::Report(origin, seen)) => store.update_matrix(|matrix| matrix.report(origin, &seen)),
@@ -128,6 +131,10 @@ impl World {
         self.note(format!("{id} resumes from {source}"));
         heard.into_iter().for_each(|(key, stamp)| self.knows(id, key, stamp));
     }
+}
+
+fn is_used(slot: Slot) -> bool {
+    KEYS.iter().any(|key| Slot::of(key) == slot)
 }
 
 /// Runs a feed into another store until it is drained, or until `parcels_max` parcels were applied.
@@ -177,6 +184,10 @@ pub(super) fn take(
     heard: &mut Vec<(usize, Stamp)>,
 ) {
     let before = intake.tally().applied;
+    if parcel.item().slot().is_some_and(is_used) {
+        // Shown if the test fails.
+        println!("{} takes {:?}", store.origin(), parcel.item());
+    }
     intake.take(store, &parcel.item(), seen, now).expect("the heap has room");
     match parcel.item() {
         FeedItem::Record { record, .. } if intake.tally().applied > before => {

@@ -6,7 +6,8 @@
 //! region that loses everything, and a failover to a copy that lags. In some worlds the clock of one region at a time
 //! is an hour ahead, so that its links hold until the clock is corrected and the region is restamped. At the end the
 //! links are restored, and the data of the regions is checked. In some worlds expiries change (see `lives`). In others
-//! time passes in ticks, and tests bring their own clients and checks (see `timed`).
+//! keys hold collections (see `collections`), or time passes in ticks, and tests bring their own clients and checks
+//! (see `timed`).
 //!
 //! Checks after every step:
 //! - A region never serves a value that is older than one that it had before.
@@ -19,6 +20,7 @@
 //! - If no region lost data, a key has the value of its latest write or none, and none if the latest write is a delete.
 //! - If also nothing was dropped or discarded early, every region has the latest value of every key.
 
+mod collections;
 mod deeds;
 mod incarnations;
 mod judge;
@@ -34,19 +36,23 @@ use std::{
 
 use clock::{Now, Offset, Origin, Stamp, Time};
 use node_core::store::{
-    EvictionPolicy, Expiry, Feed, Forgetting, Forgotten, Intake, Rule, Sabotage, Seen, Store, StoreOptions, Stripe,
+    Asker, EvictionPolicy, Expiry, Feed, Forgetting, Forgotten, Intake, Rule, Sabotage, Seen, Store, StoreOptions,
+    Stripe,
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
 pub(crate) use self::judge::Summary;
-use self::lives::{Lives, Version};
+use self::{
+    collections::History,
+    lives::{Lives, Version},
+};
 use crate::support::{COLLIDING, HASH_SEED, START_MS, origin, parcel::Parcel, region};
 
 /// Three keys of one slot, two of which collide, and two of another slot in the other half of the key space.
 static KEYS: LazyLock<[&[u8]; 5]> = LazyLock::new(|| [&COLLIDING[0], &COLLIDING[1], b"{a}r", b"{c}p", b"{c}q"]);
 const STEPS: usize = 120;
-/// The number of steps in a world in which expiries change.
+/// The number of steps in a world in which expiries change, or keys hold collections.
 const STEPS_OF_LIVES: usize = 250;
 /// The number of steps in a world in which regions often start new incarnations.
 const STEPS_OF_INCARNATIONS: usize = 400;
@@ -119,6 +125,8 @@ pub(crate) struct World {
     forgets_incarnations: bool,
     /// The values and expiries so far, in a world in which expiries change.
     lives: Option<Lives>,
+    /// The writes so far, in a world whose keys hold collections.
+    collections: Option<History>,
     /// The rule of all keys, in a timed world.
     rule: Option<Rule>,
     /// The region whose clock is wrong.
@@ -170,6 +178,8 @@ struct Link {
     feed: Option<Feed>,
     queue: VecDeque<Sent>,
     intake: Intake,
+    /// Asks the sender for the collections that the receiver lacks.
+    asker: Asker,
     /// What the sender had seen, according to the latest header.
     seen: Seen,
     /// Everything about single keys that was sent on this connection, in a timed world.
@@ -179,7 +189,15 @@ struct Link {
 impl Link {
     fn new(up: bool) -> Self {
         let intake = Intake::of_region(None);
-        Self { up, feed: None, queue: VecDeque::new(), intake, seen: Seen::new(), sent: Vec::new() }
+        Self {
+            up,
+            feed: None,
+            queue: VecDeque::new(),
+            intake,
+            asker: Asker::new(Time::ZERO),
+            seen: Seen::new(),
+            sent: Vec::new(),
+        }
     }
 }
 
@@ -195,7 +213,7 @@ impl Parcel {
     /// Returns whether the link has to hold before this parcel.
     fn is_too_far_ahead(&self, now: Now) -> bool {
         let latest = match self {
-            Self::Record { stamp, .. } | Self::Part { stamp, .. } => stamp.time,
+            Self::Record { stamp, .. } | Self::Part { stamp, .. } | Self::Piece { stamp, .. } => stamp.time,
             Self::Flush { flush, .. } => flush.stamp.time,
             Self::SlotEnd { floor, seen, .. } => {
                 let seen = seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO);
@@ -238,6 +256,11 @@ impl World {
         Self { lives: Some(Lives::default()), ..Self::of(seed, broken, false) }
     }
 
+    /// Returns the world of a seed, whose keys hold collections.
+    pub(crate) fn with_collections(seed: u64, broken: Option<Broken>) -> Self {
+        Self { collections: Some(History::default()), ..Self::of(seed, broken, false) }
+    }
+
     fn of(seed: u64, broken: Option<Broken>, drifts: bool) -> Self {
         let mut world = Self { drifts, ..Self::empty(seed, broken) };
         let random = &mut world.random;
@@ -267,6 +290,7 @@ impl World {
             drifts: false,
             forgets_incarnations: false,
             lives: None,
+            collections: None,
             rule: None,
             ahead: None,
             wrong: None,
@@ -300,7 +324,7 @@ impl World {
     /// # Errors
     /// The first failed check, and the events.
     pub(crate) fn run(mut self) -> Result<Summary, (String, Vec<String>)> {
-        let steps = if self.lives.is_some() { STEPS_OF_LIVES } else { STEPS };
+        let steps = if self.lives.is_some() || self.collections.is_some() { STEPS_OF_LIVES } else { STEPS };
         for _ in 0..if self.forgets_incarnations { STEPS_OF_INCARNATIONS } else { steps } {
             if self.forgets_incarnations {
                 self.step_of_incarnations();
@@ -401,6 +425,7 @@ impl World {
         }
         match self.random.random_range(0..1_000) {
             0..200 => self.write(id, key),
+            200..280 if self.collections.is_some() => self.write(id, key),
             200..300 => self.delete(id, key),
             300..410 if self.weather == Weather::Calm => self.write(id, key),
             520..524 | 546..556 if self.weather != Weather::Storm => self.delete(id, key),

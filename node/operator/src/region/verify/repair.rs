@@ -147,7 +147,11 @@ pub(super) async fn mend<'f>(
     let (mut attempts, of) = (Vec::new(), mendable(findings).count());
     for found in mendable(findings) {
         output.progress("keys tried", attempts.len(), of)?;
-        attempts.push((found, copy(found, regions).await?));
+        let merged = match copy(found, regions).await {
+            Err(AskError::Refused { reason, .. }) if reason.starts_with("WRONGTYPE ") => Merged::Refused(reason),
+            merged => merged?,
+        };
+        attempts.push((found, merged));
     }
     output.progress("keys tried", of, of)?;
     Ok(attempts)

@@ -1,7 +1,8 @@
 //! The layout of a record in its block: one allocation, header inline.
 //!
 //! ```text
-//! byte  0        flags: kind, wide, expires, changed, partial, fill, terms; zero marks a block that is not in use
+//! byte  0        flags: kind, wide, expires, changed, partial, fill, terms or collection;
+//!                zero marks a block that is not in use
 //!       1 ..  4  access: when or how often it was used, for eviction (24 bits)
 //!       4 ..  6  origin of the stamp
 //!       6 .. 14  time of the stamp
@@ -30,7 +31,7 @@ use clock::{Origin, Stamp, Time};
 
 pub(in crate::store) use self::write::{
     replace, replace_by_partial, replace_in_place, restamp_in_place, set_end, set_end_stamp, set_stamp, store,
-    store_copy, store_fill, store_partial, touch, value_mut,
+    store_collection, store_copy, store_fill, store_partial, touch, value_mut,
 };
 use super::{
     cpu,
@@ -51,6 +52,8 @@ const PARTIAL: u8 = 0b0010_0000;
 const FILL: u8 = 0b0100_0000;
 /// The value of a fill is followed by its terms.
 const TERMS: u8 = 0b1000_0000;
+/// In an entry that is no fill, the same bit says that its value is a collection, whatever its kind.
+const COLLECTION: u8 = TERMS;
 
 const ACCESS: usize = 1;
 const STAMP: usize = 4;
@@ -137,6 +140,12 @@ impl<'a> Entry<'a> {
         self.0[0] & FILL != 0
     }
 
+    /// Returns whether the value of the entry is a collection.
+    #[inline(always)]
+    pub(in crate::store) const fn is_collection(self) -> bool {
+        self.0[0] & (FILL | COLLECTION) == COLLECTION
+    }
+
     /// Returns the entry as a fill.
     pub(in crate::store) fn fill(self) -> Fill<'a> {
         Fill { key: self.key(), stamp: self.stamp(), value: self.value(), expiry: self.expiry(), terms: self.terms() }
@@ -144,7 +153,7 @@ impl<'a> Entry<'a> {
 
     /// Returns the terms of a fill that has them.
     pub(in crate::store) fn terms(self) -> Option<Terms> {
-        (self.0[0] & TERMS != 0).then(|| {
+        (self.0[0] & (FILL | TERMS) == FILL | TERMS).then(|| {
             let (key, value, start) = self.lengths();
             Terms::from_bytes(self.array(start + key + value))
         })
@@ -297,7 +306,8 @@ impl<'a> Entry<'a> {
     #[inline]
     fn has_shape_of(self, length: usize, expires: bool) -> bool {
         let flags = if expires { EXPIRES } else { 0 };
-        self.0[0] & (KIND_MASK | EXPIRES | CHANGED) == kind_bits(Kind::Value) | flags && self.lengths().1 == length
+        self.0[0] & (KIND_MASK | EXPIRES | CHANGED | COLLECTION) == kind_bits(Kind::Value) | flags
+            && self.lengths().1 == length
     }
 
     /// Returns whether the form of the header can hold this expiry with this stamp.

@@ -3,8 +3,8 @@
 use clock::Stamp;
 
 use super::{
-    ACCESS, CHANGED, COMPRESSED, EXPIRES, End, Entry, FILL, KIND_MASK, LENGTHS, NARROW_END, NARROW_KEY_BITS, PARTIAL,
-    STAMP, STAMP_SIZE, TERMS, WIDE, WIDE_END, header_size, is_near, kind_bits,
+    ACCESS, CHANGED, COLLECTION, COMPRESSED, EXPIRES, End, Entry, FILL, KIND_MASK, LENGTHS, NARROW_END,
+    NARROW_KEY_BITS, PARTIAL, STAMP, STAMP_SIZE, TERMS, WIDE, WIDE_END, header_size, is_near, kind_bits,
 };
 use crate::store::{
     memory::heap::{Handle, Heap, HeapFull},
@@ -30,6 +30,28 @@ pub(in crate::store) fn store_copy(heap: &mut Heap, entry: &[u8]) -> Result<Hand
     let handle = heap.allocate(entry.len())?;
     heap.bytes_mut(handle)[..entry.len()].copy_from_slice(entry);
     Ok(handle)
+}
+
+/// Writes a collection, which is the value of `record`, as an entry of this kind: in place of `former` as [`replace`]
+/// does, or to a new block.
+///
+/// # Errors
+/// [`HeapFull`]; nothing changed.
+pub(in crate::store) fn store_collection(
+    heap: &mut Heap,
+    former: Option<Handle>,
+    record: &Record<'_>,
+    kind: Kind,
+    access: u32,
+) -> Result<Handle, HeapFull> {
+    let mut layout = Layout::of(record, None);
+    layout.flags = layout.flags & !KIND_MASK | kind_bits(kind) | COLLECTION;
+    let Some(former) = former else {
+        let handle = heap.allocate(layout.size)?;
+        layout.write(heap.bytes_mut(handle), record, access);
+        return Ok(handle);
+    };
+    put(heap, former, &layout, record, access)
 }
 
 /// Writes a fill to a new block.

@@ -9,20 +9,20 @@ use anyhow::{Result, ensure};
 use meridian_tests::DEADLINE;
 use node_core::resp::{Protocol, Reply, Value, value::Decoder};
 
-pub(super) struct Wire {
+pub(crate) struct Wire {
     stream: TcpStream,
     input: Vec<u8>,
 }
 
 impl Wire {
-    pub(super) fn connect(address: &str) -> Result<Self> {
+    pub(crate) fn connect(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         Ok(Self { stream, input: Vec::new() })
     }
 
     /// Sends requests at once. Their words are separated by blanks; `~` stands for a blank within a word.
-    pub(super) fn send(&mut self, lines: &[&str]) -> Result<()> {
+    pub(crate) fn send(&mut self, lines: &[&str]) -> Result<()> {
         let mut bytes = Vec::new();
         let mut requests = Reply::new(&mut bytes, Protocol::Resp2);
         for line in lines {
@@ -33,7 +33,7 @@ impl Wire {
     }
 
     /// Returns the next reply or push, and its bytes on one line.
-    pub(super) fn receive(&mut self) -> Result<(Value, String)> {
+    pub(crate) fn receive(&mut self) -> Result<(Value, String)> {
         loop {
             let decoded = Decoder::default().decode(&self.input)?;
             if let Some(value) = decoded.value {
@@ -48,7 +48,7 @@ impl Wire {
     }
 
     /// Sends a request, and returns what arrives next.
-    pub(super) fn ask(&mut self, line: &str) -> Result<String> {
+    pub(crate) fn ask(&mut self, line: &str) -> Result<String> {
         self.send(&[line])?;
         Ok(self.receive()?.1)
     }

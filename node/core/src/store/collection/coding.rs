@@ -1,0 +1,111 @@
+//! How numbers and stamps are written in collections. Reading checks every length, since peers send the same bytes.
+//!
+//! A stamp is written relative to another one. Its *class* says how: as nothing if they are equal, as the difference
+//! of their times if they have one origin, and otherwise in full.
+
+use clock::{Stamp, Time};
+
+/// The bytes of a stamp of each class.
+const STAMP_BYTES: [usize; 8] = [0, 3, 4, 5, 6, 7, 8, Stamp::SIZE];
+const FULL: u8 = 7;
+
+/// A stamp, written relative to another one.
+pub(super) struct Coded {
+    pub(super) class: u8,
+    bytes: [u8; Stamp::SIZE],
+}
+
+impl Coded {
+    #[inline]
+    pub(super) fn new(stamp: Stamp, base: Stamp) -> Self {
+        if stamp.origin != base.origin {
+            return Self { class: FULL, bytes: stamp.to_bytes() };
+        }
+        let difference = stamp.time.ntp64().wrapping_sub(base.time.ntp64()).cast_signed();
+        let zigzag = (difference << 1 ^ difference >> 63).cast_unsigned();
+        let length = (u64::BITS - zigzag.leading_zeros()).div_ceil(8) as u8;
+        let mut bytes = [0; Stamp::SIZE];
+        bytes[..8].copy_from_slice(&zigzag.to_le_bytes());
+        Self { class: if length == 0 { 0 } else { length.max(3) - 2 }, bytes }
+    }
+
+    #[inline]
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes[..stamp_bytes(self.class)]
+    }
+}
+
+/// Returns the length of a stamp of this class.
+#[inline(always)]
+pub(super) const fn stamp_bytes(class: u8) -> usize {
+    STAMP_BYTES[class as usize % STAMP_BYTES.len()]
+}
+
+/// Returns the stamp that these bytes stand for; `None` if it has no valid origin.
+#[inline]
+pub(super) fn decode_stamp(bytes: &[u8], base: Stamp) -> Option<Stamp> {
+    if let Some(full) = bytes.first_chunk() {
+        return Stamp::from_bytes(*full).ok();
+    }
+    let zigzag = bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte));
+    let difference = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
+    Some(Stamp { time: Time::from_ntp64(base.time.ntp64().wrapping_add(difference)), ..base })
+}
+
+/// Appends a stamp after its class.
+#[inline]
+pub(super) fn put_stamp(out: &mut Vec<u8>, stamp: Stamp, base: Stamp) {
+    let coded = Coded::new(stamp, base);
+    out.push(coded.class);
+    out.extend_from_slice(coded.bytes());
+}
+
+/// Appends a number, seven bits in each byte.
+#[inline]
+pub(super) fn put_number(out: &mut impl Extend<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.extend([number as u8 | 0x80]);
+        number >>= 7;
+    }
+    out.extend([number as u8]);
+}
+
+/// Bytes that are not read yet. Each method returns `None` if they are malformed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+
+impl<'a> Reader<'a> {
+    #[inline(always)]
+    pub(super) fn byte(&mut self) -> Option<u8> {
+        self.0.split_off_first().copied()
+    }
+
+    #[inline(always)]
+    pub(super) fn bytes(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..length)
+    }
+
+    #[inline(always)]
+    pub(super) fn number(&mut self) -> Option<u64> {
+        let (mut number, mut shift) = (0, 0);
+        loop {
+            let byte = self.byte()?;
+            number |= u64::from(byte & 0x7f).checked_shl(shift)?;
+            if byte < 0x80 {
+                return Some(number);
+            }
+            shift += 7;
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn length(&mut self) -> Option<usize> {
+        self.number()?.try_into().ok()
+    }
+
+    #[inline]
+    pub(super) fn stamp(&mut self, base: Stamp) -> Option<Stamp> {
+        let class = self.byte()?;
+        decode_stamp(self.bytes(stamp_bytes(class))?, base)
+    }
+}

@@ -1,0 +1,163 @@
+//! A client's write to a collection. All its changes have one stamp.
+
+use clock::{Stamp, Time};
+
+use super::{
+    Collection,
+    head::{just_under, last_at},
+    leaf::Member,
+    order::Shape,
+    view::View,
+};
+use crate::store::records::Expiry;
+
+/// Who else gets the changes of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::store) enum Sharing {
+    /// No other node. A removed member is forgotten at once.
+    Alone,
+    /// The nodes that copy this one.
+    Copies,
+    /// Other regions, which may have members that this one lacks.
+    Regions,
+}
+
+/// Changes a collection. If there is none, it looks empty, and the first member creates it.
+#[derive(Debug)]
+pub struct Edit<'e> {
+    collection: &'e mut Collection,
+    shape: Shape,
+    stamp: Stamp,
+    /// The latest write before this one.
+    former_top: Stamp,
+    now: Time,
+    sharing: Sharing,
+    /// Whether readers see the members. If not, they are incomplete, or have expired.
+    is_served: bool,
+    has_written: bool,
+}
+
+impl<'e> Edit<'e> {
+    /// Begins a write. `stamp` is above all of the collection, unless the same change has written to the key before.
+    pub(in crate::store) fn new(
+        collection: &'e mut Collection,
+        shape: Shape,
+        (stamp, now): (Stamp, Time),
+        sharing: Sharing,
+        is_served: bool,
+    ) -> Self {
+        Self { former_top: collection.head.top, collection, shape, stamp, now, sharing, is_served, has_written: false }
+    }
+
+    /// Returns the members, with the changes so far.
+    #[inline]
+    pub fn view(&self) -> View<'_> {
+        if self.is_served { self.collection.members.view() } else { View::empty(self.shape) }
+    }
+
+    /// Returns the stamp of the write. Earlier writes of the same script or transaction may have it, too.
+    pub const fn stamp(&self) -> Stamp {
+        self.stamp
+    }
+
+    /// Sets the value of a member. Returns whether the member is new.
+    #[inline]
+    pub fn put(&mut self, name: &[u8], value: &[u8]) -> bool {
+        let was_served = self.is_served;
+        self.begin_write();
+        if !was_served {
+            self.create();
+        }
+        !(self.collection.members.set(Member { name, value: Some(value), stamp: self.stamp }) && was_served)
+    }
+
+    /// Puts members, given by their names and values in turn. Returns how many are new.
+    pub fn put_all<'w>(&mut self, mut words: impl Iterator<Item = &'w [u8]>) -> usize {
+        std::iter::from_fn(|| words.next().zip(words.next())).filter(|(name, value)| self.put(name, value)).count()
+    }
+
+    /// As [`put`](Self::put), but a member that has this value is only written if another region may have changed it.
+    pub fn ensure(&mut self, name: &[u8], value: &[u8]) -> bool {
+        (self.sharing == Sharing::Regions || self.view().value(name) != Some(value)) && self.put(name, value)
+    }
+
+    /// Removes a member, even if only another region has it. Returns whether it was here.
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        if self.sharing != Sharing::Regions && self.view().value(name).is_none() {
+            return false;
+        }
+        self.begin_write();
+        let Collection { head, members } = self.collection;
+        if self.sharing == Sharing::Alone {
+            head.gone = self.stamp;
+            return members.forget(name);
+        }
+        members.set(Member { name, value: None, stamp: self.stamp }) && self.is_served
+    }
+
+    /// Ends all members and the expiry, also those that have not arrived yet, as a delete does.
+    pub fn clear(&mut self) {
+        self.begin_write();
+        self.collection.members.reset(self.shape);
+        self.collection.clear(just_under(self.stamp));
+        let head = &mut self.collection.head;
+        (head.expiry_stamp, head.expiry, self.is_served) = (Stamp::ZERO, None, false);
+    }
+
+    /// Changes when the collection expires. It has to have a member.
+    pub fn set_expiry(&mut self, expiry: Option<Expiry>) {
+        self.begin_write();
+        (self.collection.head.expiry_stamp, self.collection.head.expiry) = (self.stamp, expiry);
+    }
+
+    /// Ends the write. Returns whether it has changed anything.
+    pub(in crate::store) fn finish(mut self) -> bool {
+        let is_emptied = self.view().is_empty();
+        let head = &mut self.collection.head;
+        if self.has_written && self.is_served && head.expiry.is_some() {
+            if is_emptied {
+                self.set_expiry(None);
+            } else if head.end().is_some_and(|end| end < self.stamp) {
+                // Stamps are ahead of the clock. The expiry has to end this write all the same.
+                head.expiry_stamp = self.stamp;
+            }
+        }
+        self.has_written
+    }
+
+    #[inline]
+    fn begin_write(&mut self) {
+        if std::mem::replace(&mut self.has_written, true) {
+            return;
+        }
+        let (collection, under) = (&mut *self.collection, just_under(self.stamp));
+        // The same change may have deleted the key.
+        collection.head.cleared = collection.head.cleared.min(under);
+        if collection.members.shape != self.shape {
+            collection.members.reset(self.shape);
+            collection.clear(collection.head.top.min(under));
+        }
+        (collection.head.top, collection.head.late) = (self.stamp, 0);
+        collection.head.note(self.stamp);
+    }
+
+    /// Begins a collection that no reader has seen.
+    #[cold]
+    fn create(&mut self) {
+        let (collection, under) = (&mut *self.collection, just_under(self.stamp));
+        if collection.head.is_lacking() {
+            let dropped = self.former_top.max(collection.head.lacks.greatest()).max(last_at(collection.head.lost));
+            collection.members.reset(self.shape);
+            collection.clear(dropped.min(under));
+            (collection.head.lacks, collection.head.lost, collection.head.copied) = Default::default();
+        }
+        let has_expired = collection.head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
+        if let Some(end) = collection.head.end().filter(|_| has_expired) {
+            collection.clear(end.min(under));
+        }
+        if collection.head.expiry.is_some() && (has_expired || collection.members.view().is_empty()) {
+            (collection.head.expiry_stamp, collection.head.expiry) = (self.stamp, None);
+        }
+        (collection.head.born, collection.head.named, self.is_served) = (self.stamp, self.stamp, true);
+    }
+}

@@ -1,0 +1,218 @@
+//! Collections: keys whose value consists of members, each with a stamp of its own.
+//!
+//! **Regions end where one server would have ended, had it received all writes in the order of their stamps.** For
+//! each member the later change wins, and a removal is a change like any other. The [`Head`] has the rest:
+//!
+//! - **Clearing.** A delete, a flush, an expiry and a write of another type end everything up to a stamp, whether it
+//!   has arrived or not. What is newer stays. Two creations at once unite, and removing the last member clears nothing.
+//! - **Forgetting.** A removed member is forgotten when every region has seen the removal. That raises `gone`, the
+//!   key's own floor. A node that is behind it gets a whole copy, and drops the older members that are missing there.
+//! - **Lacking.** A node that has dropped any of a collection has a miss until a whole copy arrives from a source that
+//!   has seen all that was dropped. A write to such a key clears what was dropped, as on one server after an eviction.
+//! - **Beginning.** Each change names the latest creation that its writer knew. Changes that arrive before it are kept,
+//!   but not served.
+//!
+//! So no reader gets a part of a collection. This module knows neither stripes nor the commands of Redis.
+//!
+//! ```text
+//! coding    numbers and stamps as bytes
+//! order     shapes, and where a member belongs
+//! leaf      members, packed into bytes
+//! tree      leaves of a large collection
+//! view      reading members
+//! members   changing them
+//! head      all that is known beside them
+//! edit      a client's write
+//! piece     what a feed sends
+//! merge     what the receiver makes of it
+//! ```
+
+mod coding;
+mod edit;
+mod head;
+mod leaf;
+mod members;
+mod merge;
+mod order;
+mod piece;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod view;
+
+use std::borrow::Cow;
+
+use clock::{Stamp, Time};
+
+use self::{coding::Reader, leaf::Leaf, members::Members};
+pub use self::{
+    edit::Edit,
+    order::{Shape, number_of},
+    piece::Piece,
+    view::{Pair, View},
+};
+pub(in crate::store) use self::{
+    edit::Sharing,
+    head::{Head, last_at},
+    members::Garbage,
+    merge::{Merged, Verdict, Witness},
+    order::Place,
+    piece::{Cut, Wanted},
+};
+
+/// A collection that is being changed, or a large one.
+#[derive(Debug)]
+pub(in crate::store) struct Collection {
+    pub(in crate::store) head: Head,
+    pub(in crate::store) members: Members,
+}
+
+/// A collection, as the value of its entry has it.
+///
+/// ```text
+/// small = shape, live members, all members, length of the head (2 bytes), head, leaf
+/// large = shape with the high bit set, number of the collection in its stripe (4 bytes)
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub(in crate::store) struct Stored<'a> {
+    value: &'a [u8],
+    /// The stamp of the entry.
+    greatest: Stamp,
+    large: Option<&'a Collection>,
+}
+
+const LARGE: u8 = 0x80;
+const HEAD_AT: usize = 5;
+
+impl Collection {
+    pub(in crate::store) fn new() -> Self {
+        Self { head: Head::EMPTY, members: Members::new(Shape::Hash) }
+    }
+
+    /// Becomes a copy of a small collection.
+    pub(in crate::store) fn load(&mut self, stored: Stored<'_>) {
+        self.head = stored.head().into_owned();
+        self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.split().1);
+    }
+
+    /// Returns whether the members do not fit into an entry.
+    pub(in crate::store) fn is_large(&self) -> bool {
+        self.members.packed().is_none()
+    }
+
+    /// Appends the value of the entry. A large collection needs its `number`.
+    pub(in crate::store) fn store(&self, out: &mut Vec<u8>, number: Option<u32>) {
+        let Some(([live, all], leaf)) = self.members.packed() else {
+            out.push(self.members.shape as u8 | LARGE);
+            return out.extend(number.unwrap_or_default().to_le_bytes());
+        };
+        out.extend([self.members.shape as u8, live, all, 0, 0]);
+        self.head.write(out, self.head.greatest());
+        let length = (out.len() - HEAD_AT) as u16;
+        out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
+        out.extend_from_slice(leaf.0);
+    }
+
+    /// Ends everything up to a stamp.
+    pub(in crate::store) fn clear(&mut self, stamp: Stamp) {
+        let head = &mut self.head;
+        if stamp <= head.cleared {
+            return;
+        }
+        head.cleared = stamp;
+        head.lacks.0.retain(|lacked| *lacked > stamp);
+        if head.expiry_stamp <= stamp {
+            (head.expiry_stamp, head.expiry) = (Stamp::ZERO, None);
+        }
+        self.members.keep_after(stamp);
+    }
+
+    /// Drops the members for a reason of this node alone.
+    pub(in crate::store) fn drop_members(&mut self) {
+        self.head.latest.clone().iter().for_each(|stamp| self.head.lack(stamp));
+        self.head.copied = None;
+        self.members.reset(self.members.shape);
+    }
+
+    /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
+    /// are due.
+    pub(in crate::store) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {
+        let (greatest, is_more_due) = self.members.purge(until, leaves_max);
+        self.head.gone = self.head.gone.max(greatest);
+        (greatest, is_more_due)
+    }
+
+    /// Gives `stamp` to all that lies beyond `horizon`. That counts as a creation, so feeds send the collection whole.
+    pub(in crate::store) fn restamp(&mut self, horizon: Time, stamp: Stamp) {
+        let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
+        self.members.rebuild(Time::ZERO, |member| Some(lowered(member.stamp, stamp)));
+        let (head, under) = (&mut self.head, head::just_under(stamp));
+        (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
+        (head.expiry_stamp, head.lost) = (lowered(head.expiry_stamp, stamp), head.lost.min(stamp.time));
+        (head.top, head.born, head.named) = (lowered(head.top, stamp).max(stamp), stamp, stamp);
+        let lacks_any = head.lacks.iter().any(|lacked| lacked.time > horizon);
+        head.latest.0.retain(|latest| latest.time <= horizon);
+        head.lacks.0.retain(|lacked| lacked.time <= horizon);
+        head.note(stamp);
+        if lacks_any {
+            head.lack(stamp);
+        }
+    }
+}
+
+impl<'a> Stored<'a> {
+    /// Reads the value of an entry with this stamp. `large` returns a large collection by its number.
+    #[inline]
+    pub(in crate::store) fn new(value: &'a [u8], greatest: Stamp, large: impl FnOnce(u32) -> &'a Collection) -> Self {
+        Self { value, greatest, large: Self::number_in(value).map(large) }
+    }
+
+    /// Returns the number of the large collection that the value of an entry names.
+    #[inline]
+    pub(in crate::store) fn number_in(value: &[u8]) -> Option<u32> {
+        value[1..].first_chunk().filter(|_| value[0] & LARGE != 0).map(|number| u32::from_le_bytes(*number))
+    }
+
+    /// Returns the shape that the value of an entry has.
+    #[inline]
+    pub(in crate::store) fn shape_in(value: &[u8]) -> Shape {
+        Shape::from_number(value[0] & !LARGE).expect("only valid shapes are stored")
+    }
+
+    #[inline]
+    pub(in crate::store) fn shape(&self) -> Shape {
+        Self::shape_in(self.value)
+    }
+
+    #[inline]
+    pub(in crate::store) fn view(&self) -> View<'a> {
+        match self.large {
+            Some(large) => large.members.view(),
+            None => View::of_leaf(self.shape(), self.value[1].into(), self.split().1),
+        }
+    }
+
+    pub(in crate::store) fn head(&self) -> Cow<'a, Head> {
+        let read = || Head::read(&mut Reader(self.split().0), self.greatest).expect("only valid heads are stored");
+        self.large.map_or_else(|| Cow::Owned(read()), |large| Cow::Borrowed(&large.head))
+    }
+
+    /// Returns the number of removed members.
+    #[inline]
+    pub(in crate::store) fn removed(&self) -> usize {
+        self.large.map_or_else(|| usize::from(self.value[2] - self.value[1]), |large| large.members.removed())
+    }
+
+    /// Returns the memory that the collection takes beside its entry, in bytes.
+    pub(in crate::store) fn bytes(&self) -> usize {
+        self.large.map_or(0, |large| large.members.bytes() + size_of::<Collection>())
+    }
+
+    /// Returns the head and the leaf of a small collection.
+    #[inline]
+    fn split(&self) -> (&'a [u8], Leaf<'a>) {
+        let length = u16::from_le_bytes([self.value[HEAD_AT - 2], self.value[HEAD_AT - 1]]);
+        let (head, leaf) = self.value[HEAD_AT..].split_at(length.into());
+        (head, Leaf(leaf))
+    }
+}

@@ -1,0 +1,100 @@
+//! The shapes of collections, and the orders in which they keep their members.
+
+use siphasher::sip::SipHasher13;
+
+/// How a collection arranges its members. A write of another shape replaces the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Shape {
+    /// Names with values, in no promised order.
+    Hash,
+    /// Names with empty values, in no promised order.
+    Set,
+    /// Names, ranked by their values and then by themselves. A value is a big-endian number of 64 bits, whose zero
+    /// bytes at the end may be left out.
+    SortedSet,
+    /// Values, ranked by their names.
+    List,
+}
+
+impl Shape {
+    /// All shapes.
+    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
+
+    pub(super) fn from_number(number: u8) -> Option<Self> {
+        Self::ALL.get(usize::from(number)).copied()
+    }
+
+    /// Returns the order in which a member is found by its name.
+    pub(super) const fn order(self) -> Order {
+        if matches!(self, Self::List) { Order::ByName } else { Order::Hashed }
+    }
+
+    /// Returns the order of ranks.
+    pub(super) const fn ranking(self) -> Order {
+        if matches!(self, Self::SortedSet) { Order::ByValue } else { self.order() }
+    }
+}
+
+/// Hashes are multiples of this, so that 53 bits name them. Some clients keep cursors as doubles.
+pub(super) const HASH_STEP: u64 = 1 << (u64::BITS - 53);
+
+/// An order of members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    /// By a hash of the name that is the same on all nodes, so that a place means the same to all. Within a leaf,
+    /// members stay in the order of their arrival.
+    Hashed,
+    ByName,
+    ByValue,
+}
+
+impl Order {
+    #[inline]
+    pub(super) fn spot<'a>(self, name: &'a [u8], value: &[u8]) -> Spot<'a> {
+        match self {
+            // The key is no secret. Even so, many names with one hash cannot be found.
+            Self::Hashed => Spot { number: SipHasher13::new().hash(name) & !(HASH_STEP - 1), name: &[] },
+            Self::ByName => Spot { number: number_of(name), name },
+            Self::ByValue => Spot { number: number_of(value), name },
+        }
+    }
+}
+
+/// Returns the first eight bytes as a big-endian number. Missing bytes are zero.
+#[inline]
+pub fn number_of(bytes: &[u8]) -> u64 {
+    match bytes.first_chunk() {
+        Some(first) => u64::from_be_bytes(*first),
+        None => {
+            bytes.iter().zip((0..8).rev()).fold(0, |number, (byte, place)| number | u64::from(*byte) << (8 * place))
+        }
+    }
+}
+
+/// Where a member belongs in an order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Spot<'a> {
+    pub(super) number: u64,
+    pub(super) name: &'a [u8],
+}
+
+/// A boundary between members. The default lies before all.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::store) struct Place {
+    pub(super) number: u64,
+    pub(super) name: Box<[u8]>,
+}
+
+impl Place {
+    #[inline]
+    pub(super) fn spot(&self) -> Spot<'_> {
+        Spot { number: self.number, name: &self.name }
+    }
+}
+
+impl From<Spot<'_>> for Place {
+    fn from(Spot { number, name }: Spot<'_>) -> Self {
+        Self { number, name: name.into() }
+    }
+}

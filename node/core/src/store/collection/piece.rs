@@ -1,0 +1,236 @@
+//! Pieces: what a feed sends of a collection. Each is a state, with the head and some members.
+//!
+//! ```text
+//! piece  = shape, extent, head, leaf
+//! extent = 0 for changes | 4 for changes of a collection that the sender lacks a part of
+//!        | 1 if a whole copy is due and the sender has none
+//!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
+//!          then the time up to which the sender has seen all regions
+//! ```
+
+use std::fmt;
+
+use clock::{Stamp, Time};
+
+use super::{
+    Stored,
+    coding::{Reader, put_number},
+    head::{Head, Stamps, read_place, write_place},
+    leaf::{self, Leaf, Member},
+    order::{Place, Shape},
+    tree::Summary,
+};
+use crate::{
+    limits::{PIECE_BYTES, PIECE_MEMBERS},
+    store::progress::Seen,
+};
+
+/// A piece of the collection of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Piece<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// No stamp in the piece is greater.
+    pub stamp: Stamp,
+    /// The content, as it is sent.
+    pub bytes: &'a [u8],
+}
+
+/// The content of a [`Piece`].
+#[derive(Debug)]
+pub(in crate::store) struct Content<'a> {
+    pub(super) shape: Shape,
+    pub(super) extent: Extent,
+    /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
+    pub(in crate::store) arrived: Time,
+    pub(in crate::store) head: Head,
+    pub(super) leaf: Leaf<'a>,
+}
+
+/// Which members a piece has.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Some that have changed.
+    Changes,
+    /// The same, but the sender may lack their removal, whatever it has seen.
+    Partial,
+    /// The same, although the receiver may hold members whose removal the sender has forgotten.
+    Unsure,
+    /// All from one place to another, or to the end.
+    Whole { from: Place, to: Option<Place> },
+}
+
+impl<'a> Piece<'a> {
+    /// Returns whether the bytes are well-formed.
+    pub fn is_valid(&self) -> bool {
+        self.content().is_some_and(|content| content.leaf.is_valid(self.stamp))
+    }
+
+    pub(in crate::store) fn content(&self) -> Option<Content<'a>> {
+        let bytes = &mut Reader(self.bytes);
+        let shape = Shape::from_number(bytes.byte()?)?;
+        let extent = match bytes.byte()? {
+            0 => Extent::Changes,
+            1 => Extent::Unsure,
+            4 => Extent::Partial,
+            2 => Extent::Whole { from: read_place(bytes)?, to: Some(read_place(bytes)?) },
+            3 => Extent::Whole { from: read_place(bytes)?, to: None },
+            _ => return None,
+        };
+        let arrived = Time::from_ntp64(if matches!(extent, Extent::Whole { .. }) { bytes.number()? } else { 0 });
+        Some(Content { shape, extent, arrived, head: Head::read_sent(bytes, self.stamp)?, leaf: Leaf(bytes.0) })
+    }
+}
+
+impl fmt::Debug for Piece<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Piece({} {:?}", self.key.escape_ascii(), self.stamp)?;
+        if let Some(Content { shape, extent, head, leaf, .. }) = self.content() {
+            let stamps: Vec<_> = leaf.members().take(8).map(|it| (it.name, it.value.is_some(), it.stamp)).collect();
+            write!(formatter, " {shape:?} {extent:?} {head:?} {} members {stamps:?}", leaf.members().count())?;
+        }
+        formatter.write_str(")")
+    }
+}
+
+impl Content<'_> {
+    /// Returns whether the piece belongs to a whole copy.
+    pub(in crate::store) const fn is_whole(&self) -> bool {
+        matches!(self.extent, Extent::Whole { .. })
+    }
+}
+
+/// What a consumer needs of a collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::store) enum Wanted {
+    /// What was changed from this time on, since the log of the stripe had this many items.
+    Recent { from: Time, touched: u64 },
+    /// What lies beyond these times.
+    News(Seen),
+    /// Everything.
+    Whole,
+}
+
+impl Wanted {
+    /// Returns what covers both.
+    pub(in crate::store) fn join(&self, other: &Self) -> Self {
+        match (self, other) {
+            (&Self::Recent { from, touched }, &Self::Recent { from: other, touched: since }) => {
+                Self::Recent { from: from.min(other), touched: touched.min(since) }
+            }
+            (Self::News(seen), Self::News(other)) => {
+                let mut least = seen.clone();
+                least.meet(other);
+                Self::News(least)
+            }
+            _ => Self::Whole,
+        }
+    }
+
+    pub(in crate::store) fn has(&self, stamp: Stamp) -> bool {
+        match self {
+            Self::Recent { from, .. } => stamp.time >= *from,
+            Self::News(seen) => stamp.time > seen.at(stamp.origin),
+            Self::Whole => true,
+        }
+    }
+
+    /// Returns the time and the length of the log before which no wanted member of this collection was changed.
+    fn start(&self, head: &Head) -> (Time, u64) {
+        match self {
+            Self::Recent { from, touched } => (*from, *touched),
+            Self::News(seen) => {
+                let news = head.latest.iter().filter(|stamp| self.has(*stamp));
+                (news.map(|stamp| seen.at(stamp.origin).next()).min().unwrap_or(Time::MAX), 0)
+            }
+            Self::Whole => (Time::ZERO, 0),
+        }
+    }
+}
+
+/// The order for the next piece of a collection.
+pub(in crate::store) struct Cut<'a> {
+    pub(in crate::store) wanted: &'a Wanted,
+    pub(in crate::store) from: &'a Place,
+    /// Whether the collection is whole here.
+    pub(in crate::store) is_whole: bool,
+    /// Returns whether the feed answers for the origin of a stamp.
+    pub(in crate::store) speaks_for: &'a dyn Fn(Stamp) -> bool,
+    /// Returns the time up to which this node has seen all regions.
+    pub(in crate::store) arrived: &'a dyn Fn() -> Time,
+}
+
+/// The members that a cut has taken.
+#[derive(Default)]
+struct Taken {
+    leaf: Vec<u8>,
+    live: usize,
+    all: usize,
+    /// Where the next piece begins.
+    next: Option<Place>,
+}
+
+impl Cut<'_> {
+    /// Writes the next piece into `out`. If there is more, returns where it begins, and whether all of it is wanted
+    /// from here on.
+    pub(in crate::store) fn write(&self, stored: Stored<'_>, out: &mut Vec<u8>) -> Option<(Place, bool)> {
+        let (head, view, is_first) = (stored.head(), stored.view(), *self.from == Place::default());
+        let is_creation = self.is_whole && is_first && head.born > head.cleared && self.wanted.has(head.born);
+        let (mut taken, mut is_all) = (self.take(stored, &head, self.wanted), *self.wanted == Wanted::Whole);
+        // A creation needs all live members. Members that were removed before it may be many, and are left out.
+        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some()) {
+            (taken, is_all) = (self.take(stored, &head, &Wanted::Whole), true);
+        }
+        is_all |= is_creation && taken.all == view.len() + stored.removed();
+        let is_copy = is_all && self.is_whole;
+        out.clear();
+        out.push(view.shape as u8);
+        out.push(match (is_all, self.is_whole) {
+            (false, true) => 0,
+            (true, false) => 1,
+            (true, true) => 2 + u8::from(taken.next.is_none()),
+            (false, false) => 4,
+        });
+        if is_copy {
+            [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
+            put_number(out, (self.arrived)().ntp64());
+        }
+        let only = |stamps: &Stamps, is_sent: &dyn Fn(Stamp) -> bool| {
+            Stamps(stamps.iter().filter(|it| is_sent(*it)).collect())
+        };
+        let is_recent = matches!(self.wanted, Wanted::Recent { .. });
+        let sent = Head {
+            top: head.top,
+            cleared: head.cleared,
+            gone: if is_all { head.gone } else { Stamp::ZERO },
+            born: if is_copy && taken.next.is_none() || is_creation && !is_all { head.born } else { Stamp::ZERO },
+            named: head.named,
+            expiry_stamp: head.expiry_stamp,
+            expiry: head.expiry,
+            latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),
+            lacks: only(&head.lacks, self.speaks_for),
+            ..Head::EMPTY
+        };
+        sent.write(out, stored.greatest);
+        out.extend_from_slice(&taken.leaf);
+        taken.next.map(|next| (next, is_all))
+    }
+
+    fn take(&self, stored: Stored<'_>, head: &Head, wanted: &Wanted) -> Taken {
+        let ((from, touched), mut taken, mut looks) = (wanted.start(head), Taken::default(), 0);
+        let enters = |summary: &Summary| summary.newest >= from && summary.touched >= touched;
+        let take = |leaf: Leaf<'_>| {
+            let is_wanted = |member: &Member<'_>| (looks += 1, wanted.has(member.stamp)).1;
+            for member in leaf.members().filter(is_wanted) {
+                leaf::append(&mut taken.leaf, 0, member);
+                (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
+            }
+            taken.all < PIECE_MEMBERS && taken.leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS
+        };
+        let next = stored.view().named.walk(self.from.spot(), enters, take);
+        Taken { next, ..taken }
+    }
+}
+
+/// Passing over this many members takes as long as sending one, and applying it.
+const LOOKS_PER_MEMBER: usize = 32;

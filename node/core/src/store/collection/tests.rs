@@ -1,0 +1,127 @@
+//! Tests members against a map, and the forms in which they are stored and sent.
+
+use std::collections::BTreeMap;
+
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+use proptest::{
+    collection::vec,
+    prelude::{ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, proptest},
+    sample::select,
+};
+
+use super::{
+    Collection, Cut, Head, Piece, Place, Shape, Stored, Wanted, coding::Reader, leaf::Member, members::Members,
+    number_of,
+};
+use crate::store::Expiry;
+
+fn stamp(time: u64, region: u8) -> Stamp {
+    Stamp { time: Time::from_ntp64(time), origin: Origin::new(RegionId::new(region).unwrap(), Incarnation::FIRST) }
+}
+
+fn stamps() -> impl Strategy<Value = Stamp> {
+    (any::<u64>(), 0..64_u32, 1..3_u8).prop_map(|(time, shift, region)| stamp(time >> shift, region))
+}
+
+/// Returns the pieces of a whole copy of a set with this many members.
+fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
+    let (mut collection, mut value, top) = (Collection::new(), Vec::new(), stamp(members, 1));
+    for number in 1..=members {
+        collection.members.set(Member { name: &number.to_be_bytes(), value: Some(b""), stamp: stamp(number, 1) });
+    }
+    collection.head.top = top;
+    collection.store(&mut value, Some(0));
+    let (mut from, mut pieces) = (Some(Place::default()), Vec::new());
+    while let Some(place) = &from {
+        let cut =
+            Cut { wanted: &Wanted::Whole, from: place, is_whole: true, speaks_for: &|_| true, arrived: &|| Time::ZERO };
+        let mut bytes = Vec::new();
+        from = cut.write(Stored::new(&value, top, |_| &collection), &mut bytes).map(|(next, _)| next);
+        pieces.push((top, bytes));
+    }
+    pieces
+}
+
+#[test]
+fn whole_copy_has_each_member_once_in_pieces_of_bounded_size() {
+    let counts: Vec<_> = pieces(3_000)
+        .iter()
+        .map(|(stamp, bytes)| Piece { key: b"", stamp: *stamp, bytes }.content().unwrap().leaf.members().count())
+        .collect();
+    assert!(counts.iter().sum::<usize>() == 3_000 && counts.iter().all(|count| *count < 600), "{counts:?}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn members_are_those_of_a_map(
+        shape in select(&Shape::ALL[..]),
+        steps in vec((0..2_000_u16, 1..400_u16, 0..6_u8, any::<u8>(), 0..3_000_usize), 1..20),
+    ) {
+        let (mut members, mut map, mut time) = (Members::new(shape), BTreeMap::new(), 0);
+        for (first, count, what, byte, size) in steps {
+            for name in (first..first + count).map(|number| number.to_string().into_bytes()) {
+                time += 1;
+                let is_long = shape != Shape::SortedSet && time % 97 == 0;
+                let value = (what < 3).then(|| vec![byte ^ name[0]; if is_long { size } else { 2 }]);
+                let was_live = match what {
+                    3 => members.forget(&name),
+                    _ => members.set(Member { name: &name, value: value.as_deref(), stamp: stamp(time, 1 + byte % 2) }),
+                };
+                let before = map.remove(&name);
+                prop_assert_eq!(was_live, before.is_some());
+                map.extend(value.map(|value| (name, value)));
+            }
+            if what == 5 {
+                while members.purge(Time::MAX, 3).1 {}
+                prop_assert_eq!(members.removed(), 0);
+            }
+        }
+        let view = members.view();
+        let mut expected: Vec<_> = map.iter().map(|(name, value)| (&name[..], &value[..])).collect();
+        let (mut ranked, mut scanned, mut cursor) = (view.iter().collect::<Vec<_>>(), Vec::new(), 0);
+        prop_assert!(expected.iter().all(|(name, value)| view.value(name) == Some(value)));
+        prop_assert!(view.descending(view.len()).eq(ranked.iter().rev().copied()));
+        prop_assert!(ranked.iter().enumerate().step_by(7).all(|(rank, pair)| view.at(rank) == Some(*pair)));
+        if shape != Shape::List {
+            while { cursor = view.scan(cursor, 50, |pair| scanned.push(pair)); cursor != 0 } {}
+            scanned.sort_unstable();
+            prop_assert_eq!(&scanned, &expected);
+        }
+        match shape {
+            Shape::SortedSet => expected.sort_by_key(|(_, value)| number_of(value)),
+            Shape::Hash | Shape::Set => ranked.sort_unstable(),
+            Shape::List => {}
+        }
+        let digests = expected.iter().map(|pair| super::members::digest_of(*pair));
+        prop_assert_eq!(view.digest(), digests.fold(0, u64::wrapping_add));
+        prop_assert_eq!((view.len(), ranked), (expected.len(), expected));
+    }
+}
+
+proptest! {
+    #[test]
+    fn head_is_read_as_it_was_written(stamps in vec(stamps(), 9), expiry: Option<u64>, lost: u64, late: u16) {
+        let [top, cleared, gone, born, named, expiry_stamp] = *stamps.first_chunk().unwrap();
+        let (expiry, lost) = (expiry.map(Expiry::at_unix_ms), Time::from_ntp64(lost));
+        let mut head = Head { top, cleared, gone, born, named, expiry_stamp, expiry, lost, late, ..Head::EMPTY };
+        stamps[6..].iter().for_each(|stamp| (head.note(*stamp), head.lack(*stamp)).1);
+        let mut bytes = Vec::new();
+        head.write(&mut bytes, head.greatest());
+        prop_assert_eq!(Head::read(&mut Reader(&bytes), head.greatest()), Some(head));
+    }
+
+    #[test]
+    fn piece_that_is_cut_short_or_damaged_is_refused_or_readable(end: usize, at: usize, byte: u8) {
+        let (stamp, mut bytes) = pieces(20).remove(0);
+        let is_valid = |bytes: &[u8]| Piece { key: b"", stamp, bytes }.is_valid();
+        prop_assert!(is_valid(&bytes) && !is_valid(&bytes[..bytes.len() - 1]));
+        let (at, end) = (at % bytes.len(), end % bytes.len());
+        bytes[at] = byte;
+        for bytes in [&bytes[..], &bytes[..end]].into_iter().filter(|bytes| is_valid(bytes)) {
+            let leaf = Piece { key: b"", stamp, bytes }.content().unwrap().leaf;
+            prop_assert!(leaf.members().count() == leaf.packed().count() && leaf.members().all(|it| it.stamp <= stamp));
+        }
+    }
+}

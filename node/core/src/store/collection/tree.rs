@@ -1,0 +1,375 @@
+//! A B-tree of [leaves](super::leaf).
+//!
+//! Each node has a [`Summary`] of what lies below it. So a rank, the changes since a time, and the removed members that
+//! are due are all found without visiting the rest. No operation moves more than a few nodes.
+
+use std::mem;
+
+use clock::{Stamp, Time};
+
+use super::{
+    leaf::{self, Leaf, Member},
+    order::{Order, Place, Spot},
+};
+
+/// A leaf with more members or bytes is split. It is searched from its start, so it has to be short.
+const LEAF_MEMBERS_MAX: u32 = 48;
+const LEAF_BYTES_MAX: usize = 4_096;
+/// A branch with more children is split.
+const CHILDREN_MAX: usize = 32;
+
+/// A leaf, or a branch.
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    pub(super) summary: Summary,
+    /// No member lies before this place. It has no meaning in a first child.
+    first: Place,
+    pub(super) body: Body,
+}
+
+#[derive(Debug)]
+pub(super) enum Body {
+    Leaf(Vec<u8>),
+    Branch(Vec<Node>),
+}
+
+impl Default for Body {
+    fn default() -> Self {
+        Self::Leaf(Vec::new())
+    }
+}
+
+/// What lies below a node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Summary {
+    /// The members that are not removed.
+    pub(super) live: u32,
+    /// All members.
+    pub(super) all: u32,
+    /// The memory of the leaves, with their nodes.
+    pub(super) bytes: usize,
+    /// No member is later.
+    pub(super) newest: Time,
+    /// No removed member is earlier.
+    pub(super) oldest_removed: Time,
+    /// How many items the log of the stripe had at the last change.
+    pub(super) touched: u64,
+}
+
+impl Default for Summary {
+    fn default() -> Self {
+        Self { live: 0, all: 0, bytes: 0, newest: Time::ZERO, oldest_removed: Time::MAX, touched: 0 }
+    }
+}
+
+impl Summary {
+    /// Counts a member.
+    #[inline]
+    pub(super) fn add(&mut self, member: &Member<'_>) {
+        (self.all, self.newest) = (self.all + 1, self.newest.max(member.stamp.time));
+        match member.value {
+            Some(_) => self.live += 1,
+            None => self.oldest_removed = self.oldest_removed.min(member.stamp.time),
+        }
+    }
+
+    #[inline]
+    fn join(self, other: Self) -> Self {
+        Self {
+            live: self.live + other.live,
+            all: self.all + other.all,
+            bytes: self.bytes + other.bytes,
+            newest: self.newest.max(other.newest),
+            oldest_removed: self.oldest_removed.min(other.oldest_removed),
+            touched: self.touched.max(other.touched),
+        }
+    }
+
+    #[inline]
+    const fn without(self, other: Self) -> Self {
+        Self { live: self.live - other.live, all: self.all - other.all, bytes: self.bytes - other.bytes, ..self }
+    }
+}
+
+impl Node {
+    fn of_members<'m>(members: impl IntoIterator<Item = Member<'m>>, first: Place, touched: u64) -> Self {
+        let (mut bytes, mut summary) = (Vec::new(), Summary { touched, ..Summary::default() });
+        for member in members {
+            leaf::append(&mut bytes, 0, member);
+            summary.add(&member);
+        }
+        bytes.shrink_to_fit();
+        summary.bytes = bytes.capacity() + size_of::<Self>();
+        Self { summary, first, body: Body::Leaf(bytes) }
+    }
+
+    fn of_children(children: Vec<Self>, first: Place) -> Self {
+        Self { summary: sum(&children), first, body: Body::Branch(children) }
+    }
+
+    /// Returns the node for reading.
+    #[inline]
+    pub(super) fn read(&self) -> Branching<'_> {
+        match &self.body {
+            Body::Leaf(bytes) => Branching::Leaf(Leaf(bytes)),
+            Body::Branch(children) => Branching::Branch(children),
+        }
+    }
+
+    /// Changes the leaf of a spot below this root. `change` keeps the counts and times of the leaf's summary true.
+    pub(super) fn change<T>(
+        &mut self,
+        order: Order,
+        spot: Spot<'_>,
+        change: impl FnOnce(&mut Vec<u8>, &mut Summary) -> T,
+    ) -> T {
+        let result = self.change_below(order, spot, change);
+        self.balance_root(order);
+        result
+    }
+
+    fn change_below<T>(
+        &mut self,
+        order: Order,
+        spot: Spot<'_>,
+        change: impl FnOnce(&mut Vec<u8>, &mut Summary) -> T,
+    ) -> T {
+        match &mut self.body {
+            Body::Leaf(bytes) => {
+                let result = change(bytes, &mut self.summary);
+                if bytes.len() < bytes.capacity() / 2 {
+                    bytes.shrink_to_fit();
+                }
+                self.summary.bytes = bytes.capacity() + size_of::<Self>();
+                result
+            }
+            Body::Branch(children) => {
+                let index = child_at(children, |first| first <= spot);
+                let before = children[index].summary;
+                let result = children[index].change_below(order, spot, change);
+                self.summary = self.summary.without(before).join(children[index].summary);
+                if balance(children, index, order) {
+                    self.summary = sum(children);
+                }
+                result
+            }
+        }
+    }
+
+    /// Forgets the members of one leaf below this root that were removed up to a time. Returns their greatest stamp.
+    pub(super) fn purge(&mut self, order: Order, until: Time) -> Stamp {
+        let greatest = self.purge_below(order, until);
+        self.balance_root(order);
+        greatest
+    }
+
+    /// As [`purge`](Self::purge), but a leaf stays one.
+    pub(super) fn purge_below(&mut self, order: Order, until: Time) -> Stamp {
+        let mut greatest = Stamp::ZERO;
+        match &mut self.body {
+            Body::Leaf(bytes) => {
+                let kept = Leaf(bytes).members().filter(|member| {
+                    let is_due = member.value.is_none() && member.stamp.time <= until;
+                    greatest = if is_due { greatest.max(member.stamp) } else { greatest };
+                    !is_due
+                });
+                *self = Self::of_members(kept, mem::take(&mut self.first), self.summary.touched);
+            }
+            Body::Branch(children) => {
+                if let Some(index) = children.iter().position(|child| child.summary.oldest_removed <= until) {
+                    greatest = children[index].purge_below(order, until);
+                    balance(children, index, order);
+                }
+                self.summary = sum(children);
+            }
+        }
+        greatest
+    }
+
+    /// Frees this node, and adds its children to `rest`.
+    pub(super) fn free(self, rest: &mut Vec<Self>) {
+        if let Body::Branch(children) = self.body {
+            rest.extend(children);
+        }
+    }
+
+    fn balance_root(&mut self, order: Order) {
+        if self.is_overfull() {
+            let mut children = vec![mem::take(self)];
+            balance(&mut children, 0, order);
+            *self = Self::of_children(children, Place::default());
+        } else if let Body::Branch(children) = &mut self.body
+            && children.len() <= 1
+        {
+            *self = children.pop().unwrap_or_default();
+        }
+    }
+
+    #[inline]
+    fn is_overfull(&self) -> bool {
+        self.summary.all > 1 && self.load() > LOAD_MAX
+    }
+
+    /// Returns how full the node is, as a part of [`LOAD_MAX`].
+    #[inline]
+    fn load(&self) -> usize {
+        match &self.body {
+            Body::Leaf(bytes) => {
+                (self.summary.all as usize * (LOAD_MAX / LEAF_MEMBERS_MAX as usize)).max(bytes.len() * BYTE_LOAD)
+            }
+            Body::Branch(children) => children.len() * (LOAD_MAX / CHILDREN_MAX),
+        }
+    }
+
+    /// Moves the later half to a new node. Returns `None` if all members have one place.
+    fn split(&mut self, order: Order) -> Option<Self> {
+        let (first, touched) = (self.first.clone(), self.summary.touched);
+        let (earlier, later) = match &mut self.body {
+            Body::Leaf(bytes) => {
+                let members: Vec<_> = Leaf(bytes).members().collect();
+                let mut spots: Vec<_> = members.iter().map(|it| order.spot(it.name, it.value.unwrap_or(&[]))).collect();
+                let own = spots.clone();
+                spots.sort_unstable();
+                let middle = *spots[spots.len() / 2..].iter().find(|spot| **spot > spots[0])?;
+                let half = |is_later| {
+                    members.iter().zip(&own).filter(move |(_, spot)| (**spot >= middle) == is_later).map(|(it, _)| *it)
+                };
+                (Self::of_members(half(false), first, touched), Self::of_members(half(true), middle.into(), touched))
+            }
+            Body::Branch(children) => {
+                let later = children.split_off(children.len() / 2);
+                children.shrink_to_fit();
+                let middle = later[0].first.clone();
+                (Self::of_children(mem::take(children), first), Self::of_children(later, middle))
+            }
+        };
+        *self = earlier;
+        Some(later)
+    }
+
+    /// Takes in the next node of the same level.
+    fn unite(&mut self, next: Self) {
+        let (first, touched) = (mem::take(&mut self.first), self.summary.touched.max(next.summary.touched));
+        *self = match (mem::take(&mut self.body), next.body) {
+            (Body::Leaf(own), Body::Leaf(more)) => {
+                Self::of_members(Leaf(&own).members().chain(Leaf(&more).members()), first, touched)
+            }
+            (Body::Branch(mut own), Body::Branch(mut more)) => {
+                more[0].first = next.first;
+                own.extend(more);
+                Self::of_children(own, first)
+            }
+            _ => unreachable!("all leaves have the same depth"),
+        };
+    }
+}
+
+/// The load of a full node, and that of a byte of a leaf.
+const LOAD_MAX: usize = LEAF_BYTES_MAX * BYTE_LOAD;
+const BYTE_LOAD: usize = 3;
+
+fn sum(children: &[Node]) -> Summary {
+    children.iter().fold(Summary::default(), |sum, child| sum.join(child.summary))
+}
+
+/// Splits the child at `index` if it is too full, removes it if it is empty, and unites it with a neighbour if both are
+/// sparse. Returns whether it did any of that.
+#[inline]
+fn balance(children: &mut Vec<Node>, index: usize, order: Order) -> bool {
+    let child = &mut children[index];
+    if child.is_overfull() {
+        let Some(later) = child.split(order) else { return false };
+        children.insert(index + 1, later);
+        // A large value takes several splits until it has a leaf of its own.
+        for half in [index + 1, index] {
+            _ = children[half].is_overfull() && balance(children, half, order);
+        }
+    } else if child.summary.all == 0 {
+        children.remove(index);
+    } else if child.load() < LOAD_MAX / 4 {
+        let is_sparse = |first: &usize| {
+            children.get(*first..*first + 2).is_some_and(|pair| pair[0].load() + pair[1].load() <= LOAD_MAX / 2)
+        };
+        let Some(first) = [index.saturating_sub(1), index].into_iter().find(is_sparse) else { return false };
+        let next = children.remove(first + 1);
+        children[first].unite(next);
+    } else {
+        return false;
+    }
+    true
+}
+
+/// Returns the last child whose first place `is_before` something, or else the first child.
+#[inline]
+fn child_at(children: &[Node], is_before: impl Fn(Spot<'_>) -> bool) -> usize {
+    children[1..].partition_point(|child| is_before(child.first.spot()))
+}
+
+/// A tree for reading. That of a small collection is a leaf in its entry.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Branching<'a> {
+    Leaf(Leaf<'a>),
+    Branch(&'a [Node]),
+}
+
+impl<'a> Branching<'a> {
+    /// Returns the leaf in which the spots end that `is_before` holds for, and the number of live members before it.
+    #[inline]
+    pub(super) fn leaf_after(mut self, is_before: impl Fn(Spot<'_>) -> bool) -> (Leaf<'a>, usize) {
+        let mut rank = 0;
+        loop {
+            match self {
+                Self::Leaf(leaf) => return (leaf, rank),
+                Self::Branch(children) => {
+                    let index = child_at(children, &is_before);
+                    rank += children[..index].iter().map(|child| child.summary.live as usize).sum::<usize>();
+                    self = children[index].read();
+                }
+            }
+        }
+    }
+
+    /// Returns the leaf with the live member of this rank, and how many live members come before it there.
+    pub(super) fn leaf_at(mut self, mut rank: usize) -> (Leaf<'a>, usize) {
+        while let Self::Branch(children) = self {
+            let has_it = |child: &&Node| {
+                let later = rank.checked_sub(child.summary.live as usize);
+                rank = later.unwrap_or(rank);
+                later.is_none()
+            };
+            self = children.iter().find(has_it).map_or(Self::Leaf(Leaf::default()), Node::read);
+        }
+        (self.leaf_after(|_| false).0, rank)
+    }
+
+    /// Visits the leaves from that of a spot on, as far as `enters` accepts their summaries. After each, `visit`
+    /// returns whether it wants another. Returns where the next one begins, or `None` at the end.
+    pub(super) fn walk(
+        self,
+        from: Spot<'_>,
+        enters: impl Fn(&Summary) -> bool,
+        mut visit: impl FnMut(Leaf<'a>) -> bool,
+    ) -> Option<Place> {
+        self.walk_below(from, &enters, &mut visit).err().flatten().cloned()
+    }
+
+    /// Returns an error when `visit` wants no more, with the start of the next node if that lies below this one.
+    fn walk_below(
+        self,
+        from: Spot<'_>,
+        enters: &impl Fn(&Summary) -> bool,
+        visit: &mut impl FnMut(Leaf<'a>) -> bool,
+    ) -> Result<(), Option<&'a Place>> {
+        let children = match self {
+            Self::Leaf(leaf) => return if visit(leaf) { Ok(()) } else { Err(None) },
+            Self::Branch(children) => children,
+        };
+        for index in child_at(children, |first| first <= from)..children.len() {
+            if enters(&children[index].summary) {
+                let next = || children.get(index + 1).map(|next| &next.first);
+                children[index].read().walk_below(from, enters, visit).map_err(|below| below.or_else(next))?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Sends collections, in [pieces](crate::store::collection::Piece).
+//!
+//! What a consumer needs of a collection usually fits into one piece, which is sent in the place of a record. The rest
+//! of a larger one is a [`Job`] of its lane: one piece for each hold of the lock, with the tail in between. The end of
+//! a scan and the next watermark wait for all jobs.
+
+use std::collections::BTreeMap;
+
+use clock::{Stamp, Time};
+
+use super::{FeedItem, Vocabulary, context::Context, lane::Lane};
+use crate::{
+    limits::PIECE_MEMBERS,
+    slot::{Slot, SlotSet},
+    store::{
+        collection::{Cut, Piece, Place, Stored, Wanted},
+        memory::Entry,
+        records::{Reach, Record, State},
+        stripe::Stripe,
+    },
+};
+
+/// The collections of a lane whose pieces are not all sent.
+#[derive(Debug, Default)]
+pub(super) struct Jobs(BTreeMap<(Slot, Box<[u8]>), Job>);
+
+#[derive(Debug)]
+struct Job {
+    wanted: Wanted,
+    next: Place,
+    /// The state of the collection in which the job has begun.
+    began: Epoch,
+    /// What is wanted after that.
+    again: Option<Wanted>,
+}
+
+/// The pieces of one job only fit together as long as this stays the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Epoch {
+    born: Stamp,
+    gone: Stamp,
+    is_whole: bool,
+}
+
+impl Jobs {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.0.keys().map(|(slot, _)| *slot)
+    }
+
+    pub(super) fn keep_only(&mut self, slots: &SlotSet) {
+        self.0.retain(|(slot, _), _| slots.contains(*slot));
+    }
+
+    /// Takes over the jobs that were begun during a hold.
+    #[inline]
+    pub(super) fn take_over(&mut self, context: &Context<'_>) {
+        while let Some((key, job)) = context.begun.borrow_mut().0.pop_first() {
+            self.add(key, job);
+        }
+    }
+
+    fn add(&mut self, key: (Slot, Box<[u8]>), job: Job) {
+        let Some(former) = self.0.get_mut(&key) else { return drop(self.0.insert(key, job)) };
+        for wanted in job.again.into_iter().chain([job.wanted]) {
+            former.again = Some(former.again.as_ref().map_or_else(|| wanted.clone(), |again| again.join(&wanted)));
+        }
+    }
+}
+
+impl Epoch {
+    fn of(stripe: &Stripe, slot: Slot, stored: Stored<'_>) -> Self {
+        let head = stored.head();
+        let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.has_seen(slot, named));
+        Self { born: head.born, gone: head.gone, is_whole }
+    }
+}
+
+impl Context<'_> {
+    /// Emits what is wanted of the collection of an entry, or a marker if the consumer cannot have it.
+    pub(super) fn emit_collection(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        entry: Entry<'_>,
+        wanted: Wanted,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let (Some(stored), key) = (stripe.stored(entry), entry.key()) else { return 0 };
+        let rule = self.other_region().map(|region| (stripe.prefixes.rule(key), region));
+        if rule.is_some_and(|(rule, _)| rule.reach == Reach::Nothing) {
+            return 0;
+        }
+        if self.vocabulary < Vocabulary::All || rule.is_some_and(|(rule, region)| !rule.shares_values_with(region)) {
+            let record = Record { key, stamp: stored.head().written(), state: State::Evicted };
+            return emit(&FeedItem::Record { slot, record });
+        }
+        let job = Job { wanted, next: Place::default(), began: Epoch::of(stripe, slot, stored), again: None };
+        let (bytes, rest) = self.emit_piece(stripe, slot, (entry, stored), job, emit);
+        rest.into_iter().for_each(|job| self.begun.borrow_mut().add((slot, key.into()), job));
+        bytes
+    }
+
+    /// Emits the changes of a collection that the log names from a position on. The earliest of them has this time.
+    pub(super) fn emit_recent(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        entry: Entry<'_>,
+        (from, touched): (Time, u64),
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let is_forgotten = |stored: Stored<'_>| {
+            let head = stored.head();
+            from <= head.gone.time && head.cleared < head.gone
+        };
+        if stripe.stored(entry).is_some_and(is_forgotten) {
+            return self.emit_seen(stripe, slot, emit) + self.emit_collection(stripe, slot, entry, Wanted::Whole, emit);
+        }
+        self.emit_collection(stripe, slot, entry, Wanted::Recent { from, touched }, emit)
+    }
+
+    /// Emits the next piece of a job. Returns its size, and the job if it has more.
+    fn emit_piece(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        (entry, stored): (Entry<'_>, Stored<'_>),
+        job: Job,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> (usize, Option<Job>) {
+        let cut = Cut {
+            wanted: &job.wanted,
+            from: &job.next,
+            is_whole: job.began.is_whole,
+            speaks_for: &|stamp| self.carries(stamp.origin, Some(slot)),
+            arrived: &|| stripe.arrived(slot).min(self.now.wall),
+        };
+        let mut bytes = Vec::new();
+        let rest = cut.write(stored, &mut bytes);
+        let piece = Piece { key: entry.key(), stamp: entry.stamp(), bytes: &bytes };
+        let size = emit(&FeedItem::Piece { slot, piece });
+        match (rest, job.again) {
+            (Some((next, true)), again) => (size, Some(Job { wanted: Wanted::Whole, next, again, ..job })),
+            (Some((next, false)), again) => (size, Some(Job { next, again, ..job })),
+            (None, again) => {
+                let began = || Epoch::of(stripe, slot, stored);
+                (size, again.map(|wanted| Job { wanted, next: Place::default(), began: began(), again: None }))
+            }
+        }
+    }
+}
+
+impl Lane {
+    /// Sends the next piece of a job. Returns the number of members that this counts for.
+    pub(super) fn continue_job(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        self.jobs.take_over(context);
+        let Some(((slot, key), mut job)) = self.jobs.0.pop_first() else { return 0 };
+        let entry = stripe.entries_at(stripe.address(slot, &key)).find(|entry| entry.is_record_of(&key));
+        let held = entry.and_then(|entry| Some((entry, stripe.stored(entry)?)));
+        let now = held.map(|(_, stored)| Epoch::of(stripe, slot, stored));
+        let (Some(held), Some(now)) = (held, now.filter(|now| now.is_whole || !job.began.is_whole)) else {
+            // A scan finds out what has become of the key.
+            self.queue_again(slot);
+            return 1;
+        };
+        let has_forgotten = now.gone > job.began.gone && job.wanted != Wanted::Whole && job.wanted.has(now.gone);
+        if now.born != job.began.born || now.is_whole != job.began.is_whole || has_forgotten {
+            job = Job { wanted: Wanted::Whole, next: Place::default(), began: now, again: None };
+        }
+        context.emit_seen(stripe, slot, emit);
+        let (_, rest) = context.emit_piece(stripe, slot, held, job, emit);
+        self.jobs.0.extend(rest.map(|job| ((slot, key), job)));
+        PIECE_MEMBERS
+    }
+}

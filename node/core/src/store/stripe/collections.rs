@@ -1,0 +1,416 @@
+//! Collections in a stripe: how they are read, and how they are opened for a change and stored again.
+//!
+//! The entry of a collection has the greatest of its stamps. It counts as a value while readers see members, as a
+//! tombstone while there are none, and as a marker while something is missing. So expiry, eviction and the graveyard
+//! treat it like any other entry. A large collection lies beside the heap, and its entry has its number.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem,
+};
+
+use clock::{Stamp, Time};
+
+use super::Stripe;
+use crate::{
+    limits::{GARBAGE_NODES_PER_WRITE, REMOVED_MEMBER_BYTES},
+    slot::Slot,
+    store::{
+        collection::{Collection, Edit, Garbage, Head, Shape, Sharing, Stored, View},
+        eviction::access,
+        memory::{Entry, Handle, HeapFull, Item, entry},
+        records::{Address, Expiry, Kind, Record, State},
+    },
+};
+
+/// What a stripe keeps for its collections, beside their entries.
+#[derive(Debug, Default)]
+pub(super) struct Collections {
+    /// The large ones by their numbers. One that is open is missing.
+    large: Vec<Option<Box<Collection>>>,
+    vacant: Vec<u32>,
+    /// The memory of the large ones, in bytes.
+    pub(super) bytes: usize,
+    /// The number of removed members in all collections.
+    removed: usize,
+    /// Keys with removed members, and a time that none of these exceeded when the key was added.
+    pub(super) untidy: VecDeque<(Address, Time)>,
+    /// Keys of which a copy is arriving, and until when they are kept for its next piece.
+    pub(super) copying: BTreeMap<Address, Time>,
+    pub(super) garbage: Garbage,
+    /// For the next small collection that is opened, and for its entry.
+    spare: Option<Box<Collection>>,
+    value: Vec<u8>,
+}
+
+/// A collection that is being changed. It has to be [stored](Stripe::store_open) or [left](Stripe::leave_open).
+pub(super) struct Open {
+    pub(super) collection: Box<Collection>,
+    /// The entry of its key, which may be that of a string.
+    found: Option<Handle>,
+    /// Its number, if it was large.
+    number: Option<u32>,
+    /// The number of removed members that it had.
+    removed: usize,
+}
+
+/// What the entry of a collection accounts for.
+#[derive(Clone, Copy)]
+pub(super) struct Account {
+    number: Option<u32>,
+    removed: usize,
+}
+
+/// Why a collection was not changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditError {
+    /// The key holds something else.
+    WrongShape,
+    /// There is none, and an older node could not hold one.
+    Refused,
+    /// See [`HeapFull`].
+    HeapFull,
+}
+
+impl Collections {
+    /// Returns what the removed members count for in the budget of tombstones, in bytes.
+    pub(super) const fn removed_bytes(&self) -> usize {
+        self.removed * REMOVED_MEMBER_BYTES
+    }
+
+    /// Frees what an entry has accounted for, now that it is gone.
+    pub(super) fn release(&mut self, Account { number, removed }: Account) {
+        self.removed -= removed;
+        if let Some(number) = number {
+            let large = self.take(number);
+            self.vacant.push(number);
+            self.recycle(large);
+        }
+    }
+
+    /// Frees everything, after all entries were removed.
+    pub(super) fn empty(&mut self) {
+        mem::take(&mut self.large).into_iter().flatten().for_each(|large| self.recycle(large));
+        *self = Self { garbage: mem::take(&mut self.garbage), ..Self::default() };
+    }
+
+    fn take(&mut self, number: u32) -> Box<Collection> {
+        let large = self.large[number as usize].take().expect("an entry names a collection that is there");
+        self.bytes -= large.members.bytes() + size_of::<Collection>();
+        large
+    }
+
+    fn put(&mut self, number: u32, large: Box<Collection>) {
+        self.bytes += large.members.bytes() + size_of::<Collection>();
+        self.large[number as usize] = Some(large);
+    }
+
+    fn new_number(&mut self) -> u32 {
+        self.vacant.pop().unwrap_or_else(|| {
+            self.large.push(None);
+            self.large.len() as u32 - 1
+        })
+    }
+
+    fn recycle(&mut self, mut collection: Box<Collection>) {
+        collection.members.reset(Shape::Hash);
+        self.garbage.take_over(&mut collection.members.garbage);
+        self.garbage.free(GARBAGE_NODES_PER_WRITE);
+        self.spare = Some(collection);
+    }
+}
+
+impl Stripe {
+    /// Returns the members of a key; `Err` if it holds something else. If it `is_read` for a client, that counts as a
+    /// hit or a miss, and as an access.
+    ///
+    /// # Errors
+    /// [`EditError::WrongShape`].
+    #[inline]
+    pub fn view(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        shape: Shape,
+        is_read: bool,
+        now: Time,
+    ) -> Result<Option<View<'_>>, EditError> {
+        let Some(handle) = self.find_value(at, key, now) else {
+            self.counters.misses += u64::from(is_read);
+            return Ok(None);
+        };
+        if is_read {
+            self.counters.hits += 1;
+            self.touch(handle, now);
+        }
+        let stored = self.stored(Entry::at(&self.heap, handle)).filter(|stored| stored.shape() == shape);
+        stored.map(|stored| Some(stored.view())).ok_or(EditError::WrongShape)
+    }
+
+    /// Changes the collection of a key: a client's write. If it `replaces` the key, it begins without members, whatever
+    /// the key holds.
+    ///
+    /// # Errors
+    /// [`EditError`]; nothing changed, although `change` may have been called.
+    #[inline]
+    pub fn edit<T>(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        (shape, replaces): (Shape, bool),
+        now: Time,
+        change: impl FnOnce(&mut Edit<'_>) -> T,
+    ) -> Result<T, EditError> {
+        let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
+        let mut edit = Edit::new(&mut open.collection, shape, (stamp, now), self.sharing(key), is_served);
+        if replaces {
+            edit.clear();
+        }
+        let result = change(&mut edit);
+        let has_written = edit.finish();
+        self.close_for_client(at, key, open, has_written.then_some(stamp), now).map(|()| result)
+    }
+
+    /// Returns the collection for a client's write, the stamp of the write, and whether readers see its members.
+    fn open_for_client(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        (shape, replaces): (Shape, bool),
+        now: Time,
+    ) -> Result<(Open, Stamp, bool), EditError> {
+        let value = self.find_value(at, key, now).map(|handle| (handle, Entry::at(&self.heap, handle)));
+        let is_served = value.is_some_and(|(_, held)| shape_of(held) == Some(shape));
+        if value.is_some() && !is_served && !replaces {
+            return Err(EditError::WrongShape);
+        }
+        let found = if is_served { value.map(|(handle, _)| handle) } else { self.find(at, key) };
+        let held = found.map_or(Stamp::ZERO, |handle| Entry::at(&self.heap, handle).newest());
+        let stamp = self.issue(at.slot, held, now);
+        Ok((self.open(at.slot, key, found), stamp, is_served))
+    }
+
+    fn close_for_client(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        open: Open,
+        written: Option<Stamp>,
+        now: Time,
+    ) -> Result<(), EditError> {
+        let is_new = open.found.is_none_or(|handle| !Entry::at(&self.heap, handle).is_collection());
+        let is_refused = is_new && !self.settings.takes_collections(now);
+        let Some(stamp) = written.filter(|_| !is_refused) else {
+            let (is_put, found) = (!open.collection.members.view().is_empty(), open.found);
+            self.leave_open(open);
+            let value = found.filter(|handle| Entry::at(&self.heap, *handle).kind() == Kind::Value);
+            value.into_iter().for_each(|handle| _ = self.touch(handle, now));
+            return match written {
+                Some(_) if is_put => Err(EditError::Refused),
+                // An empty result has replaced a string.
+                Some(_) if self.find_value(at, key, now).is_some() => {
+                    self.delete(at, key, now).map(drop).map_err(|HeapFull| EditError::HeapFull)
+                }
+                _ => Ok(()),
+            };
+        };
+        if self.fills.are_used() {
+            self.replace_fill(at, key);
+        }
+        self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+        self.counters.writes += 1;
+        self.store_open(at, key, open, Some(now)).map_err(|HeapFull| EditError::HeapFull)
+    }
+
+    fn sharing(&self, key: &[u8]) -> Sharing {
+        match self.settings.has_peers() {
+            true if self.prefixes.rule(key).shares_values_with(self.hlc.origin().region()) => Sharing::Regions,
+            false if self.owned.is_none() => Sharing::Alone,
+            _ => Sharing::Copies,
+        }
+    }
+
+    /// Returns the collection of an entry, if it has one.
+    #[inline]
+    pub(in crate::store) fn stored<'s>(&'s self, entry: Entry<'s>) -> Option<Stored<'s>> {
+        let large = |number: u32| self.collections.large[number as usize].as_deref().expect("it is not open");
+        entry.is_collection().then(|| Stored::new(entry.value(), entry.stamp(), large))
+    }
+
+    /// Returns whether the entry of a key has a collection, if there is an entry.
+    pub fn holds_collection(&self, at: Address, key: &[u8]) -> Option<bool> {
+        self.find(at, key).map(|handle| Entry::at(&self.heap, handle).is_collection())
+    }
+
+    /// Returns the latest write of each origin to the collection of an entry. Unlike a string, it has more to forget
+    /// than its own stamp.
+    pub(super) fn writes_of(&self, entry: Entry<'_>) -> Vec<Stamp> {
+        let head = self.stored(entry).map(|stored| stored.head());
+        head.iter().flat_map(|head| head.latest.iter().chain(head.lacks.iter())).collect()
+    }
+
+    /// Returns what an entry accounts for, if it has a collection.
+    #[inline(always)]
+    pub(super) fn account(&self, handle: Handle) -> Option<Account> {
+        let entry = Entry::at(&self.heap, handle);
+        self.stored(entry).map(|stored| Account { number: Stored::number_in(entry.value()), removed: stored.removed() })
+    }
+
+    /// Opens the collection of a key, whose entry is `found`. If that is none, it begins with what the entry, or else
+    /// the slot, says about the past of the key.
+    pub(super) fn open(&mut self, slot: Slot, key: &[u8], found: Option<Handle>) -> Open {
+        let Account { number, removed } =
+            found.and_then(|handle| self.account(handle)).unwrap_or(Account { number: None, removed: 0 });
+        let mut collection = match number {
+            Some(number) => self.collections.take(number),
+            None => self.collections.spare.take().unwrap_or_else(|| Box::new(Collection::new())),
+        };
+        if number.is_none() {
+            let held = found.map(|handle| Entry::at(&self.heap, handle));
+            match held.and_then(|held| self.stored(held)) {
+                Some(stored) => collection.load(stored),
+                None => collection.head = self.first_head(slot, held),
+            }
+        }
+        collection.members.touched = self.log_end();
+        if self.table(slot).flushed > Time::ZERO {
+            collection.clear(self.flush_stamp(slot, key));
+        }
+        Open { collection, found, number, removed }
+    }
+
+    fn first_head(&self, slot: Slot, held: Option<Entry<'_>>) -> Head {
+        let (table, mut head) = (self.table(slot), Head::EMPTY);
+        match held.map(Entry::version) {
+            None => (head.gone, head.lost) = (table.floor, table.lost),
+            // The marker may stand for a collection.
+            Some(marker) if marker.kind == Kind::Evicted => {
+                (head.gone, head.lost) = (table.floor, marker.stamp.time.max(table.lost));
+                head.latest.note(marker.stamp);
+                head.lack(marker.stamp);
+            }
+            Some(record) => {
+                head.cleared = record.stamp;
+                head.latest.note(record.stamp);
+            }
+        }
+        head
+    }
+
+    /// Leaves a collection as it was stored.
+    pub(super) fn leave_open(&mut self, Open { collection, number, removed, .. }: Open) {
+        match number {
+            // A flush may have cleared it. The sweep will store that.
+            Some(number) => {
+                self.collections.removed = self.collections.removed + collection.members.removed() - removed;
+                self.collections.put(number, collection);
+            }
+            None => self.collections.recycle(collection),
+        }
+    }
+
+    /// Makes a collection what the slot holds of its key. The caller logs the change. `used` is the time of the write,
+    /// if it is one.
+    pub(super) fn store_open(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        mut open: Open,
+        used: Option<Time>,
+    ) -> Result<(), HeapFull> {
+        let (kind, collection) = (self.kind_of(at.slot, &open.collection), &mut *open.collection);
+        let stamp = collection.head.greatest();
+        if collection.members.removed() > 0 && !mem::replace(&mut collection.head.is_queued, true) {
+            self.collections.untidy.push_back((at, stamp.time));
+        }
+        let number = collection.is_large().then(|| open.number.unwrap_or_else(|| self.collections.new_number()));
+        let mut value = mem::take(&mut self.collections.value);
+        value.clear();
+        collection.store(&mut value, number);
+        let expiry = collection.head.expiry.filter(|_| kind == Kind::Value);
+        let record = Record { key, stamp, state: State::Value { bytes: &value, expiry } };
+        let written = self.write_collection(at, open.found, &record, kind, used);
+        self.collections.value = value;
+        let Ok(handle) = written else {
+            self.collections.vacant.extend(number.filter(|_| open.number.is_none()));
+            self.leave_open(open);
+            return Err(HeapFull);
+        };
+        let Open { mut collection, removed, .. } = open;
+        self.collections.removed = self.collections.removed + collection.members.removed() - removed;
+        self.collections.vacant.extend(open.number.filter(|_| number.is_none()));
+        self.collections.garbage.take_over(&mut collection.members.garbage);
+        match number {
+            Some(number) => self.collections.put(number, collection),
+            None => self.collections.recycle(collection),
+        }
+        self.note_stored(at, handle, expiry);
+        Ok(())
+    }
+
+    /// Returns what the entry of a collection counts as.
+    fn kind_of(&self, slot: Slot, Collection { head, members }: &Collection) -> Kind {
+        if head.is_lacking() {
+            Kind::Evicted
+        } else if members.view().is_empty() {
+            Kind::Tombstone
+        } else if head.has_begun(|named| self.has_seen(slot, named)) {
+            Kind::Value
+        } else {
+            Kind::Evicted
+        }
+    }
+
+    /// Returns whether a write, or what has replaced it, is known to have arrived.
+    pub(in crate::store) fn has_seen(&self, slot: Slot, stamp: Stamp) -> bool {
+        stamp.origin == self.hlc.origin() || !self.is_news(slot, stamp)
+    }
+
+    fn write_collection(
+        &mut self,
+        at: Address,
+        found: Option<Handle>,
+        record: &Record<'_>,
+        kind: Kind,
+        used: Option<Time>,
+    ) -> Result<Handle, HeapFull> {
+        let before = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| held.kind() == Kind::Value);
+        let (had_value, now) = (before.is_some(), used.unwrap_or(record.stamp.time));
+        let access = match before.map(Entry::access) {
+            Some(access) if used.is_some() => self.evictor.touched(access, now, &self.settings),
+            Some(access) => access,
+            None => access::fresh(now, self.settings.usage()),
+        };
+        let write = |heap: &mut _| entry::store_collection(heap, found, record, kind, access);
+        let handle = match found {
+            Some(former) => self.exchange(at, former, write)?,
+            None => write(&mut self.heap).map(|new| self.insert(at, new))?,
+        };
+        if kind == Kind::Value && !had_value {
+            self.note_new_value(at, handle);
+        }
+        self.counters.deleted += u64::from(had_value && kind == Kind::Tombstone && used.is_some());
+        Ok(handle)
+    }
+
+    fn note_stored(&mut self, at: Address, handle: Handle, expiry: Option<Expiry>) {
+        let held = Entry::at(&self.heap, handle);
+        let (time, kind) = (held.stamp().time, held.kind());
+        if kind == Kind::Value {
+            self.waiters.wake(held.key(), Stored::shape_in(held.value()));
+        }
+        let table = self.table_mut(at.slot);
+        table.newest = table.newest.max(time);
+        self.note_due(at.slot, expiry);
+        self.publish();
+        if kind != Kind::Value && !self.collections.copying.contains_key(&at) {
+            self.bury(at, handle);
+        }
+    }
+}
+
+/// Returns the shape of an entry's collection, if it has one.
+#[inline(always)]
+pub(super) fn shape_of(entry: Entry<'_>) -> Option<Shape> {
+    entry.is_collection().then(|| Stored::shape_in(entry.value()))
+}

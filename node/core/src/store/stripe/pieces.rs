@@ -1,0 +1,232 @@
+//! What arrives for a collection from other nodes: its pieces, records of its key, and the end of a whole slot.
+
+use clock::{Incarnation, Origin, Stamp, Time};
+
+use super::{Source, Stripe};
+use crate::{
+    limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX, REGAINING_SHARE},
+    slot::Slot,
+    store::{
+        collection::{Collection, Merged, Piece, Verdict, Witness, last_at},
+        memory::{Entry, HeapFull, Item},
+        progress::Seen,
+        records::{Address, Kind, Outcome, Record},
+    },
+};
+
+/// Where a piece comes from.
+#[derive(Clone, Copy)]
+pub(in crate::store) struct Sender<'a> {
+    pub(in crate::store) source: Source,
+    /// What it has seen of the slot, if it has said so.
+    pub(in crate::store) seen: Option<&'a Seen>,
+}
+
+/// What a stripe knows about a slot, and about the sender of a piece.
+#[derive(Clone, Copy)]
+struct Knowledge<'a> {
+    stripe: &'a Stripe,
+    slot: Slot,
+    sender: Sender<'a>,
+    /// The time up to which the sender has seen all regions.
+    arrived: Time,
+}
+
+impl Stripe {
+    /// Merges a piece into the collection of its key. If there is no room, the collection is evicted.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; `seen` must not claim the piece.
+    pub(in crate::store) fn apply_piece(
+        &mut self,
+        at: Address,
+        piece: &Piece<'_>,
+        sender: Sender<'_>,
+        has_room: bool,
+        now: Time,
+    ) -> Result<Outcome, HeapFull> {
+        let (Some(content), key) = (piece.content(), piece.key) else { return Ok(Outcome::Refused) };
+        self.drop_flushed(at);
+        let (found, written) = (self.find(at, key), content.head.top.max(content.head.cleared));
+        let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
+        let has_ended =
+            |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
+        if record.is_some_and(has_ended) || self.has_flushed(at.slot, key, written) {
+            self.disturb_fill(at, key, written, Outcome::Stale);
+            return Ok(Outcome::Stale);
+        }
+        let was_value = found.is_some_and(|handle| Entry::at(&self.heap, handle).kind() == Kind::Value);
+        let mut open = self.open(at.slot, key, found);
+        let collection = &mut *open.collection;
+        if found.is_none() && self.floor_for(at.slot, written) == Stamp::ZERO {
+            // What was forgotten here says nothing about the keys of a stranger.
+            (collection.head.gone, collection.head.lost) = (Stamp::ZERO, Time::ZERO);
+        }
+        // The items of this piece come next in the log.
+        collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
+        let before = collection.head.greatest();
+        let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived: content.arrived };
+        let merged = collection.merge(&content, &knowledge);
+        let is_wanted = has_room && (!collection.head.is_lacking() || self.has_room_to_regain());
+        if merged.is_copying && is_wanted {
+            self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
+        }
+        let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
+        if !merged.has_changed && !has_ended_copy {
+            self.leave_open(open);
+            return Ok(Outcome::Stale);
+        }
+        if !is_wanted && !collection.members.view().is_empty() {
+            self.counters.evicted += u64::from(was_value || !collection.head.is_lacking());
+            collection.drop_members();
+        }
+        let head = &mut collection.head;
+        head.late = if head.greatest() == before { head.late.wrapping_add(1) } else { 0 };
+        let lacked = Some(head.top).filter(|_| head.is_lacking());
+        self.disturb_fill(at, key, written, Outcome::Applied);
+        self.note_merged(at, &merged, lacked.is_none(), now);
+        match lacked {
+            Some(top) if is_wanted && merged.shows_use && !merged.is_copying => self.ask_for(at.slot, key, top, now),
+            Some(_) => {}
+            None => self.end_lack(at.slot, key),
+        }
+        self.counters.refused_news += u64::from(merged.has_refused);
+        self.counters.dropped_in_doubt += u64::from(merged.has_doubted && was_value);
+        self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
+    }
+
+    /// Logs what a merge has changed.
+    fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
+        let is_old = merged.stamps.iter().any(|[least, _]| self.has_seen(at.slot, *least));
+        for &[least, greatest] in &merged.stamps {
+            for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {
+                self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            }
+        }
+        if is_whole && !merged.is_copying && (merged.is_regained || is_old) {
+            self.note_regained(at, now);
+        }
+    }
+
+    /// Returns whether a collection that comes back would not just take the place of others.
+    fn has_room_to_regain(&self) -> bool {
+        let limit = self.settings.entries_max();
+        limit == 0 || self.settings.used_bytes() < limit - limit / REGAINING_SHARE
+    }
+
+    /// Merges the record of a string, or a delete, into a collection with later changes.
+    pub(super) fn apply_under_collection(&mut self, at: Address, record: &Record<'_>, now: Time) -> Outcome {
+        let (Record { key, stamp, .. }, is_marker) = (*record, record.state.kind() == Kind::Evicted);
+        let head = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle))).map(|it| it.head());
+        let is_news = !self.has_seen(at.slot, stamp);
+        let is_known = |covers: bool, cleared: Stamp| {
+            if is_marker { covers || !is_news } else { stamp <= cleared && (covers || !is_news) }
+        };
+        if head.is_none_or(|head| is_known(head.latest.covers(stamp), head.cleared)) {
+            return Outcome::Stale;
+        }
+        let (is_withheld, mut lacked) = (self.prefixes.rule(key).is_withheld(), None);
+        self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+        self.change_collection(at, key, |collection| {
+            collection.head.latest.note(stamp);
+            collection.head.late = collection.head.late.wrapping_add(1);
+            match (is_marker, is_withheld) {
+                (false, _) => collection.clear(stamp),
+                (true, true) if stamp > collection.head.cleared => collection.drop_members(),
+                // It is unknown what the write has done.
+                (true, _) => collection.head.lack(stamp),
+            }
+            lacked = Some(collection.head.top).filter(|_| collection.head.is_lacking() && !is_withheld);
+        });
+        lacked.into_iter().for_each(|top| self.ask_for(at.slot, key, top, now));
+        if !is_news {
+            self.note_regained(at, now);
+        }
+        Outcome::Applied
+    }
+
+    /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
+    /// Others, up to `lost`, may have been dropped there before they came here.
+    pub(super) fn doubt_collection(&mut self, slot: Slot, key: &[u8], doubt: Time, lost: Time) {
+        let at = self.address(slot, key);
+        let Some(handle) = self.find(at, key) else { return };
+        let held = Entry::at(&self.heap, handle);
+        let (is_value, newest) = (held.kind() == Kind::Value, held.stamp());
+        let may_stamp = self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot);
+        let is_lost = self.stored(held).is_some_and(|stored| lost > stored.head().cleared.time);
+        let stamp = (is_lost && is_value && may_stamp).then(|| self.issue(slot, newest, Time::ZERO));
+        let mut is_dropped = false;
+        self.change_collection(at, key, |collection: &mut Collection| {
+            is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
+            match stamp {
+                _ if is_dropped => collection.drop_members(),
+                // Its writer has begun it anew, as after any eviction. All regions have to learn of that.
+                Some(stamp) => {
+                    collection.clear(last_at(lost));
+                    collection.head.latest.note(stamp);
+                }
+                None if is_value => {}
+                None => collection.head.lost = collection.head.lost.max(lost),
+            }
+        });
+        stamp.into_iter().for_each(|stamp| self.log_change(slot, Item::key(slot, at.hash, stamp)));
+        self.counters.dropped_in_doubt += u64::from(is_dropped && is_value);
+    }
+}
+
+impl Knowledge<'_> {
+    fn is_real(origin: Origin) -> bool {
+        origin.incarnation() != Incarnation::UNBORN
+    }
+}
+
+impl Witness for Knowledge<'_> {
+    fn is_copy(&self) -> bool {
+        self.sender.source == Source::Original
+    }
+
+    fn has_seen(&self, stamp: Stamp) -> bool {
+        self.stripe.has_seen(self.slot, stamp)
+    }
+
+    fn source_has_seen(&self, Stamp { time, origin }: Stamp) -> bool {
+        let whole_region = Origin::new(origin.region(), Incarnation::UNBORN);
+        time <= self.arrived || self.sender.seen.is_some_and(|seen| time <= seen.at(origin).max(seen.at(whole_region)))
+    }
+
+    fn source_knows(&self, until: Time) -> bool {
+        let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
+        let reached = |origin| {
+            let of_others = stripe.seen.at(slot, origin).max(stripe.heard.at(slot, origin));
+            Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
+        };
+        let origins = stripe.seen.origins().chain(stripe.heard.origins()).chain([own]);
+        until <= self.arrived
+            || origins.filter(|origin| Self::is_real(*origin)).all(|it| self.source_has_seen(reached(it)))
+    }
+
+    fn doubts(&self, until: Time) -> bool {
+        let own = self.stripe.hlc.origin().region();
+        let is_ahead = |(origin, time): (Origin, Time)| {
+            Self::is_real(origin) && !self.has_seen(Stamp { time: time.min(until), origin })
+        };
+        // What a stranger has forgotten says nothing about the writes of this region.
+        let knows_region = |seen: &Seen| {
+            seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
+        };
+        let is_behind = |seen: &Seen| seen.iter().any(is_ahead) && knows_region(seen);
+        self.sender.seen.map_or(self.is_copy(), is_behind)
+    }
+
+    fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict {
+        let is_stranger = self.stripe.floor_for(self.slot, stamp) == Stamp::ZERO
+            && !self.stripe.has_seen_region(self.slot, stamp.origin.region());
+        if is_stranger || can_vouch && self.source_knows(floor) {
+            Verdict::Accepted
+        } else if self.sender.source == Source::Replica {
+            Verdict::Lost
+        } else {
+            Verdict::Unknown
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! What a stripe does to collections by itself: it expires, evicts and flushes them, and forgets removed members.
+
+use clock::{Stamp, Time};
+
+use super::{Stripe, collections::Open};
+use crate::{
+    limits::PURGED_LEAVES_PER_HOLD,
+    slot::Slot,
+    store::{
+        collection::Collection,
+        memory::{Entry, Handle, Item},
+        records::{Address, Kind},
+    },
+};
+
+impl Stripe {
+    /// Forgets removed members that every region has seen, and the oldest ones while the budget is exceeded. Frees
+    /// dropped collections. Does about as much as examining `items_max` entries. Returns whether there may be more.
+    pub(super) fn tidy(&mut self, items_max: usize) -> bool {
+        self.end_stalled_copies();
+        let mut is_more = self.collections.garbage.free(items_max);
+        for _ in 0..items_max.div_ceil(PURGED_LEAVES_PER_HOLD) {
+            let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
+            let is_due = self.is_forgettable(at.slot, time);
+            if !is_due && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
+                return is_more;
+            }
+            self.collections.untidy.pop_front();
+            for key in self.collections_at(at, |entry| self.stored(entry).is_some_and(|it| it.head().is_queued)) {
+                self.purge(at, &key, time, is_due);
+            }
+        }
+        is_more |= !self.collections.untidy.is_empty();
+        is_more
+    }
+
+    fn purge(&mut self, at: Address, key: &[u8], time: Time, is_due: bool) {
+        let frontier = self.settings.frontier();
+        let until = if self.is_forgettable(at.slot, frontier) { time.max(frontier) } else { time };
+        let (mut greatest, mut is_more_due) = (Stamp::ZERO, false);
+        self.is_quiet = true;
+        self.change_collection(at, key, |collection| {
+            (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD);
+            collection.head.is_queued = is_more_due;
+        });
+        self.is_quiet = false;
+        self.counters.forgotten_early += u64::from(!is_due && !self.is_behind_frontier(at.slot, greatest.time));
+        if is_more_due {
+            self.collections.untidy.push_front((at, time));
+        }
+    }
+
+    /// Gives up the copies whose next piece has not come.
+    fn end_stalled_copies(&mut self) {
+        let frontier = self.settings.frontier();
+        let stalled: Vec<_> = self.collections.copying.extract_if(.., |_, until| *until < frontier).collect();
+        for (at, _) in stalled {
+            for key in self.collections_at(at, |entry| entry.kind() != Kind::Value) {
+                self.change_collection(at, &key, |_| {});
+            }
+        }
+    }
+
+    /// Returns the keys of the collections at an address that meet a condition.
+    fn collections_at(&self, at: Address, condition: impl Fn(Entry<'_>) -> bool) -> Vec<Vec<u8>> {
+        let entries = self.entries_at(at).filter(|entry| entry.is_collection() && condition(*entry));
+        entries.map(|entry| entry.key().to_vec()).collect()
+    }
+
+    /// Changes the collection of a key for a reason of this node alone. If the heap is full, it may stay as it was.
+    pub(super) fn change_collection(&mut self, at: Address, key: &[u8], change: impl FnOnce(&mut Collection)) {
+        let found = self.find(at, key).filter(|handle| Entry::at(&self.heap, *handle).is_collection());
+        if found.is_some() {
+            let mut open: Open = self.open(at.slot, key, found);
+            change(&mut open.collection);
+            _ = self.store_open(at, key, open, None);
+        }
+    }
+
+    /// Drops a value that has expired for good.
+    ///
+    /// A collection ends at its expiry if all changes up to then have arrived, and keeps its later members. Otherwise
+    /// another region may have extended it, and it is dropped as if it were evicted.
+    pub(super) fn expire_value(&mut self, at: Address, handle: Handle) {
+        let held = Entry::at(&self.heap, handle);
+        let end = self.stored(held).and_then(|stored| stored.head().end());
+        match end.filter(|end| self.is_alone() || self.is_behind_frontier(at.slot, end.time)) {
+            Some(end) => {
+                let key = held.key().to_vec();
+                self.change_collection(at, &key, |collection| collection.clear(end));
+            }
+            None => self.drop_value(at, handle),
+        }
+    }
+
+    /// Returns whether a flush has ended a part of an entry's collection, which it still has.
+    pub(super) fn is_partly_flushed(&self, slot: Slot, entry: Entry<'_>) -> bool {
+        let flushed = || self.flush_stamp(slot, entry.key());
+        self.stored(entry).is_some_and(|stored| stored.head().cleared < flushed() && flushed() < entry.stamp())
+    }
+
+    /// Lets readers see a collection whose creation has turned out to be over. Returns whether there was one.
+    pub(super) fn serve_if_begun(&mut self, slot: Slot, handle: Handle) -> bool {
+        let held = Entry::at(&self.heap, handle);
+        let has_begun = self.stored(held).filter(|_| held.kind() == Kind::Evicted).is_some_and(|stored| {
+            let head = stored.head();
+            !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named))
+        });
+        if has_begun {
+            let key = held.key().to_vec();
+            self.change_collection(self.address(slot, &key), &key, |_| {});
+        }
+        has_begun
+    }
+
+    /// Gives a new stamp to what a collection has beyond `horizon`.
+    pub(super) fn restamp_collection(&mut self, slot: Slot, key: &[u8], limit: Time, horizon: Time) {
+        let (at, stamp) = (self.address(slot, key), self.hlc.issue(limit, Time::ZERO));
+        self.change_collection(at, key, |collection| collection.restamp(horizon, stamp));
+        self.log_change(slot, Item::key(slot, at.hash, stamp));
+    }
+}

@@ -1,0 +1,55 @@
+//! BLPOP and the other blocking commands at the proxy.
+//!
+//! The client waits at the owner of its keys, so it has its place in the queue of all clients. It gets a connection
+//! that does not count against those of the others. If the owner changes or fails, the request is sent again with the
+//! time that is left, as the client itself would do.
+
+use std::time::Duration;
+
+use node_core::{
+    command::blocking::Awaited,
+    command_table::Command,
+    resp::{Args, ArgsBuf},
+    slot::Slot,
+};
+use tokio::time::Instant;
+
+use super::plan::{Request, encode};
+
+/// Stands for a timeout of zero.
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+
+/// The wait of a client for members.
+pub(super) struct Blocking {
+    pub(super) until: Instant,
+    command: ArgsBuf,
+    /// The index of the argument with the timeout.
+    timeout_at: usize,
+}
+
+impl Request {
+    /// Creates the request for a blocking command. `left` is the rest of a wait that has begun at this node.
+    pub(super) fn blocking(slot: Slot, command: &Command, args: Args<'_>, left: Option<Duration>) -> Self {
+        let mut request = Self::on_slot(slot, args, true);
+        // The owner replies with the error of a malformed command.
+        if let Ok(Awaited { timeout, timeout_at, .. }) = Awaited::parse(command.id, args) {
+            let until = Instant::now() + left.or(timeout).map_or(FOREVER, |time| time.min(FOREVER));
+            request.blocking = Some(Blocking { until, command: args.iter().collect(), timeout_at });
+            request.keep_blocking();
+        }
+        request
+    }
+
+    /// Gives a blocking command the time that its client has left.
+    pub(super) fn keep_blocking(&mut self) {
+        let (Some(blocking), [subrequest]) = (&self.blocking, &mut self.subrequests[..]) else { return };
+        let ms = blocking.until.saturating_duration_since(Instant::now()).as_millis() + 1;
+        let left = format!("{}.{:03}", ms / 1_000, ms % 1_000);
+        let words = blocking.command.as_args().iter().enumerate();
+        let again: ArgsBuf =
+            words.map(|(at, word)| if at == blocking.timeout_at { left.as_bytes() } else { word }).collect();
+        subrequest.bytes.clear();
+        encode(again.as_args(), &mut subrequest.bytes);
+        (subrequest.blocks, subrequest.silence_max) = (true, None);
+    }
+}

@@ -1,0 +1,4 @@
+//! Hashes, sets, sorted sets and lists, between real processes.
+
+mod blocking;
+mod merging;
