@@ -176,7 +176,8 @@ impl Node {
                 *self = Self::of_members(kept, mem::take(&mut self.first), self.summary.touched);
             }
             Body::Branch(children) => {
-                if let Some(index) = children.iter().position(|child| child.summary.oldest_removed <= until) {
+                let is_due = |oldest: Time| oldest <= until && oldest < Time::MAX;
+                if let Some(index) = children.iter().position(|child| is_due(child.summary.oldest_removed)) {
                     greatest = children[index].purge_below(order, until);
                     balance(children, index, order);
                 }
