@@ -103,6 +103,9 @@ fn write_set<'n, I: Iterator<Item = &'n [u8]>>(reply: &mut Reply<'_>, length: us
 
 /// `SRANDMEMBER key [count]`
 pub(super) fn srandmember(call: &mut Call<'_, '_, '_>) -> Done {
+    if call.args.len() > 3 {
+        return Err(CommandError::Syntax);
+    }
     members::random(call, Set, None)
 }
 
