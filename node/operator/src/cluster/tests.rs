@@ -217,7 +217,8 @@ async fn requests_go_around_a_node_that_is_gone() {
 async fn a_change_does_not_wait_for_a_dead_node_that_the_map_shows_as_up() {
     let mut region = Region::founded(3, 0).await;
     let mut operator = region.operator().await;
-    region.silence(2).await;
+    // Neither the leader, nor the node that the operator asks.
+    region.silence(1).await;
     operator.change(&MapCommand::SetWeight { shard: ShardId(1), weight: 50 }).await.unwrap();
     let mut progress = (0, 0);
     let is_known = |map: &ClusterMap| map.shard(ShardId(1)).unwrap().weight == 50;

@@ -56,7 +56,9 @@ fn cut_leaves_no_half_of_a_change_in_a_slot_that_is_scanned() {
 #[ignore = "slow; runs with --include-ignored"]
 fn promoted_replica_has_no_half_of_a_change_that_was_partly_overwritten() {
     // With one stripe, the feed sends the writes of all slots in their order. Slow gossip overlooks a short stop.
-    let settings = ["--node-set=memory.stripes=1", "--node-set=cluster.gossip_every=500ms"];
+    // The lease outlasts that stop, even if the replica leads the region.
+    let settings =
+        ["--node-set=memory.stripes=1", "--node-set=cluster.gossip_every=500ms", "--node-set=cluster.lease=8s"];
     with_lab(&[&["--regions=a", "--primaries=1"], &settings[..]].concat(), |lab| {
         let [primary, replica] = &mut lab.regions[0].nodes[..] else { panic!("two nodes") };
         let (mut writer, mut reader) = (primary.connect()?, reader_at(replica)?);
