@@ -60,7 +60,7 @@ use proptest::{
 /// The words of a request.
 type Words = Vec<Vec<u8>>;
 
-/// Number of sequences in one run, for each command of the run.
+/// Number of sequences in one run, for each command of the run. A quick run has a tenth.
 const SEQUENCES_PER_COMMAND: u32 = 50;
 /// Maximum number of commands in a sequence.
 const COMMANDS_MAX: usize = 40;
@@ -89,8 +89,9 @@ fn compare_sequences(commands: &[&'static str]) {
     let seed = std::env::var(SEED_VARIABLE).map_or(SEED, |seed| seed.parse().expect("a seed is a number"));
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
+    let sample = if std::env::args().any(|argument| argument == "--include-ignored") { 1 } else { 10 };
     let config = ProptestConfig {
-        cases: SEQUENCES_PER_COMMAND * commands.len() as u32,
+        cases: SEQUENCES_PER_COMMAND * commands.len() as u32 / sample,
         failure_persistence: None,
         ..ProptestConfig::default()
     };

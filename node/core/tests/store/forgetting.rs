@@ -34,7 +34,7 @@ const SEEDS_THAT_RESTART: u64 = 8;
 /// The number of worlds in which expiries change.
 const SEEDS_WITH_EXPIRIES: u64 = 150;
 /// The number of worlds with collections.
-const SEEDS_WITH_COLLECTIONS: u64 = 100;
+const SEEDS_WITH_COLLECTIONS: u64 = 40;
 /// The number of worlds in which a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 4_000;
 

@@ -197,6 +197,8 @@ fn held(store: &Store) -> Option<(Stamp, String)> {
 }
 
 proptest! {
+    #![proptest_config(crate::support::sampled())]
+
     #[test]
     fn order_and_repetition_of_lives_and_parts_do_not_change_the_result(
         news in proptest::collection::vec(news(), 1..9),

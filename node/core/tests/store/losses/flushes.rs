@@ -24,6 +24,8 @@ fn flush(store: &Store, number: i64, ms: u64) {
 }
 
 proptest! {
+    #![proptest_config(crate::support::sampled())]
+
     #[test]
     fn primary_and_replica_hold_and_count_what_a_plain_map_does(
         steps in proptest::collection::vec((0..12_u8, 0..3_i64, 0..8_u8), 1..60),

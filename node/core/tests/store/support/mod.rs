@@ -7,6 +7,7 @@ use std::{collections::HashMap, sync::LazyLock, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use node_core::store::{Expiry, Store, StoreOptions};
+use proptest::prelude::ProptestConfig;
 
 /// The time at which the tests' clocks start: noon of some day, in milliseconds since the Unix epoch.
 pub(crate) const START_MS: u64 = 1_800_000_000_000;
@@ -70,4 +71,10 @@ pub(crate) fn held(store: &Store, key: &[u8]) -> Option<(Stamp, Vec<u8>, Option<
     let mut stripe = store.lock(store.stripe_of(at.slot));
     let found = stripe.peek(at, key, Time::ZERO)?;
     Some((found.stamp, found.value.to_vec(), found.expiry))
+}
+
+/// Returns the settings of a property with long cases. A quick run tries a tenth of them.
+pub(crate) fn sampled() -> ProptestConfig {
+    let all = ProptestConfig::default();
+    ProptestConfig { cases: if seeds::is_full_run() { all.cases } else { all.cases.div_ceil(10) }, ..all }
 }

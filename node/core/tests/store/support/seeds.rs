@@ -54,7 +54,7 @@ impl Seeds {
         let replays = |line: &&str| !line.is_empty() && named.as_deref().is_none_or(|named| named == ASKS_FOR_NEW);
         let given = variable("MERIDIAN_TEST_SEEDS");
         let all = Self { kept: lines.filter(replays).map(number).collect(), first, count: given.unwrap_or(count) };
-        let is_full = given.is_some() || env::args().any(|argument| argument == "--include-ignored");
+        let is_full = given.is_some() || is_full_run();
         if is_full { all } else { all.sample() }
     }
 
@@ -77,4 +77,9 @@ impl Seeds {
 /// Returns a number from the environment.
 pub(crate) fn variable<T: FromStr>(name: &str) -> Option<T> {
     env::var(name).ok()?.parse().ok()
+}
+
+/// Returns whether all tests run, not only the quick ones.
+pub(crate) fn is_full_run() -> bool {
+    env::args().any(|argument| argument == "--include-ignored")
 }
