@@ -32,6 +32,8 @@ pub const COMMANDS_TOTAL: &str = "meridian_commands_total";
 pub const COMMAND_DURATION_SECONDS: &str = "meridian_command_duration_seconds";
 pub const COMPLETE: &str = "meridian_complete";
 pub const CONFLICTS_TOTAL: &str = "meridian_conflicts_total";
+/// The same, by `kind`.
+pub const CONFLICTS_BY_KIND_TOTAL: &str = "meridian_conflicts_by_kind_total";
 pub const CONNECTIONS_REFUSED_TOTAL: &str = "meridian_connections_refused_total";
 pub const CONNECTIONS_TOTAL: &str = "meridian_connections_total";
 pub const DELETED_TOTAL: &str = "meridian_deleted_total";

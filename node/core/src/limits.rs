@@ -269,6 +269,19 @@ pub const PIECE_MEMBERS: usize = 512;
 /// Bytes of members after which a piece ends.
 pub const PIECE_BYTES: usize = 256 * 1024;
 
+/// The increments of a primary that begin within this time are one cell. Clocks do not agree any better.
+pub const CELL_SPAN: Duration = Duration::from_millis(10);
+
+/// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
+pub const CELLS_PER_SHARE: usize = 8;
+
+/// The shares that the primaries of a region begin in one tally. Policy: the next primary takes over the oldest.
+pub const SHARES_PER_REGION: usize = 3;
+
+/// The most shares of a tally: enough for all regions. One that keeps starting empty can begin more. Policy: the sum is
+/// a plain write, which ends all shares.
+pub const SHARES_MAX: usize = 256;
+
 /// The most origins whose latest writes a collection names. Policy: the key's floor stands for the oldest.
 pub const COLLECTION_ORIGINS_MAX: usize = 96;
 

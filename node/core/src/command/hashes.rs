@@ -46,8 +46,8 @@ pub(super) fn hincrby(call: &mut Call<'_, '_, '_>) -> Done {
         let held = hash.view().value(&args[2]).map_or(Some(0), number::parse_i64);
         let held = held.ok_or(CommandError::Other("hash value is not an integer"))?;
         let sum = held.checked_add(increment).ok_or(CommandError::Overflow)?;
-        hash.put(&args[2], itoa::Buffer::new().format(sum).as_bytes());
-        Ok(sum)
+        let stored = hash.add(&args[2], &args[3], itoa::Buffer::new().format(sum).as_bytes());
+        Ok(number::parse_i64(&stored).unwrap_or(sum))
     })?;
     sum.map(|sum| call.reply.integer(sum))
 }
@@ -62,10 +62,9 @@ pub(super) fn hincrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
         let held = Float::parse(hash.view().value(&args[2]).unwrap_or(b"0"));
         let held = held.ok_or(CommandError::Other("hash value is not a float"))?;
         let sum = held.checked_add(increment).ok_or(CommandError::NotFinite)?.to_string();
-        hash.put(&args[2], sum.as_bytes());
-        Ok(sum)
+        Ok(hash.add(&args[2], increment.to_string().as_bytes(), sum.as_bytes()))
     })?;
-    sum.map(|sum| call.reply.text(&sum))
+    sum.map(|sum| call.reply.bulk(&sum))
 }
 
 /// `HGET key field`

@@ -6,12 +6,14 @@
 //! INCRBYFLOAT key increment
 //! ```
 //!
-//! An absent key counts as zero, and the value keeps its expiry. The sum is replicated like any other value. So
-//! concurrent increments in two regions are not added up: one of the sums wins. [`number`](crate::number) defines which
-//! spellings are numbers, and how sums of floats are written.
+//! An absent key counts as zero, and the value keeps its expiry. The increments of all regions add up.
+//! [`number`](crate::number) defines which spellings are numbers, and how sums of floats are written.
 
 use super::{Call, CommandError, Done, integer};
-use crate::{number::Float, store::Found};
+use crate::{
+    number::{self, Float},
+    store::Found,
+};
 
 /// `INCR key`
 ///
@@ -60,11 +62,12 @@ pub fn incrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
         let found = key.peek_string()?;
         let expiry = found.and_then(|found| found.expiry);
         let value = float(found.map_or(b"0", |found| found.value))?;
-        let sum = value.checked_add(float(&args[2])?).ok_or(CommandError::NotFinite)?.to_string();
-        key.set_string(sum.as_bytes(), expiry)?;
-        Ok::<_, CommandError>(sum)
+        let amount = float(&args[2])?;
+        let sum = value.checked_add(amount).ok_or(CommandError::NotFinite)?.to_string();
+        let stored = key.add_to_string(amount.to_string().as_bytes(), sum.as_bytes(), expiry)?;
+        Ok::<_, CommandError>(stored.unwrap_or_else(|| sum.into_bytes().into()))
     })?;
-    call.reply.text(&sum);
+    call.reply.bulk(&sum);
     Ok(())
 }
 
@@ -73,8 +76,9 @@ fn add(call: &mut Call<'_, '_, '_>, increment: i64) -> Done {
         let found = key.peek_string()?;
         let expiry = found.and_then(|found| found.expiry);
         let sum = value(found)?.checked_add(increment).ok_or(CommandError::Overflow)?;
-        key.set_string(itoa::Buffer::new().format(sum).as_bytes(), expiry)?;
-        Ok::<_, CommandError>(sum)
+        let [amount, text] = &mut [itoa::Buffer::new(); 2];
+        let stored = key.add_to_string(amount.format(increment).as_bytes(), text.format(sum).as_bytes(), expiry)?;
+        Ok::<_, CommandError>(stored.and_then(|stored| number::parse_i64(&stored)).unwrap_or(sum))
     })?;
     call.reply.integer(sum);
     Ok(())

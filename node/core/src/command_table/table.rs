@@ -943,8 +943,8 @@ table! {
         in shell;
     RegionMerge "region|merge" -5 [WRITE ADMIN NO_MULTI] [] Region MERGE_SECOND NO_TIPS
         "0.1.0" "O(1)"
-        "key:key stamp state=(TOMBSTONE | EVICTED | held=(VALUE value [PXAT unix-time-milliseconds:unix-time] \
-         [LIFE life] [SEEN stamps]))"
+        "key:key stamp state=(TOMBSTONE | EVICTED | COLLECTION region-id:integer | held=(VALUE value \
+         [PXAT unix-time-milliseconds:unix-time] [LIFE life] [COUNTER] [SEEN stamps]))"
         "Merges a record as if another region had sent it" in shell;
     RegionPause "region|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.2.0" "O(1)" "name [by]" "Pauses the links to a region, which remains a member" in shell;

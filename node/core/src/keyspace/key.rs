@@ -10,6 +10,7 @@ use crate::{
     command::CommandError,
     resp::ArgsBuf,
     store::{Access, Address, Asking, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, View},
+    types::sum::Amount,
 };
 
 /// A key whose stripe is locked.
@@ -192,6 +193,20 @@ impl Key<'_> {
         self.stripe.write(self.at, self.stored, string, expiry, self.now).map(drop)
     }
 
+    /// Adds an amount to the number in a string, which has this expiry. `sum` is the result by the value that was
+    /// [peeked](Self::peek_string). Returns the new value if it may differ from that.
+    ///
+    /// # Errors
+    /// [`CommandError::HeapFull`]; nothing changed.
+    pub fn add_to_string(
+        &mut self,
+        amount: &[u8],
+        sum: &[u8],
+        expiry: Option<Expiry>,
+    ) -> Result<Option<Amount>, CommandError> {
+        Ok(self.stripe.increment(self.at, self.stored, (amount, sum), expiry, self.now)?)
+    }
+
     /// Overwrites a string from `offset` on, and fills a gap with zeros. Returns the new length in bytes. The caller
     /// has checked the type, with [`string_length`](Self::string_length).
     ///
@@ -271,7 +286,7 @@ impl Type {
     /// Returns the name that TYPE replies.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::String => "string",
+            Self::String | Self::Collection(Shape::Counter) => "string",
             Self::Collection(Shape::Hash) => "hash",
             Self::Collection(Shape::Set) => "set",
             Self::Collection(Shape::SortedSet) => "zset",

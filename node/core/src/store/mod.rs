@@ -64,7 +64,7 @@ pub use self::{
     node::{OutOfMemory, ParseTokenError, Reached, Store, StoreOptions, StripeGuard, Token, Wait},
     progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable},
     records::{
-        Address, Change, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,
+        Address, Change, Clash, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,
         Prefixes, Reach, Record, Rule, State, Terms, Version, merge, merge_part, merge_where_partial,
     },
     settings::{EvictionPolicy, Sabotage, Settings, Usage},

@@ -62,7 +62,7 @@ impl Waiters {
 
     #[inline]
     fn are_any(&self, shape: Shape) -> bool {
-        self.counts[shape as usize].load(Relaxed) > 0
+        self.counts.get(shape as usize).is_some_and(|count| count.load(Relaxed) > 0)
     }
 
     fn queues(&self) -> MutexGuard<'_, Queues> {

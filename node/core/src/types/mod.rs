@@ -6,6 +6,8 @@
 //! | set | the element | empty |
 //! | sorted set | the element | its [score](score::Score) |
 //! | list | its [position](list) | the element |
+//! | counter | empty | the string |
 
 pub mod list;
 pub mod score;
+pub mod sum;

@@ -22,8 +22,9 @@ const ONCE_FAILED_DRIFTING: &str = include_str!("../../../../tests/seeds/driftin
 const ONCE_FAILED_RESTARTING: &str = include_str!("../../../../tests/seeds/restarting.txt");
 /// Seeds that once found a bug, for worlds in which expiries change.
 const ONCE_FAILED_EXPIRIES: &str = include_str!("../../../../tests/seeds/expiries.txt");
-/// Seeds that once found a bug, for worlds with collections.
+/// Seeds that once found a bug, for worlds with collections and with counters.
 const ONCE_FAILED_COLLECTIONS: &str = include_str!("../../../../tests/seeds/collections.txt");
+const ONCE_FAILED_COUNTERS: &str = include_str!("../../../../tests/seeds/counters.txt");
 /// The default number of worlds in one run, which takes some seconds.
 const SEEDS: u64 = 50;
 /// The number of worlds with wrong clocks. It is low, because links scan every slot after each clock error.
@@ -33,8 +34,8 @@ const SEEDS_THAT_DRIFT: u64 = 10;
 const SEEDS_THAT_RESTART: u64 = 8;
 /// The number of worlds in which expiries change.
 const SEEDS_WITH_EXPIRIES: u64 = 150;
-/// The number of worlds with collections.
-const SEEDS_WITH_COLLECTIONS: u64 = 40;
+/// The number of worlds with collections, and of those with counters.
+const SEEDS_WITH_COLLECTIONS: u64 = 20;
 /// The number of worlds in which a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 4_000;
 
@@ -142,8 +143,17 @@ fn detects_an_expiry_that_rewrites_the_value() {
 
 #[test]
 fn collections_are_served_whole_and_end_where_one_server_would() {
-    let seeds = Seeds::choose(ONCE_FAILED_COLLECTIONS, SEEDS_WITH_COLLECTIONS);
-    let summaries: Vec<_> = seeds.all().map(|seed| judge(World::with_collections, seed, "served_whole")).collect();
+    judge_members(ONCE_FAILED_COLLECTIONS, World::with_collections, "served_whole");
+}
+
+#[test]
+fn increments_of_all_regions_add_up() {
+    judge_members(ONCE_FAILED_COUNTERS, World::with_counters, "add_up");
+}
+
+fn judge_members(once_failed: &str, world: fn(u64, Option<Broken>) -> World, test: &str) {
+    let seeds = Seeds::choose(once_failed, SEEDS_WITH_COLLECTIONS);
+    let summaries: Vec<_> = seeds.all().map(|seed| judge(world, seed, test)).collect();
     let sum = |of: fn(&Summary) -> usize| summaries.iter().map(of).sum::<usize>();
     let (pristine, winners, misses) = (sum(|it| it.pristine.into()), sum(|it| it.winners), sum(|it| it.misses));
     println!("{} worlds from seed {}: {pristine} pristine, {misses} misses of {winners}", summaries.len(), seeds.first);

@@ -18,6 +18,7 @@ use meridian_node::{container, names, process, server::Server, status::ClusterSt
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
+use node_core::store::Clash;
 use node_core::store::EvictionPolicy;
 
 use super::Subject;
@@ -136,6 +137,9 @@ fn publish_own(server: &Server, now: Now) {
     counter!(names::REFUSED_NEWS_TOTAL).absolute(counters.refused_news);
     counter!(names::DROPPED_IN_DOUBT_TOTAL).absolute(counters.dropped_in_doubt);
     counter!(names::CONFLICTS_TOTAL).absolute(counters.conflicts);
+    for clash in Clash::ALL {
+        counter!(names::CONFLICTS_BY_KIND_TOTAL, "kind" => clash.name()).absolute(server.store.ledger().total(clash));
+    }
 }
 
 /// Updates the gauges that every process has.
@@ -235,4 +239,5 @@ fn describe() {
     describe_counter!(names::REFUSED_NEWS_TOTAL, "values that were new here and were refused as perhaps deleted");
     describe_counter!(names::DROPPED_IN_DOUBT_TOTAL, "values dropped because a peer may have forgotten their delete");
     describe_counter!(names::CONFLICTS_TOTAL, "records that conflicted with a concurrent write of the same key");
+    describe_counter!(names::CONFLICTS_BY_KIND_TOTAL, "the same, by what could not have happened on one server");
 }

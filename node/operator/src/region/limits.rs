@@ -54,3 +54,6 @@ pub(super) const RESTAMP_MAX: Duration = Duration::from_secs(60);
 
 /// How often to check whether a change is done.
 pub(super) const CHANGE_POLL: Duration = Duration::from_millis(50);
+
+/// How long a repair waits for the next of the collections that regions have asked for. Policy: the rest is reported.
+pub(super) const COPY_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -56,6 +56,11 @@ pub(super) struct Fetched {
 }
 
 impl Fetched {
+    /// Returns whether the value is the sum of a counter.
+    pub(super) fn is_counter(&self) -> bool {
+        matches!(&self.words[..], [_, _, _, .., last] if last == b"COUNTER")
+    }
+
     /// Returns the bytes of the value, if there is one.
     pub(super) fn value(&self) -> Option<&[u8]> {
         self.words.get(2).map(Vec::as_slice)

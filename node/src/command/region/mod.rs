@@ -138,7 +138,7 @@ const CONFLICTS: usize = 10;
 
 /// `REGION CONFLICTS [count | RESET]`. Returns the latest conflicts, the latest first: concurrent writes of a key, of
 /// which one was lost. Each conflict is a map of the key, the time at which it was found here in milliseconds since
-/// 1970, and the stamps of both writes, each with its region and time.
+/// 1970, the stamps of both writes, each with its region and time, and its kind.
 pub(super) fn conflicts(call: Context<'_, '_, '_>) -> Done {
     let server = call.worker.server.clone();
     let what = call.args.get(2);
@@ -155,7 +155,7 @@ pub(super) fn conflicts(call: Context<'_, '_, '_>) -> Done {
     };
     call.reply.array(conflicts.len());
     for conflict in conflicts {
-        call.reply.map(4);
+        call.reply.map(5);
         call.reply.text("key");
         call.reply.bulk(&conflict.key);
         call.reply.text("found");
@@ -170,6 +170,8 @@ pub(super) fn conflicts(call: Context<'_, '_, '_>) -> Done {
             call.reply.text("stamp");
             call.reply.text(&stamp.to_string());
         }
+        call.reply.text("kind");
+        call.reply.text(conflict.clash.name());
     }
     Ok(())
 }

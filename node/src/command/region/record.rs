@@ -5,9 +5,11 @@
 //! REGION VERSION key          -> stamp, or null
 //! REGION WATCH key version    -> OK
 //! REGION FETCH key
-//!   -> [stamp, VALUE value [PXAT ms] [LIFE stamp] | TOMBSTONE | EVICTED]
+//!   -> [stamp, VALUE value [PXAT ms] [LIFE stamp | COUNTER] | TOMBSTONE | EVICTED]
 //! REGION MERGE key stamp VALUE value [PXAT ms] [LIFE stamp] [SEEN stamp,...] | TOMBSTONE | EVICTED
 //!   -> APPLIED | STALE | REFUSED
+//! REGION MERGE key stamp COLLECTION region-id | VALUE value [PXAT ms] COUNTER
+//!   -> ASKED | STALE
 //! ```
 //! The stamp is that of the latest change. If the expiry was changed after the value was written, LIFE is the stamp of
 //! the value.
@@ -20,11 +22,14 @@
 //! The exception is a value with SEEN: what a node that holds it had seen of the slot, as REGION ROWS lists it. If that
 //! covers all that was forgotten here, none of it can have ended the value, and the floor lets it pass.
 //!
+//! Only a link can copy a collection or a counter. If one is missing, MERGE makes the node ask the other regions for
+//! it, first the one with this id. It says ASKED until the copy has arrived.
+//!
 //! As with a link, some stamps are errors: a stamp further ahead of this node's clock than `max_drift`, and a stamp
 //! with the origin of this node that it never issued. If a merged record is new here and concurrent with a record of
 //! another region, this counts as a conflict, as if the record had come over its link.
 
-use clock::{Incarnation, Origin, Stamp, too_far_ahead};
+use clock::{Incarnation, Origin, RegionId, Stamp, too_far_ahead};
 use geo_link_core::link::check_own;
 use node_core::{
     command::CommandError,
@@ -40,7 +45,8 @@ use crate::transaction;
 /// `REGION FETCH key`
 pub(in crate::command) fn fetch(call: Context<'_, '_, '_>) -> Done {
     let (key, reply) = (&call.args[2], call.reply);
-    if call.keyspace.on(key, |stripe, at| stripe.holds_collection(at, key)) == Some(true) {
+    let is_collection = call.keyspace.on(key, |stripe, at| stripe.holds_collection(at, key)) == Some(true);
+    if is_collection && call.keyspace.on(key, |stripe, at| stripe.record(at, key).is_none()) {
         return Err(Failure::text("WRONGTYPE the key holds a collection, which only a link can copy"));
     }
     call.keyspace.on(key, |stripe, at| match (stripe.changed_life(at, key), stripe.record(at, key)) {
@@ -52,7 +58,7 @@ pub(in crate::command) fn fetch(call: Context<'_, '_, '_>) -> Done {
             };
             let life = life.filter(|_| value.is_some());
             let options = usize::from(expiry.is_some()) + usize::from(life.is_some());
-            reply.array(2 + usize::from(value.is_some()) + 2 * options);
+            reply.array(2 + usize::from(value.is_some()) + 2 * options + usize::from(is_collection));
             reply.text(&record.stamp.to_string());
             reply.text(word_of(&record.state));
             value.into_iter().for_each(|bytes| reply.bulk(bytes));
@@ -63,6 +69,9 @@ pub(in crate::command) fn fetch(call: Context<'_, '_, '_>) -> Done {
             if let Some(life) = life {
                 reply.text("LIFE");
                 reply.text(&life.to_string());
+            }
+            if is_collection {
+                reply.text("COUNTER");
             }
         }
     });
@@ -90,6 +99,12 @@ pub(in crate::command) fn watch(call: Context<'_, '_, '_>) -> Done {
 pub(in crate::command) fn merge(call: Context<'_, '_, '_>) -> Done {
     let (args, now, store) = (call.args, call.keyspace.now(), call.keyspace.store());
     let (rest, seen) = last_option(args.from(4), "seen");
+    if let Some(holder) = holder_of(rest, stamp(&args[3])?)? {
+        let (key, newest) = (&args[2], stamp(&args[3])?);
+        let is_asked = call.keyspace.on(key, |stripe, at| stripe.ask_for_collection(at, key, newest, holder, now.wall));
+        call.reply.simple(if is_asked { "ASKED" } else { "STALE" });
+        return Ok(());
+    }
     let (rest, life) = last_option(rest, "life");
     let (key, newest, state) = (&args[2], stamp(&args[3])?, state(rest)?);
     let (life, seen) = (life.map(stamp).transpose()?, seen.map(seen_of).transpose()?);
@@ -119,6 +134,16 @@ pub(in crate::command) fn merge(call: Context<'_, '_, '_>) -> Done {
     let outcome = outcomes.into_iter().find(|(count, _)| *count > 0);
     call.reply.simple(outcome.expect("each record has one outcome").1);
     Ok(())
+}
+
+/// Returns the region to ask first, if a state is that of a collection or a counter.
+fn holder_of(state: Args<'_>, newest: Stamp) -> Result<Option<RegionId>, Failure> {
+    if state.len() == 2 && words::is(&state[0], "collection") {
+        let id = number::parse_i64(&state[1]).and_then(|id| RegionId::new(id.try_into().ok()?).ok());
+        return id.map(Some).ok_or(Failure::text("ERR invalid region id"));
+    }
+    let is_counter = matches!(state.len(), 3 | 5) && words::is(&state[state.len() - 1], "counter");
+    Ok(is_counter.then(|| newest.origin.region()))
 }
 
 /// Returns the word for a state.

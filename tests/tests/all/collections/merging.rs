@@ -14,6 +14,8 @@ use redis::{Cmd, Connection, cmd};
 /// Each key begins with the letter of its type.
 const TYPES: [char; 4] = ['h', 's', 'z', 'l'];
 const KEYS_PER_TYPE: u64 = 12;
+/// The increments of one key in each region.
+const INCREMENTS: u64 = 100_000;
 /// Longer than the clocks of two processes on one machine differ, so that stamps have the order of the writes.
 const PAUSE_BETWEEN_REGIONS: Duration = Duration::from_millis(10);
 
@@ -36,21 +38,17 @@ fn regions_equal_a_redis_that_got_all_writes_in_order() {
         let clients = lab.regions.iter().map(Region::client).collect();
         let mut writers = Writers { clients, redis, random: Pcg64::seed_from_u64(seed.0) };
         lab.until_caught_up()?;
-        writers.write()?;
-        for (cut_off, region) in lab.regions.iter().zip(lab.regions.iter().cycle().skip(1)) {
-            lab.wan.partition(&[&cut_off.name])?;
-            writers.write()?;
-            thread::scope(|scope| {
-                let moves = ["rebalance", "--weight", "0=3", "--yes"];
-                let moves = scope.spawn(move || operate(lab, &cut_off.nodes[0].name, &moves));
-                writers.write()?;
-                moves.join().expect("the operator does not panic")
+        thread::scope(|scope| {
+            let counters: Vec<_> = lab.regions.iter().map(|region| scope.spawn(move || count(lab, region))).collect();
+            writers.write_through_faults(lab)?;
+            counters.into_iter().try_for_each(|counter| counter.join().expect("the client does not panic"))
+        })?;
+        for region in &lab.regions {
+            until(&format!("{} has all increments", region.name), || {
+                let total = region.client().number("total")?;
+                ensure!(total == 3 * INCREMENTS, "{total}");
+                Ok(Some(()))
             })?;
-            region.nodes_of_role("replica").try_for_each(|heir| fail_over(lab, region, heir))?;
-            writers.write()?;
-            lab.wan.heal()?;
-            writers.write()?;
-            writers.until_equal(lab)?;
         }
         let said = verify(&lab.regions, &[])?;
         ensure!(said.verified()?.agree, "{said:?}");
@@ -109,7 +107,39 @@ struct Writers {
     random: Pcg64,
 }
 
+/// Increments one key of all regions, for about as long as the faults last.
+fn count(lab: &Lab, region: &Region) -> Result<()> {
+    let (mut proxy, mut pipeline) = (lab.connect_to_proxy(&region.nodes[0])?, redis::pipe());
+    (0..1_000).for_each(|_| _ = pipeline.cmd("INCR").arg("total"));
+    for _ in 0..INCREMENTS / 1_000 {
+        pipeline.exec(&mut proxy)?;
+        thread::sleep(Duration::from_millis(150));
+    }
+    Ok(())
+}
+
 impl Writers {
+    /// Writes while each region in turn is cut off and moves slots, and the next one fails over.
+    fn write_through_faults(&mut self, lab: &Lab) -> Result<()> {
+        self.write()?;
+        for (cut_off, region) in lab.regions.iter().zip(lab.regions.iter().cycle().skip(1)) {
+            lab.wan.partition(&[&cut_off.name])?;
+            self.write()?;
+            thread::scope(|scope| {
+                let moves = ["rebalance", "--weight", "0=3", "--yes"];
+                let moves = scope.spawn(move || operate(lab, &cut_off.nodes[0].name, &moves));
+                self.write()?;
+                moves.join().expect("the operator does not panic")
+            })?;
+            region.nodes_of_role("replica").try_for_each(|heir| fail_over(lab, region, heir))?;
+            self.write()?;
+            lab.wan.heal()?;
+            self.write()?;
+            self.until_equal(lab)?;
+        }
+        Ok(())
+    }
+
     /// Writes in all regions, in turns.
     fn write(&mut self) -> Result<()> {
         for _ in 0..30 {
@@ -128,6 +158,13 @@ impl Writers {
         let random = &mut self.random;
         let (letter, number) = (TYPES[random.random_range(0..TYPES.len())], random.random_range(0..KEYS_PER_TYPE));
         let (key, adds) = (format!("{letter}{number}"), random.random_range(0..3) > 0);
+        // No reset takes these increments.
+        if number + 2 >= KEYS_PER_TYPE && matches!(letter, 'h' | 'z') {
+            let (amount, member) = (random.random_range(-5..100), random.random_range(0..200));
+            let (name, arguments) =
+                if letter == 'h' { ("HINCRBY", (member, amount)) } else { ("ZINCRBY", (amount, member)) };
+            return (key.clone(), cmd(name).arg(key).arg(arguments).clone());
+        }
         // Some keys grow beyond one piece.
         let (names, most) = if number < 3 { (2_000, 400) } else { (10, 3) };
         let mut command = cmd(match letter {

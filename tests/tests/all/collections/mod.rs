@@ -1,4 +1,5 @@
-//! Hashes, sets, sorted sets and lists, between real processes.
+//! Hashes, sets, sorted sets, lists and counters, between real processes.
 
 mod blocking;
 mod merging;
+mod surprises;

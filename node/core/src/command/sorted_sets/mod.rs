@@ -89,8 +89,12 @@ fn add(call: &mut Call<'_, '_, '_>, options: Options, pairs: Args<'_>) -> Done {
             let held = set.view().value(name).map(Score::read);
             last = options.decide(held, given)?;
             let Some(score) = last else { continue };
-            let write = if held == Some(score) { Edit::ensure } else { Edit::put };
-            write(set, name, Score::new(score).bytes());
+            if options.increments {
+                last = Some(Score::read(&set.add(name, Score::new(given).bytes(), Score::new(score).bytes())));
+            } else {
+                let write = if held == Some(score) { Edit::ensure } else { Edit::put };
+                write(set, name, Score::new(score).bytes());
+            }
             counted += usize::from(held.is_none() || options.counts_changes && held != Some(score));
         }
         Ok::<_, CommandError>(())

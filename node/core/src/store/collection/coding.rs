@@ -54,10 +54,10 @@ pub(super) fn decode_stamp(bytes: &[u8], base: Stamp) -> Option<Stamp> {
 
 /// Appends a stamp after its class.
 #[inline]
-pub(super) fn put_stamp(out: &mut Vec<u8>, stamp: Stamp, base: Stamp) {
+pub(super) fn put_stamp(out: &mut impl Extend<u8>, stamp: Stamp, base: Stamp) {
     let coded = Coded::new(stamp, base);
-    out.push(coded.class);
-    out.extend_from_slice(coded.bytes());
+    out.extend([coded.class]);
+    out.extend(coded.bytes().iter().copied());
 }
 
 /// Appends a number, seven bits in each byte.
@@ -101,6 +101,13 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     pub(super) fn length(&mut self) -> Option<usize> {
         self.number()?.try_into().ok()
+    }
+
+    /// Reads a length, and as many bytes.
+    #[inline]
+    pub(super) fn counted(&mut self) -> Option<&'a [u8]> {
+        let length = self.length()?;
+        self.bytes(length)
     }
 
     #[inline]

@@ -7,9 +7,10 @@ use super::{
     head::{just_under, last_at},
     leaf::Member,
     order::Shape,
+    tally::Tally,
     view::View,
 };
-use crate::store::records::Expiry;
+use crate::{store::records::Expiry, types::sum::Amount};
 
 /// Who else gets the changes of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub struct Edit<'e> {
     /// The latest write before this one.
     former_top: Stamp,
     now: Time,
+    /// Every region has seen all writes up to this time.
+    settled: Time,
     sharing: Sharing,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
     is_served: bool,
@@ -42,11 +45,12 @@ impl<'e> Edit<'e> {
     pub(in crate::store) fn new(
         collection: &'e mut Collection,
         shape: Shape,
-        (stamp, now): (Stamp, Time),
+        (stamp, now, settled): (Stamp, Time, Time),
         sharing: Sharing,
         is_served: bool,
     ) -> Self {
-        Self { former_top: collection.head.top, collection, shape, stamp, now, sharing, is_served, has_written: false }
+        let former_top = collection.head.top;
+        Self { former_top, collection, shape, stamp, now, settled, sharing, is_served, has_written: false }
     }
 
     /// Returns the members, with the changes so far.
@@ -63,12 +67,24 @@ impl<'e> Edit<'e> {
     /// Sets the value of a member. Returns whether the member is new.
     #[inline]
     pub fn put(&mut self, name: &[u8], value: &[u8]) -> bool {
-        let was_served = self.is_served;
-        self.begin_write();
-        if !was_served {
-            self.create();
-        }
-        !(self.collection.members.set(Member { name, value: Some(value), stamp: self.stamp }) && was_served)
+        let was_served = self.begin_put();
+        !(self.collection.members.set(Member::plain(name, Some(value), self.stamp)) && was_served)
+    }
+
+    /// Adds an amount to the number in a member, so that the increments of other regions count as well. `sum` is the
+    /// result by the [view](Self::view). Returns the new value. It differs from `sum` if floats round
+    /// differently, or if increments have arrived that readers did not see yet.
+    pub fn add(&mut self, name: &[u8], amount: &[u8], sum: &[u8]) -> Amount {
+        self.begin_put();
+        let members = &mut self.collection.members;
+        let counted = || {
+            let tally = Tally::of(members.view().member(name));
+            tally.add(self.shape, amount, self.stamp, self.settled)?.write(self.shape)
+        };
+        let written = (self.sharing == Sharing::Regions).then(counted).flatten();
+        let member = written.as_ref().map_or(Member::plain(name, Some(sum), self.stamp), |it| it.member(name));
+        members.set(member);
+        member.value.unwrap_or(sum).into()
     }
 
     /// Puts members, given by their names and values in turn. Returns how many are new.
@@ -92,7 +108,7 @@ impl<'e> Edit<'e> {
             head.gone = self.stamp;
             return members.forget(name);
         }
-        members.set(Member { name, value: None, stamp: self.stamp }) && self.is_served
+        members.set(Member::plain(name, None, self.stamp)) && self.is_served
     }
 
     /// Ends all members and the expiry, also those that have not arrived yet, as a delete does.
@@ -125,6 +141,17 @@ impl<'e> Edit<'e> {
         self.has_written
     }
 
+    /// Returns whether readers have seen the collection so far.
+    #[inline]
+    fn begin_put(&mut self) -> bool {
+        let was_served = self.is_served;
+        self.begin_write();
+        if !was_served {
+            self.create();
+        }
+        was_served
+    }
+
     #[inline]
     fn begin_write(&mut self) {
         if std::mem::replace(&mut self.has_written, true) {
@@ -150,6 +177,7 @@ impl<'e> Edit<'e> {
             collection.members.reset(self.shape);
             collection.clear(dropped.min(under));
             (collection.head.lacks, collection.head.lost, collection.head.copied) = Default::default();
+            collection.head.is_anew = true;
         }
         let has_expired = collection.head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
         if let Some(end) = collection.head.end().filter(|_| has_expired) {

@@ -24,7 +24,12 @@ pub(in crate::store) struct Head {
     pub(in crate::store) named: Stamp,
     /// The latest change of the expiry.
     pub(in crate::store) expiry_stamp: Stamp,
+    /// In a counter, the latest [part](crate::store::Part) of the string whose stamp the expiry has. It ends with that
+    /// string, so it cannot be the stamp of the expiry.
+    pub(in crate::store) extended: Stamp,
     pub(in crate::store) expiry: Option<Expiry>,
+    /// Whether it was a write after an eviction that has last cleared the key.
+    pub(in crate::store) is_anew: bool,
     /// The latest write of each origin.
     pub(in crate::store) latest: Stamps,
     /// For each origin, the latest write that was dropped here, or has never come.
@@ -69,13 +74,14 @@ impl Stamps {
     }
 }
 
-/// The bits of the fields that are written, after those of the six stamps.
-const EXPIRY: u64 = 1 << 6;
-const LACKS: u64 = 1 << 7;
-const LOST: u64 = 1 << 8;
-const COPIED: u64 = 1 << 9;
-const LATE: u64 = 1 << 10;
-const QUEUED: u64 = 1 << 11;
+/// The bits of the fields that are written, after those of the single stamps.
+const EXPIRY: u64 = 1 << 7;
+const ANEW: u64 = 1 << 8;
+const LACKS: u64 = 1 << 9;
+const LOST: u64 = 1 << 10;
+const COPIED: u64 = 1 << 11;
+const LATE: u64 = 1 << 12;
+const QUEUED: u64 = 1 << 13;
 
 impl Head {
     /// The head of a key of which nothing is known.
@@ -86,7 +92,9 @@ impl Head {
         born: Stamp::ZERO,
         named: Stamp::ZERO,
         expiry_stamp: Stamp::ZERO,
+        extended: Stamp::ZERO,
         expiry: None,
+        is_anew: false,
         latest: Stamps(SmallVec::new_const()),
         lacks: Stamps(SmallVec::new_const()),
         lost: Time::ZERO,
@@ -94,6 +102,12 @@ impl Head {
         late: 0,
         is_queued: false,
     };
+
+    /// Returns the head of the counter that stands for a string.
+    pub(super) fn of_string(stamp: Stamp, expiry: Option<Expiry>) -> Self {
+        let (cleared, latest) = (just_under(stamp), Stamps([stamp].into_iter().collect()));
+        Self { top: stamp, cleared, born: stamp, named: stamp, expiry_stamp: stamp, expiry, latest, ..Self::EMPTY }
+    }
 
     /// Returns a stamp that no other one of the collection exceeds. It is the stamp of its entry.
     #[inline]
@@ -147,9 +161,9 @@ impl Head {
         }
     }
 
-    /// Returns the six single stamps. Each is written relative to the one before, since many are equal.
-    const fn stamps(&self) -> [Stamp; 6] {
-        [self.top, self.expiry_stamp, self.born, self.named, self.cleared, self.gone]
+    /// Returns the single stamps. Each is written relative to the one before, since many are equal.
+    const fn stamps(&self) -> [Stamp; 7] {
+        [self.top, self.expiry_stamp, self.born, self.named, self.cleared, self.gone, self.extended]
     }
 
     /// Appends the head, relative to the stamp of its entry or its item.
@@ -157,6 +171,7 @@ impl Head {
         let stamps = self.stamps();
         let others = [
             self.expiry.is_some(),
+            self.is_anew,
             !self.lacks.0.is_empty(),
             self.lost > Time::ZERO,
             self.copied.is_some(),
@@ -185,12 +200,12 @@ impl Head {
 
     /// Reads what [`write`](Self::write) has appended. Returns `None` if it is malformed.
     pub(super) fn read(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let (fields, mut stamps, mut base) = (bytes.number()?, [Stamp::ZERO; 6], greatest);
+        let (fields, mut stamps, mut base) = (bytes.number()?, [Stamp::ZERO; 7], greatest);
         for (_, stamp) in stamps.iter_mut().enumerate().filter(|(bit, _)| fields >> bit & 1 == 1) {
             *stamp = bytes.stamp(base)?;
             base = *stamp;
         }
-        let [top, expiry_stamp, born, named, cleared, gone] = stamps;
+        let [top, expiry_stamp, born, named, cleared, gone, extended] = stamps;
         let mut list = || {
             let length = bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)?;
             (0..length).map(|_| bytes.stamp(greatest)).collect::<Option<_>>().map(Stamps)
@@ -201,7 +216,7 @@ impl Head {
         let expiry =
             (fields & EXPIRY != 0).then(|| Expiry::at_unix_ms(expiry.wrapping_add(expiry_stamp.time.unix_ms())));
         let copied = if fields & COPIED == 0 { None } else { Some(read_place(bytes)?) };
-        let is_queued = fields & QUEUED != 0;
+        let (is_anew, is_queued) = (fields & ANEW != 0, fields & QUEUED != 0);
         Some(Self {
             top,
             cleared,
@@ -209,7 +224,9 @@ impl Head {
             born,
             named,
             expiry_stamp,
+            extended,
             expiry,
+            is_anew,
             latest,
             lacks,
             lost,
@@ -234,8 +251,7 @@ pub(super) fn write_place(out: &mut Vec<u8>, place: &Place) {
 }
 
 pub(super) fn read_place(bytes: &mut Reader<'_>) -> Option<Place> {
-    let (number, length) = (bytes.number()?, bytes.length()?);
-    Some(Place { number, name: bytes.bytes(length)?.into() })
+    Some(Place { number: bytes.number()?, name: bytes.counted()?.into() })
 }
 
 /// Returns the stamp that comes just before this one. It is a bound, and belongs to no write.

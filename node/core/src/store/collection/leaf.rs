@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! leaf   = nothing, or the base stamp (10 bytes) and the members
-//! member = tag, length of the name unless the tag has it, length of the value unless it is removed, name, value, stamp
-//! tag    = class of the stamp (3 bits), removed (1 bit), length of the name (4 bits; 15 says that it follows)
+//! member = tag, extension if the tag asks for it, length of the value unless it is removed, name, value, tally, stamp
+//! tag    = class of the stamp (3 bits), removed (1 bit), length of the name (4 bits; 15 asks for an extension)
+//! extension = twice the length of the name, plus one if the length of a tally follows
 //! ```
 //!
 //! Stamps are [relative](super::coding) to the base. So a member costs two bytes beyond its name and value, and up to
@@ -17,11 +18,12 @@ use smallvec::SmallVec;
 use super::{
     coding::{Coded, Reader, decode_stamp, put_number, stamp_bytes},
     order::{Order, Spot, number_of},
+    tally::Tally,
 };
 
 const CLASS_SHIFT: u32 = 5;
 const REMOVED: u8 = 1 << 4;
-const LONG_NAME: u8 = 15;
+const EXTENDED: u8 = 15;
 
 /// The latest change of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,30 @@ pub(in crate::store) struct Member<'a> {
     /// `None` if the member is removed.
     pub(in crate::store) value: Option<&'a [u8]>,
     pub(in crate::store) stamp: Stamp,
+    /// The [increments](super::tally) that make up the value, if there are any. The stamp is then the greatest of
+    /// theirs.
+    pub(super) tally: &'a [u8],
+}
+
+impl<'a> Member<'a> {
+    /// Returns a member without increments.
+    #[inline]
+    pub(super) const fn plain(name: &'a [u8], value: Option<&'a [u8]>, stamp: Stamp) -> Self {
+        Self { name, value, stamp, tally: &[] }
+    }
+
+    /// Returns whether one of the writes that make up the member meets a condition.
+    #[inline]
+    pub(super) fn has_write(self, condition: impl Fn(Stamp) -> bool) -> bool {
+        condition(self.stamp) || !self.tally.is_empty() && Tally::of(Some(self)).writes().any(condition)
+    }
+
+    /// Returns the least stamp that the member keeps.
+    #[inline]
+    pub(super) fn oldest(self) -> Stamp {
+        let tally = (!self.tally.is_empty()).then(|| Tally::of(Some(self)));
+        tally.and_then(|tally| tally.writes().chain(tally.terms()).min()).unwrap_or(self.stamp)
+    }
 }
 
 /// The bytes of a leaf.
@@ -41,6 +67,7 @@ pub(super) struct Leaf<'a>(pub(super) &'a [u8]);
 pub(super) struct Packed<'a> {
     pub(super) name: &'a [u8],
     pub(super) value: Option<&'a [u8]>,
+    tally: &'a [u8],
     stamp: &'a [u8],
     pub(super) span: Range<usize>,
 }
@@ -76,7 +103,8 @@ impl<'a> Leaf<'a> {
     /// Returns whether the bytes are a leaf, and no stamp in it lies above `greatest`.
     pub(super) fn is_valid(self, greatest: Stamp) -> bool {
         let is_valid = |packed: &Packed<'_>| {
-            self.base().and_then(|base| packed.unpack(base)).is_some_and(|member| member.stamp <= greatest)
+            let member = self.base().and_then(|base| packed.unpack(base));
+            member.is_some_and(|member| member.stamp <= greatest && Tally::read(member).is_some())
         };
         self.packed().take_while(is_valid).last().map_or(0, |last| last.span.end) == self.0.len()
     }
@@ -110,7 +138,7 @@ impl<'a> Leaf<'a> {
 impl<'a> Packed<'a> {
     #[inline]
     fn unpack(&self, base: Stamp) -> Option<Member<'a>> {
-        Some(Member { name: self.name, value: self.value, stamp: decode_stamp(self.stamp, base)? })
+        Some(Member { name: self.name, value: self.value, stamp: decode_stamp(self.stamp, base)?, tally: self.tally })
     }
 }
 
@@ -121,12 +149,16 @@ impl<'a> Iterator for Packing<'a> {
     fn next(&mut self) -> Option<Packed<'a>> {
         let (start, rest) = (self.length - self.rest.0.len(), &mut self.rest);
         let tag = rest.byte()?;
-        let name = if tag & LONG_NAME == LONG_NAME { rest.length()? } else { usize::from(tag & LONG_NAME) };
+        let (mut name, mut tally) = (usize::from(tag & EXTENDED), 0);
+        if tag & EXTENDED == EXTENDED {
+            let extension = rest.length()?;
+            (name, tally) = (extension >> 1, if extension & 1 == 1 { rest.length()? } else { 0 });
+        }
         let value = if tag & REMOVED == 0 { rest.length()? } else { 0 };
-        let (name, value) = (rest.bytes(name)?, rest.bytes(value)?);
+        let (name, value, tally) = (rest.bytes(name)?, rest.bytes(value)?, rest.bytes(tally)?);
         let stamp = rest.bytes(stamp_bytes(tag >> CLASS_SHIFT))?;
         let span = start..self.length - rest.0.len();
-        Some(Packed { name, value: (tag & REMOVED == 0).then_some(value), stamp, span })
+        Some(Packed { name, value: (tag & REMOVED == 0).then_some(value), tally, stamp, span })
     }
 }
 
@@ -136,7 +168,7 @@ pub(super) fn append(bytes: &mut Vec<u8>, start: usize, member: Member<'_>) {
         bytes.extend_from_slice(&member.stamp.to_bytes());
     }
     let (front, stamp) = encode(member, Leaf(&bytes[start..]));
-    [&front, member.name, member.value.unwrap_or_default(), stamp.bytes()]
+    [&front, member.name, member.value.unwrap_or_default(), member.tally, stamp.bytes()]
         .iter()
         .for_each(|piece| bytes.extend(*piece));
 }
@@ -152,7 +184,7 @@ pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: Option<
         span = Stamp::SIZE..Stamp::SIZE;
     }
     let (front, stamp) = encode(member, Leaf(leaf));
-    let pieces = [&front, member.name, member.value.unwrap_or_default(), stamp.bytes()];
+    let pieces = [&front, member.name, member.value.unwrap_or_default(), member.tally, stamp.bytes()];
     let (length, before) = (pieces.iter().map(|piece| piece.len()).sum::<usize>(), leaf.len());
     if length != span.len() {
         let after = before + length - span.len();
@@ -174,11 +206,15 @@ pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: Option<
 #[inline]
 fn encode(member: Member<'_>, leaf: Leaf<'_>) -> (SmallVec<[u8; 24]>, Coded) {
     let stamp = Coded::new(member.stamp, leaf.base().expect("a leaf begins with its base"));
-    let name = member.name.len().min(LONG_NAME.into()) as u8;
+    let has_tally = !member.tally.is_empty();
+    let name = if has_tally { EXTENDED } else { member.name.len().min(EXTENDED.into()) as u8 };
     let mut front = SmallVec::new();
     front.push(stamp.class << CLASS_SHIFT | member.value.map_or(REMOVED, |_| 0) | name);
-    if name == LONG_NAME {
-        put_number(&mut front, member.name.len() as u64);
+    if name == EXTENDED {
+        put_number(&mut front, (member.name.len() as u64) << 1 | u64::from(has_tally));
+    }
+    if has_tally {
+        put_number(&mut front, member.tally.len() as u64);
     }
     if let Some(value) = member.value {
         put_number(&mut front, value.len() as u64);

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{
     leaf::{self, Leaf, Member},
     order::{Order, Shape, Spot, number_of},
+    tally::Tally,
     tree::{Body, Node, Summary},
     view::{Pair, View},
 };
@@ -124,7 +125,7 @@ impl Members {
     pub(in crate::store) fn has_any_until(&self, time: Time) -> bool {
         match &self.large {
             Some(large) => large.oldest <= time,
-            None => self.packed().is_some_and(|(_, leaf)| leaf.members().any(|member| member.stamp.time <= time)),
+            None => self.packed().is_some_and(|(_, leaf)| leaf.members().any(|member| member.oldest().time <= time)),
         }
     }
 
@@ -132,6 +133,12 @@ impl Members {
     #[inline]
     pub(super) fn set(&mut self, member: Member<'_>) -> bool {
         self.replace(member.name, Some(member))
+    }
+
+    /// Replaces what is known of a member by a tally.
+    pub(super) fn set_tally(&mut self, name: &[u8], tally: &Tally<'_>) {
+        let written = tally.write(self.shape);
+        self.replace(name, written.as_ref().map(|written| written.member(name)));
     }
 
     /// Removes a member without a trace. Returns whether it was live.
@@ -149,7 +156,7 @@ impl Members {
         let value = member.and_then(|member| member.value);
         let added = value.map_or(0, |value| digest_of((name, value)));
         large.digest = large.digest.wrapping_add(added).wrapping_sub(before.map_or(0, |(_, digest)| digest));
-        large.oldest = member.map_or(large.oldest, |member| large.oldest.min(member.stamp.time));
+        large.oldest = member.map_or(large.oldest, |member| large.oldest.min(member.oldest().time));
         let former = before.map(|(number, _)| number);
         if self.shape == Shape::SortedSet && former != value.map(number_of) {
             let mut rank = |number: u64, member| {
@@ -158,7 +165,7 @@ impl Members {
                 });
             };
             former.into_iter().for_each(|number| rank(number, None));
-            value.into_iter().for_each(|new| rank(number_of(new), Some(Member { name, value, stamp: Stamp::ZERO })));
+            value.into_iter().for_each(|new| rank(number_of(new), Some(Member::plain(name, value, Stamp::ZERO))));
         }
         before.is_some()
     }
@@ -183,17 +190,25 @@ impl Members {
 
     /// Keeps only the members that were changed after a stamp. It takes time for those, and not for the others.
     pub(super) fn keep_after(&mut self, stamp: Stamp) {
+        let keep = |kept: &mut Self, member: Member<'_>| {
+            if member.oldest() > stamp {
+                kept.set(member);
+            } else if member.stamp > stamp {
+                let mut tally = Tally::of(Some(member));
+                tally.clear(stamp);
+                kept.set_tally(member.name, &tally);
+            }
+        };
         if self.has_any_until(stamp.time) {
-            self.rebuild(stamp.time, |member| Some(member.stamp).filter(|own| *own > stamp));
+            self.rebuild(stamp.time, keep);
         }
     }
 
-    /// Keeps the members from a time on for which `restamp` returns a stamp, and gives them that.
-    pub(super) fn rebuild(&mut self, from: Time, restamp: impl Fn(&Member<'_>) -> Option<Stamp>) {
+    /// Replaces all members by what `keep` makes of those from a time on.
+    pub(super) fn rebuild(&mut self, from: Time, keep: impl Fn(&mut Self, Member<'_>)) {
         let mut kept = Self { touched: self.touched, ..Self::new(self.shape) };
         let keep = |leaf: Leaf<'_>| {
-            let members = leaf.members().filter_map(|member| Some(Member { stamp: restamp(&member)?, ..member }));
-            members.for_each(|member| _ = kept.set(member));
+            leaf.members().for_each(|member| keep(&mut kept, member));
             true
         };
         self.root.read().walk(Spot::default(), |summary| summary.newest >= from, keep);

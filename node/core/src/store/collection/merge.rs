@@ -5,10 +5,13 @@ use smallvec::SmallVec;
 
 use super::{
     Collection,
-    leaf::Leaf,
-    order::Place,
+    head::Head,
+    leaf::{Leaf, Member},
+    order::{Place, Shape},
     piece::{Content, Extent},
+    tally::Tally,
 };
+use crate::store::records::Clash;
 
 /// What the receiver and the source of a piece have seen of its slot.
 pub(in crate::store) trait Witness {
@@ -26,6 +29,8 @@ pub(in crate::store) trait Witness {
     /// Returns what becomes of a write that is news, but lies under the key's floor at this time. Only a source
     /// that has all of the collection `can_vouch` for it.
     fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict;
+    /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.
+    fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool;
 }
 
 /// What becomes of a write that may be older than a forgotten removal.
@@ -56,9 +61,17 @@ pub(in crate::store) struct Merged {
     pub(in crate::store) has_refused: bool,
     /// Whether the members were dropped in doubt.
     pub(in crate::store) has_doubted: bool,
+    /// The first conflict, with the stamp that was held and the one that was sent.
+    pub(in crate::store) conflict: Option<(Clash, Stamp, Stamp)>,
 }
 
 impl Merged {
+    fn note_if_concurrent(&mut self, clash: Clash, held: Stamp, sent: Stamp, witness: &impl Witness) {
+        if self.conflict.is_none() && witness.are_concurrent(held, sent) {
+            self.conflict = Some((clash, held, sent));
+        }
+    }
+
     fn note(&mut self, stamp: Stamp) {
         match self.stamps.iter_mut().find(|[least, _]| least.origin == stamp.origin) {
             Some([least, greatest]) => (*least, *greatest) = (stamp.min(*least), stamp.max(*greatest)),
@@ -72,6 +85,10 @@ impl Collection {
     pub(in crate::store) fn merge(&mut self, piece: &Content<'_>, witness: &impl Witness) -> Merged {
         let (sent, before) = (&piece.head, self.head.clone());
         let mut merged = Merged { shows_use: sent.expiry.is_some(), ..Merged::default() };
+        if sent.cleared > before.cleared && self.members.shape == Shape::Counter {
+            let last = Tally::of(self.members.view().member(b"")).straddling(sent.cleared);
+            last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, last, sent.top, witness));
+        }
         self.merge_head(piece);
         let (adopts, lacks) = (self.adopts(piece, witness), self.head.lacks.clone());
         let is_ours = piece.shape == self.members.shape;
@@ -112,8 +129,9 @@ impl Collection {
         self.clear(sent.cleared);
         let head = &mut self.head;
         (head.top, head.named) = (top.max(sent.top), head.named.max(sent.named));
-        if sent.expiry_stamp > head.expiry_stamp.max(head.cleared) {
-            (head.expiry_stamp, head.expiry) = (sent.expiry_stamp, sent.expiry);
+        head.is_anew |= sent.is_anew && sent.cleared == head.cleared;
+        if sent.expiry_stamp > head.cleared && (sent.expiry_stamp, sent.extended) > (head.expiry_stamp, head.extended) {
+            (head.expiry_stamp, head.extended, head.expiry) = (sent.expiry_stamp, sent.extended, sent.expiry);
         }
     }
 
@@ -122,7 +140,7 @@ impl Collection {
         let (Extent::Whole { from, .. }, head) = (&piece.extent, &self.head) else { return false };
         let has_all = || {
             // The removal of such a member may be forgotten here.
-            let has_old = piece.leaf.members().any(|member| member.stamp <= head.gone);
+            let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone);
             let until = if has_old || !head.lacks.0.is_empty() { head.gone.time.max(head.lost) } else { head.lost };
             head.lacks.iter().all(|stamp| witness.source_has_seen(stamp)) && witness.source_knows(until)
         };
@@ -143,48 +161,61 @@ impl Collection {
         if gone <= self.head.cleared || !self.members.has_any_until(gone.time) {
             return;
         }
-        let mut sent: Vec<_> = piece.leaf.packed().map(|packed| packed.name).collect();
-        sent.sort_unstable();
-        let mut missing = Vec::new();
+        let mut sent: Vec<_> = piece.leaf.members().collect();
+        sent.sort_unstable_by_key(|member| member.name);
+        let (shape, mut ended) = (self.members.shape, Vec::new());
         let look = |leaf: Leaf<'_>| {
             let mut is_in_range = true;
             for member in leaf.members() {
                 let spot = order.spot(member.name, &[]);
                 let is_before_end = to.is_none_or(|to| spot < to.spot());
                 is_in_range &= is_before_end;
-                let is_old = member.value.is_some() && member.stamp <= gone;
-                if is_old && is_before_end && spot >= from.spot() && sent.binary_search(&member.name).is_err() {
-                    missing.push((member.name.to_vec(), member.stamp));
+                if !(is_before_end && spot >= from.spot() && member.value.is_some() && member.oldest() <= gone) {
+                    continue;
+                }
+                let there = sent.binary_search_by_key(&member.name, |it| it.name).ok().map(|index| sent[index]);
+                let mut tally = Tally::of(Some(member));
+                let terms = tally.terms_in_doubt(&Tally::of(there), gone);
+                let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_seen(*term);
+                let removed = terms.iter().copied().filter(is_known).max();
+                merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone.time);
+                if let Some(removed) = removed {
+                    tally.remove_until(removed);
+                    let is_left = member.stamp > gone || tally.terms().next().is_some();
+                    ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
                 }
             }
             is_in_range
         };
         self.members.view().named.walk(from.spot(), |_| true, look);
-        for (name, stamp) in missing {
-            if witness.is_copy() || witness.source_has_seen(stamp) {
-                merged.is_regained |= self.members.forget(&name);
-            } else {
-                merged.has_doubted = merged.has_doubted || witness.doubts(gone.time);
-            }
+        merged.is_regained |= !ended.is_empty();
+        for (name, rest) in ended {
+            _ = match rest {
+                Some(rest) => self.members.set(rest.member(&name)),
+                None => self.members.forget(&name),
+            };
         }
     }
 
     fn merge_members(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
         let (cleared, can_vouch) = (self.head.cleared, !matches!(piece.extent, Extent::Partial | Extent::Unsure));
+        let gone = if adopts || witness.is_copy() { Stamp::ZERO } else { self.head.gone };
         for member in piece.leaf.members().filter(|member| member.stamp > cleared) {
             merged.shows_use |= member.value.is_some();
             let is_accepted = match self.members.view().member(member.name) {
-                Some(held) => member.stamp > held.stamp,
-                None if member.stamp > self.head.gone || adopts || witness.is_copy() => true,
-                None if member.value.is_none() || witness.has_seen(member.stamp) => false,
-                None => {
-                    let verdict = witness.judge_old(member.stamp, self.head.gone.time, can_vouch);
-                    if verdict == Verdict::Unknown {
-                        self.head.lack(member.stamp);
-                    }
-                    merged.has_refused |= verdict != Verdict::Accepted;
-                    verdict == Verdict::Accepted
+                held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
+                    self.merge_tally(member, (gone, can_vouch), witness, merged);
+                    false
                 }
+                Some(held) => {
+                    let are_removals = held.value.is_none() && member.value.is_none();
+                    let clash = if are_removals { Clash::Removal } else { Clash::Member };
+                    merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
+                    (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
+                }
+                None if member.stamp > gone => true,
+                None if member.value.is_none() || witness.has_seen(member.stamp) => false,
+                None => judge_old(&mut self.head, member.stamp, can_vouch, witness, merged) == Verdict::Accepted,
             };
             if is_accepted {
                 self.members.set(member);
@@ -192,6 +223,46 @@ impl Collection {
                 merged.note(member.stamp);
             }
         }
+    }
+
+    /// Merges a member that has increments, here or at its source. A removal up to `gone` may have ended some of them.
+    fn merge_tally(
+        &mut self,
+        member: Member<'_>,
+        (gone, can_vouch): (Stamp, bool),
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
+        sent.clear(head.cleared);
+        let (held, is_lacking) = (Tally::of(self.members.view().member(member.name)), head.is_lacking());
+        for term in sent.terms_in_doubt(&held, gone) {
+            if is_lacking {
+                // It may only have been dropped. A whole copy will tell.
+                head.lack(term);
+            } else if witness.has_seen(term) {
+                sent.remove_until(term);
+            } else if judge_old(head, term, can_vouch, witness, merged) == Verdict::Lost {
+                return;
+            }
+        }
+        if let Some((last, reset)) = sent.reset().and_then(|reset| Some((held.straddling(reset)?, reset))) {
+            merged.note_if_concurrent(Clash::Increment, last, reset, witness);
+        } else if let Some((last, reset)) = held.reset().and_then(|reset| Some((sent.straddling(reset)?, reset))) {
+            merged.note_if_concurrent(Clash::Increment, reset, last, witness);
+        }
+        let mut joined = held.clone();
+        joined.join(sent);
+        let is_forgotten = held == Tally::default() && member.stamp <= gone && joined.terms().next().is_none();
+        if joined == held || is_forgotten {
+            return;
+        }
+        for write in joined.writes().filter(|write| !held.writes().any(|known| known == *write)) {
+            head.note(write);
+            merged.note(write);
+        }
+        let written = joined.write(self.members.shape);
+        written.into_iter().for_each(|written| _ = self.members.set(written.member(member.name)));
     }
 
     /// Notes how far a whole copy has come. At its end, the collection is whole again if it `adopts` the copy.
@@ -209,4 +280,14 @@ impl Collection {
             (head.lacks, head.lost, head.copied) = Default::default();
         }
     }
+}
+
+/// Returns what becomes of a write that is news, but lies under the key's floor. Notes a lack if that is unknown.
+fn judge_old(head: &mut Head, stamp: Stamp, can_vouch: bool, witness: &impl Witness, merged: &mut Merged) -> Verdict {
+    let verdict = witness.judge_old(stamp, head.gone.time, can_vouch);
+    if verdict == Verdict::Unknown {
+        head.lack(stamp);
+    }
+    merged.has_refused |= verdict != Verdict::Accepted;
+    verdict
 }

@@ -18,6 +18,7 @@
 //! coding    numbers and stamps as bytes
 //! order     shapes, and where a member belongs
 //! leaf      members, packed into bytes
+//! tally     the increments of a member
 //! tree      leaves of a large collection
 //! view      reading members
 //! members   changing them
@@ -35,6 +36,7 @@ mod members;
 mod merge;
 mod order;
 mod piece;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -44,7 +46,12 @@ use std::borrow::Cow;
 
 use clock::{Stamp, Time};
 
-use self::{coding::Reader, leaf::Leaf, members::Members};
+use self::{
+    coding::Reader,
+    leaf::{Leaf, Member},
+    members::Members,
+    tally::Tally,
+};
 pub use self::{
     edit::Edit,
     order::{Shape, number_of},
@@ -57,8 +64,9 @@ pub(in crate::store) use self::{
     members::Garbage,
     merge::{Merged, Verdict, Witness},
     order::Place,
-    piece::{Cut, Wanted},
+    piece::{Content, Cut, Wanted},
 };
+use super::records::{Expiry, Record, State};
 
 /// A collection that is being changed, or a large one.
 #[derive(Debug)]
@@ -119,12 +127,27 @@ impl Collection {
         if stamp <= head.cleared {
             return;
         }
-        head.cleared = stamp;
+        (head.cleared, head.is_anew) = (stamp, false);
         head.lacks.0.retain(|lacked| *lacked > stamp);
         if head.expiry_stamp <= stamp {
-            (head.expiry_stamp, head.expiry) = (Stamp::ZERO, None);
+            (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
         }
         self.members.keep_after(stamp);
+    }
+
+    /// Makes a new collection the counter that stands for a string or its marker. The `extended` expiry is zero if the
+    /// string has no part.
+    pub(in crate::store) fn begin_with(&mut self, string: &Record<'_>, (extended, expiry): (Stamp, Option<Expiry>)) {
+        let (head, stamp) = (&mut self.head, string.stamp);
+        self.members.reset(Shape::Counter);
+        if let State::Value { bytes, .. } = string.state {
+            *head = Head::of_string(stamp, expiry);
+            self.members.set(Member::plain(b"", Some(bytes), stamp));
+        }
+        if extended > Stamp::ZERO {
+            (head.expiry_stamp, head.extended, head.expiry) = (stamp, extended, expiry);
+            head.note(extended);
+        }
     }
 
     /// Drops the members for a reason of this node alone.
@@ -145,9 +168,14 @@ impl Collection {
     /// Gives `stamp` to all that lies beyond `horizon`. That counts as a creation, so feeds send the collection whole.
     pub(in crate::store) fn restamp(&mut self, horizon: Time, stamp: Stamp) {
         let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
-        self.members.rebuild(Time::ZERO, |member| Some(lowered(member.stamp, stamp)));
+        self.members.rebuild(Time::ZERO, |kept, member @ Member { name, value, .. }| {
+            kept.set(if member.stamp.time > horizon { Member::plain(name, value, stamp) } else { member });
+        });
         let (head, under) = (&mut self.head, head::just_under(stamp));
         (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
+        if head.extended.time > horizon {
+            (head.expiry_stamp, head.extended) = (stamp, Stamp::ZERO);
+        }
         (head.expiry_stamp, head.lost) = (lowered(head.expiry_stamp, stamp), head.lost.min(stamp.time));
         (head.top, head.born, head.named) = (lowered(head.top, stamp).max(stamp), stamp, stamp);
         let lacks_any = head.lacks.iter().any(|lacked| lacked.time > horizon);
@@ -201,6 +229,17 @@ impl<'a> Stored<'a> {
     #[inline]
     pub(in crate::store) fn removed(&self) -> usize {
         self.large.map_or_else(|| usize::from(self.value[2] - self.value[1]), |large| large.members.removed())
+    }
+
+    /// Returns whether there may be a member that was changed up to a time.
+    pub(in crate::store) fn has_any_until(&self, time: Time) -> bool {
+        let in_leaf = || self.split().1.members().any(|member| member.oldest().time <= time);
+        self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
+    }
+
+    /// Returns the last stamp of increments of a counter that a reset may take although they came after it.
+    pub(in crate::store) fn straddling(&self, reset: Stamp) -> Option<Stamp> {
+        Tally::of((self.shape() == Shape::Counter).then(|| self.view().member(b""))?).straddling(reset)
     }
 
     /// Returns the memory that the collection takes beside its entry, in bytes.

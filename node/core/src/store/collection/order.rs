@@ -15,14 +15,16 @@ pub enum Shape {
     SortedSet,
     /// Values, ranked by their names.
     List,
+    /// A string, as one value with an empty name. Clients do not see it as a collection.
+    Counter,
 }
 
 impl Shape {
-    /// All shapes.
+    /// The shapes that clients see.
     pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(number)).copied()
+        [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Counter].get(usize::from(number)).copied()
     }
 
     /// Returns the order in which a member is found by its name.

@@ -22,7 +22,10 @@ use super::{
 };
 use crate::{
     limits::{PIECE_BYTES, PIECE_MEMBERS},
-    store::progress::Seen,
+    store::{
+        progress::Seen,
+        records::{Change, Part, Record, State},
+    },
 };
 
 /// A piece of the collection of a key.
@@ -39,7 +42,7 @@ pub struct Piece<'a> {
 /// The content of a [`Piece`].
 #[derive(Debug)]
 pub(in crate::store) struct Content<'a> {
-    pub(super) shape: Shape,
+    pub(in crate::store) shape: Shape,
     pub(super) extent: Extent,
     /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
     pub(in crate::store) arrived: Time,
@@ -64,6 +67,11 @@ impl<'a> Piece<'a> {
     /// Returns whether the bytes are well-formed.
     pub fn is_valid(&self) -> bool {
         self.content().is_some_and(|content| content.leaf.is_valid(self.stamp))
+    }
+
+    /// Returns whether the sender has no whole copy, although one is due.
+    pub(in crate::store) fn is_unsure(&self) -> bool {
+        self.content().is_some_and(|content| content.extent == Extent::Unsure)
     }
 
     pub(in crate::store) fn content(&self) -> Option<Content<'a>> {
@@ -93,7 +101,25 @@ impl fmt::Debug for Piece<'_> {
     }
 }
 
-impl Content<'_> {
+impl<'a> Content<'a> {
+    /// Returns the change that a string makes to a counter.
+    pub(in crate::store) fn of_string(string: &Record<'_>, leaf: &'a mut Vec<u8>) -> Self {
+        let State::Value { bytes, expiry } = string.state else { unreachable!("only a value is a string") };
+        leaf::append(leaf, 0, Member::plain(b"", Some(bytes), string.stamp));
+        Self::of_counter(Head::of_string(string.stamp, expiry), Leaf(leaf))
+    }
+
+    /// Returns the change that a part of a string makes to a counter.
+    pub(in crate::store) fn of_part(&Part { life, stamp, change: Change::Expiry(expiry), .. }: &Part<'_>) -> Self {
+        let mut head = Head { top: life, expiry_stamp: life, extended: stamp, expiry, ..Head::EMPTY };
+        head.note(stamp);
+        Self::of_counter(head, Leaf::default())
+    }
+
+    const fn of_counter(head: Head, leaf: Leaf<'a>) -> Self {
+        Self { shape: Shape::Counter, extent: Extent::Changes, arrived: Time::ZERO, head, leaf }
+    }
+
     /// Returns whether the piece belongs to a whole copy.
     pub(in crate::store) const fn is_whole(&self) -> bool {
         matches!(self.extent, Extent::Whole { .. })
@@ -176,7 +202,9 @@ impl Cut<'_> {
     pub(in crate::store) fn write(&self, stored: Stored<'_>, out: &mut Vec<u8>) -> Option<(Place, bool)> {
         let (head, view, is_first) = (stored.head(), stored.view(), *self.from == Place::default());
         let is_creation = self.is_whole && is_first && head.born > head.cleared && self.wanted.has(head.born);
-        let (mut taken, mut is_all) = (self.take(stored, &head, self.wanted), *self.wanted == Wanted::Whole);
+        // A whole counter is hardly larger than its change, and needs no question if the receiver has dropped it.
+        let wanted = if view.shape == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
+        let (mut taken, mut is_all) = (self.take(stored, &head, wanted), *wanted == Wanted::Whole);
         // A creation needs all live members. Members that were removed before it may be many, and are left out.
         if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some()) {
             (taken, is_all) = (self.take(stored, &head, &Wanted::Whole), true);
@@ -206,7 +234,9 @@ impl Cut<'_> {
             born: if is_copy && taken.next.is_none() || is_creation && !is_all { head.born } else { Stamp::ZERO },
             named: head.named,
             expiry_stamp: head.expiry_stamp,
+            extended: head.extended,
             expiry: head.expiry,
+            is_anew: head.is_anew,
             latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),
             lacks: only(&head.lacks, self.speaks_for),
             ..Head::EMPTY
@@ -220,7 +250,7 @@ impl Cut<'_> {
         let ((from, touched), mut taken, mut looks) = (wanted.start(head), Taken::default(), 0);
         let enters = |summary: &Summary| summary.newest >= from && summary.touched >= touched;
         let take = |leaf: Leaf<'_>| {
-            let is_wanted = |member: &Member<'_>| (looks += 1, wanted.has(member.stamp)).1;
+            let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
             for member in leaf.members().filter(is_wanted) {
                 leaf::append(&mut taken.leaf, 0, member);
                 (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));

@@ -27,7 +27,7 @@ fn stamps() -> impl Strategy<Value = Stamp> {
 fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
     let (mut collection, mut value, top) = (Collection::new(), Vec::new(), stamp(members, 1));
     for number in 1..=members {
-        collection.members.set(Member { name: &number.to_be_bytes(), value: Some(b""), stamp: stamp(number, 1) });
+        collection.members.set(Member::plain(&number.to_be_bytes(), Some(b""), stamp(number, 1)));
     }
     collection.head.top = top;
     collection.store(&mut value, Some(0));
@@ -67,7 +67,7 @@ proptest! {
                 let value = (what < 3).then(|| vec![byte ^ name[0]; if is_long { size } else { 2 }]);
                 let was_live = match what {
                     3 => members.forget(&name),
-                    _ => members.set(Member { name: &name, value: value.as_deref(), stamp: stamp(time, 1 + byte % 2) }),
+                    _ => members.set(Member::plain(&name, value.as_deref(), stamp(time, 1 + byte % 2))),
                 };
                 let before = map.remove(&name);
                 prop_assert_eq!(was_live, before.is_some());
@@ -92,7 +92,7 @@ proptest! {
         match shape {
             Shape::SortedSet => expected.sort_by_key(|(_, value)| number_of(value)),
             Shape::Hash | Shape::Set => ranked.sort_unstable(),
-            Shape::List => {}
+            Shape::List | Shape::Counter => {}
         }
         let digests = expected.iter().map(|pair| super::members::digest_of(*pair));
         prop_assert_eq!(view.digest(), digests.fold(0, u64::wrapping_add));

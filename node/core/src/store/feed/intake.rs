@@ -332,9 +332,12 @@ impl Intake {
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
         }
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
-        let outcome = stripe.apply_piece(at, piece, Sender { source: self.source, seen }, has_room, now)?;
-        // A string that is newer than the piece may still be older than what the source has forgotten.
-        if stripe.holds_collection(at, piece.key) != Some(false) {
+        let outcome =
+            stripe.apply_piece(at, piece, Sender { source: self.source, seen, row: sender_seen }, has_room, now)?;
+        // A string that is newer than the piece may still be older than what the source has forgotten. And a source
+        // that lacks a collection cannot tell what it has lost of it.
+        let is_kept = || self.source == Source::Original || !piece.is_unsure();
+        if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
             self.note_kept(slot, piece.key);
         }
         if self.source == Source::Replica && outcome == Outcome::Applied {

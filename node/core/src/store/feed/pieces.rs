@@ -94,8 +94,10 @@ impl Context<'_> {
         if rule.is_some_and(|(rule, _)| rule.reach == Reach::Nothing) {
             return 0;
         }
-        if self.vocabulary < Vocabulary::All || rule.is_some_and(|(rule, region)| !rule.shares_values_with(region)) {
-            let record = Record { key, stamp: stored.head().written(), state: State::Evicted };
+        let is_withheld = rule.is_some_and(|(rule, region)| !rule.shares_values_with(region));
+        if is_withheld || self.vocabulary < Vocabulary::All {
+            let marker = || Record { key, stamp: stored.head().written(), state: State::Evicted };
+            let record = stripe.counter_as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
             return emit(&FeedItem::Record { slot, record });
         }
         let job = Job { wanted, next: Place::default(), began: Epoch::of(stripe, slot, stored), again: None };

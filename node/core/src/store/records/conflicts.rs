@@ -15,6 +15,9 @@
 //! further apart than the time to fill a batch. A record that arrives again is counted once, when it first arrives as
 //! news.
 //!
+//! Collections are compared member by member, and a piece counts for one conflict at most. Increments do not conflict
+//! with each other.
+//!
 //! Each region has its own ledger. The region whose write is lost records the conflict when the winner arrives. The
 //! region whose write wins may not record it: if the other region receives the winner before it has sent the loser, it
 //! does not send the loser.
@@ -25,18 +28,50 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use clock::{Stamp, Time};
 
 use crate::limits::{CONFLICT_KEY_BYTES_MAX, CONFLICTS_KEPT};
 
+/// What has happened in a conflict that could not have happened on one server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clash {
+    /// Two regions have set or deleted the key.
+    Value,
+    /// Two regions have changed one member.
+    Member,
+    /// Two regions have removed one member. If these were pops, both have returned it.
+    Removal,
+    /// Two regions have written different types.
+    Type,
+    /// A reset may have taken increments that were made after it.
+    Increment,
+    /// A region has written to a key that it had evicted, and so has ended what this region still had.
+    Eviction,
+}
+
+impl Clash {
+    /// All kinds.
+    pub const ALL: [Self; 6] = [Self::Value, Self::Member, Self::Removal, Self::Type, Self::Increment, Self::Eviction];
+
+    /// Returns the name that operators see.
+    pub const fn name(self) -> &'static str {
+        ["value", "member", "removal", "type", "increment", "eviction"][self as usize]
+    }
+}
+
 /// Two concurrent writes to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// The key; a long one is cut to its first [`CONFLICT_KEY_BYTES_MAX`] bytes.
     pub key: Box<[u8]>,
+    /// What has happened.
+    pub clash: Clash,
     /// The version that won.
     pub winner: Stamp,
     /// The version that was lost.
@@ -49,13 +84,15 @@ pub struct Conflict {
 #[derive(Debug, Default)]
 pub struct Ledger {
     latest: Mutex<VecDeque<Conflict>>,
+    totals: [AtomicU64; Clash::ALL.len()],
 }
 
 impl Ledger {
     /// Records that `held` and `arrived` are concurrent.
-    pub(in crate::store) fn note(&self, key: &[u8], held: Stamp, arrived: Stamp, found: Time) {
+    pub(in crate::store) fn note(&self, key: &[u8], (clash, held, arrived): (Clash, Stamp, Stamp), found: Time) {
+        self.totals[clash as usize].fetch_add(1, Relaxed);
         let key = &key[..key.len().min(CONFLICT_KEY_BYTES_MAX)];
-        let conflict = Conflict { key: key.into(), winner: held.max(arrived), loser: held.min(arrived), found };
+        let conflict = Conflict { key: key.into(), clash, winner: held.max(arrived), loser: held.min(arrived), found };
         let mut latest = self.lock();
         if latest.len() == CONFLICTS_KEPT {
             latest.pop_front();
@@ -66,6 +103,11 @@ impl Ledger {
     /// Returns up to `count` conflicts, the latest first.
     pub fn latest(&self, count: usize) -> Vec<Conflict> {
         self.lock().iter().rev().take(count).cloned().collect()
+    }
+
+    /// Returns how many conflicts of a kind there have been.
+    pub fn total(&self, clash: Clash) -> u64 {
+        self.totals[clash as usize].load(Relaxed)
     }
 
     /// Removes all conflicts from the ledger. Counters are not reset.
@@ -82,7 +124,7 @@ impl Ledger {
 mod tests {
     use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
-    use super::Ledger;
+    use super::{Clash, Ledger};
     use crate::limits::{CONFLICT_KEY_BYTES_MAX, CONFLICTS_KEPT};
 
     fn stamp(time: u64, region: u8) -> Stamp {
@@ -94,7 +136,7 @@ mod tests {
     fn latest_conflicts_come_first_and_the_oldest_are_dropped() {
         let ledger = Ledger::default();
         for time in 0..=CONFLICTS_KEPT as u64 {
-            ledger.note(b"key", stamp(time, 1), stamp(time, 2), Time::from_ntp64(time));
+            ledger.note(b"key", (Clash::Value, stamp(time, 1), stamp(time, 2)), Time::from_ntp64(time));
         }
         let latest = ledger.latest(usize::MAX);
         assert_eq!(latest.len(), CONFLICTS_KEPT);
@@ -109,7 +151,7 @@ mod tests {
     #[test]
     fn long_keys_are_cut() {
         let ledger = Ledger::default();
-        ledger.note(&[b'k'; 10_000], stamp(2, 1), stamp(1, 2), Time::ZERO);
+        ledger.note(&[b'k'; 10_000], (Clash::Value, stamp(2, 1), stamp(1, 2)), Time::ZERO);
         assert_eq!(ledger.latest(1)[0].key.len(), CONFLICT_KEY_BYTES_MAX);
     }
 }

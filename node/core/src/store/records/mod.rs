@@ -11,7 +11,7 @@ mod regions;
 pub(super) use self::regions::bit;
 pub use self::{
     address::{Address, KeyHash},
-    conflicts::{Conflict, Ledger},
+    conflicts::{Clash, Conflict, Ledger},
     fill::{Fill, Terms},
     flush::Flush,
     prefixes::{Prefixes, Reach, Rule},

@@ -16,7 +16,7 @@ use crate::{
         memory::{End, Entry, Handle, HeapFull, Item, entry},
         progress::Seen,
         records::{
-            Address, Change, Expiry, Kind, Outcome, Part, PartOutcome, Record, State, merge, merge_part,
+            Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, State, merge, merge_part,
             merge_where_partial,
         },
         settings::Sabotage,
@@ -57,7 +57,7 @@ impl Stripe {
         }
         let entry = found.map(|handle| Entry::at(&self.heap, handle));
         if entry.is_some_and(|entry| entry.is_collection() && entry.stamp() >= record.stamp) {
-            let outcome = self.apply_under_collection(at, record, now);
+            let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
             self.disturb_fill(at, record.key, record.stamp, outcome);
             return Ok(outcome);
         }
@@ -72,12 +72,9 @@ impl Stripe {
             _ => merge(held, floor, record.version()),
         };
         let outcome = if outcome == Outcome::Refused && is_vouched(self) { Outcome::Applied } else { outcome };
-        if let Some(held) = held {
-            let other = held.stamp.origin.region() != record.stamp.origin.region();
-            if other && held.stamp.time > sender_seen.at(held.stamp.origin) && self.is_news(at.slot, record.stamp) {
-                self.counters.conflicts += 1;
-                self.ledger.note(record.key, held.stamp, record.stamp, now);
-            }
+        if let Some(held) = entry.filter(|held| self.are_concurrent(at.slot, held.stamp(), record.stamp, sender_seen)) {
+            let clash = if self.is_other_type(held, record) { Clash::Type } else { Clash::Value };
+            self.note_conflict(record.key, (clash, held.stamp(), record.stamp), now);
         }
         self.disturb_fill(at, record.key, record.stamp, outcome);
         match outcome {
@@ -119,8 +116,9 @@ impl Stripe {
         self.drop_flushed(at);
         let mut found = self.find(at, part.key);
         let entry = found.map(|handle| Entry::at(&self.heap, handle));
-        if entry.is_some_and(|entry| entry.is_collection() && entry.stamp() >= part.life) {
-            return Ok(Outcome::Stale);
+        if let Some(held) = entry.filter(|entry| entry.is_collection() && entry.stamp() >= part.life) {
+            let is_counter = self.counted(held).is_some();
+            return if is_counter { self.apply_part_to_counter(at, part, now) } else { Ok(Outcome::Stale) };
         }
         if let Some(handle) = found {
             found = Some(self.adopt_name(at, handle, part, now)?);
@@ -154,6 +152,24 @@ impl Stripe {
     /// Returns whether a stamp lies beyond what a slot has seen.
     pub(in crate::store) fn is_news(&self, slot: Slot, stamp: Stamp) -> bool {
         stamp.time > self.seen.at(slot, stamp.origin)
+    }
+
+    /// Returns whether a write that is `held` and one that is `sent` were made in two regions without knowing of each
+    /// other. `row` is what the sender had seen.
+    #[inline]
+    pub(super) fn are_concurrent(&self, slot: Slot, held: Stamp, sent: Stamp, row: &Seen) -> bool {
+        held.origin.region() != sent.origin.region() && held.time > row.at(held.origin) && self.is_news(slot, sent)
+    }
+
+    /// Returns whether a record is a string, and an entry a collection that readers see.
+    pub(super) fn is_other_type(&self, held: Entry<'_>, record: &Record<'_>) -> bool {
+        held.kind() == Kind::Value && record.state.kind() == Kind::Value && self.present(held).shape.is_some()
+    }
+
+    #[cold]
+    pub(super) fn note_conflict(&mut self, key: &[u8], conflict: (Clash, Stamp, Stamp), now: Time) {
+        self.counters.conflicts += 1;
+        self.ledger.note(key, conflict, now);
     }
 
     /// Keeps a part in a marker because its life is not here. The marker replaces an older life if there is one.

@@ -47,7 +47,7 @@ pub(super) struct Collections {
 pub(super) struct Open {
     pub(super) collection: Box<Collection>,
     /// The entry of its key, which may be that of a string.
-    found: Option<Handle>,
+    pub(super) found: Option<Handle>,
     /// Its number, if it was large.
     number: Option<u32>,
     /// The number of removed members that it had.
@@ -162,7 +162,8 @@ impl Stripe {
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, EditError> {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
-        let mut edit = Edit::new(&mut open.collection, shape, (stamp, now), self.sharing(key), is_served);
+        let times = (stamp, now, self.settings.frontier());
+        let mut edit = Edit::new(&mut open.collection, shape, times, self.sharing(key), is_served);
         if replaces {
             edit.clear();
         }
@@ -180,14 +181,18 @@ impl Stripe {
         now: Time,
     ) -> Result<(Open, Stamp, bool), EditError> {
         let value = self.find_value(at, key, now).map(|handle| (handle, Entry::at(&self.heap, handle)));
-        let is_served = value.is_some_and(|(_, held)| shape_of(held) == Some(shape));
+        let is_served = value.is_some_and(|(_, held)| shape_of(held).unwrap_or(Shape::Counter) == shape);
         if value.is_some() && !is_served && !replaces {
             return Err(EditError::WrongShape);
         }
         let found = if is_served { value.map(|(handle, _)| handle) } else { self.find(at, key) };
         let held = found.map_or(Stamp::ZERO, |handle| Entry::at(&self.heap, handle).newest());
         let stamp = self.issue(at.slot, held, now);
-        Ok((self.open(at.slot, key, found), stamp, is_served))
+        let mut open = self.open(at.slot, key, found);
+        if shape == Shape::Counter {
+            self.begin_counter(&mut open);
+        }
+        Ok((open, stamp, is_served))
     }
 
     fn close_for_client(
@@ -222,7 +227,7 @@ impl Stripe {
         self.store_open(at, key, open, Some(now)).map_err(|HeapFull| EditError::HeapFull)
     }
 
-    fn sharing(&self, key: &[u8]) -> Sharing {
+    pub(super) fn sharing(&self, key: &[u8]) -> Sharing {
         match self.settings.has_peers() {
             true if self.prefixes.rule(key).shares_values_with(self.hlc.origin().region()) => Sharing::Regions,
             false if self.owned.is_none() => Sharing::Alone,

@@ -20,7 +20,7 @@
 
 use std::{collections::BTreeMap, ops::Bound, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
 use super::Stripe;
 use crate::{
@@ -133,6 +133,18 @@ impl Stripe {
     /// Notes a key whose latest write has this stamp.
     pub(super) fn ask_for(&mut self, slot: Slot, key: &[u8], stamp: Stamp, now: Time) {
         self.add_lack(slot, &Part { key, life: stamp, stamp, change: Change::Expiry(None) }, now);
+    }
+
+    /// Asks for a collection whose latest write has this stamp, first at a region that holds it. Returns whether the
+    /// collection is missing here.
+    pub fn ask_for_collection(&mut self, at: Address, key: &[u8], stamp: Stamp, holder: RegionId, now: Time) -> bool {
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let is_missing = is_lacking(held, stamp, stamp) && !self.has_flushed(at.slot, key, stamp);
+        if is_missing {
+            let of_holder = Stamp { origin: Origin::new(holder, Incarnation::FIRST), ..stamp };
+            self.add_lack(at.slot, &Part { key, life: stamp, stamp: of_holder, change: Change::Expiry(None) }, now);
+        }
+        is_missing
     }
 
     fn add_lack(&mut self, slot: Slot, part: &Part<'_>, now: Time) {

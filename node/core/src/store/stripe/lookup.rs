@@ -79,9 +79,9 @@ impl Stripe {
         };
         let refreshes = is_stale_in(asking.lead) && self.busy_until(at, key, now, Time::MAX).is_none();
         let token = refreshes.then(|| self.grant(at, key, asking, now));
-        let held = Entry::at(&self.heap, handle).plain(&mut self.unpacked);
+        let is_negative = Entry::at(&self.heap, handle).is_negative();
         let freshness = if is_stale_in(0.0) { Freshness::Stale } else { Freshness::Hit };
-        Lookup { freshness, value: (!held.is_negative()).then(|| held.value()), token }
+        Lookup { freshness, value: Some(self.found(handle).value).filter(|_| !is_negative), token }
     }
 
     /// Returns until when a reader that can wait until `patience` would get neither a value nor a token.

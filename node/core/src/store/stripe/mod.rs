@@ -15,6 +15,7 @@ mod census;
 mod collections;
 mod compact;
 mod compress;
+mod counters;
 mod doubt;
 mod evict;
 mod expire;

@@ -2,15 +2,15 @@
 
 use clock::{Incarnation, Origin, Stamp, Time};
 
-use super::{Source, Stripe};
+use super::{Source, Stripe, collections::shape_of};
 use crate::{
     limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX, REGAINING_SHARE},
     slot::Slot,
     store::{
-        collection::{Collection, Merged, Piece, Verdict, Witness, last_at},
+        collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness, last_at},
         memory::{Entry, HeapFull, Item},
         progress::Seen,
-        records::{Address, Kind, Outcome, Record},
+        records::{Address, Clash, Kind, Outcome, Record},
     },
 };
 
@@ -20,6 +20,8 @@ pub(in crate::store) struct Sender<'a> {
     pub(in crate::store) source: Source,
     /// What it has seen of the slot, if it has said so.
     pub(in crate::store) seen: Option<&'a Seen>,
+    /// What it has reported to have seen of all slots.
+    pub(in crate::store) row: &'a Seen,
 }
 
 /// What a stripe knows about a slot, and about the sender of a piece.
@@ -45,9 +47,24 @@ impl Stripe {
         has_room: bool,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let (Some(content), key) = (piece.content(), piece.key) else { return Ok(Outcome::Refused) };
+        let Some(content) = piece.content() else { return Ok(Outcome::Refused) };
+        self.apply_content(at, piece.key, &content, sender, has_room, now)
+    }
+
+    pub(super) fn apply_content(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        content: &Content<'_>,
+        sender: Sender<'_>,
+        has_room: bool,
+        now: Time,
+    ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
         let (found, written) = (self.find(at, key), content.head.top.max(content.head.cleared));
+        let conflict =
+            found.and_then(|held| self.conflict_of_keys(at.slot, Entry::at(&self.heap, held), content, sender, now));
+        conflict.into_iter().for_each(|conflict| self.note_conflict(key, conflict, now));
         let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
         let has_ended =
             |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
@@ -57,6 +74,9 @@ impl Stripe {
         }
         let was_value = found.is_some_and(|handle| Entry::at(&self.heap, handle).kind() == Kind::Value);
         let mut open = self.open(at.slot, key, found);
+        if content.shape == Shape::Counter {
+            self.begin_counter(&mut open);
+        }
         let collection = &mut *open.collection;
         if found.is_none() && self.floor_for(at.slot, written) == Stamp::ZERO {
             // What was forgotten here says nothing about the keys of a stranger.
@@ -66,7 +86,8 @@ impl Stripe {
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         let before = collection.head.greatest();
         let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived: content.arrived };
-        let merged = collection.merge(&content, &knowledge);
+        let merged = collection.merge(content, &knowledge);
+        merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         let is_wanted = has_room && (!collection.head.is_lacking() || self.has_room_to_regain());
         if merged.is_copying && is_wanted {
             self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
@@ -95,6 +116,28 @@ impl Stripe {
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
     }
 
+    /// Returns the conflict of a piece with all that readers see of its key, if there is one.
+    fn conflict_of_keys(
+        &self,
+        slot: Slot,
+        held: Entry<'_>,
+        sent: &Content<'_>,
+        sender: Sender<'_>,
+        now: Time,
+    ) -> Option<(Clash, Stamp, Stamp)> {
+        let (own, &Head { top, cleared, is_anew, .. }) = (held.stamp(), &sent.head);
+        if !held.is_readable(now.unix_ms()) || !self.is_news(slot, top) {
+            return None;
+        }
+        if shape_of(held).unwrap_or(Shape::Counter) != sent.shape && self.are_concurrent(slot, own, top, sender.row) {
+            return Some((Clash::Type, own, top));
+        }
+        let has_until = |stored: Stored<'_>| stored.head().cleared < cleared && stored.has_any_until(cleared.time);
+        let is_ended =
+            is_anew && sender.source == Source::Region && self.stored(held).map_or(own <= cleared, has_until);
+        is_ended.then_some((Clash::Eviction, own, top))
+    }
+
     /// Logs what a merge has changed.
     fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
         let is_old = merged.stamps.iter().any(|[least, _]| self.has_seen(at.slot, *least));
@@ -115,15 +158,29 @@ impl Stripe {
     }
 
     /// Merges the record of a string, or a delete, into a collection with later changes.
-    pub(super) fn apply_under_collection(&mut self, at: Address, record: &Record<'_>, now: Time) -> Outcome {
+    pub(super) fn apply_under_collection(
+        &mut self,
+        at: Address,
+        record: &Record<'_>,
+        row: &Seen,
+        now: Time,
+    ) -> Result<Outcome, HeapFull> {
         let (Record { key, stamp, .. }, is_marker) = (*record, record.state.kind() == Kind::Evicted);
-        let head = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle))).map(|it| it.head());
-        let is_news = !self.has_seen(at.slot, stamp);
-        let is_known = |covers: bool, cleared: Stamp| {
-            if is_marker { covers || !is_news } else { stamp <= cleared && (covers || !is_news) }
-        };
-        if head.is_none_or(|head| is_known(head.latest.covers(stamp), head.cleared)) {
-            return Outcome::Stale;
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return Ok(Outcome::Stale) };
+        let (head, is_news) = (stored.head(), !self.has_seen(at.slot, stamp));
+        let is_known = head.latest.covers(stamp) || !is_news;
+        if is_known && (is_marker || stamp <= head.cleared) {
+            return Ok(Outcome::Stale);
+        }
+        let (top, is_counter) = (head.top, stored.shape() == Shape::Counter);
+        if is_counter && record.state.kind() == Kind::Value {
+            return self.apply_under_counter(at, record, row, now);
+        }
+        let straddled = stored.straddling(stamp).filter(|_| !is_marker).map(|last| (Clash::Increment, last, stamp));
+        let conflict = straddled.or_else(|| self.is_other_type(held, record).then_some((Clash::Type, top, stamp)));
+        if let Some(conflict) = conflict.filter(|(_, held, _)| self.are_concurrent(at.slot, *held, stamp, row)) {
+            self.note_conflict(key, conflict, now);
         }
         let (is_withheld, mut lacked) = (self.prefixes.rule(key).is_withheld(), None);
         self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
@@ -142,7 +199,7 @@ impl Stripe {
         if !is_news {
             self.note_regained(at, now);
         }
-        Outcome::Applied
+        Ok(Outcome::Applied)
     }
 
     /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
@@ -216,6 +273,10 @@ impl Witness for Knowledge<'_> {
         };
         let is_behind = |seen: &Seen| seen.iter().any(is_ahead) && knows_region(seen);
         self.sender.seen.map_or(self.is_copy(), is_behind)
+    }
+
+    fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
+        self.stripe.are_concurrent(self.slot, held, sent, self.sender.row)
     }
 
     fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict {

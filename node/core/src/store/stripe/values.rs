@@ -38,13 +38,6 @@ pub struct Present {
     pub shape: Option<Shape>,
 }
 
-impl Present {
-    #[inline]
-    pub(super) fn of(held: Entry<'_>) -> Self {
-        Self { length: held.length(), expiry: held.expiry(), stamp: held.newest(), shape: shape_of(held) }
-    }
-}
-
 impl Stripe {
     /// Looks up a key for a client: counts a hit or a miss, records the access, and drops the value if it has expired.
     // Inlined, so that a caller pays only for the fields that it uses.
@@ -55,6 +48,10 @@ impl Stripe {
             return None;
         };
         self.counters.hits += 1;
+        if Entry::at(&self.heap, handle).is_collection() {
+            self.touch(handle, now);
+            return Some(self.found_collection(handle));
+        }
         let touched = |before| self.evictor.touched(before, now, &self.settings);
         Some(found(entry::touch(&mut self.heap, handle, touched).plain(&mut self.unpacked)))
     }
@@ -62,20 +59,45 @@ impl Stripe {
     /// Looks up a key without recording an access. A value that has expired is still dropped.
     pub fn peek(&mut self, at: Address, key: &[u8], now: Time) -> Option<Found<'_>> {
         let handle = self.find_value(at, key, now)?;
-        Some(found(Entry::at(&self.heap, handle).plain(&mut self.unpacked)))
+        Some(self.found(handle))
+    }
+
+    #[inline]
+    pub(super) fn found(&mut self, handle: Handle) -> Found<'_> {
+        if Entry::at(&self.heap, handle).is_collection() {
+            return self.found_collection(handle);
+        }
+        found(Entry::at(&self.heap, handle).plain(&mut self.unpacked))
+    }
+
+    #[inline(never)]
+    fn found_collection(&self, handle: Handle) -> Found<'_> {
+        let held = Entry::at(&self.heap, handle);
+        match self.counted(held) {
+            Some(value) => Found { value, ..found(held) },
+            None => Found { shape: shape_of(held), ..found(held) },
+        }
+    }
+
+    #[inline]
+    pub(super) fn present(&self, held: Entry<'_>) -> Present {
+        let (length, shape) = self.counted(held).map_or_else(|| (held.length(), shape_of(held)), |it| (it.len(), None));
+        Present { length, expiry: held.expiry(), stamp: held.newest(), shape }
     }
 
     /// As [`peek`](Self::peek), for a caller that does not need the bytes of the value.
     pub fn probe(&mut self, at: Address, key: &[u8], now: Time) -> Option<Present> {
-        self.find_value(at, key, now).map(|handle| Present::of(Entry::at(&self.heap, handle)))
+        self.find_value(at, key, now).map(|handle| self.present(Entry::at(&self.heap, handle)))
     }
 
     /// Returns the record that is held of a key, whatever its state, as of its latest change. Records no access.
-    /// A collection has none.
+    /// A collection has none, unless it is a counter with a value.
     pub fn record(&mut self, at: Address, key: &[u8]) -> Option<Record<'_>> {
-        let is_held = |held: Entry<'_>| !held.is_collection() && !self.is_flushed(at.slot, held);
-        let handle = self.find(at, key).filter(|handle| is_held(Entry::at(&self.heap, *handle)));
-        handle.map(|handle| Entry::at(&self.heap, handle).plain(&mut self.unpacked).as_of_newest())
+        let handle = self.find(at, key).filter(|handle| !self.is_flushed(at.slot, Entry::at(&self.heap, *handle)))?;
+        if Entry::at(&self.heap, handle).is_collection() {
+            return self.counter_as_string(Entry::at(&self.heap, handle));
+        }
+        Some(Entry::at(&self.heap, handle).plain(&mut self.unpacked).as_of_newest())
     }
 
     /// Returns the current life of a key, if something has changed within it.
@@ -224,10 +246,10 @@ impl Stripe {
             return Ok(end);
         };
         let held = Entry::at(&self.heap, handle);
-        let (is_fill, newest, length) = (held.is_fill(), held.newest(), held.length().max(end));
-        let before = held.length();
+        let (is_string, before) = (!held.is_fill() && !held.is_collection(), self.present(held).length);
+        let (newest, length) = (held.newest(), before.max(end));
         let stamp = self.issue(at.slot, newest, now);
-        let in_place = !is_fill && entry::restamp_in_place(&mut self.heap, handle, stamp, length);
+        let in_place = is_string && entry::restamp_in_place(&mut self.heap, handle, stamp, length);
         if in_place {
             self.census.resize(before, length);
             self.note_change(at.slot, handle);
@@ -236,8 +258,8 @@ impl Stripe {
             self.installed(at, stamp);
             self.counters.writes += 1;
         } else {
-            let held = Entry::at(&self.heap, handle);
-            let (expiry, mut value) = (held.expiry(), held.plain(&mut self.unpacked).value().to_vec());
+            let held = self.found(handle);
+            let (expiry, mut value) = (held.expiry, held.value.to_vec());
             value.resize(length, 0);
             value[offset..end].copy_from_slice(part);
             // A value that grows piece by piece must not be compressed for each piece.
@@ -267,5 +289,5 @@ impl Stripe {
 
 #[inline(always)]
 fn found(entry: Entry<'_>) -> Found<'_> {
-    Found { value: entry.value(), expiry: entry.expiry(), stamp: entry.newest(), shape: shape_of(entry) }
+    Found { value: entry.value(), expiry: entry.expiry(), stamp: entry.newest(), shape: None }
 }

@@ -112,6 +112,9 @@ impl Stripe {
     /// Returns a record that is the same in regions that agree. The value of a collection is its shape and digest.
     fn comparable<'e>(&'e self, entry: Entry<'e>, buffer: &'e mut Vec<u8>) -> Record<'e> {
         let Some(stored) = self.stored(entry) else { return entry.plain(buffer).as_of_newest() };
+        if let Some(string) = self.counter_as_string(entry) {
+            return string;
+        }
         buffer.extend([stored.shape() as u8].into_iter().chain(stored.view().digest().to_le_bytes()));
         let state = match entry.record().state {
             State::Value { expiry, .. } => State::Value { bytes: buffer, expiry },
@@ -142,7 +145,7 @@ impl Stripe {
         let stopped = table.walk(table.recall(from.0), |handle| {
             *budget = budget.saturating_sub(1);
             let held = Entry::at(&self.heap, handle);
-            (!self.is_visible(slot, held, now_ms) || visit(held.key(), Present::of(held))) && *budget > 0
+            (!self.is_visible(slot, held, now_ms) || visit(held.key(), self.present(held))) && *budget > 0
         });
         stopped.map(ScanPosition)
     }

@@ -201,6 +201,8 @@ impl Stripe {
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
             let (doubt, is_shared) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).is_everywhere());
+            // Any string that the source has forgotten may be the base of a counter in a third region.
+            let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
             (doubt > Time::ZERO).then(|| (entry.key().to_vec(), doubt, if is_shared { lost } else { Time::ZERO }))
         });
         let doubtful: Vec<_> = doubtful.collect();

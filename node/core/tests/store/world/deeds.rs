@@ -15,6 +15,9 @@ impl World {
         if self.collections.is_some() {
             return self.write_members(id, key);
         }
+        if self.counters.is_some() {
+            return self.write_number(id, key);
+        }
         let (now, name) = (self.now(id), KEYS[key]);
         self.value += 1;
         let mut value = self.value.to_string().into_bytes();
@@ -80,6 +83,7 @@ impl World {
 
     pub(super) fn wrote(&mut self, id: u8, key: usize, stamp: Stamp, value: Option<Value>) {
         self.note_cleared(key, stamp);
+        self.note_reset(key, stamp);
         self.writes.push((key, stamp));
         if self.drifts {
             self.written.insert((key, stamp), value.clone());

@@ -57,6 +57,9 @@ impl World {
         if self.collections.is_some() {
             return self.check_members();
         }
+        if self.counters.is_some() {
+            return self.check_sums();
+        }
         for (id, region) in &mut self.regions {
             for (key, name) in KEYS.iter().enumerate() {
                 let Some((stamp, ..)) = held_life(self.lives.as_ref(), &region.store, name) else { continue };
@@ -81,6 +84,9 @@ impl World {
     pub(super) fn check_at_rest(&self) -> Result<Summary, String> {
         if self.collections.is_some() {
             return self.check_members_at_rest();
+        }
+        if self.counters.is_some() {
+            return self.check_sums_at_rest();
         }
         let pristine = self.is_pristine();
         let (lossy, restamped, incarnations) = (self.lossy, self.restamped, self.incarnations);

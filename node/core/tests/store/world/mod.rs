@@ -6,8 +6,8 @@
 //! region that loses everything, and a failover to a copy that lags. In some worlds the clock of one region at a time
 //! is an hour ahead, so that its links hold until the clock is corrected and the region is restamped. At the end the
 //! links are restored, and the data of the regions is checked. In some worlds expiries change (see `lives`). In others
-//! keys hold collections (see `collections`), or time passes in ticks, and tests bring their own clients and checks
-//! (see `timed`).
+//! keys hold collections or counters (see `collections` and `counters`), or time passes in ticks, and tests bring their
+//! own clients and checks (see `timed`).
 //!
 //! Checks after every step:
 //! - A region never serves a value that is older than one that it had before.
@@ -21,6 +21,7 @@
 //! - If also nothing was dropped or discarded early, every region has the latest value of every key.
 
 mod collections;
+mod counters;
 mod deeds;
 mod incarnations;
 mod judge;
@@ -45,6 +46,7 @@ use rand_pcg::Pcg64Mcg;
 pub(crate) use self::judge::Summary;
 use self::{
     collections::History,
+    counters::Sums,
     lives::{Lives, Version},
 };
 use crate::support::{COLLIDING, HASH_SEED, START_MS, origin, parcel::Parcel, region};
@@ -127,6 +129,8 @@ pub(crate) struct World {
     lives: Option<Lives>,
     /// The writes so far, in a world whose keys hold collections.
     collections: Option<History>,
+    /// The same, if they hold counters.
+    counters: Option<Sums>,
     /// The rule of all keys, in a timed world.
     rule: Option<Rule>,
     /// The region whose clock is wrong.
@@ -261,6 +265,15 @@ impl World {
         Self { collections: Some(History::default()), ..Self::of(seed, broken, false) }
     }
 
+    /// Returns the world of a seed, whose keys hold counters.
+    pub(crate) fn with_counters(seed: u64, broken: Option<Broken>) -> Self {
+        Self { counters: Some(Sums::default()), ..Self::of(seed, broken, false) }
+    }
+
+    const fn has_members(&self) -> bool {
+        self.collections.is_some() || self.counters.is_some()
+    }
+
     fn of(seed: u64, broken: Option<Broken>, drifts: bool) -> Self {
         let mut world = Self { drifts, ..Self::empty(seed, broken) };
         let random = &mut world.random;
@@ -291,6 +304,7 @@ impl World {
             forgets_incarnations: false,
             lives: None,
             collections: None,
+            counters: None,
             rule: None,
             ahead: None,
             wrong: None,
@@ -324,7 +338,7 @@ impl World {
     /// # Errors
     /// The first failed check, and the events.
     pub(crate) fn run(mut self) -> Result<Summary, (String, Vec<String>)> {
-        let steps = if self.lives.is_some() || self.collections.is_some() { STEPS_OF_LIVES } else { STEPS };
+        let steps = if self.lives.is_some() || self.has_members() { STEPS_OF_LIVES } else { STEPS };
         for _ in 0..if self.forgets_incarnations { STEPS_OF_INCARNATIONS } else { steps } {
             if self.forgets_incarnations {
                 self.step_of_incarnations();
@@ -425,7 +439,7 @@ impl World {
         }
         match self.random.random_range(0..1_000) {
             0..200 => self.write(id, key),
-            200..280 if self.collections.is_some() => self.write(id, key),
+            200..280 if self.has_members() => self.write(id, key),
             200..300 => self.delete(id, key),
             300..410 if self.weather == Weather::Calm => self.write(id, key),
             520..524 | 546..556 if self.weather != Weather::Storm => self.delete(id, key),

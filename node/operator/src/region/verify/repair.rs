@@ -8,17 +8,28 @@
 //! The greatest stamp may be that of an expiry for a value that another region has replaced or deleted. Then the copy
 //! goes the other way.
 //!
+//! A region that lacks a collection or a counter is told to ask for it, and gets it over a link.
+//!
 //! A key counts as mended only if a second comparison finds no difference in it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 use node_core::store::{Kind, Seen};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::{compare::Difference, look::Findings};
 use crate::{
     cluster::output::{Output, Plan},
-    region::{connection::AskError, contact::Region, replies::Fetched},
+    region::{
+        connection::AskError,
+        contact::Region,
+        limits::{ATTEMPT_PAUSE, COPY_WAIT_MAX},
+        replies::Fetched,
+    },
     terminal::{Line, Style, grouped},
 };
 
@@ -63,6 +74,8 @@ fn keys(count: u64) -> String {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Merged {
     Applied,
+    /// The region has asked for a collection, and is waiting for it.
+    Asked,
     /// It was not needed, or no longer exists.
     Stale,
     /// With the reason.
@@ -74,6 +87,7 @@ impl Merged {
     fn why_left(&self) -> String {
         match self {
             Self::Applied => "merged, but differs again: evicted?".to_owned(),
+            Self::Asked => "asked for, but has not arrived yet".to_owned(),
             Self::Stale => "not merged: it holds what may be a later write".to_owned(),
             Self::Refused(reason) => format!("refused: {reason}"),
         }
@@ -105,13 +119,13 @@ impl Mended {
         let mut reasons = BTreeMap::new();
         for (found, merged) in attempts {
             match merged {
-                Merged::Applied => mended.applied += 1,
+                Merged::Applied | Merged::Asked => mended.applied += 1,
                 Merged::Stale => mended.stale += 1,
                 Merged::Refused(reason) => (mended.refused, mended.reason) = (mended.refused + 1, Some(reason.clone())),
             }
             if left.contains(&(found.region, &found.key)) {
                 reasons.insert((found.region, found.key.clone()), merged.why_left());
-            } else if *merged == Merged::Applied && (!after.is_cut || Some(found.slot) <= last) {
+            } else if matches!(merged, Merged::Applied | Merged::Asked) && (!after.is_cut || Some(found.slot) <= last) {
                 mended.keys += 1;
             }
         }
@@ -148,17 +162,36 @@ pub(super) async fn mend<'f>(
     for found in mendable(findings) {
         output.progress("keys tried", attempts.len(), of)?;
         let merged = match copy(found, regions).await {
-            Err(AskError::Refused { reason, .. }) if reason.starts_with("WRONGTYPE ") => Merged::Refused(reason),
+            Err(AskError::Refused { reason, .. }) if reason.starts_with("WRONGTYPE ") => ask(found, regions).await?,
             merged => merged?,
         };
         attempts.push((found, merged));
+    }
+    let mut since = Instant::now();
+    for (found, merged) in attempts.iter_mut().filter(|(_, merged)| *merged == Merged::Asked) {
+        while *merged == Merged::Asked && since.elapsed() < COPY_WAIT_MAX {
+            match ask(found, regions).await? {
+                Merged::Asked => sleep(ATTEMPT_PAUSE).await,
+                _ => (*merged, since) = (Merged::Applied, Instant::now()),
+            }
+        }
     }
     output.progress("keys tried", of, of)?;
     Ok(attempts)
 }
 
+/// Lets a region ask the holder of a collection for it.
+async fn ask(found: &Difference, regions: &mut [Region]) -> Result<Merged, AskError> {
+    let (stamp, holder) = (found.newest.stamp, regions[found.newest_at].identity.id);
+    let words = [stamp.to_string(), "COLLECTION".to_owned(), holder.to_string()].map(String::into_bytes).into();
+    merge(&mut regions[found.region], &found.key, &Fetched { words, stamp, life: stamp, kind: Kind::Value }, None).await
+}
+
 async fn copy(found: &Difference, regions: &mut [Region]) -> Result<Merged, AskError> {
     let Some(newest) = regions[found.newest_at].fetch(&found.key).await? else { return Ok(Merged::Stale) };
+    if newest.is_counter() {
+        return ask(found, regions).await;
+    }
     if found.held.is_some_and(|held| held.stamp > newest.life)
         && let Some(held) = regions[found.region].fetch(&found.key).await?
         && has_ended(&held, &newest)
@@ -192,6 +225,7 @@ async fn merge(region: &mut Region, key: &[u8], record: &Fetched, seen: Option<&
     }
     match answer {
         Ok(outcome) if outcome == "APPLIED" => Ok(Merged::Applied),
+        Ok(outcome) if outcome == "ASKED" => Ok(Merged::Asked),
         _ if is_older && (answer.is_ok() || is_too_old(&answer)) => {
             Ok(Merged::Refused("its version cannot mend this; upgrade it".to_owned()))
         }

@@ -1,0 +1,250 @@
+//! A tally: the increments of a member, kept so that those of all regions add up.
+//!
+//! The value of such a member is its *base*, the latest plain write or removal, plus all *cells* that began after it.
+//! A cell is what one primary has added within a span of time. The cells of a primary are its *share*. Only that
+//! primary changes them, so the later state of a share replaces the earlier one, and merging needs no more than that.
+//!
+//! A reset that lands inside a cell takes the whole cell, with the increments that came after the reset. Those were
+//! made before the reset had arrived. To keep them few, recent cells are short. A primary unites its cells once every
+//! region has seen them, and else those that are closest together for their age.
+//!
+//! ```text
+//! tally = base, shares
+//! base  = 0 for none | 1 and a stamp for a removal | 2, a stamp and a value | 3 and a stamp if it has the member's
+//! value share = last stamp, first stamp, number of cells, and for each its first stamp and its amount
+//! ```
+
+use clock::{Stamp, Time};
+use smallvec::SmallVec;
+
+use super::{
+    coding::{Reader, put_number, put_stamp},
+    leaf::Member,
+    order::Shape,
+};
+use crate::{
+    limits::{CELL_SPAN, CELLS_PER_SHARE, SHARES_MAX, SHARES_PER_REGION},
+    types::sum::{self, Amount},
+};
+
+/// See the module documentation. A member without increments is a tally without shares.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tally<'a> {
+    base: Option<Base<'a>>,
+    /// In the order of their first stamps, so that floats round alike everywhere.
+    shares: Vec<Share>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Base<'a> {
+    stamp: Stamp,
+    /// `None` for a removal.
+    value: Option<&'a [u8]>,
+}
+
+/// A share stays while its last stamp has not ended, even without cells: it has to replace its earlier states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Share {
+    /// Its name.
+    first: Stamp,
+    last: Stamp,
+    cells: Vec<Cell>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Cell {
+    first: Stamp,
+    amount: Amount,
+}
+
+/// The bytes of a member that a tally has become.
+pub(super) struct Written {
+    value: Option<Amount>,
+    stamp: Stamp,
+    tally: SmallVec<[u8; 256]>,
+}
+
+impl Written {
+    pub(super) fn member<'m>(&'m self, name: &'m [u8]) -> Member<'m> {
+        Member { name, value: self.value.as_deref(), stamp: self.stamp, tally: &self.tally }
+    }
+}
+
+impl<'a> Tally<'a> {
+    /// Returns the tally of a valid member.
+    pub(super) fn of(member: Option<Member<'a>>) -> Self {
+        member.map_or_else(Self::default, |member| Self::read(member).expect("only valid tallies are kept"))
+    }
+
+    /// Returns the tally of a member; `None` if it is malformed.
+    pub(super) fn read(Member { value, stamp, tally, .. }: Member<'a>) -> Option<Self> {
+        let bytes = &mut Reader(tally);
+        let Some(form) = bytes.byte() else { return Some(Self { base: Some(Base { stamp, value }), shares: vec![] }) };
+        let base = match form {
+            0 => None,
+            1 => Some(Base { stamp: bytes.stamp(stamp)?, value: None }),
+            2 => Some(Base { stamp: bytes.stamp(stamp)?, value: Some(bytes.counted()?) }),
+            3 => Some(Base { stamp: bytes.stamp(stamp)?, value }),
+            _ => return None,
+        };
+        let mut shares = Vec::new();
+        while !bytes.0.is_empty() {
+            let last = bytes.stamp(stamp)?;
+            let (first, mut cells) = (bytes.stamp(last)?, Vec::<Cell>::with_capacity(CELLS_PER_SHARE + 1));
+            for _ in 0..bytes.length().filter(|count| *count <= CELLS_PER_SHARE)? {
+                let first = bytes.stamp(cells.last().map_or(first, |cell| cell.first)).filter(|it| *it <= last)?;
+                cells.push(Cell { first, amount: bytes.counted()?.into() });
+            }
+            shares.push(Share { first, last, cells });
+        }
+        let tally = Self { base, shares };
+        let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
+        (is_sorted && tally.writes().max() == Some(stamp)).then_some(tally)
+    }
+
+    /// Returns the member with this tally; `None` if nothing is left of it.
+    pub(super) fn write(&self, shape: Shape) -> Option<Written> {
+        let (stamp, value, mut tally) = (self.writes().max()?, self.sum(shape), SmallVec::new());
+        let put_counted = |out: &mut SmallVec<_>, bytes: &[u8]| {
+            put_number(out, bytes.len() as u64);
+            out.extend_from_slice(bytes);
+        };
+        if !self.shares.is_empty() {
+            let own_value = self.base.and_then(|base| base.value).filter(|own| Some(*own) != value.as_deref());
+            tally.push(self.base.map_or(0, |base| base.value.map_or(1, |_| 3 - u8::from(own_value.is_some()))));
+            self.base.iter().for_each(|base| put_stamp(&mut tally, base.stamp, stamp));
+            own_value.iter().for_each(|value| put_counted(&mut tally, value));
+        }
+        for Share { first, last, cells } in &self.shares {
+            put_stamp(&mut tally, *last, stamp);
+            put_stamp(&mut tally, *first, *last);
+            put_number(&mut tally, cells.len() as u64);
+            let mut before = *first;
+            for cell in cells {
+                put_stamp(&mut tally, cell.first, std::mem::replace(&mut before, cell.first));
+                put_counted(&mut tally, &cell.amount);
+            }
+        }
+        Some(Written { value, stamp, tally })
+    }
+
+    /// Adds up the base and the cells. One server would have refused an amount that cannot be added.
+    fn sum(&self, shape: Shape) -> Option<Amount> {
+        let cells = self.shares.iter().flat_map(|share| &share.cells).map(|cell| &cell.amount[..]);
+        let mut amounts = self.base.and_then(|base| base.value).into_iter().chain(cells);
+        let first = Amount::from_slice(amounts.next()?);
+        Some(amounts.fold(first, |sum, amount| sum::add(shape, &sum, amount).unwrap_or(sum)))
+    }
+
+    /// Returns the stamps of the base and of the latest increment of each share.
+    pub(super) fn writes(&self) -> impl Iterator<Item = Stamp> {
+        self.base.iter().map(|base| base.stamp).chain(self.shares.iter().map(|share| share.last))
+    }
+
+    /// Returns the stamps at which the terms of the sum began.
+    pub(super) fn terms(&self) -> impl Iterator<Item = Stamp> {
+        let cells = self.shares.iter().flat_map(|share| &share.cells).map(|cell| cell.first);
+        self.base.filter(|base| base.value.is_some()).map(|base| base.stamp).into_iter().chain(cells)
+    }
+
+    /// Returns the terms that the holder of another tally may have ended by a removal up to `gone`, and forgotten.
+    pub(super) fn terms_in_doubt(&self, other: &Self, gone: Stamp) -> Vec<Stamp> {
+        let (reset, oldest) = (other.base.map_or(Stamp::ZERO, |base| base.stamp), other.terms().min());
+        // Such a removal would also have ended the older terms of the other tally.
+        let is_doubtful = |term: &Stamp| reset < *term && *term <= gone && oldest.is_none_or(|oldest| *term < oldest);
+        let cells = self.shares.iter().flat_map(|share| {
+            let known = other.find(share.first).map_or(Stamp::ZERO, |index| other.shares[index].last);
+            share.cells.iter().map(|cell| cell.first).filter(move |first| *first > known)
+        });
+        let base = self.base.filter(|base| base.value.is_some()).map(|base| base.stamp);
+        base.into_iter().chain(cells).filter(is_doubtful).collect()
+    }
+
+    /// Ends everything up to a stamp.
+    pub(super) fn clear(&mut self, stamp: Stamp) {
+        self.base = self.base.filter(|base| base.stamp > stamp);
+        self.shares.retain(|share| share.last > stamp);
+        self.shares.iter_mut().for_each(|share| share.cells.retain(|cell| cell.first > stamp));
+    }
+
+    /// Takes a removal that is known to have ended a term with this stamp.
+    pub(super) fn remove_until(&mut self, stamp: Stamp) {
+        self.join(Self { base: Some(Base { stamp, value: None }), shares: Vec::new() });
+    }
+
+    /// Merges another state of the member.
+    pub(super) fn join(&mut self, other: Self) {
+        for share in other.shares {
+            match self.find(share.first) {
+                Ok(index) if self.shares[index].last < share.last => self.shares[index] = share,
+                Ok(_) => {}
+                Err(index) => self.shares.insert(index, share),
+            }
+        }
+        let base = self.base.into_iter().chain(other.base).max_by_key(|base| (base.stamp, base.value.is_none()));
+        base.iter().for_each(|base| self.clear(base.stamp));
+        self.base = base;
+    }
+
+    /// Returns the last stamp of a share in which a reset at this stamp may land inside a cell.
+    pub(super) fn straddling(&self, reset: Stamp) -> Option<Stamp> {
+        let straddles = |share: &&Share| reset < share.last && share.cells.first().is_some_and(|it| it.first <= reset);
+        self.shares.iter().find(straddles).map(|share| share.last)
+    }
+
+    /// Returns the stamp of the latest plain write or removal.
+    pub(super) fn reset(&self) -> Option<Stamp> {
+        self.base.map(|base| base.stamp)
+    }
+
+    /// Counts a client's increment. Every region has seen all writes up to `settled`. Returns `None` if the tally
+    /// cannot take it; the sum then has to be a plain write.
+    pub(super) fn add(mut self, shape: Shape, amount: &[u8], stamp: Stamp, settled: Time) -> Option<Self> {
+        if self.reset() == Some(stamp) {
+            return None;
+        }
+        let share = self.share_of(stamp)?;
+        share.last = stamp;
+        share.cells.push(Cell { first: stamp, amount: amount.into() });
+        while let Some(index) = share.cell_to_unite(settled) {
+            let later = share.cells.remove(index);
+            share.cells[index - 1].amount = sum::add(shape, &share.cells[index - 1].amount, &later.amount)?;
+        }
+        Some(self)
+    }
+
+    /// Returns the share that the origin of a stamp adds to.
+    ///
+    /// A new primary does not continue the share of its predecessor, since another region may have a later state of it.
+    /// It begins a share, or takes over the one of its region that has rested longest.
+    fn share_of(&mut self, stamp: Stamp) -> Option<&mut Share> {
+        let of_region = || self.shares.iter().filter(|share| share.last.origin.region() == stamp.origin.region());
+        let own = of_region().find(|share| share.last.origin == stamp.origin);
+        let resting =
+            || of_region().min_by_key(|share| share.last).filter(|_| of_region().count() >= SHARES_PER_REGION);
+        let first = own.or_else(resting).map_or(stamp, |share| share.first);
+        match self.find(first) {
+            Ok(index) => self.shares.get_mut(index),
+            Err(_) if self.shares.len() >= SHARES_MAX => None,
+            Err(index) => Some(self.shares.insert_mut(index, Share { first, last: stamp, cells: Vec::new() })),
+        }
+    }
+
+    fn find(&self, first: Stamp) -> Result<usize, usize> {
+        self.shares.binary_search_by_key(&first, |share| share.first)
+    }
+}
+
+impl Share {
+    /// Returns the index of a cell that has to become a part of the one before it.
+    fn cell_to_unite(&self, settled: Time) -> Option<usize> {
+        let (indices, first) = (1..self.cells.len(), |index: usize| self.cells[index].first.time);
+        let is_free = |index: &usize| first(*index) <= settled || first(*index) < first(index - 1).after(CELL_SPAN);
+        let closeness = |index: &usize| {
+            let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(first(*index).ntp64());
+            age as f64 / first(*index).ntp64().saturating_sub(first(index - 1).ntp64()) as f64
+        };
+        let closest = || indices.clone().max_by(|one, other| closeness(one).total_cmp(&closeness(other)));
+        indices.clone().find(is_free).or_else(|| (self.cells.len() > CELLS_PER_SHARE).then(closest)?)
+    }
+}

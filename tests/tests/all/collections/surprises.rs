@@ -1,0 +1,136 @@
+//! The table of what differs from one server when two regions write, in `docs/consistency.md`, and the repair of an
+//! eviction.
+
+use std::{collections::HashMap, thread, time::Duration};
+
+use anyhow::{Result, ensure};
+use meridian_tests::{Lab, Region, of_one_node, until, verify, with_lab};
+use redis::Value;
+
+/// Longer than the clocks of two processes differ, and than the span of a cell.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// One row of the table. Its key is its name.
+struct Surprise {
+    kind: &'static str,
+    /// What region b does before the cut.
+    before: &'static str,
+    /// What region a does during the cut and its reply, and then region b.
+    during: [(&'static str, &'static str); 2],
+    /// What both answer afterwards.
+    after: (&'static str, &'static str),
+}
+
+const SURPRISES: [Surprise; 6] = [
+    Surprise {
+        kind: "value",
+        before: "DEL value",
+        during: [("SETNX value a", "1"), ("SETNX value b", "1")],
+        after: ("GET value", "b"),
+    },
+    Surprise {
+        kind: "member",
+        before: "HSET member other 1",
+        during: [("HSETNX member owner a", "1"), ("HSETNX member owner b", "1")],
+        after: ("HMGET member other owner", "1 b"),
+    },
+    Surprise {
+        kind: "removal",
+        before: "RPUSH removal first second",
+        during: [("LPOP removal", "first"), ("LPOP removal", "first")],
+        after: ("LRANGE removal 0 -1", "second"),
+    },
+    Surprise {
+        kind: "type",
+        before: "DEL type",
+        during: [("SADD type a", "1"), ("RPUSH type b", "1")],
+        after: ("LRANGE type 0 -1", "b"),
+    },
+    Surprise {
+        kind: "increment",
+        before: "INCR increment",
+        during: [("SET increment 100", "OK"), ("INCR increment", "2")],
+        after: ("GET increment", "101"),
+    },
+    Surprise {
+        kind: "eviction",
+        before: "SADD eviction old",
+        during: [("SMEMBERS eviction", "old"), ("SADD eviction new", "1")],
+        after: ("SMEMBERS eviction", "new"),
+    },
+];
+
+#[test]
+fn each_surprise_ends_as_documented_and_is_counted() {
+    let manual = include_str!("../../../../docs/consistency.md");
+    let rows = manual.lines().skip_while(|line| !line.ends_with("| kind |")).skip(2).take_while(|it| !it.is_empty());
+    let kinds: Vec<_> = rows.filter_map(|row| row.rsplit('`').nth(1)).collect();
+    assert_eq!(kinds, SURPRISES.map(|surprise| surprise.kind));
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
+        let lab: &Lab = lab;
+        let [a, b] = ["a", "b"].map(|name| lab.region(name));
+        lab.until_settled("before")?;
+        SURPRISES.iter().try_for_each(|surprise| say(b, surprise.before).map(drop))?;
+        say(b, "EXPIRE eviction 1000")?;
+        lab.until_caught_up()?;
+        evict_what_expires(b, "eviction")?;
+        lab.wan.partition(&["b"])?;
+        for (turn, region) in [a, b].into_iter().enumerate() {
+            for (command, reply) in SURPRISES.map(|surprise| surprise.during[turn]) {
+                let said = say(region, command)?;
+                ensure!(said == reply, "{command} in {} gives {said}", region.name);
+            }
+            thread::sleep(PAUSE);
+        }
+        lab.wan.heal()?;
+        for Surprise { kind, after: (command, reply), .. } in SURPRISES {
+            until(&format!("{command} gives {reply}, and the conflict is counted"), || {
+                let (said, mut counted, mut is_listed) = ([say(a, command)?, say(b, command)?], 0.0, false);
+                for region in [a, b] {
+                    counted += region.metric(&format!("meridian_conflicts_by_kind_total{{kind=\"{kind}\"}}"))?;
+                    let told: Vec<HashMap<String, Value>> = region.run(&["REGION", "CONFLICTS", "100"])?;
+                    is_listed |= told.iter().any(|it| text(&it["key"]) == kind && text(&it["kind"]) == kind);
+                }
+                ensure!(said == [reply; 2] && counted > 0.0 && is_listed, "{said:?}, {counted}, {is_listed}");
+                Ok(Some(()))
+            })?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn repair_brings_back_a_collection_and_a_counter_that_goes_on_adding_up() {
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
+        let [a, b] = ["a", "b"].map(|name| lab.region(name));
+        lab.until_settled("before")?;
+        let writes = ["SADD set x y", "EXPIRE set 1000", "INCRBY count 5", "EXPIRE count 1000"];
+        writes.iter().try_for_each(|write| say(a, write).map(drop))?;
+        lab.until_caught_up()?;
+        evict_what_expires(b, "set count")?;
+        let said = verify(&lab.regions, &["--repair", "--yes"])?;
+        ensure!((say(b, "SCARD set")?, say(b, "INCR count")?) == ("2".into(), "6".into()), "{said:?}");
+        a.until_result(&["GET", "count"], &6)
+    });
+}
+
+fn evict_what_expires(region: &Region, keys: &str) -> Result<()> {
+    say(region, "CONFIG SET maxmemory-policy volatile-random maxmemory 1")?;
+    until("the keys are evicted", || {
+        // The write makes room, and is then refused.
+        _ = say(region, "SET full 1");
+        Ok((say(region, &format!("EXISTS {keys}"))? == "0").then_some(()))
+    })?;
+    say(region, "CONFIG SET maxmemory 0").map(drop)
+}
+
+fn say(region: &Region, command: &str) -> Result<String> {
+    Ok(text(&region.run(&command.split(' ').collect::<Vec<_>>())?))
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::Array(values) | Value::Set(values) => values.iter().map(text).collect::<Vec<_>>().join(" "),
+        other => redis::from_redis_value_ref(other).unwrap_or_else(|_| format!("{other:?}")),
+    }
+}
