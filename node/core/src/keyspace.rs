@@ -9,7 +9,6 @@
 //! what it does to a slot as a whole.
 
 mod key;
-mod order;
 
 use clock::{Now, Stamp};
 
@@ -18,7 +17,7 @@ use crate::{
     database::Database,
     limits::{PREFETCHED_KEYS, PREFETCHES_PER_HOLD, STRIPES_MAX},
     slot::Slot,
-    store::{Address, Store, Stripe, StripeGuard, prefetch_in},
+    store::{Address, HeldStripes, Store, Stripe, prefetch_in},
 };
 
 /// An argument of a request and its address, if that is computed already.
@@ -33,8 +32,8 @@ pub struct Keyspace<'s> {
     /// The client that sent the command; zero if it is none.
     client: u64,
     known: KnownKey<'s>,
-    /// The locked stripes, in ascending order. `None` if there are none, which costs nothing to drop.
-    held: Option<Vec<(usize, StripeGuard<'s>)>>,
+    /// The locked stripes. `None` if there are none, which costs nothing to drop.
+    held: Option<HeldStripes<'s>>,
 }
 
 impl<'s> Keyspace<'s> {
@@ -106,7 +105,7 @@ impl<'s> Keyspace<'s> {
                 locked.set_writer(self.client);
                 &mut *locked
             }
-            Some(held) => held_stripe(held, index),
+            Some(held) => held.stripe(index),
         };
         // The only call, so that it is inlined.
         act(stripe)
@@ -126,9 +125,9 @@ impl<'s> Keyspace<'s> {
     fn hold_addresses(&mut self, keys: &[Address]) {
         let store = self.store;
         self.hold_stripes(keys.iter().fold(0, |stripes, at| stripes | 1 << store.stripe_of(at.slot)));
-        let Some(held) = self.held.as_ref().filter(|_| store.gains_by_prefetch(keys)) else { return };
+        let Some(held) = self.held.as_mut().filter(|_| store.gains_by_prefetch(keys)) else { return };
         let mut locked = [None; STRIPES_MAX];
-        held.iter().for_each(|(index, stripe)| locked[*index] = Some(&**stripe));
+        held.iter_mut().for_each(|(index, stripe)| locked[index] = Some(&*stripe));
         for keys in keys.chunks(PREFETCHED_KEYS).take(PREFETCHES_PER_HOLD) {
             prefetch_in(&std::array::from_fn(|index| locked[store.stripe_of(keys.get(index)?.slot)]), keys);
         }
@@ -139,6 +138,19 @@ impl<'s> Keyspace<'s> {
         if self.held.is_none() {
             self.hold_stripes(u64::MAX);
         }
+    }
+
+    /// Locks these stripes, given as bits, while none is held.
+    fn hold_stripes(&mut self, wanted: u64) {
+        self.held = (wanted != 0).then(|| HeldStripes::lock(self.store, self.client, wanted));
+    }
+
+    /// Locks more stripes, given as bits, in addition to those that are held. Gives up, and returns `false`, if another
+    /// caller keeps one of them for long. Then no further stripe is held.
+    pub fn hold_more(&mut self, wanted: u64) -> bool {
+        let is_held = self.held.get_or_insert_with(|| HeldStripes::new(self.store, self.client)).lock_more(wanted);
+        self.held.take_if(|held| held.count() == 0);
+        is_held
     }
 
     /// Returns whether any stripes are held.
@@ -153,7 +165,7 @@ impl<'s> Keyspace<'s> {
 
     /// Returns the held stripes, as bits.
     pub fn stripes_held(&self) -> u64 {
-        self.held.iter().flatten().fold(0, |stripes, (index, _)| stripes | 1 << index)
+        self.held.as_ref().map_or(0, HeldStripes::bits)
     }
 
     /// Releases all stripes.
@@ -163,13 +175,12 @@ impl<'s> Keyspace<'s> {
 
     /// Returns whether the stripe of a key is held.
     pub fn holds(&self, key: &[u8]) -> bool {
-        let index = self.store.stripe_of(Slot::of(key));
-        self.held.as_ref().is_some_and(|held| held.binary_search_by_key(&index, |(held, _)| *held).is_ok())
+        self.stripes_held() >> self.store.stripe_of(Slot::of(key)) & 1 == 1
     }
 
     /// Returns whether all stripes are held.
     pub fn holds_all(&self) -> bool {
-        self.held.as_ref().is_some_and(|held| held.len() == self.store.stripes())
+        self.held.as_ref().is_some_and(|held| held.count() == self.store.stripes())
     }
 
     /// Calls `act` with every stripe, in ascending order. If no stripes are held, each is locked only for its own call.
@@ -187,20 +198,9 @@ impl<'s> Keyspace<'s> {
     /// Ends a database, or all of them, here and in every region. Holds all stripes from this call on.
     pub fn flush(&mut self, database: Option<Database>) -> Stamp {
         self.hold_all();
-        let held = self.held.as_deref_mut().unwrap_or_default();
-        assert_eq!(held.len(), self.store.stripes(), "a transaction with a flush holds all stripes");
-        self.store.flush_held(held.iter_mut().map(|(_, stripe)| &mut **stripe), database, self.now.wall)
-    }
-}
-
-/// Returns a stripe from the held ones.
-#[inline(never)]
-fn held_stripe<'h>(held: &'h mut [(usize, StripeGuard<'_>)], index: usize) -> &'h mut Stripe {
-    match held.binary_search_by_key(&index, |(held, _)| *held) {
-        Ok(position) => &mut held[position].1,
-        // Locking the stripe at this point might violate the order. A command that holds stripes must hold all that it
-        // touches.
-        Err(_) => unreachable!("a command that holds stripes must hold all that it touches"),
+        assert!(self.holds_all(), "a transaction with a flush holds all stripes");
+        let stripes = self.held.iter_mut().flat_map(HeldStripes::iter_mut).map(|(_, stripe)| stripe);
+        self.store.flush_held(stripes, database, self.now.wall)
     }
 }
 

@@ -49,7 +49,7 @@ mod stripe;
 mod tracking;
 mod waiters;
 
-pub(crate) use self::node::prefetch_in;
+pub(crate) use self::node::{HeldStripes, prefetch_in};
 pub use self::{
     collection::{Edit, Pair, Piece, Shape, View, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},

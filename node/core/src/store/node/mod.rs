@@ -3,6 +3,7 @@
 mod disown;
 mod flush;
 mod guard;
+mod held;
 mod incarnations;
 mod moves;
 mod owed;
@@ -28,13 +29,13 @@ use std::{
 use clock::{Hlc, Incarnation, Now, Origin, Stamp, Time};
 use foldhash::fast::FixedState;
 
-pub(crate) use self::prefetch::prefetch_in;
 pub use self::{
     guard::StripeGuard,
     room::OutOfMemory,
     token::{ParseTokenError, Token},
     wait::{Reached, Wait},
 };
+pub(crate) use self::{held::HeldStripes, prefetch::prefetch_in};
 use super::{
     eviction::Order,
     memory::{Census, Counters, LogPosition},
