@@ -6,7 +6,7 @@
 //! locked already.
 //!
 //! What is written to a stripe while it is held is one change, with one stamp. So a replica or another region receives
-//! what it does to a slot as a whole.
+//! what it does to a slot as a whole. A replica receives what it does to several slots in one batch.
 
 mod key;
 

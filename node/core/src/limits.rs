@@ -82,6 +82,13 @@ pub const RUN_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Keys of one run, with the same policy.
 pub const RUN_KEYS_MAX: usize = 16 * 1_024;
 
+/// Bytes by which a batch to a replica may grow so that it does not end within a change of several slots. Policy: it
+/// ends there, and the replica may hold a part of such a change until it has caught up.
+pub const SPAN_BYTES_MAX: usize = RUN_BYTES_MAX;
+
+/// How many times [`FEED_LOOKS_PER_POLL`] such a batch may take, with the same policy.
+pub const SPAN_WALKS_MAX: usize = 4;
+
 /// Log items that a tail searches for the rest of a run, at about a nanosecond each. Policy: the slot is scanned.
 pub const LOOK_AHEAD_MAX: u64 = 64 * 1_024;
 

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! All stripes are held from the first check to the last write, so no client in this region sees a part of the changes.
-//! At replicas and in other regions the keys of one slot arrive together, and different slots may arrive separately.
+//! Readers at replicas and in other regions see the keys of one slot change together, and different slots separately.
 
 use super::{Call, CommandError, Done};
 use crate::{keyspace::Keyspace, resp::Args};

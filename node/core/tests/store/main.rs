@@ -10,6 +10,7 @@ mod layers;
 mod losses;
 mod news;
 mod parts;
+mod spans;
 mod support;
 mod waits;
 mod world;

@@ -36,6 +36,7 @@
 //! context    decides what the consumer is sent
 //! items      turns entries into items, as far as their reach allows
 //! pieces     does so for collections, in several steps if they are large
+//! spans      keeps a change of several slots in one poll
 //! watermarks says how far everything was sent, and for which slots
 //! backlog    says what is left to send
 //! ```
@@ -50,6 +51,7 @@ mod items;
 mod lane;
 mod pieces;
 mod scan;
+mod spans;
 mod tail;
 mod watermarks;
 
@@ -64,11 +66,12 @@ use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use self::{
     context::{Context, is_stamped_by},
     lane::Lane,
+    spans::Spans,
     watermarks::Cover,
 };
 use super::{
     collection::Piece,
-    node::Store,
+    node::{HeldStripes, Store},
     progress::{Forgotten, Seen, SeenTable},
     records::{Fill, Flush, Part, Record},
 };
@@ -267,6 +270,15 @@ enum Walk {
     Records,
 }
 
+/// How a walk locks the stripes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Locking {
+    /// Each for its own visit.
+    OneByOne,
+    /// All from the first visit to the last.
+    All,
+}
+
 /// The cursor of one consumer.
 #[derive(Debug)]
 pub struct Feed {
@@ -293,6 +305,7 @@ pub struct Feed {
     /// The version of the speakers when `ended` was last updated.
     ended_as_of: Option<u64>,
     lanes: Vec<Lane>,
+    spans: Spans,
     /// The watermarks that were emitted.
     told: Seen,
     /// The least of the lanes' minima, unless one of them has changed since.
@@ -414,6 +427,7 @@ impl Feed {
             ended: BTreeMap::new(),
             ended_as_of: None,
             lanes: Vec::new(),
+            spans: Spans::default(),
             told: Seen::new(),
             minima: None,
             covers: BTreeMap::new(),
@@ -519,7 +533,7 @@ impl Feed {
     ///
     /// `emit` returns the bytes that it took. It is called under the lock of one stripe, which is held for a bounded
     /// number of records and bytes. The total may exceed `bytes_max` by the limits of one hold for the tail and one for
-    /// the scan.
+    /// the scan, and by what it takes to complete a change of several slots (`spans`).
     pub fn poll(
         &mut self,
         store: &Store,
@@ -545,7 +559,7 @@ impl Feed {
         mut emit: impl FnMut(&FeedItem<'_>) -> usize,
     ) -> Polled {
         let mut is_watermark_due = self.is_watermark_due;
-        let is_drained = self.walk(store, now, bytes_max, Walk::Settling, &mut |item| {
+        let is_drained = self.walk_whole(store, now, bytes_max, Walk::Settling, |item| {
             is_watermark_due = true;
             emit(item)
         });
@@ -570,7 +584,7 @@ impl Feed {
         mut emit: impl FnMut(&FeedItem<'_>) -> usize,
     ) -> Polled {
         let mut has_emitted = false;
-        let is_drained = self.walk(store, now, bytes_max, Walk::Records, &mut |item| {
+        let is_drained = self.walk_whole(store, now, bytes_max, Walk::Records, |item| {
             has_emitted = true;
             emit(item)
         });
@@ -594,6 +608,7 @@ impl Feed {
         now: Now,
         bytes_max: usize,
         walk: Walk,
+        locking: Locking,
         emit: &mut dyn FnMut(&FeedItem<'_>) -> usize,
     ) -> bool {
         self.has_begun = true;
@@ -628,12 +643,17 @@ impl Feed {
             self.prefetch(store, visited);
         }
         let (mut idle, mut is_level, mut looks) = (0, walk == Walk::Records, 0);
+        let mut held = (locking == Locking::All).then(|| HeldStripes::lock(store, 0, visited));
         while idle < self.lanes.len() {
             if visited >> self.turn & 1 == 0 {
                 (idle, self.turn) = (idle + 1, (self.turn + 1) % self.lanes.len());
                 continue;
             }
-            let stripe = &mut *store.lock(self.turn);
+            let mut locked = None;
+            let stripe = match &mut held {
+                Some(held) => held.stripe(self.turn),
+                None => &mut **locked.insert(store.lock(self.turn)),
+            };
             if self.owned.is_some() && owned_changes != store.owned_changes.load(Relaxed) {
                 // The data of a slot that this node no longer owns may be dropped from here on, and the feed must not
                 // report it.
@@ -674,6 +694,7 @@ impl Feed {
                 return false;
             }
         }
+        drop(held);
         // An origin that has ended since then may have left records to send.
         let is_all = self.ended_as_of == Some(store.matrix().changes());
         if !is_all {

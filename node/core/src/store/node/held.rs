@@ -3,13 +3,22 @@
 //! Stripes are locked in ascending order. A script that has written cannot release its stripes and begin again, so it
 //! may have to break that order. Hence no caller blocks while it holds a stripe: the script tries again and again, and
 //! a caller that has changed nothing yet releases what it has.
+//!
+//! A hold that has changed keys of several slots is counted before it ends, so that feeds can send it whole.
 
-use std::{hint, thread};
+use std::{
+    hint,
+    sync::atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Release},
+    },
+    thread,
+};
 
 use super::{Store, StripeGuard};
 use crate::{
     limits::{HOLD_SPINS, HOLD_TRIES},
-    store::stripe::Stripe,
+    store::{memory::LogPosition, stripe::Stripe},
 };
 
 /// Stripes that are locked together. What is written to one of them meanwhile is one change, with one stamp.
@@ -26,6 +35,20 @@ pub(crate) struct HeldStripes<'s> {
 struct Held<'s> {
     index: usize,
     stripe: StripeGuard<'s>,
+    /// The end of its log when it was locked.
+    began: LogPosition,
+}
+
+/// The number of changes that span several slots. It has a cache line to itself, since all workers write it.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub(super) struct SpanCount(AtomicU64);
+
+impl Store {
+    /// Returns how many changes have written to several slots. Each is counted while all its stripes are locked.
+    pub(in crate::store) fn spans(&self) -> u64 {
+        self.spans.0.load(Acquire)
+    }
 }
 
 impl<'s> HeldStripes<'s> {
@@ -91,12 +114,23 @@ impl<'s> HeldStripes<'s> {
     }
 }
 
+impl Drop for HeldStripes<'_> {
+    fn drop(&mut self) {
+        let changed = self.stripes.iter().filter(|held| held.stripe.log.end() > held.began);
+        let items = changed.flat_map(|Held { stripe, began, .. }| stripe.log.items(*began..stripe.log.end()));
+        let mut slots = items.filter_map(|(_, item)| Some(item.address()?.slot));
+        if slots.next().is_some_and(|first| slots.any(|slot| slot != first)) {
+            self.store.spans.0.fetch_add(1, Release);
+        }
+    }
+}
+
 impl<'s> Held<'s> {
     #[inline]
     fn new(index: usize, mut stripe: StripeGuard<'s>, writer: u64) -> Self {
         stripe.begin_joint();
         stripe.set_writer(writer);
-        Self { index, stripe }
+        Self { index, began: stripe.log.end(), stripe }
     }
 }
 

@@ -98,6 +98,8 @@ pub struct Store {
     stripes_told: AtomicU64,
     /// The result of the last call of [`Store::covers`].
     covers: Mutex<Arc<Covers>>,
+    /// See [`Store::spans`].
+    spans: held::SpanCount,
     /// The stripe at which eviction continues.
     evict_hand: AtomicUsize,
     wake: RwLock<Vec<Box<dyn Fn() + Send + Sync>>>,
@@ -170,6 +172,7 @@ impl Store {
             owed: Mutex::default(),
             stripes_told: AtomicU64::new(0),
             covers: Mutex::default(),
+            spans: held::SpanCount::default(),
             evict_hand: AtomicUsize::new(0),
             wake: RwLock::default(),
         }
