@@ -3,7 +3,7 @@
 //! [`FEATURES`] lists what was tried: caches, sessions, locks, rate limiters and queues in Python, Node.js and PHP. The
 //! programs in `tests/libraries` use each library as an application would, and check the values. They run as plain
 //! clients of a lone node, as plain clients of the proxy port of a region with several shards, and as clients of the
-//! cluster if the library can be one.
+//! cluster if the library can be one. Those that need one shard use the proxy port of such a region instead.
 //!
 //! Where the libraries of a language are missing, the test prints a message and passes; `MERIDIAN_TEST_CLIENTS` names a
 //! folder that contains those for Python and Node.js. `tests/README.md` says how to install them, and how to run the
@@ -54,7 +54,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "Celery results", Lacks("pub/sub channels", "unknown command 'PUBLISH'")),
     (Python, "RQ", Lacks("streams and pub/sub channels", "unknown command 'XREVRANGE'")),
     (Python, "huey", PLAIN),
-    (Python, "arq", LONE),
+    (Python, "arq", ONE_SHARD),
 
     (NodeJs, "keyv", ALL),
     (NodeJs, "keyv in database 1", PLAIN),
@@ -98,7 +98,7 @@ const ALL: Expected = Expected::Works(&[Node, Proxy, Cluster]);
 /// For libraries that cannot be clients of a cluster, and for databases, which a cluster does not have.
 const PLAIN: Expected = Expected::Works(&[Node, Proxy]);
 /// For libraries that need keys of several slots in one step.
-const LONE: Expected = Expected::Works(&[Node]);
+const ONE_SHARD: Expected = Expected::Works(&[Node, Shard]);
 
 impl Expected {
     /// Returns whether the feature is tried in this way. A missing feature is missing in all of them.
@@ -137,6 +137,8 @@ enum Access {
     Node,
     /// As a plain client, to the proxy port of a region with several shards.
     Proxy,
+    /// As a plain client, to the proxy port of a replica in a region of one shard.
+    Shard,
     /// As a client of the cluster.
     Cluster,
 }
@@ -154,8 +156,8 @@ fn manual_lists_the_results_of_all_features_with_the_tested_versions() -> Result
     let (_, tables) = page.split_once("\n| use |").context("no table of libraries")?;
     let (tables, _) = tables.split_once("\n## ").context("no section after the libraries")?;
     let (working, failing) = tables.split_once("do not work").context("no table of libraries that do not work")?;
-    let (working, lone) = working.split_once("need a single node").context("no table of libraries for one node")?;
-    let mut cells: Vec<_> = rows(lone).map(|(language, names, _)| (language, names, LONE.result())).collect();
+    let (working, unsharded) = working.split_once("need one shard").context("no table of libraries for one shard")?;
+    let mut cells: Vec<_> = rows(unsharded).map(|(language, names, _)| (language, names, ONE_SHARD.result())).collect();
     for (language, all, plain) in rows(working) {
         cells.extend([(language, all, ALL.result()), (language, plain, PLAIN.result())]);
     }
@@ -188,8 +190,16 @@ fn libraries_work_with_a_lone_node() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn libraries_work_with_a_cluster_and_its_proxy_port() {
-    with_lab(&cluster("--replicas=0"), |lab| {
+    with_lab(&cluster("--primaries=2", "--replicas=0"), |lab| {
         check(&[(Proxy, &lab.proxy_of(&lab.regions[0])?), (Cluster, &lab.regions[0].addr)])
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn libraries_that_need_one_shard_work_at_its_proxy_port() {
+    with_lab(&cluster("--primaries=1", "--replicas=1"), |lab| {
+        check(&[(Shard, &lab.proxy_of(&lab.regions[0].nodes[1])?)])
     });
 }
 
@@ -198,7 +208,7 @@ fn lock_has_one_holder_at_a_time_while_its_shard_fails_over() {
     if Python.is_missing() {
         return;
     }
-    with_lab(&cluster("--replicas=1"), |lab| {
+    with_lab(&cluster("--primaries=2", "--replicas=1"), |lab| {
         let lab: &Lab = lab;
         let region = &lab.regions[0];
         let holders = [(Proxy, lab.proxy_of(region)?), (Cluster, region.addr.clone())]
@@ -255,11 +265,11 @@ const COUNT: &str = "holders:count";
 /// How often the lock is held between two failovers.
 const HELD: u64 = 50;
 
-/// Returns the arguments of a lab with a region of two shards, whose nodes each choose a proxy port.
-fn cluster(replicas: &str) -> [&str; 5] {
+/// Returns the arguments of a lab with one region, whose nodes each choose a proxy port.
+fn cluster(primaries: &'static str, replicas: &'static str) -> [&'static str; 5] {
     // When the programs start, they take all processors for seconds. No primary should lose its lease for that.
     let lease = "--node-set=cluster.lease=10s";
-    ["--regions=us-east", "--primaries=2", replicas, "--node-set=cluster.proxy=127.0.0.1:0", lease]
+    ["--regions=us-east", primaries, replicas, "--node-set=cluster.proxy=127.0.0.1:0", lease]
 }
 
 /// Runs all features in these ways, and compares the results with the table.
@@ -279,6 +289,9 @@ fn check(ways: &[(Access, &str)]) -> Result<()> {
 /// Runs the features of one language in one way, and returns what is not as expected.
 fn failures(language: Language, way: Access, address: &str) -> Vec<String> {
     let tried = FEATURES.iter().filter(|(of, _, expected)| *of == language && expected.is_tried(way));
+    if tried.clone().next().is_none() {
+        return Vec::new();
+    }
     let mut program = language.program(way, address);
     if way != Node {
         // Without names a program runs all its features, so none can be missing from the table.
@@ -381,7 +394,7 @@ impl fmt::Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Node => "node",
-            Proxy => "proxy",
+            Proxy | Shard => "proxy",
             Cluster => "cluster",
         })
     }

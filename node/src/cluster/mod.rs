@@ -25,12 +25,12 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use bus::{Channel, Version};
+use bus::{CallError, Channel, Version};
 use clock::{RegionId, Time};
 use config::Secret;
 use node_core::{
     cluster::{
-        Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Role, Routing, Run, Sequencer,
+        Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, NodeId, Role, Routing, Run, Sequencer,
         SequencerOptions,
         control::{Request, Response},
     },
@@ -382,15 +382,22 @@ impl Cluster {
     }
 
     /// Returns the secret with which this node's proxy logs in at the node with this client address. Returns none if
-    /// that node runs version 0.2.0 or older, or does not answer.
-    pub(crate) async fn admission(&self, address: &str) -> Option<Secret> {
+    /// that node runs version 0.2.0 or older.
+    ///
+    /// # Errors
+    /// If it is unknown or does not answer. Without the secret it would take the proxy for a client of the cluster.
+    pub(crate) async fn admission(&self, address: &str) -> Result<Option<Secret>, CallError> {
         let map = self.map();
-        let (_, node) = map.nodes().find(|(_, node)| node.addresses.redis() == address)?;
-        let peer = self.running.get()?.replication.bus.peer(node.addresses.bus());
+        // A node that was replaced may have had the same address.
+        let there = map.nodes().filter(|(_, node)| node.addresses.redis() == address);
+        let node = there.max_by_key(|(_, node)| node.health == Health::Up);
+        let ((_, node), running) = node.zip(self.running.get()).ok_or(CallError::Lost)?;
+        let peer = running.replication.bus.peer(node.addresses.bus());
         let request = |version| (version >= Version::ADMIT).then_some(Request::Admit);
         match peer.call_by_version(Channel::Control, request, DIAL_MAX / 2).await {
-            Ok(Response::Admission(secret)) => Some(Secret::new(secret)),
-            _ => None,
+            Ok(Response::Admission(secret)) => Ok(Some(Secret::new(secret))),
+            Ok(_) | Err(CallError::Unsupported(_)) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 

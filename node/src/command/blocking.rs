@@ -21,6 +21,9 @@ use crate::{
     server::wait::Asked,
 };
 
+/// The error of a wait that CLIENT UNBLOCK has ended.
+pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
 /// The wait of a client for members.
 pub(crate) struct Blocked {
     ticket: Ticket,
@@ -46,6 +49,18 @@ impl Signal {
     pub(crate) fn unblock(&self, fails: bool) {
         _ = self.unblocked.set(fails);
         self.changed.notify_one();
+    }
+
+    /// Returns whether the client gets an error, once the wait is ended.
+    pub(crate) fn unblocked(&self) -> Option<bool> {
+        self.unblocked.get().copied()
+    }
+
+    /// Sleeps until the wait is ended.
+    pub(crate) async fn until_unblocked(&self) {
+        while self.unblocked().is_none() {
+            self.changed.notified().await;
+        }
     }
 }
 
@@ -76,9 +91,9 @@ pub(super) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
     let deadline = blocked.as_ref().map_or_else(|| timeout.map_or(Duration::MAX, |time| now + time), |it| it.deadline);
     let yields_since = is_behind.then(|| blocked.as_ref().and_then(|blocked| blocked.yields_since).unwrap_or(now));
     let yields = yields_since.is_some_and(|since| now < deadline.min(since + PRECEDENCE_MAX));
-    let unblocked = blocked.as_ref().and_then(|blocked| blocked.signal.unblocked.get());
-    if unblocked == Some(&true) {
-        return Err(Failure::text("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
+    let unblocked = blocked.as_ref().and_then(|blocked| blocked.signal.unblocked());
+    if unblocked == Some(true) {
+        return Err(Failure::text(UNBLOCKED));
     }
     if unblocked.is_some() || ready.is_none() && now >= deadline {
         reply.null_array();

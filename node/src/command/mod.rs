@@ -34,7 +34,7 @@ use node_core::{
 
 use self::cluster::in_cluster;
 pub(crate) use self::{
-    blocking::{Blocked, Signal},
+    blocking::{Blocked, Signal, UNBLOCKED},
     cache::{FILLING, FillWait},
     confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},

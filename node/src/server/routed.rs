@@ -6,9 +6,11 @@
 //!
 //! # Keys and slots
 //! All keys of a command have to lie in one slot (else CROSSSLOT), and so do all keys in the commands of a transaction.
-//! As in Redis, keys that are only watched may lie in other slots, but of this node, because EXEC checks them. The
-//! transaction of a client of a proxy may have keys of several slots of this node. Commands without keys run on any
-//! node, except writes, which concern all data of a node.
+//! As in Redis, keys that are only watched may lie in other slots, but of this node, because EXEC checks them. Commands
+//! without keys run on any node, except writes, which concern all data of a node.
+//!
+//! What comes through a proxy may have keys of any slots that this node serves. It is refused for the first key that
+//! belongs elsewhere. A script without keys may touch any of them, so it is treated like a write without keys.
 //!
 //! # Two checks of the lease
 //! A primary whose lease has expired may have been replaced, so it neither reads nor writes. But a turn that began
@@ -31,12 +33,12 @@ use node_core::{
     command_table::{Command, CommandId, Flags},
     keyspace::KnownKey,
     resp::Args,
-    slot::{Slot, SlotRange},
+    slot::{Slot, SlotRange, SlotSet},
     store::Store,
     turns::InTurn,
 };
 
-use super::{execute::Admission, session::Session, worker::Worker};
+use super::{execute::Admission, proxy::OF_ALL_SHARDS, session::Session, worker::Worker};
 use crate::{cluster::Cluster, command::Failure, limits::HOLD_MAX, transaction};
 
 /// The cluster state that a turn uses. See the module documentation.
@@ -112,8 +114,15 @@ impl<'w> Routed<'w> {
             && std::ptr::eq(key, &args[1])
         {
             self.decide_on_slot(Some(at.slot), access)
-        } else {
+        } else if !session.is_through_proxy() {
             self.decide(command.keys_of(args), access)
+        } else if command.id == CommandId::RegionWatch {
+            // EXEC checks the key. After a refusal here, it would run without the watch.
+            Ok(())
+        } else if command.keys_of(args).next().is_none() {
+            self.decide([], Access { writes: writes || command.is(Flags::NO_MANDATORY_KEYS), ..access })
+        } else {
+            self.decide_on_each(command.keys_of(args), access)
         };
         if let Err(Obstacle::Held) = decided {
             session.cluster.held_since.get_or_insert(self.now);
@@ -142,10 +151,15 @@ impl<'w> Routed<'w> {
         }
     }
 
-    /// Returns whether this node now serves these keys, which lie in one slot, to any client.
+    /// Returns whether this node now serves these keys to any client.
     pub(super) fn serves<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>, writes: bool) -> bool {
         let access = Access { writes, leased: self.leased, ..Access::default() };
-        self.decide(keys, access).is_ok()
+        self.decide_on_each(keys, access).is_ok()
+    }
+
+    /// Returns whether this is a primary with a lease.
+    pub(super) fn leads(&self) -> bool {
+        self.leased && self.routing.role() == Some(Role::Primary)
     }
 
     /// Makes the scripts of this turn use its routing.
@@ -202,6 +216,10 @@ impl<'w> Routed<'w> {
         self.decide_on_slot(common_slot(keys).map_err(|error| Obstacle::Refused(error.to_string()))?, access)
     }
 
+    fn decide_on_each<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>, access: Access) -> Decision {
+        keys.into_iter().try_for_each(|key| self.decide_on_slot(Some(Slot::of(key)), access))
+    }
+
     #[inline]
     fn decide_on_slot(&self, slot: Option<Slot>, access: Access) -> Decision {
         let route = slot.map_or_else(|| self.routing.route_keyless(access), |slot| self.routing.route(slot, access));
@@ -220,16 +238,24 @@ impl<'w> Routed<'w> {
             return Ok(());
         }
         let queued = transaction::queued(session);
-        if session.proxied.is_some() || session.is_node {
-            let mut keys = queued.clone().flat_map(|(command, args)| command.keys_of(args));
-            keys.try_for_each(|key| self.decide([key], access))?;
+        let keys = queued.clone().flat_map(|(command, args)| command.keys_of(args));
+        let has_keyless =
+            |flag| queued.clone().any(|(command, args)| command.is(flag) && command.keys_of(args).next().is_none());
+        if session.is_through_proxy() {
+            self.decide_on_each(keys, access)?;
+            if has_keyless(Flags::NO_MANDATORY_KEYS) || has_keyless(Flags::ALL_KEYS) {
+                self.decide([], Access { writes: true, ..access })?;
+            }
+            if has_keyless(Flags::ALL_KEYS) && self.store.owned().is_some_and(|owned| *owned != SlotSet::all()) {
+                return Err(Obstacle::Refused(OF_ALL_SHARDS.to_owned()));
+            }
         } else {
-            self.decide(queued.clone().flat_map(|(command, args)| command.keys_of(args)), access)?;
+            self.decide(keys, access)?;
         }
-        if queued.clone().any(|(command, _)| command.keys.is_empty() && command.is(Flags::WRITE)) {
+        if has_keyless(Flags::WRITE) {
             self.decide([], access)?;
         }
-        transaction::watched(session).try_for_each(|(key, _)| self.decide([key], access))
+        self.decide_on_each(transaction::watched(session).map(|(key, _)| key), access)
     }
 }
 

@@ -103,6 +103,32 @@ fn keys_of_one_command_or_transaction_lie_in_one_slot() {
 }
 
 #[test]
+fn keys_that_come_through_a_proxy_may_lie_in_any_slots_of_this_node() {
+    let worker = worker_of(primary());
+    let mut client = Client::of(&worker);
+    let undeclared = |key| format!("EVAL return(redis.pcall('EXISTS',ARGV[1])) 1 b {key}");
+    assert!(client.raw(&undeclared("f")).contains("do not hash to the same slot"));
+    client.session.is_node = true;
+    client.gives(&[("MSET b 1 f 2", "+OK"), ("RENAME b f", "+OK"), (&undeclared("f"), ":1")]);
+    client.gives(&[("RENAME f a", MOVED_THEIRS), ("MGET b f", "*2 $-1 $1 1")]);
+    assert!(client.raw(&undeclared("a")).contains("or run the region as one shard"));
+    // The transaction must not run without its watch.
+    client.gives(&[("REGION WATCH a ", "+OK"), ("MULTI", "+OK"), ("DEL b f", "+QUEUED"), ("EXEC", MOVED_THEIRS)]);
+    worker.server.store.set_owned(range(0, 8_192), 1);
+    client.gives(&[("MULTI", "+OK"), ("FLUSHALL", "+QUEUED")]);
+    assert!(client.raw("EXEC").contains("several shards"));
+    client.gives(&[("EXISTS f", ":1")]);
+}
+
+#[test]
+fn replica_refuses_what_finds_its_own_keys_and_comes_through_a_proxy() {
+    let worker = worker_of(cluster(two_shards(), node(0, 1)));
+    let mut client = Client::of(&worker);
+    client.session.is_node = true;
+    client.gives(&[("EVAL_RO return(1) 0", READ_ONLY), ("MULTI", "+OK"), ("DBSIZE", "+QUEUED"), ("EXEC", READ_ONLY)]);
+}
+
+#[test]
 fn watched_keys_may_lie_in_any_slot_of_this_node() {
     let cluster = cluster(moving(&two_shards(), range(3_300, 3_301)), node(0, 0));
     let worker = worker_of(cluster.clone());

@@ -106,6 +106,11 @@ impl Session {
         cluster.is_enabled && self.proxied.is_none()
     }
 
+    /// Returns whether the requests come through a proxy: that of this node, or of another.
+    pub(crate) const fn is_through_proxy(&self) -> bool {
+        self.proxied.is_some() || self.is_node
+    }
+
     /// Chooses the database of the next commands.
     pub(crate) fn select(&mut self, database: Database) {
         self.database = database;

@@ -78,9 +78,10 @@ fn commands_on_several_keys_are_split_and_joined() {
     assert_eq!(count(&mut client, "UNLINK", &asked[..60]), 20);
     let odd = run::<()>(&mut client, "MSET a 1 b 2 c").unwrap_err();
     assert!(odd.to_string().contains("wrong number of arguments"), "{odd}");
-    for words in ["MSETNX a 1 b 2", "RENAME a b", "COPY a b"] {
+    for words in ["MSETNX a 1 b 2", "RENAME a b", "COPY a b", "BLPOP a b 0", "EVAL return 2 a b"] {
         let error = run::<()>(&mut client, words).unwrap_err();
         assert_eq!(error.code(), Some("CROSSSLOT"), "{words}: {error}");
+        assert!(error.to_string().contains("same {hash tag}, or run the region as one shard"), "{error}");
     }
 }
 
@@ -292,6 +293,13 @@ fn clients_do_not_notice_slot_moves() {
             keys.iter().for_each(|key| _ = pipeline.cmd("INCR").arg(key));
             rounds += 1;
             assert_eq!(pipeline.query::<Vec<i64>>(&mut client).unwrap(), vec![rounds; 100]);
+            // The slot of b stays, so the keys of these commands come apart and together.
+            let mut spanning = redis::pipe();
+            for key in &keys[..20] {
+                let key = format!("{{{key}}}other");
+                spanning.mset(&[("b", rounds), (&key, rounds)]).ignore().incr(&key, 1).ignore().mget(&[&key, "b"]);
+            }
+            assert_eq!(spanning.query::<Vec<[i64; 2]>>(&mut client).unwrap(), [[rounds + 1, rounds]; 20]);
             let map = region.map();
             let left = moving.iter().filter(|slot| map.owner(*slot) != Some(to)).count();
             if left == 0 { Ok(()) } else { Err(format!("{left} slots are left")) }

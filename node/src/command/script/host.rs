@@ -35,6 +35,10 @@ use crate::{
 
 const NON_LOCAL: Failure = Failure::text("ERR Script attempted to access a non local key in a cluster node");
 const OTHER_SLOT: Failure = Failure::text("ERR Script attempted to access keys that do not hash to the same slot");
+const OTHER_SHARD: Failure = Failure::text(
+    "ERR Script attempted to access a non local key in a cluster node: it belongs to another shard. Give all keys of \
+     the script the same {hash tag} and name one in KEYS, or run the region as one shard.",
+);
 const OTHER_SHARDS: Failure = Failure::text(
     "ERR Script attempted a command on the keys of several shards. Send it to the proxy outside a script.",
 );
@@ -91,7 +95,7 @@ impl Rights {
             reads_only: reads_only || flags.no_writes,
             refusal,
             is_full: is_full && !flags.allow_oom,
-            crosses_slots: flags.allow_cross_slot_keys,
+            crosses_slots: flags.allow_cross_slot_keys || session.is_through_proxy(),
         })
     }
 
@@ -252,7 +256,7 @@ impl<'h, 's> Host<'h, 's> {
 
     /// Makes sure that the script may touch what a command touches, and that it is held.
     fn reach(&mut self, command: &Command, args: Args<'_>) -> Result<(), Failure> {
-        if command.is(Flags::ALL_KEYS) && (self.session.proxied.is_some() || self.session.is_node) {
+        if command.is(Flags::ALL_KEYS) && self.session.is_through_proxy() {
             // A client of the proxy means the keys of the whole region.
             let (wanted, owned) = (scan::slots_of(command.id, args), self.keyspace.store().owned());
             if owned.is_some_and(|owned| !wanted.iter().all(|slot| owned.contains(slot))) {
@@ -283,7 +287,7 @@ impl<'h, 's> Host<'h, 's> {
         let access =
             Access { writes, readonly_session: self.session.cluster.readonly, leased: true, ..Access::default() };
         if self.worker.script_routing.borrow().route(slot, access) != Route::Here {
-            return Err(NON_LOCAL);
+            return Err(if self.session.is_through_proxy() { OTHER_SHARD } else { NON_LOCAL });
         }
         if self.slot.is_some() && !self.rights.crosses_slots {
             return Err(OTHER_SLOT);

@@ -7,13 +7,14 @@
 //!
 //! A command without keys, such as PING or SELECT, goes with the command before it.
 //!
-//! A node takes a transaction on keys of several slots only from a proxy. If some of the slots have moved in the
-//! meantime, the subrequest was not carried out. Then it is divided by slot, and each of the pieces finds its own way.
+//! A node takes a transaction on keys of several slots only from a proxy. If they have come [apart](super::spans) in
+//! the meantime, the subrequest was not carried out. Then it is divided by slot, and each of the pieces finds its own
+//! way. That is impossible with watched keys, or with a command that needs several slots at once.
 
 use clock::Stamp;
 use node_core::{
     cluster::{ClusterMap, ShardId, common_slot},
-    command_table::{Command, CommandId},
+    command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotRange},
@@ -21,14 +22,17 @@ use node_core::{
 
 use super::{
     plan::{Join, Request, Subrequest, Target, encode},
+    spans::{APART, together},
     upstream::UpstreamReply,
 };
 use crate::command::Failure;
 
 /// A command of a transaction, or a piece of one on keys of several slots.
 pub(super) struct Queued {
-    /// The slot of its keys.
+    /// The slot of its first key.
     slot: Slot,
+    /// Whether it needs other slots as well.
+    spans: bool,
     /// The place of the command in the transaction.
     place: usize,
     /// The number of the piece.
@@ -41,10 +45,10 @@ pub(super) struct Queued {
 
 impl Request {
     /// Creates the request for a transaction of these commands, each with the database that it has to run in.
-    /// Without any key it goes to the owner of the first slot.
+    /// Without any key, not even a watched one, it goes to the owner of the first slot.
     ///
     /// # Errors
-    /// If the keys of a command lie in several slots and it cannot be divided.
+    /// If the keys of a command belong to several shards and it cannot be split.
     pub(super) fn transaction<'a>(
         queued: impl Iterator<Item = (&'static Command, Args<'a>, Database)> + Clone,
         watched: impl Iterator<Item = (&'a [u8], Option<Stamp>)> + Clone,
@@ -53,11 +57,18 @@ impl Request {
     ) -> Result<Self, Failure> {
         let (mut by_shard, mut joins) = (Vec::<(Option<ShardId>, Vec<Queued>)>::new(), Vec::new());
         let first = queued.clone().find_map(|(command, args, _)| command.keys_of(args).next());
+        let first = first.or_else(|| watched.clone().map(|(key, _)| key).next());
         let mut last = first.map_or(SlotRange::ALL.first, Slot::of);
         for (place, (command, args, database)) in queued.enumerate() {
-            let whole = match common_slot(command.keys_of(args)) {
-                Ok(slot) => Self::on_slot(slot.unwrap_or(last), args, writes),
-                Err(error) => Self::split(command, args)?.ok_or_else(|| Failure::from(error.to_string()))?,
+            let (keys, mut spans) = (command.keys_of(args), command.is(Flags::ALL_KEYS));
+            let whole = if let Ok(slot) = common_slot(keys.clone()) {
+                Self::on_slot(slot.unwrap_or(last), args, writes)
+            } else if let Some(pieces) = Self::split(command, args)? {
+                pieces
+            } else {
+                together(keys.clone(), map).ok_or(Failure::text(APART))?;
+                spans = true;
+                Self::on_slot(keys.map(Slot::of).next().unwrap_or(last), args, writes)
             };
             for (piece, subrequest) in whole.subrequests.into_iter().enumerate() {
                 let Target::Slot(slot) = subrequest.target else {
@@ -70,6 +81,7 @@ impl Request {
                 };
                 let command = Queued {
                     slot,
+                    spans,
                     place,
                     piece,
                     replies: (subrequest.replies, subrequest.trailing),
@@ -92,7 +104,7 @@ impl Request {
             }
         }
         let mut subrequests: Vec<Subrequest> =
-            by_shard.into_iter().map(|(_, commands)| subrequest(commands, writes)).collect();
+            by_shard.into_iter().map(|(_, commands)| subrequest(commands, last, writes)).collect();
         if let [subrequest] = &mut subrequests[..] {
             subrequest.watch(watched);
         }
@@ -107,11 +119,16 @@ impl Request {
         matches!(self.join, Join::Transaction(_))
     }
 
-    /// Decides how a transaction goes on after an attempt to send a subrequest: a refused subrequest on several slots
-    /// is divided, and an error ends the transaction.
-    pub(super) fn follow_up(&mut self) {
-        if !self.is_transaction() {
-            return;
+    /// Decides how a transaction goes on after an attempt to send a subrequest: one whose slots are apart is divided,
+    /// and an error ends the transaction. Returns whether a subrequest is divided.
+    pub(super) fn follow_up(&mut self) -> bool {
+        if let Some(index) = self.subrequests.iter().position(Subrequest::is_apart) {
+            if self.subrequests[index].is_divisible() {
+                let pieces = self.subrequests.remove(index).divide();
+                self.subrequests.splice(index..index, pieces);
+                return true;
+            }
+            self.subrequests[index].give_up();
         }
         let failed = self.subrequests.iter().find_map(|subrequest| {
             match subrequest.answer.as_ref().map(|answer| &answer.value) {
@@ -126,26 +143,7 @@ impl Request {
                 subrequest.give_up();
             }
         }
-        // Watched keys must be checked together with the commands, so such a subrequest waits until one node has all
-        // slots again.
-        let is_refused = |subrequest: &Subrequest| {
-            subrequest.answer.is_none()
-                && !subrequest.refusal.is_empty()
-                && subrequest.has_several_slots()
-                && !subrequest.watches
-        };
-        while let Some(index) = self.subrequests.iter().position(is_refused) {
-            let refused = self.subrequests.remove(index);
-            let mut by_slot = Vec::<Vec<Queued>>::new();
-            for command in refused.queued {
-                match by_slot.iter_mut().find(|commands| commands[0].slot == command.slot) {
-                    Some(commands) => commands.push(command),
-                    None => by_slot.push(vec![command]),
-                }
-            }
-            let pieces = by_slot.into_iter().map(|commands| subrequest(commands, refused.writes));
-            self.subrequests.splice(index..index, pieces);
-        }
+        false
     }
 }
 
@@ -163,14 +161,30 @@ impl Subrequest {
     }
 
     fn has_several_slots(&self) -> bool {
-        self.queued.iter().any(|command| command.slot != self.queued[0].slot)
+        self.queued.iter().any(|command| command.spans || command.slot != self.queued[0].slot)
+    }
+
+    fn is_divisible(&self) -> bool {
+        self.has_several_slots() && !self.watches && !self.queued.iter().any(|command| command.spans)
+    }
+
+    /// Returns one subrequest for each slot.
+    fn divide(self) -> Vec<Self> {
+        let mut by_slot = Vec::<(Slot, Vec<Queued>)>::new();
+        for command in self.queued {
+            match by_slot.iter_mut().find(|(slot, _)| *slot == command.slot) {
+                Some((_, commands)) => commands.push(command),
+                None => by_slot.push((command.slot, vec![command])),
+            }
+        }
+        by_slot.into_iter().map(|(slot, commands)| subrequest(commands, slot, self.writes)).collect()
     }
 }
 
-/// Creates the subrequest for one node.
-fn subrequest(commands: Vec<Queued>, writes: bool) -> Subrequest {
+/// Creates the subrequest for one node. Without commands it goes to the owner of `slot`.
+fn subrequest(commands: Vec<Queued>, slot: Slot, writes: bool) -> Subrequest {
     let word = |word: &str| [word].into_iter().collect::<ArgsBuf>();
-    let slot = commands.first().map_or(SlotRange::ALL.first, |command| command.slot);
+    let slot = commands.first().map_or(slot, |command| command.slot);
     let mut subrequest = Subrequest::new(Target::Slot(slot), word("MULTI").as_args(), writes);
     for command in &commands {
         subrequest.bytes.extend_from_slice(&command.bytes);
@@ -238,20 +252,14 @@ mod tests {
         resp::{ArgsBuf, Protocol, Value, value::Decoder},
     };
 
-    use super::{super::upstream::UpstreamReply, join};
-    use crate::server::proxy::plan::{Join, Request};
+    use super::{APART, UpstreamReply, join};
+    use crate::server::proxy::plan::{Join, Request, Subrequest};
 
     /// Returns the request for a transaction of these commands, whose keys all belong to one shard.
     fn transaction(lines: &[&str]) -> Request {
         let queued: Vec<ArgsBuf> = lines.iter().map(|line| line.split(' ').collect()).collect();
         let queued = queued.iter().map(|args| (resolve(args.as_args()).unwrap(), args.as_args(), Database::FIRST));
         Request::transaction(queued, [].into_iter(), true, &ClusterMap::new()).unwrap()
-    }
-
-    fn transaction_of(line: &str) -> Result<Request, crate::command::Failure> {
-        let args: ArgsBuf = line.split(' ').collect();
-        let queued = [(resolve(args.as_args()).unwrap(), args.as_args(), Database::FIRST)];
-        Request::transaction(queued.into_iter(), [].into_iter(), true, &ClusterMap::new())
     }
 
     fn answer(bytes: &str) -> Option<UpstreamReply> {
@@ -268,10 +276,13 @@ mod tests {
     }
 
     #[test]
-    fn refused_subrequest_is_divided_by_slot_and_each_command_keeps_its_place() {
+    fn subrequest_whose_slots_are_apart_is_divided_by_slot_and_each_command_keeps_its_place() {
         let mut request = transaction(&["INCR a", "INCR b", "GET a"]);
         assert_eq!(request.subrequests.len(), 1);
-        request.subrequests[0].refusal = "MOVED 1 x:1".to_owned();
+        // A failover leaves it whole.
+        request.subrequests[0].refusal = "CLUSTERDOWN The cluster is down".to_owned();
+        assert!(!request.follow_up() && request.subrequests.len() == 1);
+        request.subrequests[0].refusal = APART.to_owned();
         request.follow_up();
         assert_eq!(request.subrequests.iter().map(|subrequest| subrequest.replies).collect::<Vec<_>>(), [4, 3]);
         request.subrequests[0].answer = answer("*2\r\n:1\r\n$1\r\n1\r\n");
@@ -282,19 +293,27 @@ mod tests {
     #[test]
     fn pieces_of_a_command_on_several_slots_have_one_reply() {
         let mut request = transaction(&["MSET a 1 b 2", "GET a", "MGET b a b", "DEL a b"]);
-        request.subrequests[0].refusal = "TRYAGAIN".to_owned();
+        request.subrequests[0].refusal = APART.to_owned();
         request.follow_up();
         // The slot of b comes first.
         request.subrequests[0].answer = answer("*3\r\n+OK\r\n*2\r\n$1\r\n2\r\n$1\r\n2\r\n:1\r\n");
         request.subrequests[1].answer = answer("*4\r\n+OK\r\n$1\r\n1\r\n*1\r\n$1\r\n1\r\n:1\r\n");
         assert_eq!(joined(&request), "*4\r\n+OK\r\n$1\r\n1\r\n*3\r\n$1\r\n2\r\n$1\r\n1\r\n$1\r\n2\r\n:2\r\n");
-        assert!(transaction_of("RENAME a b").is_err());
+    }
+
+    #[test]
+    fn transaction_with_a_command_that_needs_several_slots_is_never_divided() {
+        let mut request = transaction(&["SET b 1", "RENAME a b", "GET b"]);
+        request.subrequests[0].refusal = APART.to_owned();
+        assert!(!request.follow_up());
+        let [Subrequest { answer: Some(answer), .. }] = &request.subrequests[..] else { panic!("not given up") };
+        assert_eq!(answer.value, Value::Error(APART.into()));
     }
 
     #[test]
     fn subrequests_after_a_failed_one_are_not_carried_out() {
         let mut request = transaction(&["INCR a", "INCR b", "GET a"]);
-        request.subrequests[0].refusal = "TRYAGAIN".to_owned();
+        request.subrequests[0].refusal = APART.to_owned();
         request.follow_up();
         request.subrequests[0].answer = answer("-OOM full\r\n");
         request.follow_up();

@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     plan::{Join, Request, Subrequest, Target},
+    spans::APART,
     upstream::{Batch, Broken, UpstreamReply},
 };
 use crate::{
@@ -106,13 +107,17 @@ impl Worker {
             (redirections, is_cut_short) = self.round(&mut open, needed, &map, redirections, protocol).await;
             keep_order(&mut open);
             let has_advanced = open.iter().any(|subrequest| subrequest.answer.is_some());
-            run.iter_mut().for_each(Request::follow_up);
-            run.iter_mut().for_each(Request::keep_waiting);
+            let mut is_split = false;
+            for request in &mut *run {
+                is_split |= if request.is_transaction() { request.follow_up() } else { request.split_if_apart() };
+                request.keep_waiting();
+                request.end_if_unblocked(protocol);
+            }
             if run.iter().all(Request::is_answered) || is_cut_short && run[0].is_answered() {
                 return;
             }
-            if has_advanced && run.iter().any(Request::is_transaction) {
-                // The next subrequest is due.
+            if is_split || has_advanced && run.iter().any(Request::is_transaction) {
+                // New subrequests are due.
                 continue;
             }
             if Instant::now() >= deadline || !map.is_founded() {
@@ -211,10 +216,9 @@ fn open_subrequests(run: &mut [Request]) -> impl Iterator<Item = &mut Subrequest
 fn keep_order(subrequests: &mut [&mut Subrequest]) {
     let mut answered = BTreeSet::new();
     for subrequest in subrequests.iter_mut().rev() {
-        let Target::Slot(slot) = subrequest.target else { continue };
         if subrequest.answer.is_some() {
-            answered.insert(slot);
-        } else if answered.contains(&slot) {
+            answered.extend(subrequest.slots());
+        } else if subrequest.slots().any(|slot| answered.contains(&slot)) {
             subrequest.give_up();
         }
     }
@@ -252,7 +256,8 @@ impl Subrequest {
         batch.bytes.extend_from_slice(command);
         let replies = self.replies + usize::from(asking);
         batch.replies += replies;
-        batch.waits |= self.blocks;
+        // A request that waits is alone.
+        (batch.waits, batch.signal) = (self.blocks.is_some(), self.blocks.clone());
         batch.optional = if is_needed || self.writes || self.fills { 0 } else { batch.optional + replies };
         batch.silence_max = if is_first { self.silence_max } else { batch.silence_max.max(self.silence_max) };
     }
@@ -268,7 +273,7 @@ impl Subrequest {
     ) {
         if answers.len() < self.expected(redirections) {
             return match broken {
-                Some(Broken::Lost(error)) if self.writes && !self.blocks => {
+                Some(Broken::Lost(error)) if self.writes && self.blocks.is_none() => {
                     self.refusal = format!(
                         "UNCERTAIN the connection to {address} broke after the write was sent ({error}): it may have \
                          been carried out or not"
@@ -281,11 +286,12 @@ impl Subrequest {
                 None => {}
             };
         }
-        let refused = answers.iter().find_map(|answer| match &answer.value {
+        let mut refusals = answers.iter().filter_map(|answer| match &answer.value {
             Value::Error(why) if is_for_elsewhere(why) => Some(String::from_utf8_lossy(why).into_owned()),
             _ => None,
         });
-        match refused {
+        let own = refusals.clone().find(|why| !self.is_for_other_key(why));
+        match own.or_else(|| refusals.next().map(|_| APART.to_owned())) {
             None => {
                 self.answer = Some(answers.remove(answers.len() - 1 - self.trailing));
                 self.around = answers;
@@ -382,6 +388,9 @@ mod tests {
         for ipv6 in ["MOVED 1 ::1:7000", "MOVED 1 [::1]:7000"] {
             assert_eq!(Redirection::parse(ipv6).unwrap().to, "[::1]:7000");
         }
+        let of_other_key = answer(Value::Error(b"MOVED 3300 127.0.0.1:7001".to_vec()));
+        subrequest.settle(vec![of_other_key], "here:1", None, &Redirections::new(), &mut next);
+        assert!(subrequest.is_apart() && next.values().eq([&to]));
         let wrong = answer(Value::Error(b"WRONGTYPE x".to_vec()));
         subrequest.settle(vec![wrong], "here:1", None, &Redirections::new(), &mut next);
         assert!(subrequest.answer.is_some());

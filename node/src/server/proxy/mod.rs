@@ -30,6 +30,10 @@
 //! clusters would look for the other nodes. INFO, CONFIG, CLIENT and REGION refer to this node, except for
 //! tokens and [`waits`], which cover all shards.
 //!
+//! # Keys of several slots
+//! A command or a script may have any keys that one shard owns; see [`spans`]. So a region of one shard runs what a
+//! lone node runs.
+//!
 //! # Commands on all keys
 //! They cover each slot once, even while slots move; see [`survey`].
 //!
@@ -56,22 +60,25 @@ mod join;
 mod patience;
 mod plan;
 mod scripts;
+mod spans;
 mod survey;
 mod upstream;
 mod waits;
 
+use std::time::Duration;
+
 use node_core::{
-    cluster::common_slot,
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
     keyspace::Keyspace,
     resp::{Args, ArgsBuf, Reply},
-    slot::{Slot, SlotRange},
+    slot::{Slot, SlotRange, SlotSet},
 };
 
 pub(crate) use self::{copies::Copies, upstream::Upstreams};
 use self::{
     plan::{Join, Request, Subrequest, Target},
+    spans::{APART, together},
     waits::Written,
 };
 use super::{
@@ -90,6 +97,8 @@ use crate::{
 pub(crate) struct Proxied {
     run: Vec<Request>,
     run_bytes: usize,
+    /// The slots of the requests in the run that span several.
+    spanned: SlotSet,
     /// How many requests the next run may have.
     requests_max: usize,
     written: Written,
@@ -97,7 +106,13 @@ pub(crate) struct Proxied {
 
 impl Default for Proxied {
     fn default() -> Self {
-        Self { run: Vec::new(), run_bytes: 0, requests_max: RUN_REQUESTS_FIRST, written: Written::default() }
+        Self {
+            run: Vec::new(),
+            run_bytes: 0,
+            spanned: SlotSet::new(),
+            requests_max: RUN_REQUESTS_FIRST,
+            written: Written::default(),
+        }
     }
 }
 
@@ -113,11 +128,12 @@ enum Plan {
     No(Failure),
 }
 
-const WATCHES_SEVERAL: &str =
-    "ERR a transaction with watched keys takes only keys of one shard when it goes through the proxy";
+const WATCHES_SEVERAL: &str = "ERR a transaction with watched keys takes only keys of one shard when it goes through the proxy. Give them the \
+     same {hash tag}, or run the region as one shard.";
 const NOT_ON_KEYS: &str =
     "ERR a transaction on keys of another node takes only commands on keys when it goes through the proxy";
-const OF_ALL_NODES: &str = "ERR a command on all keys is not allowed in a transaction through the proxy";
+pub(super) const OF_ALL_SHARDS: &str = "ERR a command on all keys is not allowed in a transaction through the proxy while the region has several \
+     shards. Send it outside the transaction.";
 
 impl Proxied {
     /// Returns whether any request waits to be forwarded.
@@ -147,8 +163,22 @@ impl Proxied {
     /// Returns whether a request fits into the current run.
     fn has_room(&self, request: &Request, alone: bool) -> bool {
         let is_full = self.run.len() >= self.requests_max || self.run_bytes + request.size() > RUN_BYTES_MAX;
+        let mut slots = request.subrequests.iter().flat_map(Subrequest::slots);
+        let follows_span = !self.spanned.is_empty() && slots.any(|slot| self.spanned.contains(slot));
         // Nothing follows a request that has to be alone.
-        self.run.last().is_none_or(|last| !(alone || is_full || last.is_alone()))
+        self.run.last().is_none_or(|last| !(alone || is_full || follows_span || last.is_alone()))
+    }
+
+    /// Adds a request to the run.
+    fn push(&mut self, request: Request) {
+        if self.run.is_empty() {
+            self.spanned = SlotSet::new();
+        }
+        if request.whole.is_some() {
+            self.spanned.extend(request.subrequests.iter().flat_map(Subrequest::slots));
+        }
+        self.run_bytes += request.size();
+        request.join_run(&mut self.run);
     }
 }
 
@@ -167,9 +197,7 @@ impl Worker {
         let proxied = session.proxied.as_mut()?;
         match plan {
             Plan::Forward { request, alone } if proxied.has_room(&request, alone) => {
-                proxied.run_bytes += request.size();
-                let answers = session.replies == Replies::On;
-                request.answering(answers).join_run(&mut proxied.run);
+                proxied.push(request.answering(session.replies == Replies::On));
                 if command.id == CommandId::Exec {
                     transaction::forget(session);
                 }
@@ -223,17 +251,21 @@ impl Worker {
         writes: bool,
         routed: &Routed<'_>,
     ) -> Plan {
+        if command.id == CommandId::Swapdb {
+            return Plan::No(Failure::text(NO_SWAP));
+        }
         if transaction::queues(session, command) {
             return Plan::Queue;
         }
         let alone = |request| Plan::Forward { request, alone: true };
         match command.id {
             CommandId::Exec => {
-                let (plan, slots) = self.plan_transaction(session, writes, routed);
-                if let (Some(proxied), true) = (session.proxied.as_mut(), writes) {
+                let keys = transaction::queued(session).flat_map(|(command, args)| command.keys_of(args));
+                let slots: Vec<_> = keys.map(Slot::of).collect();
+                if let Some(proxied) = session.proxied.as_mut().filter(|_| writes) {
                     proxied.written.note(slots);
                 }
-                return plan;
+                return self.plan_transaction(session, writes, routed);
             }
             CommandId::Watch if !transaction::is_open(session) => return alone(Request::watch(command.keys_of(args))),
             CommandId::Watch => return Plan::Here,
@@ -260,80 +292,83 @@ impl Worker {
             CommandId::FunctionDump | CommandId::FunctionList if routed.is_replica() => {
                 return alone(Request::on_slot(SlotRange::ALL.first, args, false));
             }
-            CommandId::Swapdb => return Plan::No(Failure::text(NO_SWAP)),
             CommandId::Info if args.len() != 2 || !args[1].eq_ignore_ascii_case(b"keyspace") => return Plan::Here,
             id if id == CommandId::Info || command.is(Flags::ALL_KEYS) => {
                 return alone(Request::survey(command, args, session.database));
             }
             _ => {}
         }
-        let (database, blocked_until) = (session.database, session.wait.blocked_until());
-        let Some(proxied) = session.proxied.as_mut() else { return Plan::Here };
-        if writes {
-            proxied.written.note(command.keys_of(args).map(Slot::of));
+        let keys = command.keys_of(args);
+        if let Some(proxied) = session.proxied.as_mut().filter(|_| writes) {
+            proxied.written.note(keys.clone().map(Slot::of));
+        }
+        let is_here = match keys.clone().next() {
+            None => !is_script(command) || routed.leads(),
+            Some(_) => !session.has_run() && routed.serves(keys, writes),
+        };
+        if is_here {
+            return Plan::Here;
         }
         let forward = |request: Request| Plan::Forward { alone: request.waits_until().is_some(), request };
-        let script = |slot| {
-            let args = self.script_request(command, args, database);
-            forward(Request::new(
-                vec![Subrequest::new(Target::Slot(slot), args.as_args(), writes).within(database)],
-                Join::One,
-            ))
-        };
-        match common_slot(command.keys_of(args)) {
-            Ok(None) if is_script(command) && routed.is_replica() => script(SlotRange::ALL.first),
-            Ok(None) => Plan::Here,
-            Ok(Some(_)) if !proxied.has_run() && routed.serves(command.keys_of(args), writes) => Plan::Here,
-            _ if command.group == Group::Cache => Request::of_cache(command, args).map_or_else(Plan::No, forward),
-            Ok(Some(slot)) if is_script(command) => script(slot),
-            Ok(Some(slot)) if command.is(Flags::BLOCKING) => {
-                let left = blocked_until.map(|until| until.saturating_sub(self.server.clock.now().monotonic));
-                forward(Request::blocking(slot, command, args, left))
+        self.request(session, command, args, writes, routed).map_or_else(Plan::No, forward)
+    }
+
+    /// Returns the request for a command on keys, or for a script.
+    fn request(
+        &self,
+        session: &Session,
+        command: &'static Command,
+        args: Args<'_>,
+        writes: bool,
+        routed: &Routed<'_>,
+    ) -> Result<Request, Failure> {
+        if command.group == Group::Cache {
+            return Request::of_cache(command, args);
+        }
+        let at_owner = |slot| {
+            if is_script(command) {
+                let args = self.script_request(command, args, session.database);
+                let subrequest = Subrequest::new(Target::Slot(slot), args.as_args(), writes);
+                Request::new(vec![subrequest.within(session.database)], Join::One)
+            } else if command.is(Flags::BLOCKING) {
+                let left = |until: Duration| until.saturating_sub(self.server.clock.now().monotonic);
+                Request::blocking(slot, command, args, session.wait.blocked_until().map(left), &session.client)
+            } else {
+                Request::on_slot(slot, args, writes)
             }
-            Ok(Some(slot)) => forward(Request::on_slot(slot, args, writes)),
-            Err(_) => match Request::split(command, args) {
-                Ok(Some(request)) => forward(request),
-                Ok(None) => Plan::Here,
-                Err(failure) => Plan::No(failure),
-            },
+        };
+        let mut slots = command.keys_of(args).map(Slot::of);
+        let first = slots.next().unwrap_or(SlotRange::ALL.first);
+        if slots.all(|slot| slot == first) {
+            return Ok(at_owner(first));
+        }
+        match together(command.keys_of(args), &routed.map()) {
+            Some(slots) => Ok(at_owner(first).spanning(slots, command, args)),
+            None => Request::split(command, args)?.ok_or(Failure::text(APART)),
         }
     }
 
-    /// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys. Also returns the
-    /// slots of the keys.
-    fn plan_transaction(&self, session: &Session, writes: bool, routed: &Routed<'_>) -> (Plan, Vec<Slot>) {
+    /// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys.
+    fn plan_transaction(&self, session: &Session, writes: bool, routed: &Routed<'_>) -> Plan {
         if !transaction::can_execute(session) {
-            return (Plan::Here, Vec::new());
+            return Plan::Here;
         }
-        let queued = transaction::queued(session);
-        let no = |failure| (Plan::No(failure), Vec::new());
-        if queued.clone().any(|(command, _)| command.is(Flags::ALL_KEYS)) {
-            return no(Failure::text(OF_ALL_NODES));
+        let (queued, mut watched) = (transaction::queued(session), transaction::watched(session).map(|(key, _)| key));
+        if transaction::queued_flags(session).contains(Flags::ALL_KEYS) && routed.map().owners().nth(1).is_some() {
+            return Plan::No(Failure::text(OF_ALL_SHARDS));
         }
-        let slots: Vec<_> = queued.clone().flat_map(|(command, args)| command.keys_of(args)).map(Slot::of).collect();
-        let needs_primary = routed.is_replica() && queued.clone().any(|(command, _)| is_script(command));
-        if slots.is_empty() && !needs_primary {
-            return (Plan::Here, slots);
+        let has_primary = routed.leads() || !queued.clone().any(|(command, _)| finds_keys(command));
+        let keys = queued.flat_map(|(command, args)| command.keys_of(args));
+        if has_primary && routed.serves(keys.chain(watched.clone()), writes) {
+            return Plan::Here;
         }
-        // Also tells whether a command has keys of several slots that must lie in one.
-        let request = match self.transaction_request(session, writes, routed) {
-            Ok(request) => request,
-            Err(failure) => return no(failure),
-        };
-        let serves =
-            |(command, args): (&Command, Args<'_>)| command.keys_of(args).all(|key| routed.serves([key], writes));
-        let watches = transaction::watched(session).next().is_some();
-        let watches_here = transaction::watched(session).all(|(key, _)| routed.serves([key], false));
-        if !session.has_run() && !needs_primary && watches_here && queued.clone().all(serves) {
-            return (Plan::Here, slots);
-        }
-        match request {
-            Some(request) if watches && request.subrequests.len() > 1 => no(Failure::text(WATCHES_SEVERAL)),
-            None => no(Failure::text(NOT_ON_KEYS)),
-            Some(request) => {
-                let alone = request.is_transaction();
-                (Plan::Forward { request, alone }, slots)
+        match self.transaction_request(session, writes, routed) {
+            Ok(Some(request)) if watched.next().is_some() && request.subrequests.len() > 1 => {
+                Plan::No(Failure::text(WATCHES_SEVERAL))
             }
+            Ok(Some(request)) => Plan::Forward { alone: request.is_transaction(), request },
+            Ok(None) => Plan::No(Failure::text(NOT_ON_KEYS)),
+            Err(failure) => Plan::No(failure),
         }
     }
 
@@ -345,25 +380,31 @@ impl Worker {
         routed: &Routed<'_>,
     ) -> Result<Option<Request>, Failure> {
         use CommandId as C;
-        let (mut selects, mut scripts) = (None, Vec::<Option<(ArgsBuf, Database)>>::new());
+        let (mut selects, mut finders) = (None, Vec::<Option<(ArgsBuf, Database)>>::new());
         for (command, args) in transaction::queued(session) {
             let runs_anywhere = matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch);
-            if !runs_anywhere && !is_script(command) && command.keys_of(args).next().is_none() {
+            if !runs_anywhere && !finds_keys(command) && command.keys_of(args).next().is_none() {
                 return Ok(None);
             }
             if command.id == C::Select {
                 selects = Database::parse(&args[1]).or(selects);
             }
             let database = selects.unwrap_or(session.database);
-            scripts.push(is_script(command).then(|| (self.script_request(command, args, database), database)));
+            let args = || if is_script(command) { self.script_request(command, args, database) } else { args.into() };
+            finders.push(finds_keys(command).then(|| (args(), database)));
         }
-        let queued = transaction::queued(session).zip(&scripts).map(|((command, args), script)| match script {
+        let queued = transaction::queued(session).zip(&finders).map(|((command, args), finder)| match finder {
             Some((args, database)) => (command, args.as_args(), *database),
             None => (command, args, Database::FIRST),
         });
         let request = Request::transaction(queued, transaction::watched(session), writes, &routed.map())?;
         Ok(Some(Request { selects, ..request }))
     }
+}
+
+/// Returns whether a command finds keys by itself, so that it needs a primary and the client's database.
+fn finds_keys(command: &Command) -> bool {
+    is_script(command) || command.is(Flags::ALL_KEYS)
 }
 
 /// Returns whether a command runs a script or a function, which may touch keys that the request does not name.

@@ -1,21 +1,21 @@
 //! The pieces of a forwarded request, each for one node, and how their replies are joined.
 //!
-//! A node only accepts commands whose keys lie in one slot. So a command on several slots is split by slot, and the
-//! subrequests for one node are sent together. Each subrequest of an MSET succeeds or fails independently.
+//! A command on the keys of several shards is split by slot, and the subrequests for one node are sent together. Each
+//! subrequest of an MSET succeeds or fails independently.
 //!
 //! # Databases
 //! Connections to other nodes are in database 0, and a request names its keys as they are stored. That is all that most
 //! commands need. Those that find keys by themselves, such as scripts and KEYS, are sent [`within`](Subrequest::within)
 //! the client's database.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use node_core::{
     cluster::{ClusterMap, ShardId},
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply},
-    slot::Slot,
+    slot::{Slot, SlotSet},
 };
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ use super::{
     blocking::Blocking, cache::Patience, exec::Queued, patience::silence_max, survey::Survey, upstream::UpstreamReply,
     waits::Asked,
 };
-use crate::command::Failure;
+use crate::command::{Failure, Signal};
 
 /// A request that other nodes answer.
 pub(super) struct Request {
@@ -37,11 +37,15 @@ pub(super) struct Request {
     pub(super) blocking: Option<Blocking>,
     /// The client's database after a transaction with SELECT has run.
     pub(super) selects: Option<Database>,
+    /// A command on several slots that has not been split.
+    pub(super) whole: Option<Box<(&'static Command, ArgsBuf)>>,
 }
 
 /// What one node gets of a request.
 pub(super) struct Subrequest {
     pub(super) target: Target,
+    /// The slots of a command's keys, if there are several.
+    pub(super) span: SlotSet,
     /// The encoded commands.
     pub(super) bytes: Vec<u8>,
     /// Where in `bytes` ASKING belongs: it applies only to the next command.
@@ -57,8 +61,8 @@ pub(super) struct Subrequest {
     pub(super) writes: bool,
     /// Whether it may store a fill. Unlike a write, that may be repeated.
     pub(super) fills: bool,
-    /// Whether it waits for members. Such a write is repeated.
-    pub(super) blocks: bool,
+    /// If it waits for members: what ends the wait early. Such a write is repeated.
+    pub(super) blocks: Option<Arc<Signal>>,
     /// How long the node may be silent; `None` without a limit.
     pub(super) silence_max: Option<Duration>,
     pub(super) answer: Option<UpstreamReply>,
@@ -111,6 +115,7 @@ impl Subrequest {
         encode(args, &mut bytes);
         Self {
             target,
+            span: SlotSet::new(),
             bytes,
             asking_at: 0,
             replies: 1,
@@ -119,7 +124,7 @@ impl Subrequest {
             watches: false,
             writes,
             fills: false,
-            blocks: false,
+            blocks: None,
             silence_max: Some(silence_max(args)),
             answer: None,
             around: Vec::new(),
@@ -130,7 +135,7 @@ impl Subrequest {
     /// Returns whether the subrequest may have keys of a slot.
     pub(super) fn may_concern(&self, slot: Slot) -> bool {
         match self.target {
-            Target::Slot(own) => own == slot || !self.queued.is_empty(),
+            Target::Slot(own) => own == slot || self.span.contains(slot) || !self.queued.is_empty(),
             Target::Shard(_) => true,
         }
     }
@@ -162,7 +167,7 @@ impl Subrequest {
 
 impl Request {
     pub(super) fn new(subrequests: Vec<Subrequest>, join: Join) -> Self {
-        Self { subrequests, join, answers: true, patience: None, blocking: None, selects: None }
+        Self { subrequests, join, answers: true, patience: None, blocking: None, selects: None, whole: None }
     }
 
     pub(super) fn answering(self, answers: bool) -> Self {
@@ -197,7 +202,7 @@ impl Request {
         self.patience.as_ref().map(|it| it.until).or_else(|| self.blocking.as_ref().map(|it| it.until))
     }
 
-    /// Creates the request for a command whose keys lie in one slot.
+    /// Creates the request for a command that goes to the owner of a slot.
     pub(super) fn on_slot(slot: Slot, args: Args<'_>, writes: bool) -> Self {
         Self::new(vec![Subrequest::new(Target::Slot(slot), args, writes)], Join::One)
     }

@@ -12,7 +12,9 @@ use std::{
     collections::BTreeMap,
     io,
     mem::MaybeUninit,
+    net::Shutdown,
     rc::Rc,
+    sync::Arc,
     time::Duration,
 };
 
@@ -22,7 +24,7 @@ use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
 
 use super::super::worker::Worker;
 use crate::{
-    command::NODE,
+    command::{NODE, Signal},
     limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
     resp_client::{Received, ReplyLimits, RespClient, put_command},
 };
@@ -71,6 +73,8 @@ pub(super) struct Batch {
     pub(super) silence_max: Option<Duration>,
     /// Whether the node waits for replicas, regions or members before it replies.
     pub(super) waits: bool,
+    /// What ends a wait for members early.
+    pub(super) signal: Option<Arc<Signal>>,
 }
 
 impl Worker {
@@ -102,7 +106,8 @@ impl Worker {
         let bytes_max = self.server.parameters.output_bytes_max();
         self.while_running(address, batch, upstream.exchange(batch, bytes_max, answers)).await.map_err(Broken::Lost)?;
         let mut idle = pool.idle.borrow_mut();
-        if idle.len() < UPSTREAMS_MAX && answers.len() == batch.replies {
+        let may_be_closed = batch.signal.as_ref().is_some_and(|signal| signal.unblocked().is_some());
+        if idle.len() < UPSTREAMS_MAX && !may_be_closed && answers.len() == batch.replies {
             idle.push(upstream);
         }
         Ok(())
@@ -114,7 +119,7 @@ impl Worker {
         stream.set_nodelay(true)?;
         let mut upstream = Upstream(RespClient::new(stream));
         let mut words = Vec::new();
-        words.extend(self.login(address).await);
+        words.extend(self.login(address).await?);
         if protocol == Protocol::Resp3 {
             words.push(["HELLO", "3"].into_iter().collect());
         }
@@ -129,12 +134,11 @@ impl Worker {
 
     /// Returns the command that logs in to another node, whose password may be different. A node of an older version
     /// does not support the separate login and gets this node's own password.
-    async fn login(&self, address: &str) -> Option<ArgsBuf> {
-        if let Some(secret) = self.server.cluster.admission(address).await {
-            return Some(["AUTH", NODE, secret.expose()].into_iter().collect());
-        }
-        let password = self.server.parameters.password()?;
-        Some(["AUTH", password.expose()].into_iter().collect())
+    async fn login(&self, address: &str) -> io::Result<Option<ArgsBuf>> {
+        Ok(match self.server.cluster.admission(address).await.map_err(io::Error::other)? {
+            Some(secret) => Some(["AUTH", NODE, secret.expose()].into_iter().collect()),
+            None => self.server.parameters.password().map(|password| ["AUTH", password.expose()].into_iter().collect()),
+        })
     }
 }
 
@@ -206,7 +210,15 @@ impl Upstream {
                 answers.push(UpstreamReply { bytes: std::mem::take(&mut bytes), value });
             }
         };
-        self.0.exchange(&batch.bytes, batch.replies - batch.optional, limits, &mut receive).await?;
+        let mut unsent = &batch.bytes[..];
+        if let Some(signal) = &batch.signal {
+            self.0.exchange(std::mem::take(&mut unsent), 0, limits, &mut receive).await?;
+            tokio::select! {
+                () = self.until_pushed() => {}
+                () = signal.until_unblocked() => SockRef::from(self.0.stream()).shutdown(Shutdown::Write)?,
+            }
+        }
+        self.0.exchange(unsent, batch.replies - batch.optional, limits, &mut receive).await?;
         for _ in 0..batch.optional {
             if total.get() > RUN_REPLY_BYTES_MAX {
                 break;

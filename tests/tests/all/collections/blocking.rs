@@ -1,7 +1,9 @@
 //! Clients that wait for members.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
-use meridian_tests::{LoneNode, Node, fail_over, info, of_one_node, until, until_feeds, with_lab};
+use meridian_tests::{LoneNode, Node, fail_over, info, meanwhile, of_one_node, until, until_feeds, with_lab};
 
 use crate::wire::Wire;
 
@@ -70,7 +72,7 @@ fn push_in_another_region_ends_a_wait() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
-fn clients_that_wait_at_the_proxy_hold_up_nobody_and_survive_failovers() {
+fn waits_at_the_proxy_hold_up_nobody_and_survive_failovers_as_moved_elements_do() {
     /// More than the proxy's connections to one node.
     const WAITERS: usize = 150;
     let arguments = ["--regions=us-east", "--primaries=1", "--replicas=2", "--node-set=cluster.proxy=127.0.0.1:0"];
@@ -83,15 +85,24 @@ fn clients_that_wait_at_the_proxy_hold_up_nobody_and_survive_failovers() {
         let mut waiters = Vec::new();
         for entry in entries.iter().cycle().take(WAITERS) {
             waiters.push(Wire::connect(entry)?);
-            waiters.last_mut().map_or(Ok(()), |waiter| waiter.send(&["BLPOP jobs 0"]))?;
+            waiters.last_mut().map_or(Ok(()), |waiter| waiter.send(&["BLPOP other jobs 0"]))?;
         }
         until_blocked(first, WAITERS)?;
         let mut writer = Wire::connect(&entries[1])?;
         ensure!(writer.ask("SET key 1")? == "+OK" && writer.ask("BLPOP none 0.2")? == "*-1");
+        let (id, mut other) = (writer.ask("CLIENT ID")?, Wire::connect(&entries[1])?);
+        for (how, reply) in [("TIMEOUT", "*-1"), ("ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK")] {
+            writer.send(&["BLPOP none other 0"])?;
+            until_blocked(first, WAITERS + 1)?;
+            ensure!(other.ask(&format!("CLIENT UNBLOCK {} {how}", &id[1..]))? == ":1" && writer.receive()?.1 == reply);
+            until_blocked(first, WAITERS)?;
+        }
         fail_over(lab, region, second)?;
         until_blocked(second, WAITERS)?;
-        lab.regions[0].nodes[1].kill()?;
-        until("another node has taken over", || Ok((writer.ask("GET key")? == "$1 1").then_some(())))?;
+        while_elements_move(&entries[1], || {
+            lab.regions[0].nodes[1].kill()?;
+            until("another node has taken over", || Ok((writer.ask("GET key")? == "$1 1").then_some(())))
+        })?;
         let jobs: Vec<_> = (100..100 + WAITERS).map(|job| job.to_string()).collect();
         ensure!(writer.ask(&format!("RPUSH jobs {}", jobs.join(" ")))? == format!(":{WAITERS}"));
         let mut taken = waiters.iter_mut().map(|waiter| Ok(waiter.receive()?.1)).collect::<Result<Vec<_>>>()?;
@@ -99,6 +110,39 @@ fn clients_that_wait_at_the_proxy_hold_up_nobody_and_survive_failovers() {
         ensure!(taken.iter().cloned().eq(jobs.iter().map(|job| format!("*2 $4 jobs $3 {job}"))), "{taken:?}");
         Ok(())
     });
+}
+
+/// Moves elements between keys of different slots during a fault, and checks that each is in exactly one place.
+fn while_elements_move(proxy: &str, fault: impl FnOnce() -> Result<()>) -> Result<()> {
+    const MOVES: [&str; 8] = [
+        "LMOVE list:a list:b LEFT RIGHT",
+        "SMOVE set:a set:b x",
+        "RENAME text:a text:b",
+        "EVAL local~it=redis.call('LPOP',KEYS[1])~return~it~and~redis.call('RPUSH',ARGV[1],it) 1 list:b list:c",
+        "RPOPLPUSH list:c list:a",
+        "SMOVE set:b set:a x",
+        "RENAME text:b text:a",
+        "LMOVE list:b list:a LEFT RIGHT",
+    ];
+    const ELEMENTS: &str = "EVAL local~all={}~for~_,key~in~ipairs(KEYS)~do~for~_,it~in~ipairs(redis.call('LRANGE',\
+                            key,0,-1))~do~table.insert(all,it)~end~end~table.sort(all)~return~table.concat(all) \
+                            3 list:a list:b list:c";
+    let (mut mover, mut reader) = (Wire::connect(proxy)?, Wire::connect(proxy)?);
+    for request in ["RPUSH list:a 1 2 3 4 5", "SADD set:a x", "SET text:a x"] {
+        reader.ask(request)?;
+    }
+    ensure!(reader.ask("WAIT 1 25000")? != ":0");
+    // Some moves find nothing after a failover, and some are uncertain.
+    let step = || {
+        mover.send(&MOVES.repeat(10))?;
+        (0..10 * MOVES.len()).try_for_each(|_| mover.receive().map(drop))
+    };
+    meanwhile(Duration::ZERO, step, fault)?;
+    for (request, expected) in [(ELEMENTS, "$5 12345"), ("EXISTS set:a set:b", ":1"), ("EXISTS text:a text:b", ":1")] {
+        let reply = reader.ask(request)?;
+        ensure!(reply == expected, "{request} gives {reply}");
+    }
+    Ok(())
 }
 
 fn until_blocked(node: &Node, count: usize) -> Result<()> {

@@ -59,6 +59,52 @@ const ON_ONE_SLOT: &[&str] = &[
     "EXEC",
 ];
 
+/// Requests on keys of several slots of one shard: those of `{b}`, `{c}` and `{f}`.
+const ON_ONE_SHARD: &[&str] = &[
+    "MSETNX {b}1 1 {f}1 2",
+    "RENAME {b}1 {c}1",
+    "COPY {c}1 {f}1 DB 7 REPLACE",
+    "RPUSH {b}list x y z",
+    "LMOVE {b}list {f}list LEFT RIGHT",
+    "BRPOPLPUSH {b}list {c}list 0",
+    "BLPOP {c}none {f}list 0",
+    "BLPOP {c}none {f}list 0.01",
+    "SADD {b}set x y",
+    "SMOVE {b}set {f}set x",
+    "SUNIONSTORE {c}set {b}set {f}set",
+    "ZUNION 2 {c}set {f}set WITHSCORES",
+    "EVAL return~{KEYS,redis.call('RENAME',KEYS[1],KEYS[2]),redis.call('INCR',ARGV[1])} 2 {c}1 {b}1 {f}1",
+    "FCALL f 1 {b}1 {f}called",
+    "WATCH {b}1 {c}none",
+    "MULTI",
+    "SET {f}2 1",
+    "RENAME {f}2 {c}2",
+    "EVAL return~redis.call('INCR',ARGV[1]) 2 {b}1 {f}1 {c}2",
+    "MGET {c}2 {f}2 {f}called",
+    "EXEC",
+    "WATCH {b}1 {f}1",
+    "DEL {f}1 {c}2",
+    "MULTI",
+    "EXEC",
+];
+
+/// Requests that need a region of one shard.
+const ON_THE_ONLY_SHARD: &[&str] = &[
+    "MSET a 1 b 2",
+    "EVAL return~redis.call('DEL',unpack(redis.call('KEYS','?'))) 0",
+    "EVAL_RO return~redis.call('EXISTS','a','b','{c}set') 0",
+    "MULTI",
+    "DBSIZE",
+    "FLUSHDB",
+    "SET a 1",
+    "RENAME a b",
+    "KEYS *",
+    "EXEC",
+    "MULTI",
+    "DBSIZE",
+    "EXEC",
+];
+
 const ON_ALL_SLOTS: &[&str] = &[
     "MSET a 1 b 2 c 3 d 4",
     "MGET a none b {a}k",
@@ -99,7 +145,21 @@ fn proxy_replies_as_a_lone_node_does_in_every_database_and_protocol() {
     with_lab(&LAB, |lab| {
         let region = lab.region("us-east");
         let mut entries = region.nodes_of_role("primary").chain(region.nodes_of_role("replica").take(1));
-        entries.try_for_each(|entry| compare(&lab.proxy_of(entry)?, &requests()))
+        entries.try_for_each(|entry| compare(&lab.proxy_of(entry)?, &requests(ON_ONE_SHARD)))
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn region_of_one_shard_runs_what_a_lone_node_runs() {
+    with_lab(&[LAB[0], "--primaries=1", "--replicas=1", LAB[2]], |lab| {
+        let lines: Vec<_> = ON_ONE_SHARD.iter().chain(ON_THE_ONLY_SHARD).map(|&line| line.to_owned()).collect();
+        for entry in &lab.regions[0].nodes {
+            compare(&lab.proxy_of(entry)?, &lines)?;
+            let refusal = entry.run::<()>(&["RENAME", "a", "b"]).err().context("the cluster port takes two slots")?;
+            ensure!(format!("{refusal:#}").ends_with("don't hash to the same slot"), "{refusal:#}");
+        }
+        Ok(())
     });
 }
 
@@ -118,7 +178,8 @@ fn proxy_works_with_nodes_and_regions_of_the_released_version() {
         until_follows(&us.nodes[3])?;
         fail_over(lab, us, &us.nodes[3])?;
         // A released node takes the proxy for a client of the cluster.
-        compare(&proxy, &requests().into_iter().filter(|line| !line.contains("no-cluster")).collect::<Vec<_>>())?;
+        let lines = requests(&["MSET {b}1 1 {f}1 2 {a}1 3", "MSET {b}1 4 {f}1 5", "MGET {a}1 d", "MGET {f}1 {b}1"]);
+        compare(&proxy, &lines.into_iter().filter(|line| !line.contains("no-cluster")).collect::<Vec<_>>())?;
         let mut wire = Wire::connect(&proxy)?;
         ensure!(wire.ask("MSET a 7 b 7")? == "+OK" && wire.ask("WAIT 1 25000")? == ":1");
         let token = wire.ask("REGION TOKEN")?;
@@ -259,9 +320,10 @@ fn flush_misses_no_slot_that_moves() {
     });
 }
 
-fn requests() -> Vec<String> {
+/// Returns the requests that work in any region, and `more`.
+fn requests(more: &[&str]) -> Vec<String> {
     let on_slot = |tag| ON_ONE_SLOT.iter().map(move |line| line.replace('%', tag));
-    on_slot("{a}").chain(on_slot("{b}")).chain(ON_ALL_SLOTS.iter().map(|&line| line.to_owned())).collect()
+    on_slot("{a}").chain(on_slot("{b}")).chain(more.iter().chain(ON_ALL_SLOTS).map(|&line| line.to_owned())).collect()
 }
 
 /// Checks that a proxy and a lone node give the same replies.
