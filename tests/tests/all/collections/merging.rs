@@ -27,7 +27,8 @@ fn regions_equal_a_redis_that_got_all_writes_in_order() {
     }
     let seed = Seed::choose().unwrap();
     seed.announce("regions_equal_a_redis");
-    with_lab(&["--primaries=2", "--replicas=1", "--node-set=cluster.lease=10s"], |lab| {
+    let settings = ["--node-set=cluster.lease=10s", "--node-set=cluster.proxy=127.0.0.1:0"];
+    with_lab(&[["--primaries=2", "--replicas=1"], settings].concat(), |lab| {
         let (lab, port): (&Lab, _) = (lab, TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
         let mut server = Command::new("redis-server");
         server
