@@ -115,6 +115,8 @@ impl<'s> HeldStripes<'s> {
 }
 
 impl Drop for HeldStripes<'_> {
+    // Not inlined, so that a command without a hold only checks for one.
+    #[inline(never)]
     fn drop(&mut self) {
         let changed = self.stripes.iter().filter(|held| held.stripe.log.end() > held.began);
         let items = changed.flat_map(|Held { stripe, began, .. }| stripe.log.items(*began..stripe.log.end()));

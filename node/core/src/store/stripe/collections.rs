@@ -73,6 +73,19 @@ pub enum EditError {
 }
 
 impl Collections {
+    #[inline]
+    fn stored<'s>(&'s self, entry: Entry<'s>) -> Option<Stored<'s>> {
+        let large = |number: u32| self.large[number as usize].as_deref().expect("it is not open");
+        entry.is_collection().then(|| Stored::new(entry.value(), entry.stamp(), large))
+    }
+
+    /// Returns the value of an entry, if it has a counter. It is empty unless readers see one.
+    #[inline(never)]
+    pub(super) fn counted<'s>(&'s self, entry: Entry<'s>) -> Option<&'s [u8]> {
+        let stored = self.stored(entry).filter(|stored| stored.shape() == Shape::Counter)?;
+        Some(stored.view().value(b"").unwrap_or_default())
+    }
+
     /// Returns what the removed members count for in the budget of tombstones, in bytes.
     pub(super) const fn removed_bytes(&self) -> usize {
         self.removed * REMOVED_MEMBER_BYTES
@@ -238,8 +251,7 @@ impl Stripe {
     /// Returns the collection of an entry, if it has one.
     #[inline]
     pub(in crate::store) fn stored<'s>(&'s self, entry: Entry<'s>) -> Option<Stored<'s>> {
-        let large = |number: u32| self.collections.large[number as usize].as_deref().expect("it is not open");
-        entry.is_collection().then(|| Stored::new(entry.value(), entry.stamp(), large))
+        self.collections.stored(entry)
     }
 
     /// Returns whether the entry of a key has a collection, if there is an entry.

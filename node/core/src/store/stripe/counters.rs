@@ -39,10 +39,10 @@ impl Stripe {
         self.edit(at, key, (Shape::Counter, false), now, |edit| Some(edit.add(b"", amount, sum)))
     }
 
-    /// Returns the value of an entry, if it has a counter. It is empty unless readers see one.
+    /// Returns the value of an entry, if it has a counter.
+    #[inline]
     pub(in crate::store) fn counted<'s>(&'s self, entry: Entry<'s>) -> Option<&'s [u8]> {
-        let stored = self.stored(entry).filter(|stored| stored.shape() == Shape::Counter)?;
-        Some(stored.view().value(b"").unwrap_or_default())
+        entry.is_collection().then(|| self.collections.counted(entry))?
     }
 
     /// Returns a counter that has a value as a string with the stamp of its latest write.

@@ -4,7 +4,10 @@
 
 use clock::{Stamp, Time};
 
-use super::{EditError, Stripe, collections::shape_of};
+use super::{
+    EditError, Stripe,
+    collections::{Collections, shape_of},
+};
 use crate::store::{
     collection::Shape,
     memory::{End, Entry, Handle, HeapFull, entry},
@@ -48,12 +51,8 @@ impl Stripe {
             return None;
         };
         self.counters.hits += 1;
-        if Entry::at(&self.heap, handle).is_collection() {
-            self.touch(handle, now);
-            return Some(self.found_collection(handle));
-        }
         let touched = |before| self.evictor.touched(before, now, &self.settings);
-        Some(found(entry::touch(&mut self.heap, handle, touched).plain(&mut self.unpacked)))
+        Some(found(entry::touch(&mut self.heap, handle, touched).plain(&mut self.unpacked), &self.collections))
     }
 
     /// Looks up a key without recording an access. A value that has expired is still dropped.
@@ -64,19 +63,7 @@ impl Stripe {
 
     #[inline]
     pub(super) fn found(&mut self, handle: Handle) -> Found<'_> {
-        if Entry::at(&self.heap, handle).is_collection() {
-            return self.found_collection(handle);
-        }
-        found(Entry::at(&self.heap, handle).plain(&mut self.unpacked))
-    }
-
-    #[inline(never)]
-    fn found_collection(&self, handle: Handle) -> Found<'_> {
-        let held = Entry::at(&self.heap, handle);
-        match self.counted(held) {
-            Some(value) => Found { value, ..found(held) },
-            None => Found { shape: shape_of(held), ..found(held) },
-        }
+        found(Entry::at(&self.heap, handle).plain(&mut self.unpacked), &self.collections)
     }
 
     #[inline]
@@ -288,6 +275,10 @@ impl Stripe {
 }
 
 #[inline(always)]
-fn found(entry: Entry<'_>) -> Found<'_> {
-    Found { value: entry.value(), expiry: entry.expiry(), stamp: entry.newest(), shape: None }
+fn found<'s>(entry: Entry<'s>, collections: &'s Collections) -> Found<'s> {
+    let (value, shape) = match shape_of(entry) {
+        Some(Shape::Counter) => (collections.counted(entry).unwrap_or_default(), None),
+        shape => (entry.value(), shape),
+    };
+    Found { value, expiry: entry.expiry(), stamp: entry.newest(), shape }
 }
