@@ -94,6 +94,10 @@ impl Inflow {
         let mut seen =
             if self.purpose == Purpose::Return { store.seen_table_at_home(now) } else { store.seen_table(now) };
         progress.unsure().iter().for_each(|slot| seen.clear(slot));
+        if self.incarnation.is_some_and(|followed| progress.holding() != Some(followed.origin.incarnation())) {
+            // A replica cannot ask for the values that it lacks, and a new primary may have them.
+            (0..store.stripes()).for_each(|index| store.lock(index).lacking_slots().for_each(|slot| seen.clear(slot)));
+        }
         Some(if progress.holding().is_none() { Need::Clone(seen) } else { Need::Resume(seen) })
     }
 

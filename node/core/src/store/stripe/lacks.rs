@@ -10,7 +10,7 @@
 //! evicted it before it passed it on, or a rule for its prefix leaves the sender out.
 //!
 //! Replicas and the targets of slot moves note keys as well, and ask for them when they own the slot. Until then they
-//! get what their primary regains.
+//! get what their primary regains. A new primary may have had such a value all along, so it sends their slots again.
 //!
 //! # Lives under two names
 //! A peer of protocol 3 gets a new expiry as a whole value with the stamp of that expiry, and takes that stamp for the
@@ -191,6 +191,11 @@ impl Stripe {
         let is_absent = move |(key, _): &(&[u8], &Lack)| self.find(self.address(slot, key), key).is_none();
         let absent = self.lacks.of_slot(slot).filter(is_absent);
         absent.map(|(key, lack)| Part { key, life: lack.life, stamp: lack.part, change: Change::Expiry(lack.expiry) })
+    }
+
+    /// Returns the slots of the keys that are lacking, unless this node has evicted something itself.
+    pub(crate) fn lacking_slots(&self) -> impl Iterator<Item = Slot> {
+        self.lacks.keys.keys().map(|(slot, _)| *slot).take_while(|_| self.counters.evicted == 0)
     }
 
     pub(in crate::store) fn next_lack(&self, after: Option<&LackKey>) -> Option<LackKey> {
