@@ -700,8 +700,9 @@ impl Feed {
         if !is_all {
             self.queue_orphans(store);
         }
-        // A slot counts as filled only after the values that have filled it.
-        if let Some(owed) = owed.filter(|owed| is_all && *owed != self.owed) {
+        // A slot counts as filled only after the values that have filled it. One that moves stays owed: this node
+        // forgets the note when it drops the slot, and the feed may still run then.
+        if let Some(owed) = owed.filter(|owed| is_all && self.slots.is_none() && *owed != self.owed) {
             self.owed = owed;
             emit(&FeedItem::Owed { slots: self.owed.clone() });
         }

@@ -67,6 +67,18 @@ fn copies_of_a_slot_lose_no_key_whatever_they_forget_meanwhile() {
 }
 
 #[test]
+fn owed_slot_stays_owed_if_its_giver_drops_it_before_the_feed_ends() {
+    let (giver, taker) = (node(1, 2, 4), taker(2));
+    giver.set_owed(&the_slot(), &the_slot());
+    let (feed, intake) = (Feed::of_slots(&giver, the_slot()), Intake::of_slots(the_slot()));
+    let mut link = Link { from: &giver, to: &taker, feed, intake, values: 0 };
+    link.flow(1);
+    giver.clear_slots(&the_slot());
+    link.flow(2);
+    assert_eq!(*taker.owed(), the_slot());
+}
+
+#[test]
 fn detects_a_slot_that_forgets_while_it_is_copied() {
     let (source, taker) = (node(1, 1, 4), taker(1));
     let keys = bystanders_and_deletes(&source, 50);
