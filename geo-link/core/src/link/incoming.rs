@@ -164,6 +164,9 @@ impl Incoming {
 
     /// Welcomes the sender, for the slots that this node owns at this moment.
     fn welcome(&mut self, receiver: &mut Receiver, store: &Store, now: Now) {
+        if self.slots.is_some() {
+            receiver.note_gateway();
+        }
         let Some(admitted) = &self.admitted else { return };
         (self.owned, self.asker, self.has_caught_up) = (store.owned(), None, false);
         let about = self.about();

@@ -65,6 +65,8 @@ pub struct ReceiverOptions {
 pub enum Authority {
     /// For another region: how far its own origin is seen, and those that it relays.
     Own,
+    /// For another region behind this region's gateway. The gateway checks what it relays, and passes it to all owners.
+    Checked,
     /// For a node of the same region, which is fully trusted: everything that it has seen, of any origin.
     Everything,
 }
@@ -276,6 +278,11 @@ impl Receiver {
         self.is_held_behind = is_held;
     }
 
+    /// Notes that the items come through the gateway of this region.
+    pub const fn note_gateway(&mut self) {
+        self.options.authority = Authority::Checked;
+    }
+
     /// Sets which regions the sender has to relay, since their writes do not arrive here directly.
     pub fn set_deaf(&mut self, deaf: BTreeSet<RegionId>) {
         if deaf != self.deaf {
@@ -338,6 +345,7 @@ impl Receiver {
     pub fn check(&mut self, item: &FeedItem<'_>) -> Result<(), Malformed> {
         let Some(speaker) = self.hello.as_ref().map(|hello| hello.origin) else { return Ok(()) };
         let is_trusted = self.options.authority == Authority::Everything;
+        let is_checked = self.options.authority == Authority::Checked;
         match item {
             FeedItem::Record { slot, record: Record { stamp, .. } }
             | FeedItem::Piece { slot, piece: Piece { stamp, .. } } => {
@@ -356,7 +364,7 @@ impl Receiver {
             FeedItem::SlotBegin { slot, .. } => drop(self.scanning.insert(*slot)),
             FeedItem::SlotEnd { slot, .. } => drop(self.scanning.remove(slot)),
             FeedItem::Speaks { origin, .. } | FeedItem::Watermark { origin, .. }
-                if !is_trusted && *origin != speaker && !self.was_deaf.contains(&origin.region()) =>
+                if !is_trusted && !is_checked && *origin != speaker && !self.was_deaf.contains(&origin.region()) =>
             {
                 return Err(Malformed::Authority(*origin));
             }

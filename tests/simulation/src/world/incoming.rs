@@ -172,12 +172,7 @@ impl World {
             self.after(LOCAL, Event::ToGateway(id, out));
         }
         self.incoming.insert(id, end);
-        // A gateway passes relayed watermarks to all owners if one of them asks. The others refuse them.
-        let is_unasked = matches!(worked, Err(StreamEnd::Malformed(Malformed::Authority(_))))
-            && self.regions[region].make.shards > 1;
-        if let Err(end @ (StreamEnd::Malformed(_) | StreamEnd::Full(_))) = &worked
-            && !is_unasked
-        {
+        if let Err(end @ (StreamEnd::Malformed(_) | StreamEnd::Full(_))) = &worked {
             let wrong = self.asks("frames", || Err(format!("{}{index} ends a stream: {end}", NAMES[region])));
             self.wrong = self.wrong.take().or(wrong.err());
         }
