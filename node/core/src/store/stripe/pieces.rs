@@ -263,9 +263,11 @@ impl Witness for Knowledge<'_> {
     }
 
     fn doubts(&self, until: Time) -> bool {
-        let own = self.stripe.hlc.origin().region();
+        let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
+        // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
         let is_ahead = |(origin, time): (Origin, Time)| {
-            Self::is_real(origin) && !self.has_seen(Stamp { time: time.min(until), origin })
+            let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
+            origin.region() != own && reached.fold(here.at(origin), Time::max) < time.min(until)
         };
         // What a stranger has forgotten says nothing about the writes of this region.
         let knows_region = |seen: &Seen| {
