@@ -76,6 +76,14 @@ impl Context<'_> {
         self.scope.contains(origin) || !self.relayed.is_empty() && self.relayed.contains(&origin.region())
     }
 
+    /// Returns whether the consumer is told that this node has dropped a write of `origin` to a collection. The ended
+    /// origins of a third region are left to their successors there, which may still have the write.
+    pub(super) fn answers_for(&self, origin: Origin, slot: Slot) -> bool {
+        let region = origin.region();
+        self.carries(origin, Some(slot))
+            && (self.is_in_scope(origin) || region == self.consumer.region() || self.matrix.has_left(region))
+    }
+
     /// Returns whether the feed reports how far others were seen. Such a feed must also report what this node has
     /// dropped because others had dropped it.
     pub(super) fn reports_others(&self) -> bool {

@@ -138,7 +138,7 @@ impl Context<'_> {
             wanted: &job.wanted,
             from: &job.next,
             is_whole: job.began.is_whole,
-            speaks_for: &|stamp| self.carries(stamp.origin, Some(slot)),
+            speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             arrived: &|| stripe.arrived(slot).min(self.now.wall),
         };
         let mut bytes = Vec::new();

@@ -213,7 +213,7 @@ impl Scan {
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
             if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
                 // The consumer is not told of these, so it has to wait for the feeds of their origins.
-                for Stamp { time, origin } in head.lacks.iter().filter(|it| !context.carries(it.origin, Some(slot))) {
+                for Stamp { time, origin } in head.lacks.iter().filter(|it| !context.answers_for(it.origin, slot)) {
                     let most = if time > since.at(origin) { since.at(origin) } else { Time::MAX };
                     *claimed = claimed.with(|of, seen| Some(if of == origin { seen.min(most) } else { seen }));
                 }
