@@ -107,7 +107,9 @@ impl Stripe {
         self.disturb_fill(at, key, written, Outcome::Applied);
         self.note_merged(at, &merged, lacked.is_none(), now);
         match lacked {
-            Some(top) if is_wanted && merged.shows_use && !merged.is_copying => self.ask_for(at.slot, key, top, now),
+            Some(top) if is_wanted && (merged.shows_use || was_value) && !merged.is_copying => {
+                self.ask_for(at.slot, key, top, now);
+            }
             Some(_) => {}
             None => self.end_lack(at.slot, key),
         }
