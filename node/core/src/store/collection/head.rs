@@ -123,7 +123,8 @@ impl Head {
     /// Returns whether something is missing here that has not ended.
     #[inline]
     pub(in crate::store) fn is_lacking(&self) -> bool {
-        !self.lacks.0.is_empty() || self.lost > self.cleared.time
+        // A write that replaces its key has the same time as what it clears.
+        !self.lacks.0.is_empty() || self.lost > Time::ZERO && last_at(self.lost) > self.cleared
     }
 
     /// Returns whether a creation has arrived, or none is to come.
