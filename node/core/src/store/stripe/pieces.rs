@@ -114,7 +114,9 @@ impl Stripe {
             None => self.end_lack(at.slot, key),
         }
         self.counters.refused_news += u64::from(merged.has_refused);
-        self.counters.dropped_in_doubt += u64::from(merged.has_doubted && was_value);
+        // A copy only follows its original, which has counted the reason.
+        self.counters.dropped_in_doubt +=
+            u64::from(merged.has_doubted && was_value && sender.source != Source::Original);
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
     }
 
