@@ -105,7 +105,7 @@ impl Collection {
         sent.lacks.iter().filter(|stamp| !witness.has_seen(*stamp)).for_each(|stamp| self.head.lack(stamp));
         sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
         if merged.has_doubted {
-            self.drop_members();
+            self.drop_in_doubt(sent.gone);
         } else if let Extent::Whole { to, .. } = &piece.extent {
             self.end_copy(piece, to.as_ref(), adopts && self.head.lacks == lacks, &mut merged);
         }

@@ -157,6 +157,13 @@ impl Collection {
         self.members.reset(self.members.shape);
     }
 
+    /// Drops the members because another node may have forgotten their removal, up to `gone`. Only a source that has
+    /// seen that much can bring them back.
+    pub(in crate::store) fn drop_in_doubt(&mut self, gone: Stamp) {
+        self.drop_members();
+        self.head.gone = self.head.gone.max(gone);
+    }
+
     /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
     /// are due.
     pub(in crate::store) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {

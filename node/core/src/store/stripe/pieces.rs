@@ -117,6 +117,9 @@ impl Stripe {
         // A copy only follows its original, which has counted the reason.
         self.counters.dropped_in_doubt +=
             u64::from(merged.has_doubted && was_value && sender.source != Source::Original);
+        if merged.has_doubted && was_value {
+            self.log_reset(at.slot);
+        }
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
     }
 
@@ -208,7 +211,7 @@ impl Stripe {
 
     /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
     /// Others, up to `lost`, may have been dropped there before they came here.
-    pub(super) fn doubt_collection(&mut self, slot: Slot, key: &[u8], doubt: Time, lost: Time) {
+    pub(super) fn doubt_collection(&mut self, slot: Slot, key: &[u8], floor: Stamp, doubt: Time, lost: Time) {
         let at = self.address(slot, key);
         let Some(handle) = self.find(at, key) else { return };
         let held = Entry::at(&self.heap, handle);
@@ -220,7 +223,7 @@ impl Stripe {
         self.change_collection(at, key, |collection: &mut Collection| {
             is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
             match stamp {
-                _ if is_dropped => collection.drop_members(),
+                _ if is_dropped => collection.drop_in_doubt(floor),
                 // Its writer has begun it anew, as after any eviction. All regions have to learn of that.
                 Some(stamp) => {
                     collection.clear(last_at(lost));

@@ -109,7 +109,7 @@ impl Stripe {
         };
         let doubts = judge.others;
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
-        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, forgotten.lost.min(doubts.fills));
+        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, floor, forgotten.lost.min(doubts.fills));
         if source == Source::Original {
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
@@ -196,7 +196,7 @@ impl Stripe {
 
     /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
     /// have not come here. Returns whether any may have changed.
-    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, lost: Time) -> bool {
+    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, floor: Stamp, lost: Time) -> bool {
         self.note_lost(slot, lost);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
@@ -206,7 +206,7 @@ impl Stripe {
             (doubt > Time::ZERO).then(|| (entry.key().to_vec(), doubt, if is_shared { lost } else { Time::ZERO }))
         });
         let doubtful: Vec<_> = doubtful.collect();
-        doubtful.iter().for_each(|(key, doubt, lost)| self.doubt_collection(slot, key, *doubt, *lost));
+        doubtful.iter().for_each(|(key, doubt, lost)| self.doubt_collection(slot, key, floor, *doubt, *lost));
         !doubtful.is_empty()
     }
 
