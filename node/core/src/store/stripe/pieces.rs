@@ -82,6 +82,14 @@ impl Stripe {
             // What was forgotten here says nothing about the keys of a stranger.
             (collection.head.gone, collection.head.lost) = (Stamp::ZERO, Time::ZERO);
         }
+        let head = &mut collection.head;
+        if found.is_none()
+            && content.head.named <= head.gone
+            && self.prefixes.rule(key).lists(self.hlc.origin().region())
+        {
+            // A region that may not have the key may have reported it as seen.
+            head.lost = head.lost.max(head.gone.time);
+        }
         // The items of this piece come next in the log.
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         let before = collection.head.greatest();
