@@ -42,7 +42,7 @@ struct Simulation {
     name: &'static str,
 }
 
-const SIMULATIONS: [Simulation; 10] = [
+const SIMULATIONS: [Simulation; 11] = [
     Simulation {
         seeds: "forgetting",
         package: "meridian-node-core",
@@ -102,6 +102,12 @@ const SIMULATIONS: [Simulation; 10] = [
         package: "meridian-simulation",
         test: "worlds",
         name: "regions_keep_their_promises_with_links_under_strain",
+    },
+    Simulation {
+        seeds: "members",
+        package: "meridian-simulation",
+        test: "worlds",
+        name: "regions_keep_their_promises_with_collections",
     },
 ];
 

@@ -18,10 +18,12 @@ use std::{
     time::Duration,
 };
 
+use clock::Stamp;
 use node_core::resp::Value;
 use serde::{Serialize, Serializer};
 
 pub use crate::key::{Key, Kind};
+use crate::members::{Members, Type};
 
 /// A region, by its index in the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -64,9 +66,9 @@ pub struct Operation {
 /// The command of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Action {
-    /// `SET`, perhaps with an expiry.
+    /// `SET`, perhaps with an expiry. At a typed key, a delete and the batch of the value, in one transaction.
     Set(ValueId, Option<Duration>),
-    /// `GET`.
+    /// `GET`, or the commands that read a collection.
     Get,
     /// `GET` of a value that the same client wrote in another region, after `REGION AWAIT` with its token.
     Follow(ValueId),
@@ -86,6 +88,10 @@ pub enum Action {
     Expire(Duration),
     /// `INCR`.
     Increment,
+    /// An addition of the batch of a value to a collection.
+    Add(ValueId, Type),
+    /// Its removal.
+    Remove(ValueId, Type),
 }
 
 /// The result of an operation.
@@ -95,11 +101,13 @@ pub enum Outcome {
     Done,
     /// The value that was read; `None` if the key was absent.
     Found(Option<Found>),
-    /// The number after an increment.
+    /// The number after an increment, or of the members that were removed.
     Number(i64),
-    /// Whether the key existed, for a delete or a change of its expiry; whether a fill was kept; whether an
-    /// invalidation came.
+    /// Whether the key existed, for a delete, an addition or a change of its expiry; whether a fill was kept; whether
+    /// an invalidation came.
     Was(bool),
+    /// The command was not executed, because the key has another type.
+    WrongType,
     /// The command was not executed.
     Refused(String),
     /// The command may or may not have been executed.
@@ -113,6 +121,8 @@ pub enum Found {
     Value(ValueId),
     /// A number.
     Number(i64),
+    /// A collection that is not one whole value of a typed key.
+    Members(Members),
     /// A value that no client writes.
     Unexpected(String),
 }
@@ -132,7 +142,7 @@ pub struct Last {
     pub expires_ms: i64,
 }
 
-/// What one node showed of a [set](Key::set) of accounts or pieces at one moment.
+/// What one node showed of a [set](Key::set) of accounts or pieces, or of a collection, at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct View {
     /// The region.
@@ -206,6 +216,12 @@ pub struct History {
     pub views: Vec<View>,
     /// All keys that are written once.
     pub bystanders: Vec<Key>,
+    /// The batches that were added to collections, and that no client has chosen to remove yet.
+    #[serde(skip)]
+    pub batches: Vec<(Key, ValueId, Type)>,
+    /// The stamps of writes, by their client and the time of their call. Only a simulation knows them.
+    #[serde(skip)]
+    pub stamps: BTreeMap<(ClientId, Duration), Stamp>,
     /// The state of all keys at the end, on their primaries.
     pub last: Vec<Last>,
     /// The same on replicas.
@@ -239,18 +255,28 @@ pub struct History {
 impl Operation {
     /// Returns whether the operation was certainly executed.
     pub fn is_done(&self) -> bool {
-        !matches!(self.outcome, Outcome::Refused(_) | Outcome::Unknown(_))
+        self.may_be_done() && !matches!(self.outcome, Outcome::Unknown(_))
     }
 
     /// Returns whether the operation may have been executed.
     pub fn may_be_done(&self) -> bool {
-        !matches!(self.outcome, Outcome::Refused(_))
+        !matches!(self.outcome, Outcome::Refused(_) | Outcome::WrongType)
+    }
+
+    /// Returns whether the operation may have changed its key, here or in another region.
+    pub fn may_have_written(&self) -> bool {
+        match (self.action, &self.outcome) {
+            (Action::Get | Action::Follow(_) | Action::Confirm(_) | Action::Track, _)
+            | (Action::Remove(_, Type::List), Outcome::Number(0))
+            | (Action::Expire(_) | Action::Fill(..), Outcome::Was(false)) => false,
+            _ => self.may_be_done(),
+        }
     }
 
     /// Returns the value that the operation wrote, if any.
     pub fn value(&self) -> Option<ValueId> {
         match self.action {
-            Action::Set(value, _) | Action::Fill(value, _) => Some(value),
+            Action::Set(value, _) | Action::Fill(value, _) | Action::Add(value, _) => Some(value),
             _ => None,
         }
     }
@@ -310,9 +336,11 @@ impl History {
         }
     }
 
-    /// Returns the operations that were requests of their own: all but those that stand for a flush.
+    /// Returns the operations that a region had to serve: all but those that stand for a flush, or had the wrong type.
     pub fn requests(&self) -> impl Iterator<Item = &Operation> {
-        self.operations.iter().filter(|operation| operation.action != Action::Flush)
+        self.operations
+            .iter()
+            .filter(|operation| operation.action != Action::Flush && operation.outcome != Outcome::WrongType)
     }
 
     /// Returns whether eviction or early forgetting may have taken a key from a region.
@@ -400,6 +428,8 @@ impl History {
             Action::Flush => "a flush".to_owned(),
             Action::Expire(ttl) => format!("PEXPIRE {}", ttl.as_millis()),
             Action::Increment => "INCR".to_owned(),
+            Action::Add(value, of) => format!("add {value}, {} members of a {of:?}", value.members()),
+            Action::Remove(value, of) => format!("remove {value} from a {of:?}"),
         };
         let answer = match outcome {
             Outcome::Done => "done".to_owned(),
@@ -408,6 +438,7 @@ impl History {
             Outcome::Number(number) => number.to_string(),
             Outcome::Was(was) if matches!(action, Action::Fill(..) | Action::Track) => was.to_string(),
             Outcome::Was(was) => (if *was { "it existed" } else { "it did not exist" }).to_owned(),
+            Outcome::WrongType => "WRONGTYPE".to_owned(),
             Outcome::Refused(error) => format!("refused: {error}"),
             Outcome::Unknown(error) => format!("no answer: {error}"),
         };
@@ -460,6 +491,7 @@ impl fmt::Display for Found {
         match self {
             Self::Value(value) => value.fmt(f),
             Self::Number(number) => number.fmt(f),
+            Self::Members(members) => members.fmt(f),
             Self::Unexpected(text) => write!(f, "{text:?}"),
         }
     }

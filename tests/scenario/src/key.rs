@@ -20,6 +20,8 @@ pub struct Key {
     pub database: u8,
     /// The prefix of its name.
     pub prefix: Prefix,
+    /// Whether its values have any type; see [`members`](crate::members).
+    pub is_typed: bool,
 }
 
 /// The use of a key; see [`load`](crate::load).
@@ -45,6 +47,19 @@ pub enum Kind {
     Row,
     /// A key that a client of this region tracks.
     Tracked(RegionIndex),
+    /// A collection whose members all regions add and remove.
+    Members(Fate),
+}
+
+/// What else happens to a key of the kind [`Kind::Members`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Fate {
+    /// Nothing.
+    Lasts,
+    /// It is deleted, and gets other types.
+    Changes,
+    /// It gets expiries.
+    Fades,
 }
 
 /// How many accounts or pieces belong together.
@@ -78,12 +93,12 @@ impl Key {
 
     /// Returns a key of database 0 without a prefix.
     pub const fn new(kind: Kind, number: u32) -> Self {
-        Self { kind, number, database: 0, prefix: Prefix::Plain }
+        Self { kind, number, database: 0, prefix: Prefix::Plain, is_typed: false }
     }
 
     /// Returns the name of the key in its database, with the hash tag of its number.
     pub fn name(self, tag: &str) -> String {
-        format!("{}{}{{{tag}}}", self.prefix.text(), self.kind)
+        format!("{}{}{}{{{tag}}}", self.prefix.text(), self.kind, if self.is_typed { ":typed" } else { "" })
     }
 
     /// Returns whether every write replaces the value, so that the greatest stamp decides what the key holds.
@@ -140,13 +155,14 @@ impl fmt::Display for Kind {
             Self::Piece(index) => write!(f, "piece:{index}"),
             Self::Row => f.write_str("row"),
             Self::Tracked(region) => write!(f, "tracked:{}", region.0),
+            Self::Members(fate) => write!(f, "members:{fate:?}"),
         }
     }
 }
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}{{{}}}", self.prefix.text(), self.kind, self.number)?;
+        f.write_str(&self.name(&self.number.to_string()))?;
         if self.database == 0 { Ok(()) } else { write!(f, " in database {}", self.database) }
     }
 }

@@ -6,7 +6,8 @@
 //!
 //! - [`document`] reads the file into a [`Scenario`], with [`target`], [`timeline`] and [`expectation`] for its
 //!   sentences and [`settings`] for the configuration files that it names;
-//! - [`load`] is the workload of scenarios and simulated worlds, and [`key`] names its keys;
+//! - [`load`] is the workload of scenarios and simulated worlds, [`key`] names its keys, and [`members`]
+//!   turns its values into collections;
 //! - [`history`] records what the clients saw, and [`order`] derives the order of writes from it;
 //! - [`oracles`] judge a history, one promise each, and [`verdict`] puts the result into words;
 //! - [`linearizable`] decides whether a key was linearizable; [`rules`] makes alert rules faster.
@@ -17,8 +18,9 @@
 //! history always gets the same judgement, and handwritten histories can test an oracle.
 //!
 //! # What is left out on purpose
-//! The lab runs the scenarios, not this crate. And the oracles use only what clients can see, not the stamps of single
-//! records, for example. So each violation is something that a user could have observed.
+//! The lab runs the scenarios, not this crate. And the oracles use only what clients can see, so each violation is
+//! something that a user could have observed. The one exception: a simulation tells the stamps of writes to
+//! collections.
 
 pub mod document;
 pub mod expectation;
@@ -27,6 +29,7 @@ pub mod key;
 pub mod limits;
 pub mod linearizable;
 pub mod load;
+pub mod members;
 pub mod oracles;
 pub mod order;
 pub mod rules;

@@ -45,5 +45,9 @@ pub const BYSTANDERS_MAX: u32 = 200;
 /// Slots that have bystanders, so that each has several, however many keys there are. Policy: the others have none.
 pub const BYSTANDER_SLOTS_MAX: u32 = 64;
 
+/// Changes that one client makes to the collections of all regions. The oracle compares each with all others. Policy:
+/// it only reads them from then on.
+pub const CHANGES_MAX: u32 = 500;
+
 /// Flushes that one client sends. Each is an operation on every key. Policy: it sends no more.
 pub const FLUSHES_MAX: u32 = 2;

@@ -9,6 +9,8 @@
 //!    in another region so much later that clocks cannot explain it: by more than the difference of the clocks, and by
 //!    more than a region may follow clocks or predecessors that are ahead of its own.
 //!
+//! A simulation also tells the stamps themselves. They decide for the collections that all regions change.
+//!
 //! Where the order is uncertain the oracles report nothing: either of two concurrent writes may win. A write whose
 //! reply was lost may be executed late, so only a read proves that it was earlier. Each change of an expiry gives a
 //! value a new stamp, so nothing is known about [`Kind::Expiring`] keys, nor about counters.
@@ -48,7 +50,11 @@ impl<'a> Order<'a> {
                 writes.insert(value, operation);
             }
             let done = operation.value().filter(|_| operation.is_done());
-            if let Some(value) = done.or_else(|| operation.read_value()) {
+            let batches =
+                if let Some(Some(Found::Members(members))) = operation.read() { &members.batches[..] } else { &[] };
+            for value in
+                done.or_else(|| operation.read_value()).into_iter().chain(batches.iter().map(|(value, _)| *value))
+            {
                 let first = seen.entry((operation.region, value)).or_insert(operation.returned);
                 *first = operation.returned.min(*first);
             }
@@ -87,21 +93,31 @@ impl<'a> Order<'a> {
     pub fn write_of(&self, found: &Found) -> Option<&'a Operation> {
         match found {
             Found::Value(value) => self.write(*value),
-            Found::Number(_) | Found::Unexpected(_) => None,
+            Found::Number(_) | Found::Members(_) | Found::Unexpected(_) => None,
         }
     }
 
     /// Returns whether the first of two writes or deletes of one key certainly has the lesser stamp, provided that the
     /// second was executed.
     pub fn is_before(&self, first: &Operation, second: &Operation) -> bool {
-        if !(first.key.is_register() || matches!(first.key.kind, Kind::Bystander(_))) || !first.may_be_done() {
+        let has_members = matches!(first.key.kind, Kind::Members(_));
+        if !(first.key.is_register() || has_members || matches!(first.key.kind, Kind::Bystander(_)))
+            || !first.may_be_done()
+        {
             return false;
+        }
+        let are_strangers = self.history.are_strangers([first.region, second.region], second.called);
+        let stamp = |write: &Operation| self.history.stamps.get(&(write.client, write.called));
+        if has_members
+            && !are_strangers
+            && let Some((first, second)) = stamp(first).zip(stamp(second))
+        {
+            return first < second;
         }
         // A flush promises to remove what its region has seen, however late it is called. So does a delete in a region
         // that was never linked with the other one.
-        let ends_only_seen = second.action == Action::Flush
-            || second.action == Action::Delete
-                && self.history.are_strangers([first.region, second.region], second.called);
+        let ends_only_seen =
+            second.action == Action::Flush || are_strangers && (second.action == Action::Delete || has_members);
         let is_earlier = || !ends_only_seen && self.is_earlier_by_clocks(first, second);
         self.is_before_in_region(first, second) || self.was_seen_before(first, second) || is_earlier()
     }

@@ -1,10 +1,10 @@
 //! Runs many worlds, and lists those that fail instead of stopping at the first.
 //!
 //! ```text
-//! sweep FIRST COUNT calm|stormy [ORACLE]     one line for each world that fails, and a summary
-//! sweep SEED 0 calm|stormy [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
+//! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
+//! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! With the name of an oracle or invariant, only that one judges.
+//! The kind is `calm`, `stormy` or `collections`. With the name of an oracle or invariant, only that one judges.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
 
@@ -13,14 +13,17 @@ use simulation::{World, WorldOptions};
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
     let number = |index: usize| words.get(index).and_then(|word| word.parse::<u64>().ok());
-    let (Some(first), Some(count), Some(weather @ ("calm" | "stormy"))) =
+    let (Some(first), Some(count), Some(kind @ ("calm" | "stormy" | "collections"))) =
         (number(0), number(1), words.get(2).map(String::as_str))
     else {
-        eprintln!("usage: sweep FIRST COUNT calm|stormy [ORACLE [KEY]]");
+        eprintln!("usage: sweep FIRST COUNT calm|stormy|collections [ORACLE [KEY]]");
         return ExitCode::from(2);
     };
     let [only, watched] = [3, 4].map(|index| words.get(index).map(|word| &*word.clone().leak()));
-    let options = |seed| WorldOptions { only, ..WorldOptions::new(seed, weather == "stormy") };
+    let options = |seed| match kind {
+        "collections" => WorldOptions { only, ..WorldOptions::with_collections(seed) },
+        _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
+    };
     if count == 0 {
         let mut world = World::new(WorldOptions { is_traced: true, watched, ..options(first) });
         let verdict = world.run().map_or_else(|wrong| wrong, |verdict| format!("{verdict:?}"));

@@ -60,9 +60,11 @@ pub enum Broken {
     MoveLosesRecords,
     /// A record that arrives always wins, whatever its stamp.
     ArrivalDecides,
+    /// Removing members of a hash deletes it.
+    RemovalDeletes,
     /// Only a part of a value arrives.
     TornValues,
-    /// Some records are dropped, but counted as seen.
+    /// Some records and pieces are dropped, but counted as seen.
     LosesRecords,
     /// A primary assigns stamps by its wall clock alone.
     StampsByTheWall,

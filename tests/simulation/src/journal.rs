@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
@@ -24,6 +24,8 @@ pub(crate) struct Journal {
     pub(crate) history: RefCell<History>,
     /// The first key of each set of accounts or pieces, and the stored names of the whole set.
     pub(crate) sets: Vec<(Key, Vec<Vec<u8>>)>,
+    /// The keys that may hold collections, by their stored names.
+    pub(crate) collections: RefCell<BTreeMap<Vec<u8>, Key>>,
     pub(crate) watch: Option<Watch>,
     /// The incarnations that ended with writes that a successor did not have.
     pub(crate) cut_short: RefCell<BTreeSet<Origin>>,
@@ -40,6 +42,7 @@ impl Journal {
             is_over: Cell::new(false),
             history: RefCell::default(),
             sets,
+            collections: RefCell::default(),
             watch,
             cut_short: RefCell::default(),
         }

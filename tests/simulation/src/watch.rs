@@ -46,13 +46,21 @@ impl Watch {
             .extend(change.iter().filter(concerns).map(|item| format!("watch: {node} gets {item:?}")));
     }
 
+    /// Notes a change of any key that has made a node refuse or drop a value.
+    pub(crate) fn note_doubted(&self, node: &str, change: &[FeedItem<'_>]) {
+        self.lines.borrow_mut().extend(change.iter().map(|item| format!("watch: {node} doubts in {item:?}")));
+    }
+
     /// Notes what a node holds of the key, if that has changed.
     pub(crate) fn look(&self, node: String, store: &Store) {
         let at = store.address(&self.name);
         let mut stripe = store.lock(store.stripe_of(at.slot));
-        let value = stripe.probe(at, &self.name, Time::ZERO).map(|value| (value.stamp, value.expiry));
+        let value = stripe.probe(at, &self.name, Time::ZERO).map(|value| (value.stamp, value.expiry, value.shape));
+        let members =
+            value.and_then(|(.., shape)| Some(stripe.view(at, &self.name, shape?, false, Time::ZERO).ok()??.len()));
+        let members = stripe.holds_collection(at, &self.name).filter(|is_one| *is_one).map(|_| members);
         let record = stripe.record(at, &self.name).filter(|record| !matches!(record.state, State::Value { .. }));
-        let held = format!("{value:?} {:?}", record.map(|record| (record.state, record.stamp)));
+        let held = format!("{value:?} {members:?} {:?}", record.map(|record| (record.state, record.stamp)));
         if self.held.borrow_mut().insert(node.clone(), held.clone()).is_some_and(|former| former != held) {
             self.lines.borrow_mut().push(format!("watch: {node} holds {held}, floor {:?}", stripe.floor(at.slot)));
         }

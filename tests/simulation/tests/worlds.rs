@@ -13,14 +13,17 @@ use seeds::Seeds;
 use simulation::{Broken, World, WorldOptions};
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
-const SEEDS: u64 = 120;
+const SEEDS: u64 = 70;
 /// How many worlds with links under strain one run has.
 const SEEDS_STRAINED: u64 = 24;
+/// How many worlds with collections one run has. Each takes as long as two others.
+const SEEDS_WITH_COLLECTIONS: u64 = 32;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
 const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
+const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -43,13 +46,38 @@ fn regions_keep_their_promises_with_links_under_strain() {
 }
 
 #[test]
+fn regions_keep_their_promises_with_collections() {
+    let mut readings = 0;
+    for seed in Seeds::choose(ONCE_FAILED_WITH_COLLECTIONS, SEEDS_WITH_COLLECTIONS).all() {
+        let options = WorldOptions::with_collections(seed);
+        let verdict = World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
+        assert!(!options.is_cramped || verdict.evicted > 0, "the small region of world {seed} has evicted nothing");
+        readings += verdict.judged["members"];
+    }
+    println!("{readings} readings of collections were judged");
+    assert!(readings > 0);
+}
+
+#[test]
+fn members_detects_lost_pieces() {
+    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 2);
+}
+
+#[test]
+fn members_detects_a_removal_that_deletes() {
+    shows(Broken::RemovalDeletes, "members", WorldOptions::with_collections, 2);
+}
+
+#[test]
 fn relay_detects_a_region_that_relays_nothing() {
     shows(Broken::RelaysNothing, "relay", strained, 8);
 }
 
 #[test]
 fn same_seed_makes_the_same_world_byte_for_byte() {
-    for options @ WorldOptions { seed, .. } in [WorldOptions::new(3, false), WorldOptions::new(4, true), strained(7)] {
+    for options @ WorldOptions { seed, .. } in
+        [WorldOptions::new(3, false), WorldOptions::with_collections(3), strained(7)]
+    {
         let traces = [(); 2].map(|()| {
             let mut world = World::new(WorldOptions { is_traced: true, ..options });
             let verdict = world.run();
@@ -94,6 +122,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_collections: true, .. } => (seed, "with_collections"),
         WorldOptions { seed, is_strained: true, .. } => (seed, "under_strain"),
         WorldOptions { seed, is_stormy: true, .. } => (seed, "whatever_goes_wrong"),
         WorldOptions { seed, .. } => (seed, "in_calm_weather"),

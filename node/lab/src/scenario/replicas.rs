@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use node_core::resp::Value;
 use scenario::{
-    history::{Found, Key, Kind, Last, RegionIndex},
+    history::{Key, Kind, Last, RegionIndex},
     load::Failure,
+    members,
     verdict::Claim,
 };
 use tokio::time;
@@ -58,16 +59,9 @@ async fn read_node(
         return Ok(read);
     }
     for key in keys {
-        match client.ask_at(node.redis, key.database, &["GET", &key.name(&tag(key.number))]).await {
-            Ok(value) => {
-                read.push(Last {
-                    region,
-                    replica: Some(node.name.clone()),
-                    key,
-                    found: Found::of(&value),
-                    expires_ms: -1,
-                });
-            }
+        let ask = async |words: &[&str]| client.ask_at(node.redis, key.database, words).await;
+        match members::read(key, &key.name(&tag(key.number)), ask).await {
+            Ok(found) => read.push(Last { region, replica: Some(node.name.clone()), key, found, expires_ms: -1 }),
             Err(Failure::Refused(error)) if error.starts_with("MOVED") => {}
             Err(error) => return Err(error),
         }

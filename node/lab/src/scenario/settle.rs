@@ -8,6 +8,7 @@ use scenario::{
     expectation::Expectation,
     history::{Found, Key, Last, RegionIndex},
     load::Failure,
+    members,
 };
 use tokio::time;
 
@@ -139,9 +140,9 @@ impl Reader {
         let name = key.name(&tag(key.number));
         // Expiry first: if a key expires between the two reads, the pair differs from that of every other region.
         let expires = self.client.ask(key, &["PEXPIRETIME", &name]).await?.value;
-        let value = self.client.ask(key, &["GET", &name]).await?.value;
+        let found = members::read(key, &name, async |words| Ok(self.client.ask(key, words).await?.value)).await?;
         let expires_ms = if let Value::Integer(ms) = expires { ms } else { -1 };
         // This treats a missing key and one without expiry alike.
-        Ok(Last { region: self.region, replica: None, key, found: Found::of(&value), expires_ms: expires_ms.max(-1) })
+        Ok(Last { region: self.region, replica: None, key, found, expires_ms: expires_ms.max(-1) })
     }
 }

@@ -10,7 +10,10 @@ use super::{
     Load,
     door::{Door, Failure, Node, Reply, Request, Route},
 };
-use crate::history::{Action, ClientId, Found, Key, Kind, Operation, Outcome, RegionIndex, ValueId};
+use crate::{
+    history::{Action, ClientId, Key, Kind, Operation, Outcome, RegionIndex, ValueId},
+    members::{self, is_wrong_type},
+};
 
 /// One of this many clients uses the proxy port.
 const PROXIED: u16 = 4;
@@ -48,17 +51,18 @@ pub struct Client<D> {
     /// How many regions there are.
     pub(super) regions: u8,
     pub(super) random: Pcg64Mcg,
-    /// How many values, bystanders and flushes it has sent.
+    /// How many values, bystanders, flushes and changes of members it has sent.
     values: u32,
     pub(super) bystanders: u32,
     pub(super) flushes: u32,
+    pub(super) changes: u32,
 }
 
 impl<D: Door> Client<D> {
     /// Creates a client of one of this many regions.
     pub fn new(door: D, load: &Load, seed: u64, seat: Seat, regions: u8) -> Self {
         let random = Pcg64Mcg::seed_from_u64(seed.wrapping_mul(1 << 16).wrapping_add(seat.id.0.into()));
-        Self { door, load: load.clone(), seat, regions, random, values: 0, bystanders: 0, flushes: 0 }
+        Self { door, load: load.clone(), seat, regions, random, values: 0, bystanders: 0, flushes: 0, changes: 0 }
     }
 
     /// Runs until the load is over.
@@ -138,24 +142,58 @@ impl<D: Door> Client<D> {
         key: Key,
         action: Action,
     ) -> (Outcome, Option<Node>) {
-        let (name, called) = (self.name(key), self.door.now());
-        let ms = |ttl: Duration| ttl.as_millis().to_string();
-        let words = match action {
-            Action::Set(value, None) => owned(&["SET", &name, &self.text(value)]),
-            Action::Set(value, Some(ttl)) => owned(&["SET", &name, &self.text(value), "PX", &ms(ttl)]),
-            Action::Get | Action::Follow(_) | Action::Confirm(_) => owned(&["GET", &name]),
-            Action::Delete => owned(&["DEL", &name]),
-            Action::Expire(ttl) => owned(&["PEXPIRE", &name, &ms(ttl)]),
-            Action::Increment => owned(&["INCR", &name]),
-            Action::Flush | Action::Fill(..) | Action::Transfer | Action::Track => {
-                unreachable!("{action:?} is not one command on one key")
-            }
-        };
-        let reply = self.door.send(Request { region: to.0, route: to.1, key, commands: vec![words] }).await;
-        let node = reply.as_ref().ok().map(|reply| reply.node);
-        let outcome = outcome(action, reply);
+        let called = self.door.now();
+        let (outcome, node) = self.perform(to, key, action).await;
         self.note(to.0, key, called, action, outcome.clone());
         (outcome, node)
+    }
+
+    /// As [`act_at`](Self::act_at), but records nothing.
+    pub(super) async fn perform(
+        &mut self,
+        to: (RegionIndex, Route),
+        key: Key,
+        action: Action,
+    ) -> (Outcome, Option<Node>) {
+        let name = self.name(key);
+        let expire = |ttl: Duration| owned(&["PEXPIRE", &name, &ttl.as_millis().to_string()]);
+        let commands = match action {
+            Action::Get | Action::Follow(_) | Action::Confirm(_) => return self.read(to, key).await,
+            Action::Set(value, ttl) => match (value.type_at(key), ttl) {
+                (Some(of), _) => {
+                    let delete = (!matches!(key.kind, Kind::Bystander(_))).then(|| owned(&["DEL", &name]));
+                    delete.into_iter().chain([of.add(&name, value)]).chain(ttl.map(expire)).collect()
+                }
+                (None, None) => vec![owned(&["SET", &name, &self.text(value)])],
+                (None, Some(ttl)) => {
+                    vec![owned(&["SET", &name, &self.text(value), "PX", &ttl.as_millis().to_string()])]
+                }
+            },
+            Action::Delete => vec![owned(&["DEL", &name])],
+            Action::Expire(ttl) => vec![expire(ttl)],
+            Action::Increment => vec![owned(&["INCR", &name])],
+            Action::Add(value, of) => vec![owned(&["EXISTS", &name]), of.add(&name, value)],
+            Action::Remove(value, of) => vec![of.remove(&name, value)],
+            Action::Flush | Action::Fill(..) | Action::Transfer | Action::Track => {
+                unreachable!("{action:?} is not one request for one key")
+            }
+        };
+        let reply = self.door.send(Request { region: to.0, route: to.1, key, commands }).await;
+        let node = reply.as_ref().ok().map(|reply| reply.node);
+        (outcome(action, reply), node)
+    }
+
+    async fn read(&mut self, to: (RegionIndex, Route), key: Key) -> (Outcome, Option<Node>) {
+        let (name, mut node) = (self.name(key), None);
+        let ask = async |words: &[&str]| {
+            let reply = self.send(to, key, words).await?;
+            node = Some(reply.node);
+            Ok(reply.value)
+        };
+        match members::read(key, &name, ask).await {
+            Ok(found) => (Outcome::Found(found), node),
+            Err(failure) => (outcome(Action::Get, Err(failure)), None),
+        }
     }
 
     /// Records an operation that has just returned.
@@ -176,11 +214,14 @@ pub(super) fn outcome(action: Action, reply: Result<Reply, Failure>) -> Outcome 
     match (action, value) {
         (Action::Set(..) | Action::Flush, Value::Simple(_)) => Outcome::Done,
         (Action::Set(..) | Action::Transfer, Value::Array(_)) => Outcome::Done,
-        (Action::Get | Action::Follow(_) | Action::Confirm(_), value @ (Value::Null | Value::Bulk(_))) => {
-            Outcome::Found(Found::of(&value))
+        (Action::Set(..), Value::Integer(_)) => Outcome::Done,
+        (Action::Add(..), Value::Array(replies)) if replies.iter().any(is_wrong_type) => Outcome::WrongType,
+        (Action::Add(..), Value::Array(replies)) if matches!(replies[..], [Value::Integer(_), Value::Integer(_)]) => {
+            Outcome::Was(replies[0] != Value::Integer(0))
         }
+        (Action::Remove(..), reply) if is_wrong_type(&reply) => Outcome::WrongType,
         (Action::Delete | Action::Expire(_) | Action::Fill(..), Value::Integer(count)) => Outcome::Was(count > 0),
-        (Action::Increment, Value::Integer(number)) => Outcome::Number(number),
+        (Action::Increment | Action::Remove(..), Value::Integer(number)) => Outcome::Number(number),
         (_, other) => Outcome::Unknown(format!("an answer of another kind: {other:?}")),
     }
 }

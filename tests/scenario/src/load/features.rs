@@ -34,6 +34,7 @@ pub(super) enum Feature {
     Transaction,
     Fill,
     Reach,
+    Members,
     Flushdb,
     Flushall,
 }
@@ -67,6 +68,7 @@ impl<D: Door> Client<D> {
                 let all = [Prefix::Invalidations, Prefix::Deletes, Prefix::Nothing, Prefix::Listed, Prefix::Shipped];
                 self.on_row(&all).await;
             }
+            Feature::Members => self.on_members().await,
             Feature::Flushdb => self.flush(Some(self.load.flushed)).await,
             Feature::Flushall => self.flush(None).await,
         }
@@ -78,7 +80,13 @@ impl<D: Door> Client<D> {
             return Key::new(Kind::Shared, 0);
         }
         let number = self.random.random_range(0..count);
-        Key { database: self.random.random_ratio(1, 5).into(), ..Key::new(Kind::Shared, number) }
+        let database = self.random.random_ratio(1, 5).into();
+        Key { database, is_typed: self.is_typed(), ..Key::new(Kind::Shared, number) }
+    }
+
+    /// Decides whether a key is typed. A load without such keys draws no number for that.
+    fn is_typed(&mut self) -> bool {
+        self.load.typed > 0 && self.random.random_range(0..100) < self.load.typed
     }
 
     async fn on_shared(&mut self, count: u32, action: impl FnOnce(&mut Self) -> Action) {
@@ -87,7 +95,7 @@ impl<D: Door> Client<D> {
     }
 
     async fn on_own(&mut self) {
-        let key = self.key(Kind::Own(self.seat.region));
+        let key = Key { is_typed: self.is_typed(), ..self.key(Kind::Own(self.seat.region)) };
         let action = match self.random.random_range(0..10) {
             0..4 => Action::Set(self.value(), None),
             4 => Action::Delete,
@@ -148,7 +156,8 @@ impl<D: Door> Client<D> {
         self.bystanders += 1;
         let number = self.random.random_range(0..self.load.mortal().min(limits::BYSTANDER_SLOTS_MAX));
         let database = self.random.random_range(0..=Key::DATABASES) % Key::DATABASES;
-        let key = Key { kind: Kind::Bystander(self.value()), number, database, prefix };
+        let mut key = Key { database, prefix, ..Key::new(Kind::Bystander(self.value()), number) };
+        key.is_typed = !key.is_filled() && self.is_typed();
         self.door.history().borrow_mut().bystanders.push(key);
         Some(key)
     }

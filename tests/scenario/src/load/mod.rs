@@ -2,7 +2,7 @@
 //!
 //! A [`Client`] sends real commands through a [`Door`] and records the replies in the history. It does not know whether
 //! the door leads to processes or to a simulation. `features` has what it does for each weight of the [`Mix`], and is
-//! the place for new features; `roles` has those that take time.
+//! the place for new features; `roles` has those that take time, and `collections` those on members.
 //!
 //! A load is useful only if its reads can be judged. So every value is written once in a run and names its writer
 //! ([`ValueId`](crate::history::ValueId)), and each kind of key has its own commands:
@@ -19,8 +19,12 @@
 //! | pieces | two SET in a transaction, MGET | registers; both writes are seen, or none |
 //! | rows | CACHE GET, CACHE SET, SET, GET, DEL, with every reach | no old row, and no value beyond its reach |
 //! | tracked | GET with tracking, SET | each change is announced |
+//! | members | additions, removals and reads of each type, DEL, SET, EXPIRE | as on one server, and never in part |
+//!
+//! Some shared keys, own keys, bystanders and sessions are *typed*: their values are [collections](crate::members) too.
 
 mod client;
+mod collections;
 mod door;
 mod features;
 mod roles;
@@ -57,7 +61,9 @@ pub struct Load {
     pub keys: u32,
     /// The share of requests for shared keys that use one key, in percent.
     pub hot: u8,
-    /// The size of a value.
+    /// The share of shared keys, own keys and bystanders whose values have any type, in percent.
+    pub typed: u8,
+    /// The size of a value that is a string.
     pub value_size: Size,
     /// The time to live of values that are written with an expiry.
     #[serde(deserialize_with = "duration::deserialize")]
@@ -92,6 +98,7 @@ impl Default for Load {
             rate: 150,
             keys: 60,
             hot: 0,
+            typed: 25,
             value_size: *limits::VALUE_SIZE.start(),
             ttl: Duration::from_secs(1),
             session: Duration::from_secs(2),
@@ -136,6 +143,8 @@ pub struct Mix {
     pub fill: u16,
     /// The same under a prefix with a rule. With a weight of zero, nodes have no rules.
     pub reach: u16,
+    /// A change or a read of a collection that all regions change.
+    pub members: u16,
     /// `FLUSHDB` at one primary.
     pub flushdb: u16,
     /// `FLUSHALL` at one primary.
@@ -158,6 +167,7 @@ impl Default for Mix {
             transaction: 8,
             fill: 4,
             reach: 8,
+            members: 25,
             flushdb: 1,
             flushall: 0,
         }
@@ -165,7 +175,7 @@ impl Default for Mix {
 }
 
 impl Mix {
-    const fn weights(&self) -> [(u16, Feature); 15] {
+    const fn weights(&self) -> [(u16, Feature); 16] {
         [
             (self.set, Feature::Set),
             (self.setex, Feature::Setex),
@@ -180,6 +190,7 @@ impl Mix {
             (self.transaction, Feature::Transaction),
             (self.fill, Feature::Fill),
             (self.reach, Feature::Reach),
+            (self.members, Feature::Members),
             (self.flushdb, Feature::Flushdb),
             (self.flushall, Feature::Flushall),
         ]
@@ -206,6 +217,7 @@ impl Load {
         problems.require(limits::RATE.contains(&self.rate), || out_of_range("load.rate", "1 to 20000 per second"));
         problems.require(limits::KEYS.contains(&self.keys), || out_of_range("load.keys", "1 to 100000"));
         problems.require(self.hot <= 100, || out_of_range("load.hot", "a share of up to 100 percent"));
+        problems.require(self.typed <= 100, || out_of_range("load.typed", "a share of up to 100 percent"));
         problems.require(limits::VALUE_SIZE.contains(&self.value_size), || {
             out_of_range("load.value_size", "a size of 96 bytes to 1 MiB")
         });
@@ -340,6 +352,7 @@ mod tests {
             let value = match (request.commands[0][0].as_str(), request.commands[0].get(1).map(String::as_str)) {
                 ("CACHE", Some("GET")) => Value::Array(vec![Value::Null, Value::Null, text()]),
                 ("REGION", Some("TOKEN")) => text(),
+                ("GET", _) => Value::Null,
                 _ => Value::Integer(1),
             };
             self.sent.borrow_mut().push(request);
@@ -376,7 +389,8 @@ mod tests {
     fn the_default_mix_uses_every_feature_but_flushall() {
         let sent = run(&Load::default(), 7, 1).sent.take();
         let words: BTreeSet<_> = sent.iter().flat_map(|request| &request.commands).map(|words| &*words[0]).collect();
-        let all = "CACHE DECRBY DEL EVAL FLUSHDB GET INCR INCRBY MGET PEXPIRE REGION SET";
+        let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HSET INCR INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET \
+                   SREM TYPE ZADD ZREM";
         assert_eq!(words, all.split(' ').collect());
         assert_eq!(sent.iter().map(|request| request.key.database).collect::<BTreeSet<_>>().len(), 3);
         assert_eq!(sent.iter().map(|request| request.key.prefix).collect::<BTreeSet<_>>().len(), 7);

@@ -6,7 +6,7 @@ use node_core::resp::Value;
 use rand::RngExt;
 
 use super::{
-    client::{Client, outcome},
+    client::Client,
     door::{Door, Node, Reply, Route},
 };
 use crate::{
@@ -32,7 +32,8 @@ impl<D: Door> Client<D> {
         let ttl = self.load.session;
         let session = |index: u32| {
             let number = (u32::from(self.seat.region.0) * SESSIONS + index) % self.load.mortal();
-            Key { database: (index * 2) as u8, ..Key::new(Kind::Session(self.seat.region), number) }
+            let is_typed = self.load.typed > 0 && (index + u32::from(self.seat.region.0)).is_multiple_of(2);
+            Key { database: (index * 2) as u8, is_typed, ..Key::new(Kind::Session(self.seat.region), number) }
         };
         let sessions: Vec<_> = (0..SESSIONS).map(session).collect();
         loop {
@@ -76,7 +77,7 @@ impl<D: Door> Client<D> {
         let to = self.elsewhere()?;
         let token = self.send((home, Route::Node(writer)), key, &["REGION", "TOKEN"]).await.ok()?;
         let (Value::Bulk(token) | Value::Simple(token)) = token.value else { return None };
-        let (token, name) = (String::from_utf8(token).ok()?, self.name(key));
+        let token = String::from_utf8(token).ok()?;
         let words = ["REGION", "AWAIT", &token, &WAIT_STEP.as_millis().to_string()];
         let mut has_missed = false;
         while self.door.now() < until && !self.door.is_over() {
@@ -87,7 +88,7 @@ impl<D: Door> Client<D> {
                 continue;
             }
             let (action, called) = (Action::Follow(value), self.door.now());
-            let found = outcome(action, self.send(reader, key, &["GET", &name]).await);
+            let found = self.perform(reader, key, action).await.0;
             // A node answers for the slots that it owns. The slot may have left and returned during a long wait, but
             // not again during the short one that follows.
             if has_missed || found == Outcome::Found(Some(Found::Value(value))) {

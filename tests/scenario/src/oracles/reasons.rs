@@ -66,7 +66,8 @@ impl<'a, 'o> Bystander<'a, 'o> {
             return None;
         }
         let is_listed = key.prefix == Prefix::Listed && region == LISTED;
-        let is_sent = (key.is_everywhere() || is_listed) && history.evicted.is_empty();
+        let is_spared = !history.may_miss.contains(&region) && !history.evicted.contains(&self.write.region);
+        let is_sent = (key.is_everywhere() || is_listed) && (history.evicted.is_empty() || is_spared);
         let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
         [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))
     }

@@ -8,7 +8,8 @@ use crate::{
     history::{
         Action, ClientId, Flush, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId, View,
     },
-    key::Prefix,
+    key::{Fate, Prefix},
+    members::{Members, Type},
     order::Order,
 };
 
@@ -17,6 +18,7 @@ pub(crate) const THERE: RegionIndex = RegionIndex(1);
 pub(crate) const KEY: Key = Key::new(Kind::Shared, 0);
 pub(crate) const OWN: Key = Key::new(Kind::Own(HERE), 0);
 pub(crate) const COUNTER: Key = Key::new(Kind::Counter, 0);
+pub(crate) const MEMBERS: Key = Key::new(Kind::Members(Fate::Changes), 0);
 
 /// Builds a history.
 #[derive(Debug)]
@@ -75,6 +77,20 @@ impl HistoryBuilder {
     pub(crate) fn read(&mut self, region: RegionIndex, times: Range<u64>, number: Option<u32>) {
         let found = number.map(|number| Found::Value(value(number)));
         self.note(region, times, Action::Get, Outcome::Found(found));
+    }
+
+    /// Adds a batch to a collection that exists.
+    pub(crate) fn add(&mut self, region: RegionIndex, at: u64, number: u32, of: Type) {
+        self.note(region, at..at + 1, Action::Add(value(number), of), Outcome::Was(true));
+    }
+
+    /// Records the final batches of the key here. The last one has the member `last`.
+    pub(crate) fn ends_with_members(&mut self, of: Type, numbers: &[u32]) {
+        let batches = numbers.iter().map(|number| (value(*number), value(*number).members())).collect();
+        let found = numbers
+            .last()
+            .map(|last| Found::Members(Members { of, batches, last: of.has_last().then(|| value(*last)) }));
+        self.history.last.push(Last { region: HERE, replica: None, key: self.key, found, expires_ms: -1 });
     }
 
     /// Writes a bystander here, and makes it the key of what follows.
@@ -148,6 +164,9 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.note(HERE, 0..1, Action::Track, Outcome::Was(true));
     scribe.history.refused_news.insert(HERE, 0);
     scribe.flush(THERE, 80..81, 1);
+    scribe.key = MEMBERS;
+    scribe.add(HERE, 0, 24, Type::Hash);
+    scribe.ends_with_members(Type::Hash, &[24]);
     scribe.key = OWN;
     scribe.set(HERE, 0..1, 11);
     scribe.read(HERE, 2..3, Some(11));

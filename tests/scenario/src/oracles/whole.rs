@@ -32,7 +32,8 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                     judge_sum(history, view, &mut finding);
                 }
             }
-            _ => judge_pieces(history, order, view, may_lack, &mut finding),
+            Kind::Piece(_) => judge_pieces(history, order, view, may_lack, &mut finding),
+            _ => {}
         }
     }
     finding

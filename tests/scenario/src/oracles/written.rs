@@ -3,7 +3,7 @@
 //! A record is a state, which a merge accepts or rejects as a whole. This oracle checks that from the side of clients.
 //! Every value that is read must have been written, to the same key, by a command that was sent before the read ended
 //! and was not refused. A counter is at least 1 and at most the number of INCR commands, including those without a
-//! reply.
+//! reply. A typed key has all members of one value, and no others.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,7 +20,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
     for read in &history.operations {
         let found = match &read.outcome {
             Outcome::Found(Some(found)) => found.clone(),
-            Outcome::Number(number) => Found::Number(*number),
+            Outcome::Number(number) if read.action == Action::Increment => Found::Number(*number),
             _ => continue,
         };
         finding.judged += 1;
@@ -35,6 +35,13 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
         if let Some((what, written)) = complaint(order, &counted, last.key, found, Duration::MAX) {
             let what = format!("at the end, in {}: {what}", history.name(last.region));
             finding.complain(last.key, what, &written.into_iter().collect::<Vec<_>>());
+        }
+    }
+    for view in history.views.iter().filter(|view| view.key.is_typed) {
+        let Some(found) = &view.found[0] else { continue };
+        finding.judged += 1;
+        if let Some((what, _)) = complaint(order, &counted, view.key, found, view.at) {
+            finding.complain(view.key, format!("{what} {}", history.show_view(view)), &[]);
         }
     }
     finding
@@ -59,6 +66,10 @@ fn complaint<'a>(
     found: &Found,
     by: Duration,
 ) -> Option<(String, Option<&'a Operation>)> {
+    // These have an oracle of their own.
+    if matches!(key.kind, Kind::Members(_)) {
+        return None;
+    }
     if let Found::Number(number) = found {
         if matches!(key.kind, Kind::Account(..)) {
             return None;

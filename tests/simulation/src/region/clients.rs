@@ -14,8 +14,10 @@ use node_core::{
 };
 use rand::RngExt;
 use scenario::{
+    history::ClientId,
     linearizable::Action,
     load::{self, Failure, Node, Reply, Route},
+    members::is_wrong_type,
 };
 
 use super::{Event, Region, What, commands::Parsed, process::Turn, raft::ProcessId, waits::Waiting};
@@ -138,7 +140,8 @@ impl Region {
             Route::AnyCopy => holders[self.random.random_range(0..holders.len())],
             Route::Primary | Route::Proxy => holders[0],
         };
-        self.begin_request(client, tag.as_bytes(), Command::Load(Rc::new(Parsed::new(request, self.broken))), at);
+        let parsed = Parsed::new(request, (ClientId(client as u16), self.now), self.broken);
+        self.begin_request(client, tag.as_bytes(), Command::Load(Rc::new(parsed)), at);
     }
 
     fn begin_request(&mut self, client: usize, key: &'static [u8], command: Command, at: usize) {
@@ -346,7 +349,9 @@ impl Region {
         let Some(under_way) = self.clients[client].under_way.take() else { return };
         if !self.load.is_of_registers() {
             let reply = match outcome {
-                Outcome::Replied(Value::Error(error), _) => Err(Failure::Refused(error.escape_ascii().to_string())),
+                Outcome::Replied(value @ Value::Error(_), _) if !is_wrong_type(&value) => {
+                    Err(Failure::Refused(brief(&value)))
+                }
                 Outcome::Replied(value, flushed) => {
                     Ok(Reply { value, node: Node(under_way.sent_to.0 as u64), flushed })
                 }

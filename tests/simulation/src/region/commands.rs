@@ -13,11 +13,13 @@ use node_core::{
     limits::VALUE_BYTES_MAX,
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotSet},
-    store::{Address, FeedItem, Flush},
+    store::{Address, FeedItem, Flush, Shape},
+    types::score::Score,
 };
 use scenario::{
-    history::{Found, Key, Kind, View},
+    history::{ClientId, Found, Key, Kind, View},
     load::Request,
+    members::{LAST, Type},
 };
 
 use super::{Load, Process};
@@ -31,6 +33,8 @@ use crate::{
 pub(crate) struct Parsed {
     pub(super) request: Request,
     pub(super) commands: Vec<(&'static Command, ArgsBuf)>,
+    /// Its client, and when that has sent it.
+    call: (ClientId, Duration),
 }
 
 /// A write that a node has stamped.
@@ -51,7 +55,7 @@ pub(crate) struct Written {
 }
 
 impl Parsed {
-    pub(super) fn new(request: Request, broken: Option<Broken>) -> Self {
+    pub(super) fn new(request: Request, call: (ClientId, Duration), broken: Option<Broken>) -> Self {
         let database = names::database(request.key);
         let parse = |words: &Vec<String>| {
             let sent: ArgsBuf = match (broken, &words.iter().map(String::as_str).collect::<Vec<_>>()[..]) {
@@ -59,12 +63,13 @@ impl Parsed {
                 (Some(Broken::FillsWithoutToken), ["CACHE", "SET", key, _, value]) => {
                     ["SETNX", key, value].into_iter().collect()
                 }
+                (Some(Broken::RemovalDeletes), ["HDEL", key, ..]) => ["DEL", key].into_iter().collect(),
                 (_, words) => words.iter().collect(),
             };
             let command = resolve(sent.as_args()).expect("the load sends valid commands");
             (command, if database.is_first() { sent } else { database.request(command, sent.as_args()) })
         };
-        Self { commands: request.commands.iter().map(parse).collect(), request }
+        Self { commands: request.commands.iter().map(parse).collect(), request, call }
     }
 
     pub(super) fn writes(&self) -> bool {
@@ -130,6 +135,7 @@ impl Process {
     fn note_flush(&mut self, parsed: &Parsed) {
         let (owned, of_all) = (self.owned(), parsed.commands[0].0.id == CommandId::Flushall);
         let stamp = Stamp { time: self.store.last_stamp(), origin: self.store.origin() };
+        self.note_stamp(parsed, stamp);
         for database in (0..Key::DATABASES).filter(|database| of_all || *database == parsed.request.key.database) {
             for number in (0..SLOTS).filter(|number| owned.contains(names::slot(*number))) {
                 let written = self.written(Key { database, ..Key::new(Kind::Shared, number) }, stamp, None);
@@ -141,17 +147,29 @@ impl Process {
     /// Notes the new lives and deletes of keys that are the same in all regions.
     fn note_writes(&mut self, parsed: &Parsed, now: Now) {
         let (key, is_joint) = (parsed.request.key, parsed.commands.len() > 1);
+        let issued = self.store.lock(self.store.stripe_of(names::slot(key.number))).issued();
+        self.note_stamp(parsed, Stamp { time: issued, origin: self.store.origin() });
         if !key.is_everywhere() || parsed.commands[0].0.id == CommandId::Pexpire {
             return;
         }
-        let mut keys = if is_joint { key.set() } else { vec![key] };
+        let mut keys = if key.set().is_empty() { vec![key] } else { key.set() };
         keys.retain(|key| !is_joint || parsed.keys().any(|name| name == stored(*key)));
-        let issued = self.store.lock(self.store.stripe_of(names::slot(key.number))).issued();
         let time = if self.broken == Some(Broken::StampsByTheWall) { now.wall } else { issued };
         for key in keys {
             let value = self.found(&stored(key), now);
             let written = self.written(key, Stamp { time, origin: self.store.origin() }, value);
             self.wrote.push(Written { is_joint, ..written });
+        }
+    }
+
+    /// Notes the stamp of a request, and its key if that may hold a collection.
+    fn note_stamp(&self, Parsed { request, call, .. }: &Parsed, stamp: Stamp) {
+        let Load::Mixed { journal, .. } = &self.load else { return };
+        if request.key.may_have_members() {
+            journal.collections.borrow_mut().insert(stored(request.key), request.key);
+        }
+        if request.is_flush() || request.key.may_have_members() {
+            journal.history.borrow_mut().stamps.insert(*call, stamp);
         }
     }
 
@@ -165,11 +183,23 @@ impl Process {
     pub(crate) fn found(&self, name: &[u8], now: Now) -> Option<Found> {
         let at = self.store.address(name);
         let mut stripe = self.store.lock(self.store.stripe_of(at.slot));
-        stripe.peek(at, name, now.wall).map(|found| Found::parse(&String::from_utf8_lossy(found.value)))
+        let held = stripe.peek(at, name, now.wall)?;
+        let (Some(shape), Load::Mixed { journal, .. }) = (held.shape, &self.load) else {
+            return Some(Found::parse(&String::from_utf8_lossy(held.value)));
+        };
+        let (key, view) = (journal.collections.borrow()[name], stripe.view(at, name, shape, false, now.wall).ok()??);
+        let (names, last) = (view.iter().map(|(name, _)| name), view.value(LAST.as_bytes()));
+        match shape {
+            Shape::Hash => Type::Hash.found(key, names, last.and_then(|last| str::from_utf8(last).ok()?.parse().ok())),
+            Shape::Counter => unreachable!("a counter is read as a string"),
+            Shape::Set => Type::Set.found(key, names, None),
+            Shape::SortedSet => Type::SortedSet.found(key, names, last.map(Score::read)),
+            Shape::List => Type::List.found(key, view.iter().map(|(_, element)| element), None),
+        }
     }
 
-    /// Records what a reader would see of accounts and pieces right after this change has arrived. Clients would hit
-    /// few of these moments.
+    /// Records what a reader would see of accounts, pieces and collections right after this change has arrived. Clients
+    /// would hit few of these moments.
     pub(crate) fn view_after(&self, change: &[FeedItem<'_>], now: Now) {
         let Load::Mixed { place: region, journal } = &self.load else { return };
         self.note_doubts(change, &journal.cut_short.borrow());
@@ -185,6 +215,15 @@ impl Process {
                 let found = names.iter().map(|name| self.found(name, now)).collect();
                 let view = View { region: *region, key: *key, at: journal.now.get(), found };
                 journal.history.borrow_mut().views.push(view);
+            }
+        }
+        for item in change {
+            if let FeedItem::Piece { slot, piece } = item
+                && let Some(&key) = journal.collections.borrow().get(piece.key)
+                && self.would_read(*slot, now)
+            {
+                let found = vec![self.found(piece.key, now)];
+                journal.history.borrow_mut().views.push(View { region: *region, key, at: journal.now.get(), found });
             }
         }
     }

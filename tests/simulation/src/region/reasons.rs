@@ -41,6 +41,9 @@ impl Process {
         let count = (counters.refused_news, counters.dropped_in_doubt);
         let before = std::mem::replace(&mut doubts.count, count);
         if before != count {
+            if let Load::Mixed { journal, .. } = &self.load {
+                journal.watch.iter().for_each(|watch| watch.note_doubted(&self.label(), change));
+            }
             let is_lost = |stamp: Stamp| cut_short.contains(&stamp.origin);
             doubts.has_lost_write |= before.0 != count.0 && change.iter().filter_map(FeedItem::stamp).any(is_lost);
             doubts.slots.extend((0..SLOTS).filter(|of| change.iter().any(|item| item.slot() == Some(slot(*of)))));

@@ -52,6 +52,9 @@ impl World {
         if self.are_faults_suspended {
             return;
         }
+        if self.options.is_cramped {
+            return self.reconnect();
+        }
         self.after(EVERY * self.options.pace(), Event::Fault);
         let count = self.regions.len();
         let from = self.random.random_range(0..count);
@@ -84,6 +87,17 @@ impl World {
             self.after(Duration::from_millis(length / 3), Event::Rebalance(from));
         }
         self.after(Duration::from_millis(length), Event::Mend(fault));
+    }
+
+    /// Breaks the connections of a line from or to the last region, too briefly for a relay.
+    fn reconnect(&mut self) {
+        self.after(EVERY / 2, Event::Fault);
+        let (last, other) = (self.regions.len() - 1, self.random.random_range(0..self.regions.len() - 1));
+        let fault = if self.random.random() { Fault::Reset(last, other) } else { Fault::Reset(other, last) };
+        self.faults += 1;
+        self.note(|| format!("{fault:?}"));
+        self.strike(fault);
+        self.after(EVERY / 8, Event::Mend(fault));
     }
 
     pub(super) fn strike(&mut self, fault: Fault) {

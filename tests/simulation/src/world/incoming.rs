@@ -379,6 +379,10 @@ impl Owner<'_> {
         }
         let (store, receiving) = (&self.process.store, &mut *self.receiving);
         let is_repeated = matches!(change, [FeedItem::Record { .. }, ..]) && receiving.taken.is_multiple_of(REPLAYED);
+        // The end of a scan never comes again without its beginning.
+        let first_mark =
+            change.iter().find(|item| matches!(item, FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. }));
+        let is_repeated = is_repeated && !matches!(first_mark, Some(FeedItem::SlotEnd { .. }));
         for _ in 0..=usize::from(is_repeated) {
             if let Some(mut claim) = receiving.stream.take_change(receiver, store, change, now)? {
                 distort_claim(receiving.broken, &store.matrix(), id.origin, &mut claim);

@@ -17,6 +17,7 @@ pub(super) fn distort(broken: Option<Broken>, taken: u64, store: &Store, item: &
     }
     let (slot, record) = match item {
         FeedItem::Record { slot, record } => (slot, record),
+        FeedItem::Piece { .. } => return broken == Some(Broken::LosesRecords) && taken.is_multiple_of(LOST),
         FeedItem::Flush { .. } => return broken == Some(Broken::FlushStaysHome),
         FeedItem::Part { .. } => return broken == Some(Broken::LosesExpiries),
         FeedItem::Watermark { .. } if broken == Some(Broken::WatermarkOfAll) => {

@@ -127,6 +127,11 @@ pub struct WorldOptions {
     pub is_stormy: bool,
     /// Whether links are under strain: see `strain`.
     pub is_strained: bool,
+    /// Whether the load has collections.
+    pub has_collections: bool,
+    /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
+    /// That must cost the other regions nothing.
+    pub is_cramped: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -151,6 +156,8 @@ impl WorldOptions {
             seed,
             is_stormy,
             is_strained: false,
+            has_collections: false,
+            is_cramped: false,
             time,
             pace: None,
             broken: None,
@@ -159,6 +166,12 @@ impl WorldOptions {
             watched: None,
             only: None,
         }
+    }
+
+    /// Returns the options of a world with collections. The seed also decides its weather.
+    pub const fn with_collections(seed: u64) -> Self {
+        let (is_stormy, is_strained, is_cramped) = (seed % 4 != 2, seed % 16 == 4, seed % 8 == 5);
+        Self { is_strained, is_cramped, has_collections: true, ..Self::new(seed, is_stormy) }
     }
 
     fn pace(&self) -> u32 {
@@ -296,16 +309,19 @@ impl World {
         let mut random = Pcg64Mcg::seed_from_u64(options.seed);
         let drawn = (random.random_range(2..=3), 2, 1 + u16::from(random.random_ratio(1, 5)));
         let (count, shards, replicas) = options.shape.unwrap_or(drawn);
+        let count = if options.is_cramped { 3 } else { count };
         let ids: Vec<RegionId> = (1..=count).filter_map(|id| RegionId::new(id).ok()).collect();
         // In a few worlds one region evicts, or forgets stamps early.
         let pressed = (random.random_range(0..12_usize), random.random_range(0..2));
-        let has_jumps = options.is_stormy && random.random_ratio(1, JUMPS);
-        let do_nodes_fail = options.is_stormy && !random.random_ratio(1, ONLY_LINKS);
-        let mut load = draw_load(&mut random, options.pace());
+        let pressed = if options.is_cramped { (2, 1) } else { pressed };
+        let is_stormy = options.is_stormy && !options.is_cramped;
+        let has_jumps = is_stormy && random.random_ratio(1, JUMPS);
+        let do_nodes_fail = is_stormy && !random.random_ratio(1, ONLY_LINKS);
+        let mut load = draw_load(&mut random, &options);
         // The invariants do not follow flushes into the databases of bursts.
         load.mix.flushall = if options.is_strained { 0 } else { load.mix.flushall };
         let journal = Rc::new(Journal::new(load, count, options.watched.and_then(Watch::new)));
-        let stays = options.shape.is_some() || options.is_strained;
+        let stays = options.shape.is_some() || options.is_strained || options.is_cramped;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
@@ -328,7 +344,8 @@ impl World {
             log_records: [64, 10_000][random.random_range(0..2)],
             tombstone_budget: (pressed == (place, 0)).then_some(TOMBSTONE_BYTES),
             max_memory: (pressed == (place, 1)).then_some(MEMORY_BYTES),
-            may_miss: pressed.0 < usize::from(count),
+            // A value that is evicted before it was sent is missing everywhere.
+            may_miss: if options.is_cramped { place == pressed.0 } else { pressed.0 < usize::from(count) },
             is_single: single == Some(place),
             pace: u64::from(options.pace()),
         };

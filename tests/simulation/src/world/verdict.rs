@@ -36,14 +36,16 @@ pub struct Verdict {
     pub faults: u64,
     /// In how many turns a stream was busy.
     pub busy_turns: u64,
+    /// How many keys were evicted.
+    pub evicted: u64,
     /// How much each oracle has judged.
     pub judged: BTreeMap<&'static str, usize>,
     /// How many bystanders were judged, and how many were written.
     pub bystanders: (usize, usize),
 }
 
-/// The state of a key: its stamp, its value, and when it expires.
-type KeyState = Option<(Stamp, Found, i64)>;
+/// The state of a key: its stamp if it is a string, its value, and when it expires.
+type KeyState = Option<(Option<Stamp>, Found, i64)>;
 
 /// All keys that clients have used, with their stored names.
 pub(super) type Keys = [(Key, Vec<u8>)];
@@ -146,13 +148,11 @@ impl World {
 
     /// Returns the state of a key at a node.
     pub(super) fn key_state_at(&self, process: &Process, name: &[u8]) -> KeyState {
-        let (store, wall) = (&process.store, process.clock.at(self.now).wall);
+        let (store, now) = (&process.store, process.clock.at(self.now));
         let at = store.address(name);
-        let mut stripe = store.lock(store.stripe_of(at.slot));
-        let held = stripe.peek(at, name, wall)?;
-        let found = Found::parse(&String::from_utf8_lossy(held.value));
+        let held = store.lock(store.stripe_of(at.slot)).probe(at, name, now.wall)?;
         let expires = held.expiry.map_or(-1, |expiry| i64::try_from(expiry.unix_ms()).unwrap_or(i64::MAX));
-        Some((held.stamp, found, expires))
+        Some((held.shape.is_none().then_some(held.stamp), process.found(name, now)?, expires))
     }
 
     /// Judges everything that clients saw.
@@ -161,8 +161,9 @@ impl World {
         let order = Order::new(&history);
         let faults = self.faults + self.regions.iter().map(|region| region.faults).sum::<u64>();
         let (operations, bystanders) = (history.requests().count(), bystanders::coverage(&history, &order));
+        let evicted = self.regions.iter().map(|region| region.reasons.evicted).sum();
         let mut verdict =
-            Verdict { operations, faults, busy_turns: self.busy_turns, judged: BTreeMap::new(), bystanders };
+            Verdict { operations, faults, evicted, busy_turns: self.busy_turns, judged: BTreeMap::new(), bystanders };
         for oracle in ALL.iter().filter(|oracle| self.options.only.is_none_or(|only| only == oracle.name)) {
             let finding = oracle.judge(&history, &order);
             verdict.judged.insert(oracle.name, finding.judged);
@@ -205,8 +206,7 @@ impl World {
         History {
             regions: NAMES[..self.regions.len()].iter().map(|name| (*name).to_owned()).collect(),
             judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
-            // A value that is evicted before it was sent is missing everywhere.
-            may_miss: regions().map(|(place, _)| place).filter(|_| !evicted.is_empty()).collect(),
+            may_miss: regions().filter(|(_, region)| region.may_miss() && !evicted.is_empty()).map(|it| it.0).collect(),
             evicted,
             forgotten,
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),

@@ -23,7 +23,7 @@ use scenario::{
     load::{Client, Door, Failure, Load, Mix, Reply, Request},
 };
 
-use super::{Event, World};
+use super::{Event, World, WorldOptions};
 use crate::{
     journal::Journal,
     names::{self, SLOTS, stored},
@@ -31,6 +31,9 @@ use crate::{
 
 /// The steps per second of a region's clients, in a world that is not slow.
 const RATE: u32 = 80;
+/// In a world with collections: their weight in the mix, and the share of typed keys in percent.
+const MEMBERS: u16 = 100;
+const TYPED: u8 = 60;
 
 /// The clients of a world.
 #[derive(Default)]
@@ -111,8 +114,9 @@ impl Door for Hatch {
 
 /// Returns the load of a world. Some features change the paths that all keys take, or leave little to lose, so only
 /// some worlds have them.
-pub(super) fn draw_load(random: &mut Pcg64Mcg, pace: u32) -> Load {
-    let usual = Mix::default();
+pub(super) fn draw_load(random: &mut Pcg64Mcg, options: &WorldOptions) -> Load {
+    let (usual, pace) = (Mix::default(), options.pace());
+    let (members, typed) = if options.has_collections { (MEMBERS, TYPED) } else { (0, 0) };
     let (flushdb, flushall) = [(0, 0), (0, 0), (0, 0), (1, 0), (1, 0), (1, 1)][random.random_range(0..6)];
     let (fill, reach) =
         [(0, 0), (usual.fill, 0), (usual.fill, usual.reach), (usual.fill, usual.reach)][random.random_range(0..4)];
@@ -124,7 +128,8 @@ pub(super) fn draw_load(random: &mut Pcg64Mcg, pace: u32) -> Load {
         session: Duration::from_millis(1_500).max(Duration::from_millis(500) * pace),
         wait: Duration::from_secs(3),
         flushed: random.random_ratio(3, 4).into(),
-        mix: Mix { flushdb, flushall, fill, reach, ..usual },
+        mix: Mix { flushdb, flushall, fill, reach, members, ..usual },
+        typed,
         patience: Duration::from_millis(100),
         hold: Duration::from_millis([0, 200][random.random_range(0..2)]),
         pace,
@@ -136,7 +141,7 @@ impl World {
     /// Starts all clients.
     pub(super) fn start_workers(&mut self) {
         let count = self.regions.len() as u8;
-        for seat in self.journal.load.seats::<Hatch>((0..count).map(RegionIndex)) {
+        for seat in self.journal.load.seats::<Hatch>((0..count - u8::from(self.options.is_cramped)).map(RegionIndex)) {
             self.start_worker(Client::new(self.door(), &self.journal.load, self.options.seed, seat, count).run());
         }
     }

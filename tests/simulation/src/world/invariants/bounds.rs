@@ -13,15 +13,16 @@ pub(in crate::world) const WINDOW_BYTES: usize = 4 * 1024;
 pub(in crate::world) const BATCH_BYTES: usize = 1_024;
 /// How much larger a batch may be, because of its last record, the end of a scan, and what its region has seen.
 const BATCH_MORE: usize = 2 * 1_024;
+/// The same in a world with collections, where the last run has a piece of each large one in its slot.
+const PIECES_MORE: usize = 64 * 1_024;
 
 impl World {
     pub(super) fn check_bounds(&self) -> Result<(), String> {
         let streams = self.outgoing.values().map(|end| &end.stream.sender);
         let branches = self.splits.values().flat_map(|split| split.split.branches().map(Branch::sender));
         let mut in_flight = streams.chain(branches).map(|sender| (sender.in_flight_bytes(), sender.newest_bytes()));
-        match in_flight
-            .find(|(all, newest)| all - newest >= WINDOW_BYTES || *all > WINDOW_BYTES + BATCH_BYTES + BATCH_MORE)
-        {
+        let more = if self.options.has_collections { PIECES_MORE } else { BATCH_MORE };
+        match in_flight.find(|(all, newest)| all - newest >= WINDOW_BYTES || *all > WINDOW_BYTES + BATCH_BYTES + more) {
             Some((all, newest)) => {
                 Err(format!("{all} bytes are in flight on one stream, {newest} in its last batches"))
             }

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use clock::Stamp;
 use scenario::history::Key;
 
 use super::World;
@@ -26,7 +27,18 @@ impl World {
     pub(in crate::world) fn oldest_lacking(&self, place: usize) -> Option<Duration> {
         let others = || (0..self.regions.len()).filter(|other| *other != place).map(|other| &self.regions[other]);
         let is_there = |written: &Written| {
-            let holds = |process: &Process| process.is_up && self.held(process, written) >= written.stamp;
+            let (slot, Stamp { time, origin }) = (written.address.slot, written.stamp);
+            // The stamp of a collection says nothing about its other members.
+            let has_seen =
+                |Process { store, .. }: &Process| store.lock(store.stripe_of(slot)).seen().at(slot, origin) >= time;
+            let holds = |process: &Process| {
+                process.is_up
+                    && if written.key.may_have_members() {
+                        has_seen(process)
+                    } else {
+                        self.held(process, written) >= written.stamp
+                    }
+            };
             others().all(|region| region.owner(&written.name).is_some_and(holds))
         };
         let of_region = self.invariants.greatest.0.values().flatten().filter(|(from, _)| *from == place);
@@ -44,7 +56,8 @@ impl World {
                     let id = region.make.id;
                     return Err(format!("{id} holds {held:?} of {key}, but {greatest:?} was written"));
                 }
-                let standing = self.suitability(region, &greatest.name).filter(|(stamp, ..)| *stamp == greatest.stamp);
+                let standing =
+                    self.suitability(region, &greatest.name).filter(|(stamp, ..)| *stamp == Some(greatest.stamp));
                 if let Some((_, found, _)) = standing.filter(|(_, found, _)| Some(found) != greatest.value.as_ref()) {
                     return Err(format!("{key} has the value {found} instead of {greatest:?}"));
                 }

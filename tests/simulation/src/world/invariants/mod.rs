@@ -103,6 +103,10 @@ impl World {
         if let Some(value) = stripe.probe(*at, name, Time::ZERO) {
             return value.stamp.max(floor);
         }
+        if stripe.holds_collection(*at, name) == Some(true) {
+            // A collection that readers do not see tells no stamp. The oracles judge whether they should see it.
+            return Stamp { time: Time::MAX, ..floor };
+        }
         let flushed = self.invariants.flushed.get(&(key.number, key.database)).copied();
         stripe.record(*at, name).map(|record| record.stamp).into_iter().chain(flushed).fold(floor, Stamp::max)
     }

@@ -1,7 +1,7 @@
 //! A primary or a replica has everything that it claims to have seen.
 //!
 //! `seen` means that every record of an origin up to a stamp, or its replacement, has arrived. This can be checked for
-//! keys that are never deleted and never expire: for each origin the node must have the last write up to the claimed
+//! strings that are never deleted and never expire: for each origin the node must have the last write up to the claimed
 //! stamp, or one with a greater stamp.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -30,7 +30,8 @@ impl Claims {
     }
 
     pub(super) fn note(&mut self, written: &Written, load: &Load) {
-        let is_lasting = matches!(written.key.kind, Kind::Shared) && written.key.number >= load.mortal();
+        let is_lasting =
+            written.key.kind == Kind::Shared && !written.key.is_typed && written.key.number >= load.mortal();
         if is_lasting {
             let claims = self.0.entry((written.key, written.stamp.origin));
             claims.or_insert_with(|| (written.clone(), Vec::new())).1.push((written.stamp.time, written.at));
