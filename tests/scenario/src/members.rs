@@ -6,7 +6,8 @@
 //!
 //! A [typed](Key::is_typed) key holds one value at a time, as a string or as a batch. A reader that gets exactly this
 //! batch has found the value, so the oracles for strings judge collections as well. A key of the kind
-//! [`Members`](Kind::Members) holds many batches, which all regions add and remove.
+//! [`Members`](Kind::Members) holds many batches, which all regions add and remove. A typed counter is
+//! the member `last` of a hash or a sorted set.
 
 use std::fmt;
 
@@ -117,6 +118,9 @@ impl Type {
 
     /// Returns what a key holds that has members with these names, and this number in [`LAST`].
     pub fn found<'n>(self, key: Key, names: impl Iterator<Item = &'n [u8]>, last: Option<f64>) -> Option<Found> {
+        if key.kind == Kind::Counter {
+            return last.map(|last| Found::Number(last as i64));
+        }
         let mut counts: Vec<(&[u8], usize)> = Vec::new();
         for name in names.filter(|name| *name != LAST.as_bytes()) {
             let batch = &name[..name.iter().rposition(|byte| *byte == b'.').map_or(name.len(), |dot| dot + 1)];

@@ -11,8 +11,8 @@ use super::{
     door::{Door, Failure, Node, Reply, Request, Route},
 };
 use crate::{
-    history::{Action, ClientId, Key, Kind, Operation, Outcome, RegionIndex, ValueId},
-    members::{self, is_wrong_type},
+    history::{Action, ClientId, Found, Key, Kind, Operation, Outcome, RegionIndex, ValueId},
+    members::{self, LAST, is_wrong_type},
 };
 
 /// One of this many clients uses the proxy port.
@@ -171,6 +171,10 @@ impl<D: Door> Client<D> {
             },
             Action::Delete => vec![owned(&["DEL", &name])],
             Action::Expire(ttl) => vec![expire(ttl)],
+            Action::Increment if key.is_typed && key.number.is_multiple_of(2) => {
+                vec![owned(&["HINCRBY", &name, LAST, "1"])]
+            }
+            Action::Increment if key.is_typed => vec![owned(&["ZINCRBY", &name, "1", LAST])],
             Action::Increment => vec![owned(&["INCR", &name])],
             Action::Add(value, of) => vec![owned(&["EXISTS", &name]), of.add(&name, value)],
             Action::Remove(value, of) => vec![of.remove(&name, value)],
@@ -219,6 +223,7 @@ pub(super) fn outcome(action: Action, reply: Result<Reply, Failure>) -> Outcome 
         (Action::Add(..), Value::Array(replies)) if matches!(replies[..], [Value::Integer(_), Value::Integer(_)]) => {
             Outcome::Was(replies[0] != Value::Integer(0))
         }
+        (Action::Increment, score) if let Some(Found::Number(number)) = Found::of(&score) => Outcome::Number(number),
         (Action::Remove(..), reply) if is_wrong_type(&reply) => Outcome::WrongType,
         (Action::Delete | Action::Expire(_) | Action::Fill(..), Value::Integer(count)) => Outcome::Was(count > 0),
         (Action::Increment | Action::Remove(..), Value::Integer(number)) => Outcome::Number(number),

@@ -105,7 +105,7 @@ impl<D: Door> Client<D> {
     }
 
     async fn on_counter(&mut self) {
-        let key = self.key(Kind::Counter);
+        let key = Key { is_typed: self.is_typed(), ..self.key(Kind::Counter) };
         let action = if self.random.random_ratio(1, 3) { Action::Get } else { Action::Increment };
         self.act(key, action).await;
     }

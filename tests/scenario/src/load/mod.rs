@@ -11,7 +11,7 @@
 //! |---|---|---|
 //! | shared | SET, SET with expiry, GET, DEL, reads that follow a client | registers that all regions write |
 //! | own | SET, GET, DEL | registers that only one region uses: linearizable |
-//! | counters | INCR, GET | at most the number of increments; of concurrent INCR in two regions one is lost |
+//! | counters | INCR, HINCRBY or ZINCRBY, and reads | the number of increments in all regions |
 //! | fading | SET, EXPIRE, GET | EXPIRE gives a value a new stamp, so the order of values is unknown |
 //! | bystanders | one SET or fill, in any database and with any reach; waits | there, unless a reason says why not |
 //! | sessions | SET, then EXPIRE all the time | alive in every region |
@@ -61,7 +61,7 @@ pub struct Load {
     pub keys: u32,
     /// The share of requests for shared keys that use one key, in percent.
     pub hot: u8,
-    /// The share of shared keys, own keys and bystanders whose values have any type, in percent.
+    /// The share of shared keys, own keys, counters and bystanders whose values have any type, in percent.
     pub typed: u8,
     /// The size of a value that is a string.
     pub value_size: Size,
@@ -389,8 +389,8 @@ mod tests {
     fn the_default_mix_uses_every_feature_but_flushall() {
         let sent = run(&Load::default(), 7, 1).sent.take();
         let words: BTreeSet<_> = sent.iter().flat_map(|request| &request.commands).map(|words| &*words[0]).collect();
-        let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HSET INCR INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET \
-                   SREM TYPE ZADD ZREM";
+        let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HINCRBY HSET INCR INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET \
+                   SREM TYPE ZADD ZINCRBY ZREM";
         assert_eq!(words, all.split(' ').collect());
         assert_eq!(sent.iter().map(|request| request.key.database).collect::<BTreeSet<_>>().len(), 3);
         assert_eq!(sent.iter().map(|request| request.key.prefix).collect::<BTreeSet<_>>().len(), 7);

@@ -79,6 +79,14 @@ impl HistoryBuilder {
         self.note(region, times, Action::Get, Outcome::Found(found));
     }
 
+    /// Increments a counter in both regions at once, and records its final value here.
+    pub(crate) fn counts_twice(&mut self, sum: i64) {
+        self.key = COUNTER;
+        [HERE, THERE].into_iter().for_each(|region| self.note(region, 0..1, Action::Increment, Outcome::Number(1)));
+        let found = Some(Found::Number(sum));
+        self.history.last.push(Last { region: HERE, replica: None, key: self.key, found, expires_ms: -1 });
+    }
+
     /// Adds a batch to a collection that exists.
     pub(crate) fn add(&mut self, region: RegionIndex, at: u64, number: u32, of: Type) {
         self.note(region, at..at + 1, Action::Add(value(number), of), Outcome::Was(true));
@@ -164,6 +172,7 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.note(HERE, 0..1, Action::Track, Outcome::Was(true));
     scribe.history.refused_news.insert(HERE, 0);
     scribe.flush(THERE, 80..81, 1);
+    scribe.counts_twice(2);
     scribe.key = MEMBERS;
     scribe.add(HERE, 0, 24, Type::Hash);
     scribe.ends_with_members(Type::Hash, &[24]);

@@ -44,7 +44,7 @@ pub struct Verdict {
     pub bystanders: (usize, usize),
 }
 
-/// The state of a key: its stamp if it is a string, its value, and when it expires.
+/// The state of a key: its stamp unless it has members or increments, its value, and when it expires.
 type KeyState = Option<(Option<Stamp>, Found, i64)>;
 
 /// All keys that clients have used, with their stored names.
@@ -150,9 +150,11 @@ impl World {
     pub(super) fn key_state_at(&self, process: &Process, name: &[u8]) -> KeyState {
         let (store, now) = (&process.store, process.clock.at(self.now));
         let at = store.address(name);
-        let held = store.lock(store.stripe_of(at.slot)).probe(at, name, now.wall)?;
+        let stripe = || store.lock(store.stripe_of(at.slot));
+        let held = stripe().probe(at, name, now.wall)?;
+        let stamp = Some(held.stamp).filter(|_| stripe().holds_collection(at, name) == Some(false));
         let expires = held.expiry.map_or(-1, |expiry| i64::try_from(expiry.unix_ms()).unwrap_or(i64::MAX));
-        Some((held.shape.is_none().then_some(held.stamp), process.found(name, now)?, expires))
+        Some((stamp, process.found(name, now)?, expires))
     }
 
     /// Judges everything that clients saw.

@@ -1,0 +1,51 @@
+//! The increments of all regions add up.
+//!
+//! At the end a counter on every node has counted each acknowledged increment, unless that was lost with its primary.
+//! `written` checks that it has counted no more. A flush, an eviction or early forgetting lets a counter begin anew, so
+//! it is not judged then.
+
+use super::Finding;
+use crate::{
+    history::{Action, Found, History, Kind, Operation},
+    order::Order,
+};
+
+/// Reports every counter that has lost an increment.
+pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
+    let mut finding = Finding::default();
+    for key in order.keys().filter(|key| key.kind == Kind::Counter) {
+        let all = order.operations(key);
+        if all.iter().any(|one| one.action == Action::Flush || history.may_lack(one.region, key)) {
+            continue;
+        }
+        let counts = |one: &&&Operation| {
+            let is_sent = history.judged.contains(&one.region) && !history.outsiders.contains(&one.region);
+            let is_kept = !history.may_be_lost(one.region, one.called, one.returned);
+            one.action == Action::Increment && one.is_done() && is_sent && is_kept
+        };
+        let least = all.iter().filter(counts).count() as i64;
+        for last in order.copies(key).iter().filter(|last| !history.may_lack(last.region, key)) {
+            finding.judged += 1;
+            let sum = if let Some(Found::Number(sum)) = last.found { sum } else { 0 };
+            if sum < least {
+                finding.complain(key, format!("{} has counted {sum} of {least} increments", history.place(last)), &[]);
+            }
+        }
+    }
+    finding
+}
+
+#[cfg(test)]
+mod tests {
+    use super::judge;
+    use crate::oracles::testing::HistoryBuilder;
+
+    #[test]
+    fn concurrent_increments_both_count() {
+        for (sum, complaints) in [(2, 0), (1, 1)] {
+            let mut scribe = HistoryBuilder::default();
+            scribe.counts_twice(sum);
+            assert_eq!(scribe.complaints(judge), complaints);
+        }
+    }
+}
