@@ -122,7 +122,10 @@ impl Context<'_> {
         if stripe.stored(entry).is_some_and(is_forgotten) {
             return self.emit_seen(stripe, slot, emit) + self.emit_collection(stripe, slot, entry, Wanted::Whole, emit);
         }
-        self.emit_collection(stripe, slot, entry, Wanted::Recent { from, touched }, emit)
+        // A region has joined, so the time up to which all are seen does not vouch for a creation.
+        let is_unvouched = stripe.table(slot).floor > Stamp::ZERO && stripe.arrived(slot) == Time::ZERO;
+        let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
+        bytes + self.emit_collection(stripe, slot, entry, Wanted::Recent { from, touched }, emit)
     }
 
     /// Emits the next piece of a job. Returns its size, and the job if it has more.

@@ -273,8 +273,14 @@ impl Witness for Knowledge<'_> {
             Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
         };
         let origins = stripe.seen.origins().chain(stripe.heard.origins()).chain([own]);
+        // The slot has forgotten nothing of a region that has joined since.
+        let is_stranger = |origin| {
+            until == stripe.floor(slot).time && stripe.floor_for(slot, Stamp { time: until, origin }) == Stamp::ZERO
+        };
         until <= self.arrived
-            || origins.filter(|origin| Self::is_real(*origin)).all(|it| self.source_has_seen(reached(it)))
+            || origins
+                .filter(|origin| Self::is_real(*origin) && !is_stranger(*origin))
+                .all(|it| self.source_has_seen(reached(it)))
     }
 
     fn doubts(&self, until: Time) -> bool {
