@@ -94,7 +94,10 @@ impl Stripe {
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         let before = collection.head.greatest();
         let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived: content.arrived };
-        let merged = collection.merge(content, &knowledge);
+        let was_lacking = found.is_some() && collection.head.is_lacking();
+        let mut merged = collection.merge(content, &knowledge);
+        // Copies of this node have been told of the lack.
+        merged.is_regained |= was_lacking && !collection.head.is_lacking();
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         let is_wanted = has_room && (!collection.head.is_lacking() || self.has_room_to_regain());
         if merged.is_copying && is_wanted {
