@@ -124,7 +124,7 @@ impl Head {
     #[inline]
     pub(in crate::store) fn is_lacking(&self) -> bool {
         // A write that replaces its key has the same time as what it clears.
-        let is_replacement_lost = self.lost == self.top.time && self.top > self.cleared;
+        let is_replacement_lost = self.lost == self.named.time && self.named > self.cleared;
         !self.lacks.0.is_empty() || self.lost > self.cleared.time || is_replacement_lost
     }
 
