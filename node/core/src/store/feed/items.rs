@@ -82,6 +82,8 @@ impl Context<'_> {
             if let Some(stored) = stripe.stored(entry) {
                 let wanted =
                     stripe.wanted_of(stored, whole, since, low).filter(|_| !self.is_idle(stripe, slot, entry, since));
+                let is_news = |stamp: Stamp| stamp.time > since.at(stamp.origin);
+                let wanted = wanted.map(|it| if self.may_have_expired(stored, is_news) { Wanted::Whole } else { it });
                 return wanted.map_or(0, |wanted| self.emit_collection(stripe, slot, entry, wanted, emit));
             }
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));

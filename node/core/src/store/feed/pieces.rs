@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use clock::{Stamp, Time};
 
-use super::{FeedItem, Vocabulary, context::Context, lane::Lane};
+use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::PIECE_MEMBERS,
     slot::{Slot, SlotSet},
@@ -16,7 +16,7 @@ use crate::{
         collection::{Cut, Piece, Place, Stored, Wanted},
         memory::Entry,
         records::{Reach, Record, State},
-        stripe::Stripe,
+        stripe::{LATE_EXTENSION_MAX, Stripe},
     },
 };
 
@@ -119,13 +119,21 @@ impl Context<'_> {
             let head = stored.head();
             from <= head.gone.time && head.cleared < head.gone
         };
-        if stripe.stored(entry).is_some_and(is_forgotten) {
+        let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
+        let has_expired = |stored| is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
+        if stripe.stored(entry).is_some_and(|stored| is_forgotten(stored) || has_expired(stored)) {
             return self.emit_seen(stripe, slot, emit) + self.emit_collection(stripe, slot, entry, Wanted::Whole, emit);
         }
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
         let is_unvouched = stripe.table(slot).floor > Stamp::ZERO && stripe.arrived(slot) == Time::ZERO;
         let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
         bytes + self.emit_collection(stripe, slot, entry, Wanted::Recent { from, touched }, emit)
+    }
+
+    /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
+    /// the collection, and cannot ask for it.
+    pub(super) fn may_have_expired(&self, stored: Stored<'_>, is_news: impl Fn(Stamp) -> bool) -> bool {
+        self.scope == Scope::Everything && self.other_region().is_none() && is_news(stored.head().expiry_stamp)
     }
 
     /// Emits the next piece of a job. Returns its size, and the job if it has more.
