@@ -104,6 +104,9 @@ impl Connection {
             };
             if output.is_empty() {
                 worker.give_back(output);
+                // A client that waits for members has written nothing, and may get its reply from another node.
+                let session = &mut self.requests.session;
+                session.cluster.has_written &= !(next == Next::Wait && session.wait.blocked_until().is_some());
                 if next == Next::Execute {
                     yield_now().await;
                 }
