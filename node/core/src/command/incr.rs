@@ -7,7 +7,7 @@
 //! ```
 //!
 //! An absent key counts as zero, and the value keeps its expiry. The increments of all regions add up.
-//! [`number`](crate::number) defines which spellings are numbers, and how sums of floats are written.
+//! [`number`] defines which spellings are numbers, and how sums of floats are written.
 
 use super::{Call, CommandError, Done, integer};
 use crate::{
