@@ -39,11 +39,7 @@ fn regions_equal_a_redis_that_got_all_writes_in_order() {
         let clients = lab.regions.iter().map(Region::client).collect();
         let mut writers = Writers { clients, redis, random: Pcg64::seed_from_u64(seed.0) };
         lab.until_caught_up()?;
-        thread::scope(|scope| {
-            let counters: Vec<_> = lab.regions.iter().map(|region| scope.spawn(move || count(lab, region))).collect();
-            writers.write_through_faults(lab)?;
-            counters.into_iter().try_for_each(|counter| counter.join().expect("the client does not panic"))
-        })?;
+        writers.write_through_faults(lab)?;
         for region in &lab.regions {
             until(&format!("{} has all increments", region.name), || {
                 let total = region.client().number("total")?;
@@ -108,31 +104,36 @@ struct Writers {
     random: Pcg64,
 }
 
-/// Increments one key of all regions, for about as long as the faults last.
-fn count(lab: &Lab, region: &Region) -> Result<()> {
-    let (mut proxy, mut pipeline) = (lab.connect_to_proxy(&region.nodes[0])?, redis::pipe());
+/// Increments one key in each region, this many thousand times, during a fault.
+fn while_counting(lab: &Lab, thousands: u64, fault: impl FnOnce() -> Result<()>) -> Result<()> {
+    let mut pipeline = redis::pipe();
     (0..1_000).for_each(|_| _ = pipeline.cmd("INCR").arg("total"));
-    for _ in 0..INCREMENTS / 1_000 {
-        pipeline.exec(&mut proxy)?;
-        thread::sleep(Duration::from_millis(150));
-    }
-    Ok(())
+    let count = |region: &Region| {
+        let mut proxy = lab.connect_to_proxy(&region.nodes[0])?;
+        (0..thousands).try_for_each(|_| anyhow::Ok(pipeline.exec(&mut proxy)?))
+    };
+    thread::scope(|scope| {
+        let counters: Vec<_> = lab.regions.iter().map(|region| scope.spawn(|| count(region))).collect();
+        fault()?;
+        counters.into_iter().try_for_each(|counter| counter.join().expect("the client does not panic"))
+    })
 }
 
 impl Writers {
     /// Writes while each region in turn is cut off and moves slots, and the next one fails over.
     fn write_through_faults(&mut self, lab: &Lab) -> Result<()> {
-        self.write()?;
+        while_counting(lab, 10, || self.write())?;
         for (cut_off, region) in lab.regions.iter().zip(lab.regions.iter().cycle().skip(1)) {
             lab.wan.partition(&[&cut_off.name])?;
             self.write()?;
             thread::scope(|scope| {
                 let moves = ["rebalance", "--weight", "0=3", "--yes"];
                 let moves = scope.spawn(move || operate(lab, &cut_off.nodes[0].name, &moves));
-                self.write()?;
+                while_counting(lab, 10, || self.write())?;
                 moves.join().expect("the operator does not panic")
             })?;
-            region.nodes_of_role("replica").try_for_each(|heir| fail_over(lab, region, heir))?;
+            let mut heirs = region.nodes_of_role("replica");
+            while_counting(lab, 20, || heirs.try_for_each(|heir| fail_over(lab, region, heir)))?;
             self.write()?;
             lab.wan.heal()?;
             self.write()?;
