@@ -298,6 +298,9 @@ pub const REMOVED_MEMBER_BYTES: usize = 32;
 /// Leaves of a collection whose removed members are forgotten in one step.
 pub const PURGED_LEAVES_PER_HOLD: usize = 16;
 
+/// Members of a large collection that one step prepares for a delete which they outlast.
+pub const SIFTED_MEMBERS_PER_HOLD: usize = 256;
+
 /// Nodes of dropped collections that each write frees. The rest is freed in the background.
 pub const GARBAGE_NODES_PER_WRITE: usize = 32;
 

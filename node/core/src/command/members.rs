@@ -58,8 +58,8 @@ pub(super) fn remove(call: &mut Call<'_, '_, '_>, shape: Shape) -> Done {
 pub(super) fn remove_ranks(edit: &mut Edit<'_>, ranks: Range<usize>) -> usize {
     let mut name = Vec::new();
     for _ in ranks.clone() {
-        edit.view().at(ranks.start).unwrap_or_default().0.clone_into(&mut name);
-        edit.remove(&name);
+        edit.view().element_at(ranks.start).iter().for_each(|(found, _)| (**found).clone_into(&mut name));
+        edit.take(&name);
     }
     ranks.len()
 }

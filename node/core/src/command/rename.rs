@@ -79,13 +79,10 @@ pub fn move_to(call: &mut Call<'_, '_, '_>) -> Done {
         return Err(SAME_OBJECT);
     }
     call.keyspace.hold([from, &to].into_iter());
-    let moved = match take_copy(call.keyspace, from) {
-        Some(taken) if !is_present(call.keyspace, &to) => {
-            put_moved(call.keyspace, from, &to, &taken)?;
-            true
-        }
-        _ => false,
-    };
+    let moved = is_present(call.keyspace, from) && !is_present(call.keyspace, &to);
+    if moved {
+        move_present(call.keyspace, from, &to)?;
+    }
     call.reply.integer(i64::from(moved));
     Ok(())
 }
@@ -95,18 +92,29 @@ fn move_value(call: &mut Call<'_, '_, '_>, only_if_absent: bool) -> Result<bool,
     let args = call.args;
     let (from, to) = (&args[1], &args[2]);
     call.keyspace.hold([from, to].into_iter());
-    let taken = take_copy(call.keyspace, from).ok_or(CommandError::NoSuchKey)?;
-    if from == to || (only_if_absent && is_present(call.keyspace, to)) {
-        return Ok(false);
+    if !is_present(call.keyspace, from) {
+        return Err(CommandError::NoSuchKey);
     }
-    put_moved(call.keyspace, from, to, &taken)?;
-    Ok(true)
+    let is_moved = from != to && !(only_if_absent && is_present(call.keyspace, to));
+    if is_moved {
+        move_present(call.keyspace, from, to)?;
+    }
+    Ok(is_moved)
 }
 
-/// Writes what was taken from one key to another, and deletes the first.
-fn put_moved(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8], taken: &Copied) -> Result<(), CommandError> {
-    keyspace.with(to, |mut key| key.put(taken))?;
-    keyspace.with(from, |mut key| key.delete())?;
+/// Writes the value of one key to another, and deletes the first. The members of a large collection are not copied.
+fn move_present(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8]) -> Done {
+    let Some(large) = keyspace.with(from, |mut key| key.probe_large()) else {
+        let taken = take_copy(keyspace, from).ok_or(CommandError::NoSuchKey)?;
+        keyspace.with(to, |mut key| key.put(&taken))?;
+        return Ok(keyspace.with(from, |mut key| key.delete()).map(drop)?);
+    };
+    keyspace.with(to, |mut key| key.make_way_for(large))?;
+    let taken = keyspace.with(from, |mut key| key.take_members());
+    keyspace.with(to, |mut key| match taken {
+        Ok(members) => Ok(key.put_members(members)),
+        Err(full) => key.delete().and(Err(full)),
+    })?;
     Ok(())
 }
 

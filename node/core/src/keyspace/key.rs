@@ -9,8 +9,11 @@ use clock::Time;
 use crate::{
     command::CommandError,
     resp::ArgsBuf,
-    store::{Access, Address, Asking, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, View},
-    types::sum::Amount,
+    store::{Access, Address, Asking, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, Taken, View},
+    types::{
+        list::{self, End},
+        sum::Amount,
+    },
 };
 
 /// A key whose stripe is locked.
@@ -119,7 +122,10 @@ impl<'k> Key<'k> {
         let bytes = copied.bytes.as_args();
         let Type::Collection(shape) = copied.value_type else { return Ok(self.set_string(&bytes[0], copied.expiry)?) };
         self.replace_collection(shape, |edit| {
-            edit.put_all(bytes.iter());
+            match shape {
+                Shape::List => list::push(edit, End::Right, bytes.iter().skip(1).step_by(2)),
+                _ => _ = edit.put_all(bytes.iter()),
+            }
             if copied.expiry.is_some() {
                 edit.set_expiry(copied.expiry);
             }
@@ -262,6 +268,34 @@ impl Key<'_> {
         fill: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, CommandError> {
         Ok(self.stripe.edit(self.at, self.stored, (shape, true), self.now, fill)?)
+    }
+
+    /// Returns what is known of the value, if it is a collection that is better moved than copied.
+    pub fn probe_large(&mut self) -> Option<(Shape, Present)> {
+        let present = self.probe()?;
+        let shape = present.shape.filter(|shape| self.peek_collection(*shape).is_ok_and(|view| !view.is_packed()))?;
+        Some((shape, present))
+    }
+
+    /// Replaces the value, whatever its type, by an empty place for such a collection.
+    ///
+    /// # Errors
+    /// As for [`replace_collection`](Self::replace_collection).
+    pub fn make_way_for(&mut self, (shape, large): (Shape, Present)) -> Result<(), CommandError> {
+        Ok(self.stripe.make_way_for_members(self.at, self.stored, (shape, large.expiry), large.stamp, self.now)?)
+    }
+
+    /// Deletes such a collection, and returns its members.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub fn take_members(&mut self) -> Result<Taken, HeapFull> {
+        self.stripe.take_members(self.at, self.stored, self.now)
+    }
+
+    /// Fills the place that was made for these members.
+    pub fn put_members(&mut self, members: Taken) {
+        self.stripe.put_members(self.at, self.stored, members);
     }
 
     #[inline]

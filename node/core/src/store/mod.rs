@@ -51,7 +51,7 @@ mod waiters;
 
 pub(crate) use self::node::{HeldStripes, prefetch_in};
 pub use self::{
-    collection::{Edit, Pair, Piece, Shape, View, number_of},
+    collection::{Edit, Name, Pair, Piece, Push, Shape, View, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
     eviction::{Access, Eviction},
     feed::{
@@ -70,6 +70,7 @@ pub use self::{
     settings::{EvictionPolicy, Sabotage, Settings, Usage},
     stripe::{
         Ahead, Asking, Computed, EditError, Found, Freshness, Lookup, Present, Restamping, ScanPosition, Stripe, Swept,
+        Taken,
     },
     tracking::{Invalidation, Listener, NotedKey},
     waiters::{Ticket, Waiters},

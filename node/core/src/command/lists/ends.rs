@@ -9,7 +9,7 @@ use crate::{
     },
     command_table::CommandId,
     resp::{Args, Reply},
-    store::{Edit, Shape::List},
+    store::{Edit, Name, Shape::List},
     types::list::{self, End},
 };
 
@@ -141,7 +141,7 @@ pub(crate) fn brpoplpush(call: &mut Call<'_, '_, '_>) -> Done {
 fn move_one(call: &mut Call<'_, '_, '_>, from: End, to: End) -> Done {
     let (args, keyspace) = (call.args, &mut *call.keyspace);
     keyspace.hold(args.from(1).until(2).iter());
-    let copy = |(name, element): (&[u8], &[u8])| (name.to_vec(), element.to_vec());
+    let copy = |(name, element): (Name<'_>, &[u8])| (name.to_vec(), element.to_vec());
     let taken = keyspace.with(&args[1], |mut key| key.peek_collection(List).map(|list| from.of(&list).map(copy)))?;
     if let Some((position, element)) = &taken {
         // The push comes first: it may fail, and a list that is rotated must keep its expiry.

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     store::{Pair, Shape::List, View},
-    types::list::{self, Position},
+    types::list,
 };
 
 /// `LLEN key`
@@ -31,14 +31,16 @@ pub(super) fn lindex(call: &mut Call<'_, '_, '_>) -> Done {
     let (index, mut done) = (integer(&call.args[2]), Ok(()));
     read(call, List, |list, reply| match index {
         Err(error) if !list.is_empty() => done = Err(error),
-        index => reply.bulk_or_null(index.ok().and_then(|index| at(&list, index)).map(|(_, element)| element)),
+        index => {
+            reply.bulk_or_null(index.ok().and_then(|index| list.at(rank(&list, index)?)).map(|(_, element)| element))
+        }
     })?;
     done
 }
 
-/// Returns the element with an index. A negative one counts from the end.
-fn at<'a>(list: &View<'a>, index: i64) -> Option<Pair<'a>> {
-    list.at(usize::try_from(if index < 0 { index + list.len() as i64 } else { index }).ok()?)
+/// Returns the rank of an index. A negative one counts from the end.
+fn rank(list: &View<'_>, index: i64) -> Option<usize> {
+    usize::try_from(if index < 0 { index + list.len() as i64 } else { index }).ok()
 }
 
 /// `LSET key index element`
@@ -48,7 +50,7 @@ pub(super) fn lset(call: &mut Call<'_, '_, '_>) -> Done {
         if list.view().is_empty() {
             return Err(CommandError::NoSuchKey);
         }
-        let position = at(&list.view(), integer(&args[2])?).map(|(name, _)| Position::from_slice(name));
+        let position = rank(&list.view(), integer(&args[2])?).and_then(|rank| list::position(&list.view(), rank));
         list.put(&position.ok_or(CommandError::Other("index out of range"))?, &args[3]);
         Ok(())
     })?;
@@ -76,9 +78,10 @@ pub(super) fn lrem(call: &mut Call<'_, '_, '_>) -> Done {
     let most = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
     edit_counting(call, List, |list| {
         let view = list.view();
-        let found = from_end(&view, count < 0).filter(|(_, element)| **element == args[3]).take(most);
-        let positions: Vec<_> = found.map(|(name, _)| Position::from_slice(name)).collect();
-        positions.iter().filter(|position| list.remove(position)).count()
+        let found = from_end(&view, count < 0).enumerate().filter(|(_, (_, element))| **element == args[3]).take(most);
+        let indexes = found.map(|(step, _)| if count < 0 { view.len() - 1 - step } else { step });
+        let positions: Vec<_> = indexes.filter_map(|index| list::position(&view, index)).collect();
+        positions.iter().filter(|position| list.take(position)).count()
     })
 }
 

@@ -91,9 +91,10 @@ fn add(call: &mut Call<'_, '_, '_>, options: Options, pairs: Args<'_>) -> Done {
             let Some(score) = last else { continue };
             if options.increments {
                 last = Some(Score::read(&set.add(name, Score::new(given).bytes(), Score::new(score).bytes())));
+            } else if held == Some(score) {
+                set.ensure(name, Score::new(score).bytes());
             } else {
-                let write = if held == Some(score) { Edit::ensure } else { Edit::put };
-                write(set, name, Score::new(score).bytes());
+                set.put(name, Score::new(score).bytes());
             }
             counted += usize::from(held.is_none() || options.counts_changes && held != Some(score));
         }

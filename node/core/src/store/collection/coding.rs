@@ -5,6 +5,8 @@
 
 use clock::{Stamp, Time};
 
+use super::order::number_of;
+
 /// The bytes of a stamp of each class.
 const STAMP_BYTES: [usize; 8] = [0, 3, 4, 5, 6, 7, 8, Stamp::SIZE];
 const FULL: u8 = 7;
@@ -47,7 +49,7 @@ pub(super) fn decode_stamp(bytes: &[u8], base: Stamp) -> Option<Stamp> {
     if let Some(full) = bytes.first_chunk() {
         return Stamp::from_bytes(*full).ok();
     }
-    let zigzag = bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte));
+    let zigzag = number_of(bytes).swap_bytes();
     let difference = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
     Some(Stamp { time: Time::from_ntp64(base.time.ntp64().wrapping_add(difference)), ..base })
 }
@@ -70,6 +72,30 @@ pub(super) fn put_number(out: &mut impl Extend<u8>, mut number: u64) {
     out.extend([number as u8]);
 }
 
+/// A few bytes on the stack: enough for a tag and three numbers.
+#[derive(Default)]
+pub(super) struct Short {
+    bytes: [u8; 32],
+    length: usize,
+}
+
+impl Short {
+    #[inline(always)]
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes[..self.length]
+    }
+}
+
+impl Extend<u8> for Short {
+    #[inline(always)]
+    fn extend<T: IntoIterator<Item = u8>>(&mut self, bytes: T) {
+        for byte in bytes {
+            self.bytes[self.length] = byte;
+            self.length += 1;
+        }
+    }
+}
+
 /// Bytes that are not read yet. Each method returns `None` if they are malformed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
@@ -87,7 +113,11 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(super) fn number(&mut self) -> Option<u64> {
-        let (mut number, mut shift) = (0, 0);
+        let first = self.byte()?;
+        if first < 0x80 {
+            return Some(first.into());
+        }
+        let (mut number, mut shift) = (u64::from(first & 0x7f), 7);
         loop {
             let byte = self.byte()?;
             number |= u64::from(byte & 0x7f).checked_shl(shift)?;

@@ -6,6 +6,7 @@ use super::{
     Collection,
     head::{just_under, last_at},
     leaf::Member,
+    name::Name,
     order::Shape,
     tally::Tally,
     view::View,
@@ -66,7 +67,7 @@ impl<'e> Edit<'e> {
 
     /// Sets the value of a member. Returns whether the member is new.
     #[inline]
-    pub fn put(&mut self, name: &[u8], value: &[u8]) -> bool {
+    pub fn put<'n>(&mut self, name: impl Into<Name<'n>>, value: &'n [u8]) -> bool {
         let was_served = self.begin_put();
         !(self.collection.members.set(Member::plain(name, Some(value), self.stamp)) && was_served)
     }
@@ -89,7 +90,7 @@ impl<'e> Edit<'e> {
 
     /// Puts members, given by their names and values in turn. Returns how many are new.
     pub fn put_all<'w>(&mut self, mut words: impl Iterator<Item = &'w [u8]>) -> usize {
-        std::iter::from_fn(|| words.next().zip(words.next())).filter(|(name, value)| self.put(name, value)).count()
+        std::iter::from_fn(|| words.next().zip(words.next())).filter(|(name, value)| self.put(*name, value)).count()
     }
 
     /// As [`put`](Self::put), but a member that has this value is only written if another region may have changed it.
@@ -99,9 +100,12 @@ impl<'e> Edit<'e> {
 
     /// Removes a member, even if only another region has it. Returns whether it was here.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        if self.sharing != Sharing::Regions && self.view().value(name).is_none() {
-            return false;
-        }
+        (self.sharing == Sharing::Regions || self.view().value(name).is_some()) && self.take(name)
+    }
+
+    /// As [`remove`](Self::remove), for a caller that has found the member.
+    #[inline]
+    pub fn take(&mut self, name: &[u8]) -> bool {
         self.begin_write();
         let Collection { head, members } = self.collection;
         if self.sharing == Sharing::Alone {
@@ -124,6 +128,15 @@ impl<'e> Edit<'e> {
     pub fn set_expiry(&mut self, expiry: Option<Expiry>) {
         self.begin_write();
         (self.collection.head.expiry_stamp, self.collection.head.expiry) = (self.stamp, expiry);
+    }
+
+    /// Creates a large collection whose only member stands in for those that will come.
+    pub(in crate::store) fn hold_place(&mut self, expiry: Option<Expiry>) {
+        self.put(b"", b"");
+        self.collection.members.enlarge();
+        if expiry.is_some() {
+            self.set_expiry(expiry);
+        }
     }
 
     /// Ends the write. Returns whether it has changed anything.

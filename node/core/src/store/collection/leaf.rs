@@ -2,33 +2,37 @@
 //!
 //! ```text
 //! leaf   = nothing, or the base stamp (10 bytes) and the members
-//! member = tag, extension if the tag asks for it, length of the value unless it is removed, name, value, tally, stamp
-//! tag    = class of the stamp (3 bits), removed (1 bit), length of the name (4 bits; 15 asks for an extension)
-//! extension = twice the length of the name, plus one if the length of a tally follows
+//! member = tag, number if the tag asks for it, length of the value unless it is removed, name, value, tally, stamp
+//! tag    = class of the stamp (3 bits), removed (1 bit), length of the name (4 bits)
+//! number = after the length 15: twice the real length, plus one if the length of a tally follows
+//!        | after the length 14: twice the index of a push, plus one if it was on the left; there is no name
 //! ```
 //!
 //! Stamps are [relative](super::coding) to the base. So a member costs two bytes beyond its name and value, and up to
-//! eight more if it was not written together with the first one.
+//! eight more if it was not written together with the first one. A [pushed](super::name) element costs three.
 
 use std::{cmp::Ordering, ops::Range};
 
 use clock::Stamp;
-use smallvec::SmallVec;
 
 use super::{
-    coding::{Coded, Reader, decode_stamp, put_number, stamp_bytes},
-    order::{Order, Spot, number_of},
+    coding::{Coded, Reader, Short, decode_stamp, put_number, stamp_bytes},
+    name::{Name, Push},
+    order::{Order, Shape, number_of},
     tally::Tally,
 };
 
 const CLASS_SHIFT: u32 = 5;
 const REMOVED: u8 = 1 << 4;
+const PUSHED: u8 = 14;
 const EXTENDED: u8 = 15;
+/// A search without marks compares only one of this many members, until it is close.
+const STRIDE: usize = 8;
 
 /// The latest change of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Member<'a> {
-    pub(in crate::store) name: &'a [u8],
+    pub(in crate::store) name: Name<'a>,
     /// `None` if the member is removed.
     pub(in crate::store) value: Option<&'a [u8]>,
     pub(in crate::store) stamp: Stamp,
@@ -40,14 +44,20 @@ pub(in crate::store) struct Member<'a> {
 impl<'a> Member<'a> {
     /// Returns a member without increments.
     #[inline]
-    pub(super) const fn plain(name: &'a [u8], value: Option<&'a [u8]>, stamp: Stamp) -> Self {
-        Self { name, value, stamp, tally: &[] }
+    pub(super) fn plain(name: impl Into<Name<'a>>, value: Option<&'a [u8]>, stamp: Stamp) -> Self {
+        Self { name: name.into(), value, stamp, tally: &[] }
     }
 
     /// Returns whether one of the writes that make up the member meets a condition.
     #[inline]
     pub(super) fn has_write(self, condition: impl Fn(Stamp) -> bool) -> bool {
         condition(self.stamp) || !self.tally.is_empty() && Tally::of(Some(self)).writes().any(condition)
+    }
+
+    /// Returns the member as a plain write with this stamp, unless it is later.
+    #[inline]
+    pub(super) fn lifted(self, stamp: Stamp) -> Self {
+        if self.stamp > stamp { self } else { Self::plain(self.name, self.value, stamp) }
     }
 
     /// Returns the least stamp that the member keeps.
@@ -65,12 +75,17 @@ pub(super) struct Leaf<'a>(pub(super) &'a [u8]);
 /// A member whose stamp is not decoded, and its bytes in the leaf.
 #[derive(Clone, Debug)]
 pub(super) struct Packed<'a> {
+    /// Empty if it follows from a push.
     pub(super) name: &'a [u8],
+    push: Option<u64>,
     pub(super) value: Option<&'a [u8]>,
     tally: &'a [u8],
     stamp: &'a [u8],
     pub(super) span: Range<usize>,
 }
+
+/// The index that a member has or would have in a leaf; and the member, or else the offset at which it belongs.
+pub(super) type Sought<'a> = (usize, Result<Packed<'a>, usize>);
 
 /// The members of a leaf. They end early if it is malformed.
 #[derive(Clone, Debug)]
@@ -79,54 +94,90 @@ pub(super) struct Packing<'a> {
     length: usize,
 }
 
+/// The members of a leaf, with their stamps.
+#[derive(Clone, Debug)]
+pub(super) struct Unpacking<'a> {
+    packing: Packing<'a>,
+    base: Stamp,
+    lifted: Option<Stamp>,
+}
+
 impl<'a> Leaf<'a> {
     #[inline]
     pub(super) fn packed(self) -> Packing<'a> {
-        Packing { rest: Reader(self.0.get(Stamp::SIZE..).unwrap_or_default()), length: self.0.len() }
+        self.packed_from(Stamp::SIZE)
     }
 
-    /// Returns the names and values of the members that are not removed.
+    /// Returns the members from the one at an offset on.
     #[inline]
-    pub(super) fn live(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
-        self.packed().filter_map(|packed| Some((packed.name, packed.value?)))
+    pub(super) fn packed_from(self, offset: usize) -> Packing<'a> {
+        Packing { rest: Reader(self.0.get(offset..).unwrap_or_default()), length: self.0.len() }
     }
 
-    pub(super) fn members(self) -> impl Iterator<Item = Member<'a>> {
-        let base = self.base().unwrap_or(Stamp::ZERO);
-        self.packed().map_while(move |packed| packed.unpack(base))
+    pub(super) fn members(self) -> Unpacking<'a> {
+        self.lifted_members(None)
     }
 
+    /// Returns the members, [lifted](Member::lifted) to a stamp.
+    pub(super) fn lifted_members(self, lifted: Option<Stamp>) -> Unpacking<'a> {
+        Unpacking { packing: self.packed(), base: self.base().unwrap_or(Stamp::ZERO), lifted }
+    }
+
+    #[inline]
     pub(super) fn unpack(self, packed: &Packed<'a>) -> Member<'a> {
         self.base().and_then(|base| packed.unpack(base)).expect("a stored leaf has valid stamps")
     }
 
-    /// Returns whether the bytes are a leaf, and no stamp in it lies above `greatest`.
-    pub(super) fn is_valid(self, greatest: Stamp) -> bool {
+    /// Returns whether the bytes are a leaf of this shape, and no stamp in it lies above `greatest`.
+    pub(super) fn is_valid(self, shape: Shape, greatest: Stamp) -> bool {
         let is_valid = |packed: &Packed<'_>| {
             let member = self.base().and_then(|base| packed.unpack(base));
-            member.is_some_and(|member| member.stamp <= greatest && Tally::read(member).is_some())
+            let is_named = packed.push.is_none() || shape == Shape::List;
+            is_named && member.is_some_and(|member| member.stamp <= greatest && Tally::read(member).is_some())
         };
         self.packed().take_while(is_valid).last().map_or(0, |last| last.span.end) == self.0.len()
     }
 
-    /// Finds a member, or else the offset at which it belongs. Only [`Order::ByValue`] looks at the value.
+    /// Finds a member by its name and the number of its spot. The hashed order needs no number.
     #[inline]
-    pub(super) fn seek(self, order: Order, name: &[u8], value: &[u8]) -> Result<Packed<'a>, usize> {
-        let end = self.0.len();
-        if order == Order::Hashed {
-            let is_named = |packed: &Packed<'_>| packed.name.last() == name.last() && packed.name == name;
-            return self.packed().find(is_named).ok_or(end);
+    pub(super) fn seek(self, order: Order, name: &[u8], number: u64) -> Sought<'a> {
+        if order != Order::Hashed {
+            return self.seek_in_order(order, name, number);
         }
-        let wanted = order.spot(name, value);
+        let mut count = 0;
         for packed in self.packed() {
-            let ordered = if order == Order::ByName { packed.name } else { packed.value.unwrap_or_default() };
-            match (Spot { number: number_of(ordered), name: packed.name }).cmp(&wanted) {
-                Ordering::Less => {}
-                Ordering::Equal => return Ok(packed),
-                Ordering::Greater => return Err(packed.span.start),
+            if packed.name.last() == name.last() && packed.name == name {
+                return (count, Ok(packed));
+            }
+            count += 1;
+        }
+        (count, Err(self.0.len()))
+    }
+
+    fn seek_in_order(self, order: Order, name: &[u8], number: u64) -> Sought<'a> {
+        let (mut rest, mut index) = (self.packed(), 0);
+        while let Some(packed) = rest.next() {
+            match self.compare(&packed, order, name, number) {
+                Ordering::Less => index += 1,
+                Ordering::Equal => return (index, Ok(packed)),
+                Ordering::Greater => return (index, Err(packed.span.start)),
+            }
+            let (mut ahead, is_start) = (rest.clone(), index == 1);
+            while is_start && ahead.nth(STRIDE - 1).is_some_and(|it| self.compare(&it, order, name, number).is_lt()) {
+                (rest, index) = (ahead.clone(), index + STRIDE);
             }
         }
-        Err(end)
+        (index, Err(self.0.len()))
+    }
+
+    /// Compares a member with a spot, in an order that is not hashed.
+    #[inline(always)]
+    pub(super) fn compare(self, packed: &Packed<'a>, order: Order, name: &[u8], number: u64) -> Ordering {
+        if order == Order::ByValue {
+            return number_of(packed.value.unwrap_or_default()).cmp(&number).then_with(|| packed.name.cmp(name));
+        }
+        let own = if packed.push.is_some() { self.unpack(packed).name } else { Name::Bytes(packed.name) };
+        number_of(&own).cmp(&number).then_with(|| (*own).cmp(name))
     }
 
     #[inline]
@@ -136,9 +187,32 @@ impl<'a> Leaf<'a> {
 }
 
 impl<'a> Packed<'a> {
-    #[inline]
+    #[inline(always)]
     fn unpack(&self, base: Stamp) -> Option<Member<'a>> {
-        Some(Member { name: self.name, value: self.value, stamp: decode_stamp(self.stamp, base)?, tally: self.tally })
+        let stamp = decode_stamp(self.stamp, base)?;
+        let name = self.push.map_or(Name::Bytes(self.name), |code| Push::from_code(code, stamp).name());
+        Some(Member { name, value: self.value, stamp, tally: self.tally })
+    }
+}
+
+impl<'a> Packing<'a> {
+    /// Passes over this many live members, and the removed ones before the next.
+    #[inline]
+    pub(super) fn after_live(mut self, mut count: usize) -> Self {
+        loop {
+            let Some(tag) = self.rest.0.first() else { return self };
+            let Some(left) = count.checked_sub(usize::from(tag & REMOVED == 0)) else { return self };
+            count = left;
+            if self.next().is_none() {
+                return self;
+            }
+        }
+    }
+
+    /// Returns the names and values of the members that are not removed.
+    #[inline]
+    pub(super) fn live(self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
+        self.filter_map(|packed| Some((packed.name, packed.value?)))
     }
 }
 
@@ -149,32 +223,43 @@ impl<'a> Iterator for Packing<'a> {
     fn next(&mut self) -> Option<Packed<'a>> {
         let (start, rest) = (self.length - self.rest.0.len(), &mut self.rest);
         let tag = rest.byte()?;
-        let (mut name, mut tally) = (usize::from(tag & EXTENDED), 0);
-        if tag & EXTENDED == EXTENDED {
-            let extension = rest.length()?;
-            (name, tally) = (extension >> 1, if extension & 1 == 1 { rest.length()? } else { 0 });
-        }
+        let (name, tally, push) = match tag & EXTENDED {
+            length @ ..PUSHED => (length.into(), 0, None),
+            PUSHED => (0, 0, Some(rest.number()?)),
+            _ => {
+                let number = rest.length()?;
+                (number >> 1, if number & 1 == 1 { rest.length()? } else { 0 }, None)
+            }
+        };
         let value = if tag & REMOVED == 0 { rest.length()? } else { 0 };
         let (name, value, tally) = (rest.bytes(name)?, rest.bytes(value)?, rest.bytes(tally)?);
         let stamp = rest.bytes(stamp_bytes(tag >> CLASS_SHIFT))?;
         let span = start..self.length - rest.0.len();
-        Some(Packed { name, value: (tag & REMOVED == 0).then_some(value), tally, stamp, span })
+        Some(Packed { name, push, value: (tag & REMOVED == 0).then_some(value), tally, stamp, span })
     }
 }
 
-/// Appends a member to the leaf that begins at `start`.
-pub(super) fn append(bytes: &mut Vec<u8>, start: usize, member: Member<'_>) {
-    if bytes.len() == start {
-        bytes.extend_from_slice(&member.stamp.to_bytes());
+impl<'a> Iterator for Unpacking<'a> {
+    type Item = Member<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Member<'a>> {
+        let member = self.packing.next()?.unpack(self.base)?;
+        Some(self.lifted.map_or(member, |stamp| member.lifted(stamp)))
     }
-    let (front, stamp) = encode(member, Leaf(&bytes[start..]));
-    [&front, member.name, member.value.unwrap_or_default(), member.tally, stamp.bytes()]
-        .iter()
-        .for_each(|piece| bytes.extend(*piece));
+}
+
+/// Appends a member to a leaf.
+pub(super) fn append(leaf: &mut Vec<u8>, member: &Member<'_>) {
+    if leaf.is_empty() {
+        leaf.extend_from_slice(&member.stamp.to_bytes());
+    }
+    let encoded = Encoded::new(member, Leaf(leaf));
+    encoded.pieces().into_iter().for_each(|piece| leaf.extend_from_slice(piece));
 }
 
 /// Puts a member, or nothing, in the place of these bytes of a leaf. The capacity grows in small steps.
-pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: Option<Member<'_>>) {
+pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: Option<&Member<'_>>) {
     let Some(member) = member else {
         leaf.drain(if span.len() + Stamp::SIZE == leaf.len() { 0..span.end } else { span });
         return;
@@ -183,41 +268,68 @@ pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: Option<
         leaf.extend_from_slice(&member.stamp.to_bytes());
         span = Stamp::SIZE..Stamp::SIZE;
     }
-    let (front, stamp) = encode(member, Leaf(leaf));
-    let pieces = [&front, member.name, member.value.unwrap_or_default(), member.tally, stamp.bytes()];
-    let (length, before) = (pieces.iter().map(|piece| piece.len()).sum::<usize>(), leaf.len());
+    let encoded = Encoded::new(member, Leaf(leaf));
+    let [front, name, value, tally, stamp] = encoded.pieces();
+    let (length, before) = (front.len() + name.len() + value.len() + tally.len() + stamp.len(), leaf.len());
     if length != span.len() {
         let after = before + length - span.len();
         if after > leaf.capacity() {
-            leaf.reserve_exact(after - before + (before / 8).min(256));
+            leaf.reserve_exact(after - before + (before / 8).clamp(64, 256));
         }
         leaf.resize(after.max(before), 0);
-        leaf.copy_within(span.end..before, span.start + length);
+        if span.end < before {
+            leaf.copy_within(span.end..before, span.start + length);
+        }
         leaf.truncate(after);
     }
-    let mut at = span.start;
-    for piece in pieces {
-        leaf[at..at + piece.len()].copy_from_slice(piece);
-        at += piece.len();
-    }
+    let mut rest = &mut leaf[span.start..];
+    let mut put = |piece: &[u8]| {
+        if !piece.is_empty() {
+            rest.split_off_mut(..piece.len()).expect("there is room").copy_from_slice(piece);
+        }
+    };
+    put(front);
+    put(name);
+    put(value);
+    put(tally);
+    put(stamp);
 }
 
-/// Returns what stands before the name of a member of this leaf, and after its value.
-#[inline]
-fn encode(member: Member<'_>, leaf: Leaf<'_>) -> (SmallVec<[u8; 24]>, Coded) {
-    let stamp = Coded::new(member.stamp, leaf.base().expect("a leaf begins with its base"));
-    let has_tally = !member.tally.is_empty();
-    let name = if has_tally { EXTENDED } else { member.name.len().min(EXTENDED.into()) as u8 };
-    let mut front = SmallVec::new();
-    front.push(stamp.class << CLASS_SHIFT | member.value.map_or(REMOVED, |_| 0) | name);
-    if name == EXTENDED {
-        put_number(&mut front, (member.name.len() as u64) << 1 | u64::from(has_tally));
+/// A member as a leaf stores it.
+struct Encoded<'m> {
+    front: Short,
+    name: &'m [u8],
+    member: &'m Member<'m>,
+    stamp: Coded,
+}
+
+impl<'m> Encoded<'m> {
+    #[inline(always)]
+    fn new(member: &'m Member<'m>, leaf: Leaf<'_>) -> Self {
+        let stamp = Coded::new(member.stamp, leaf.base().expect("a leaf begins with its base"));
+        let (has_tally, mut name, mut front) = (!member.tally.is_empty(), &*member.name, Short::default());
+        let tag = stamp.class << CLASS_SHIFT | member.value.map_or(REMOVED, |_| 0);
+        if let Some(code) = Push::code_of(member.name, member.stamp).filter(|_| !has_tally) {
+            front.extend([tag | PUSHED]);
+            put_number(&mut front, code);
+            name = &[];
+        } else if has_tally || name.len() >= PUSHED.into() {
+            front.extend([tag | EXTENDED]);
+            put_number(&mut front, (name.len() as u64) << 1 | u64::from(has_tally));
+        } else {
+            front.extend([tag | name.len() as u8]);
+        }
+        if has_tally {
+            put_number(&mut front, member.tally.len() as u64);
+        }
+        if let Some(value) = member.value {
+            put_number(&mut front, value.len() as u64);
+        }
+        Self { front, name, member, stamp }
     }
-    if has_tally {
-        put_number(&mut front, member.tally.len() as u64);
+
+    #[inline(always)]
+    fn pieces(&self) -> [&[u8]; 5] {
+        [self.front.bytes(), self.name, self.member.value.unwrap_or_default(), self.member.tally, self.stamp.bytes()]
     }
-    if let Some(value) = member.value {
-        put_number(&mut front, value.len() as u64);
-    }
-    (front, stamp)
 }

@@ -9,10 +9,11 @@ use clock::{Stamp, Time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
-    leaf::{self, Leaf, Member},
-    order::{Order, Shape, Spot, number_of},
+    leaf::{Leaf, Member, Unpacking},
+    order::{Order, Place, Shape, Spot, number_of},
+    page::Page,
     tally::Tally,
-    tree::{Body, Node, Summary},
+    tree::{Node, Summary, purge_page},
     view::{Pair, View},
 };
 use crate::limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX};
@@ -21,22 +22,38 @@ use crate::limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX};
 #[derive(Debug)]
 pub(in crate::store) struct Members {
     pub(super) shape: Shape,
-    root: Node,
-    large: Option<Large>,
+    /// The members of a small collection. Only the counts of their summary are true.
+    packed: (Page, Summary),
+    large: Option<Box<Large>>,
     /// How many items the log of the stripe has. Changed leaves note it.
     pub(in crate::store) touched: u64,
     /// Trees that were replaced.
     pub(in crate::store) garbage: Garbage,
 }
 
-/// What only a large collection has.
+/// The members of a large collection.
 #[derive(Debug)]
-struct Large {
+pub(super) struct Large {
+    /// All members, by their names.
+    pub(super) named: Node,
     /// The live members of a sorted set, in the order of their values.
-    ranked: Node,
-    digest: u64,
+    pub(super) ranked: Node,
+    pub(super) digest: u64,
     /// No member is earlier.
     oldest: Time,
+    /// The stamp of the write that has moved the members here from another key. None of them counts as earlier.
+    pub(super) lifted: Option<Stamp>,
+    sifted: Option<Sifted>,
+}
+
+/// The members that will outlast a delete. They are collected in steps while the collection is served as before, and
+/// follow its changes.
+#[derive(Debug)]
+struct Sifted {
+    after: Stamp,
+    /// Where the next step begins.
+    next: Option<Place>,
+    kept: Members,
 }
 
 /// Nodes that wait to be freed, so that dropping a large collection takes no time at once.
@@ -49,6 +66,15 @@ impl Garbage {
         if !other.0.is_empty() {
             self.0.append(&mut other.0);
         }
+    }
+
+    fn add(&mut self, large: Large) {
+        self.0.extend([large.named, large.ranked]);
+        self.add_sifted(large.sifted);
+    }
+
+    fn add_sifted(&mut self, sifted: Option<Sifted>) {
+        sifted.and_then(|sifted| sifted.kept.large).into_iter().for_each(|large| self.add(*large));
     }
 
     /// Frees some nodes. Returns whether there are more.
@@ -68,182 +94,235 @@ pub(super) fn digest_of((name, value): Pair<'_>) -> u64 {
 }
 
 impl Members {
-    pub(super) fn new(shape: Shape) -> Self {
-        Self { shape, root: Node::default(), large: None, touched: 0, garbage: Garbage::default() }
+    pub(in crate::store) fn new(shape: Shape) -> Self {
+        Self { shape, packed: Default::default(), large: None, touched: 0, garbage: Garbage::default() }
     }
 
     /// Removes all members without a trace, and takes another shape.
+    #[inline]
     pub(in crate::store) fn reset(&mut self, shape: Shape) {
-        self.shape = shape;
-        match (self.large.take(), &mut self.root.body) {
-            (None, Body::Leaf(bytes)) => bytes.clear(),
-            (large, _) => {
-                self.garbage.0.extend(large.map(|large| large.ranked).into_iter().chain([mem::take(&mut self.root)]))
-            }
+        (self.shape, self.packed.1) = (shape, Summary::default());
+        self.packed.0.bytes.clear();
+        if let Some(large) = self.large.take() {
+            self.garbage.add(*large);
         }
-        self.root.summary = Summary::default();
     }
 
     /// Takes the members of a leaf that was [packed](Self::packed).
+    #[inline]
     pub(super) fn unpack(&mut self, shape: Shape, [live, all]: [u8; 2], leaf: Leaf<'_>) {
         self.reset(shape);
-        if let Body::Leaf(bytes) = &mut self.root.body {
-            bytes.extend_from_slice(leaf.0);
-        }
-        (self.root.summary.live, self.root.summary.all) = (live.into(), all.into());
+        let (page, summary) = &mut self.packed;
+        page.bytes.extend_from_slice(leaf.0);
+        (summary.live, summary.all) = (live.into(), all.into());
     }
 
     /// Returns the number of live members, that of all, and their leaf, unless the collection is large.
+    #[inline]
     pub(super) fn packed(&self) -> Option<([u8; 2], Leaf<'_>)> {
-        let (None, Body::Leaf(bytes)) = (&self.large, &self.root.body) else { return None };
-        Some(([self.root.summary.live as u8, self.root.summary.all as u8], Leaf(bytes)))
+        let (page, summary) = &self.packed;
+        self.large.is_none().then_some(([summary.live as u8, summary.all as u8], Leaf(&page.bytes)))
     }
 
     #[inline]
     pub(in crate::store) fn view(&self) -> View<'_> {
-        let ranked = self.large.as_ref().filter(|_| self.shape == Shape::SortedSet).map(|large| &large.ranked);
-        View {
-            shape: self.shape,
-            live: self.root.summary.live as usize,
-            named: self.root.read(),
-            ranked: ranked.unwrap_or(&self.root).read(),
-            digest: self.large.as_ref().map(|large| large.digest),
+        match &self.large {
+            Some(large) => View::of_large(self.shape, large),
+            None => View::of_leaf(self.shape, self.packed.1.live as usize, Leaf(&self.packed.0.bytes)),
         }
     }
 
     /// Returns the number of removed members.
-    pub(in crate::store) const fn removed(&self) -> usize {
-        (self.root.summary.all - self.root.summary.live) as usize
+    #[inline]
+    pub(in crate::store) fn removed(&self) -> usize {
+        let summary = self.large.as_ref().map_or(&self.packed.1, |large| &large.named.summary);
+        (summary.all - summary.live) as usize
     }
 
     /// Returns the memory of the trees, in bytes.
+    #[inline]
     pub(in crate::store) fn bytes(&self) -> usize {
-        self.large.as_ref().map_or(0, |large| self.root.summary.bytes + large.ranked.summary.bytes)
+        let of = |large: &Large| large.named.summary.bytes + large.ranked.summary.bytes + size_of::<Large>();
+        let sifted = |large: &Large| large.sifted.as_ref().and_then(|it| it.kept.large.as_deref()).map_or(0, of);
+        self.large.as_deref().map_or(0, |large| of(large) + sifted(large))
     }
 
     /// Returns whether there may be a member that was changed up to a time.
     pub(in crate::store) fn has_any_until(&self, time: Time) -> bool {
         match &self.large {
             Some(large) => large.oldest <= time,
-            None => self.packed().is_some_and(|(_, leaf)| leaf.members().any(|member| member.oldest().time <= time)),
+            None => Leaf(&self.packed.0.bytes).members().any(|member| member.oldest().time <= time),
         }
     }
 
     /// Replaces what is known of a member. Returns whether it was live.
     #[inline]
     pub(super) fn set(&mut self, member: Member<'_>) -> bool {
-        self.replace(member.name, Some(member))
-    }
-
-    /// Replaces what is known of a member by a tally.
-    pub(super) fn set_tally(&mut self, name: &[u8], tally: &Tally<'_>) {
-        let written = tally.write(self.shape);
-        self.replace(name, written.as_ref().map(|written| written.member(name)));
+        self.replace(&member.name, Some(&member)).is_some()
     }
 
     /// Removes a member without a trace. Returns whether it was live.
+    #[inline]
     pub(super) fn forget(&mut self, name: &[u8]) -> bool {
-        self.replace(name, None)
+        self.replace(name, None).is_some()
     }
 
-    fn replace(&mut self, name: &[u8], member: Option<Member<'_>>) -> bool {
+    /// Returns the [number](number_of) of the value that the member had.
+    fn replace(&mut self, name: &[u8], member: Option<&Member<'_>>) -> Option<u64> {
         let (order, touched) = (self.shape.order(), self.touched);
         let Some(large) = &mut self.large else { return self.replace_packed(name, member) };
-        let before = self.root.change(order, order.spot(name, &[]), |leaf, summary| {
+        let (spot, seed) = (order.spot(name, &[]), xxh3_64(name));
+        let look = |value: &[u8]| (number_of(value), xxh3_64_with_seed(value, seed));
+        let before = large.named.change(order, spot, |page, summary| {
             summary.touched = touched;
-            replace_in(leaf, summary, order, (name, &[]), member, |value| (number_of(value), digest_of((name, value))))
+            replace_in((page, summary), order, (name, spot.number), member, look)
         });
         let value = member.and_then(|member| member.value);
-        let added = value.map_or(0, |value| digest_of((name, value)));
-        large.digest = large.digest.wrapping_add(added).wrapping_sub(before.map_or(0, |(_, digest)| digest));
+        let (after, digest) = (value.map(look), |it: Option<(u64, u64)>| it.map_or(0, |(_, digest)| digest));
+        large.digest = large.digest.wrapping_add(digest(after)).wrapping_sub(digest(before));
         large.oldest = member.map_or(large.oldest, |member| large.oldest.min(member.oldest().time));
-        let former = before.map(|(number, _)| number);
-        if self.shape == Shape::SortedSet && former != value.map(number_of) {
+        let [former, new] = [before, after].map(|it| it.map(|(number, _)| number));
+        if self.shape == Shape::SortedSet && former != new {
             let mut rank = |number: u64, member| {
-                large.ranked.change(Order::ByValue, Spot { number, name }, |leaf, summary| {
-                    replace_in(leaf, summary, Order::ByValue, (name, &number.to_be_bytes()), member, |_| ())
+                large.ranked.change(Order::ByValue, Spot { number, name }, |page, summary| {
+                    replace_in((page, summary), Order::ByValue, (name, number), member, |_| ())
                 });
             };
+            let ranked = Member::plain(name, value, Stamp::ZERO);
             former.into_iter().for_each(|number| rank(number, None));
-            value.into_iter().for_each(|new| rank(number_of(new), Some(Member::plain(name, value, Stamp::ZERO))));
+            new.into_iter().for_each(|number| rank(number, Some(&ranked)));
         }
-        before.is_some()
+        if let Some(Sifted { after, kept, .. }) = &mut large.sifted {
+            kept.touched = touched;
+            kept.forget(name);
+            member.into_iter().for_each(|member| kept.set_after(*member, *after));
+        }
+        former
     }
 
-    fn replace_packed(&mut self, name: &[u8], member: Option<Member<'_>>) -> bool {
-        let (Node { summary, body: Body::Leaf(leaf), .. }, order) = (&mut self.root, self.shape.order()) else {
-            unreachable!("a small collection is one leaf")
-        };
-        let is_ranked = self.shape == Shape::SortedSet;
-        let before = replace_in(leaf, summary, order, (name, &[]), member.filter(|_| !is_ranked), |_| ());
+    fn replace_packed(&mut self, name: &[u8], member: Option<&Member<'_>>) -> Option<u64> {
+        let ((page, summary), order, is_ranked) =
+            (&mut self.packed, self.shape.order(), self.shape == Shape::SortedSet);
+        let named = (name, order.number_in_leaf(name));
+        let before = replace_in((page, summary), order, named, member.filter(|_| !is_ranked), number_of);
         if let Some(member) = member.filter(|_| is_ranked) {
-            replace_in(leaf, summary, Order::ByValue, (name, member.value.unwrap_or_default()), Some(member), |_| ());
+            let ranked = (name, number_of(member.value.unwrap_or_default()));
+            replace_in((page, summary), Order::ByValue, ranked, Some(member), number_of);
         }
-        if summary.all as usize > PACKED_MEMBERS_MAX || leaf.len() > PACKED_BYTES_MAX {
-            let packed = mem::take(leaf);
-            self.root = Node::default();
-            self.large = Some(Large { ranked: Node::default(), digest: 0, oldest: Time::MAX });
-            Leaf(&packed).members().for_each(|member| _ = self.set(member));
+        if summary.all as usize > PACKED_MEMBERS_MAX || page.bytes.len() > PACKED_BYTES_MAX {
+            self.enlarge();
         }
-        before.is_some()
+        before
     }
 
-    /// Keeps only the members that were changed after a stamp. It takes time for those, and not for the others.
+    /// Moves the members of a small collection into trees.
+    #[cold]
+    pub(super) fn enlarge(&mut self) {
+        let ((page, _), [named, ranked]) = (mem::take(&mut self.packed), Default::default());
+        self.large.get_or_insert(Box::new(Large {
+            named,
+            ranked,
+            digest: 0,
+            oldest: Time::MAX,
+            lifted: None,
+            sifted: None,
+        }));
+        Leaf(&page.bytes).members().for_each(|member| _ = self.set(member));
+    }
+
+    /// Makes the members of a large collection count as written with a stamp that none of them exceeds.
+    pub(in crate::store) fn lift(&mut self, stamp: Stamp) {
+        let large = self.large.as_mut().expect("only large collections are lifted");
+        (large.lifted, large.oldest) = (Some(stamp), stamp.time);
+        self.garbage.add_sifted(large.sifted.take());
+    }
+
+    /// Sets what a member has after a stamp, if anything.
+    fn set_after(&mut self, member: Member<'_>, stamp: Stamp) {
+        if member.oldest() > stamp {
+            self.set(member);
+        } else if member.stamp > stamp {
+            let mut tally = Tally::of(Some(member));
+            tally.clear(stamp);
+            tally.write(self.shape).iter().for_each(|written| _ = self.set(written.member(&member.name)));
+        }
+    }
+
+    /// Keeps only the members that were changed after a stamp. It takes time for those that are not
+    /// [sifted](Self::sift) yet, and none for the others.
     pub(super) fn keep_after(&mut self, stamp: Stamp) {
-        let keep = |kept: &mut Self, member: Member<'_>| {
-            if member.oldest() > stamp {
-                kept.set(member);
-            } else if member.stamp > stamp {
-                let mut tally = Tally::of(Some(member));
-                tally.clear(stamp);
-                kept.set_tally(member.name, &tally);
-            }
-        };
-        if self.has_any_until(stamp.time) {
-            self.rebuild(stamp.time, keep);
+        let sifted = self.large.as_mut().and_then(|large| large.sifted.take_if(|sifted| sifted.after != stamp));
+        self.garbage.add_sifted(sifted);
+        if self.large.is_none() && self.has_any_until(stamp.time) {
+            self.rebuild(|kept, member| kept.set_after(member, stamp));
+        }
+        self.sift(stamp, usize::MAX);
+        if let Some(Sifted { kept, .. }) = self.large.as_mut().and_then(|large| large.sifted.take()) {
+            self.become_these(kept);
         }
     }
 
-    /// Replaces all members by what `keep` makes of those from a time on.
-    pub(super) fn rebuild(&mut self, from: Time, keep: impl Fn(&mut Self, Member<'_>)) {
-        let mut kept = Self { touched: self.touched, ..Self::new(self.shape) };
-        let keep = |leaf: Leaf<'_>| {
-            leaf.members().for_each(|member| keep(&mut kept, member));
-            true
+    /// Prepares [`keep_after`](Self::keep_after) in a large collection, for about this many members. It changes nothing
+    /// that a reader sees. Returns whether there are more.
+    pub(in crate::store) fn sift(&mut self, after: Stamp, mut members_max: usize) -> bool {
+        let Some(large) = self.large.as_mut().filter(|large| large.oldest <= after.time) else { return false };
+        // Of two deletes that take turns, the later one gets the steps of both.
+        self.garbage.add_sifted(large.sifted.take_if(|sifted| sifted.after < after));
+        let begin = || Sifted { after, next: Some(Place::default()), kept: Self::new(self.shape) };
+        let Sifted { after, next, mut kept } = large.sifted.take().unwrap_or_else(begin);
+        kept.touched = self.touched;
+        let keep = |members: Unpacking<'_>| {
+            members_max = members_max.saturating_sub(members.map(|member| kept.set_after(member, after)).count());
+            members_max > 0
         };
-        self.root.read().walk(Spot::default(), |summary| summary.newest >= from, keep);
+        let next = next.and_then(|next| View::of_large(self.shape, large).changes(&next, (after.time, 0), keep));
+        large.sifted.insert(Sifted { after, next, kept }).next.is_some()
+    }
+
+    /// Replaces all members by what `keep` makes of them.
+    pub(super) fn rebuild(&mut self, keep: impl Fn(&mut Self, Member<'_>)) {
+        let mut kept = Self { touched: self.touched, ..Self::new(self.shape) };
+        self.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
+            members.for_each(|member| keep(&mut kept, member));
+            true
+        });
+        self.become_these(kept);
+    }
+
+    fn become_these(&mut self, other: Self) {
         self.reset(self.shape);
-        (self.root, self.large) = (kept.root, kept.large);
+        (self.packed, self.large) = (other.packed, other.large);
     }
 
     /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
     /// are due.
     pub(super) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {
         let (order, mut greatest) = (self.shape.order(), Stamp::ZERO);
-        if self.large.is_none() {
-            return (self.root.purge_below(order, until), false);
-        }
+        let Some(Large { named, .. }) = self.large.as_deref_mut() else {
+            return (purge_page(&mut self.packed.0, &mut self.packed.1, until), false);
+        };
         let is_due = |root: &Node| root.summary.oldest_removed <= until && root.summary.all > root.summary.live;
         for _ in 0..leaves_max {
-            if is_due(&self.root) {
-                greatest = greatest.max(self.root.purge(order, until));
+            if is_due(named) {
+                greatest = greatest.max(named.purge(order, until));
             }
         }
-        (greatest, is_due(&self.root))
+        (greatest, is_due(named))
     }
 }
 
-/// Puts a member, or nothing, in the place of the one that is `sought`. Returns what `look` makes of its value.
+/// Puts a member, or nothing, in the place of the one with this name and this number of its spot. Returns what `look`
+/// makes of its value.
 #[inline]
 fn replace_in<T>(
-    leaf: &mut Vec<u8>,
-    summary: &mut Summary,
+    (page, summary): (&mut Page, &mut Summary),
     order: Order,
-    sought: Pair<'_>,
-    member: Option<Member<'_>>,
+    (name, number): (&[u8], u64),
+    member: Option<&Member<'_>>,
     look: impl FnOnce(&[u8]) -> T,
 ) -> Option<T> {
-    let (span, before) = match Leaf(leaf).seek(order, sought.0, sought.1) {
+    let (index, found) = page.read().seek(order, name, number);
+    let (span, before) = match found {
         Ok(found) => {
             (summary.all, summary.live) = (summary.all - 1, summary.live - u32::from(found.value.is_some()));
             (found.span, found.value.map(look))
@@ -251,7 +330,7 @@ fn replace_in<T>(
         Err(_) if member.is_none() => return None,
         Err(offset) => (offset..offset, None),
     };
-    leaf::splice(leaf, span, member);
-    member.iter().for_each(|member| summary.add(member));
+    page.splice((index, span), number, member);
+    member.into_iter().for_each(|member| summary.add(member));
     before
 }

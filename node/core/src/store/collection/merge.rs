@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{
     Collection,
     head::Head,
-    leaf::{Leaf, Member},
+    leaf::{Member, Unpacking},
     order::{Place, Shape},
     piece::{Content, Extent},
     tally::Tally,
@@ -162,18 +162,18 @@ impl Collection {
             return;
         }
         let mut sent: Vec<_> = piece.leaf.members().collect();
-        sent.sort_unstable_by_key(|member| member.name);
+        sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         let (shape, mut ended) = (self.members.shape, Vec::new());
-        let look = |leaf: Leaf<'_>| {
+        let look = |members: Unpacking<'_>| {
             let mut is_in_range = true;
-            for member in leaf.members() {
-                let spot = order.spot(member.name, &[]);
+            for member in members {
+                let spot = order.spot(&member.name, &[]);
                 let is_before_end = to.is_none_or(|to| spot < to.spot());
                 is_in_range &= is_before_end;
                 if !(is_before_end && spot >= from.spot() && member.value.is_some() && member.oldest() <= gone) {
                     continue;
                 }
-                let there = sent.binary_search_by_key(&member.name, |it| it.name).ok().map(|index| sent[index]);
+                let there = sent.binary_search_by(|it| it.name.cmp(&member.name)).ok().map(|index| sent[index]);
                 let mut tally = Tally::of(Some(member));
                 let terms = tally.terms_in_doubt(&Tally::of(there), gone);
                 let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_seen(*term);
@@ -187,7 +187,7 @@ impl Collection {
             }
             is_in_range
         };
-        self.members.view().named.walk(from.spot(), |_| true, look);
+        self.members.view().changes(from, (Time::ZERO, 0), look);
         merged.is_regained |= !ended.is_empty();
         for (name, rest) in ended {
             _ = match rest {
@@ -202,7 +202,7 @@ impl Collection {
         let gone = if adopts || witness.is_copy() { Stamp::ZERO } else { self.head.gone };
         for member in piece.leaf.members().filter(|member| member.stamp > cleared) {
             merged.shows_use |= member.value.is_some();
-            let is_accepted = match self.members.view().member(member.name) {
+            let is_accepted = match self.members.view().member(&member.name) {
                 held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
                     self.merge_tally(member, (gone, can_vouch), witness, merged);
                     false
@@ -235,7 +235,7 @@ impl Collection {
     ) {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
         sent.clear(head.cleared);
-        let (held, is_lacking) = (Tally::of(self.members.view().member(member.name)), head.is_lacking());
+        let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
         for term in sent.terms_in_doubt(&held, gone) {
             if is_lacking {
                 // It may only have been dropped. A whole copy will tell.
@@ -262,7 +262,7 @@ impl Collection {
             merged.note(write);
         }
         let written = joined.write(self.members.shape);
-        written.into_iter().for_each(|written| _ = self.members.set(written.member(member.name)));
+        written.into_iter().for_each(|written| _ = self.members.set(written.member(&member.name)));
     }
 
     /// Notes how far a whole copy has come. At its end, the collection is whole again if it `adopts` the copy.

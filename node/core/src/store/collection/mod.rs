@@ -17,9 +17,11 @@
 //! ```text
 //! coding    numbers and stamps as bytes
 //! order     shapes, and where a member belongs
+//! name      names, and the positions of pushes
 //! leaf      members, packed into bytes
 //! tally     the increments of a member
-//! tree      leaves of a large collection
+//! page      a leaf with marks for searches
+//! tree      pages of a large collection
 //! view      reading members
 //! members   changing them
 //! head      all that is known beside them
@@ -34,7 +36,9 @@ mod head;
 mod leaf;
 mod members;
 mod merge;
+mod name;
 mod order;
+mod page;
 mod piece;
 mod tally;
 #[cfg(test)]
@@ -49,11 +53,11 @@ use clock::{Stamp, Time};
 use self::{
     coding::Reader,
     leaf::{Leaf, Member},
-    members::Members,
     tally::Tally,
 };
 pub use self::{
     edit::Edit,
+    name::{Name, Push},
     order::{Shape, number_of},
     piece::Piece,
     view::{Pair, View},
@@ -61,7 +65,7 @@ pub use self::{
 pub(in crate::store) use self::{
     edit::Sharing,
     head::{Head, last_at},
-    members::Garbage,
+    members::{Garbage, Members},
     merge::{Merged, Verdict, Witness},
     order::Place,
     piece::{Content, Cut, Wanted},
@@ -175,7 +179,7 @@ impl Collection {
     /// Gives `stamp` to all that lies beyond `horizon`. That counts as a creation, so feeds send the collection whole.
     pub(in crate::store) fn restamp(&mut self, horizon: Time, stamp: Stamp) {
         let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
-        self.members.rebuild(Time::ZERO, |kept, member @ Member { name, value, .. }| {
+        self.members.rebuild(|kept, member @ Member { name, value, .. }| {
             kept.set(if member.stamp.time > horizon { Member::plain(name, value, stamp) } else { member });
         });
         let (head, under) = (&mut self.head, head::just_under(stamp));

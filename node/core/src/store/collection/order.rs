@@ -31,11 +31,6 @@ impl Shape {
     pub(super) const fn order(self) -> Order {
         if matches!(self, Self::List) { Order::ByName } else { Order::Hashed }
     }
-
-    /// Returns the order of ranks.
-    pub(super) const fn ranking(self) -> Order {
-        if matches!(self, Self::SortedSet) { Order::ByValue } else { self.order() }
-    }
 }
 
 /// Hashes are multiples of this, so that 53 bits name them. Some clients keep cursors as doubles.
@@ -61,16 +56,28 @@ impl Order {
             Self::ByValue => Spot { number: number_of(value), name },
         }
     }
+
+    /// Returns the number by which a leaf without marks finds a name. It needs no hash.
+    #[inline]
+    pub(super) fn number_in_leaf(self, name: &[u8]) -> u64 {
+        if self == Self::Hashed { 0 } else { number_of(name) }
+    }
 }
 
 /// Returns the first eight bytes as a big-endian number. Missing bytes are zero.
 #[inline]
 pub fn number_of(bytes: &[u8]) -> u64 {
-    match bytes.first_chunk() {
-        Some(first) => u64::from_be_bytes(*first),
-        None => {
-            bytes.iter().zip((0..8).rev()).fold(0, |number, (byte, place)| number | u64::from(*byte) << (8 * place))
+    if let Some(first) = bytes.first_chunk() {
+        return u64::from_be_bytes(*first);
+    }
+    // Parts that overlap have the same bits there.
+    let (length, byte) = (bytes.len(), |at: usize| u64::from(bytes[at]) << (56 - 8 * at));
+    match (bytes.first_chunk(), bytes.last_chunk()) {
+        (Some(first), Some(last)) => {
+            u64::from(u32::from_be_bytes(*first)) << 32 | u64::from(u32::from_be_bytes(*last)) << (64 - 8 * length)
         }
+        _ if length > 0 => byte(0) | byte(length / 2) | byte(length - 1),
+        _ => 0,
     }
 }
 

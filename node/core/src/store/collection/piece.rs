@@ -16,9 +16,8 @@ use super::{
     Stored,
     coding::{Reader, put_number},
     head::{Head, Stamps, read_place, write_place},
-    leaf::{self, Leaf, Member},
+    leaf::{self, Leaf, Member, Unpacking},
     order::{Place, Shape},
-    tree::Summary,
 };
 use crate::{
     limits::{PIECE_BYTES, PIECE_MEMBERS},
@@ -66,12 +65,17 @@ pub(super) enum Extent {
 impl<'a> Piece<'a> {
     /// Returns whether the bytes are well-formed.
     pub fn is_valid(&self) -> bool {
-        self.content().is_some_and(|content| content.leaf.is_valid(self.stamp))
+        self.content().is_some_and(|content| content.leaf.is_valid(content.shape, self.stamp))
     }
 
     /// Returns whether the sender has no whole copy, although one is due.
     pub(in crate::store) fn is_unsure(&self) -> bool {
         self.content().is_some_and(|content| content.extent == Extent::Unsure)
+    }
+
+    /// Returns the stamp up to which the piece ends a collection of this shape with later writes.
+    pub(in crate::store) fn end_of(&self, shape: Shape) -> Stamp {
+        self.content().map_or(Stamp::ZERO, |sent| if sent.shape == shape { sent.head.cleared } else { sent.head.top })
     }
 
     pub(in crate::store) fn content(&self) -> Option<Content<'a>> {
@@ -94,7 +98,8 @@ impl fmt::Debug for Piece<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Piece({} {:?}", self.key.escape_ascii(), self.stamp)?;
         if let Some(Content { shape, extent, head, leaf, .. }) = self.content() {
-            let stamps: Vec<_> = leaf.members().take(8).map(|it| (it.name, it.value.is_some(), it.stamp)).collect();
+            let stamps: Vec<_> =
+                leaf.members().take(8).map(|it| (it.name.to_vec(), it.value.is_some(), it.stamp)).collect();
             write!(formatter, " {shape:?} {extent:?} {head:?} {} members {stamps:?}", leaf.members().count())?;
         }
         formatter.write_str(")")
@@ -105,7 +110,7 @@ impl<'a> Content<'a> {
     /// Returns the change that a string makes to a counter.
     pub(in crate::store) fn of_string(string: &Record<'_>, leaf: &'a mut Vec<u8>) -> Self {
         let State::Value { bytes, expiry } = string.state else { unreachable!("only a value is a string") };
-        leaf::append(leaf, 0, Member::plain(b"", Some(bytes), string.stamp));
+        leaf::append(leaf, &Member::plain(b"", Some(bytes), string.stamp));
         Self::of_counter(Head::of_string(string.stamp, expiry), Leaf(leaf))
     }
 
@@ -203,7 +208,7 @@ impl Cut<'_> {
         let (head, view, is_first) = (stored.head(), stored.view(), *self.from == Place::default());
         let is_creation = self.is_whole && is_first && head.born > head.cleared && self.wanted.has(head.born);
         // A whole counter is hardly larger than its change, and needs no question if the receiver has dropped it.
-        let wanted = if view.shape == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
+        let wanted = if view.shape() == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
         let (mut taken, mut is_all) = (self.take(stored, &head, wanted), *wanted == Wanted::Whole);
         // A creation needs all live members. Members that were removed before it may be many, and are left out.
         if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some()) {
@@ -212,7 +217,7 @@ impl Cut<'_> {
         is_all |= is_creation && taken.all == view.len() + stored.removed();
         let is_copy = is_all && self.is_whole;
         out.clear();
-        out.push(view.shape as u8);
+        out.push(view.shape() as u8);
         out.push(match (is_all, self.is_whole) {
             (false, true) => 0,
             (true, false) => 1,
@@ -247,17 +252,16 @@ impl Cut<'_> {
     }
 
     fn take(&self, stored: Stored<'_>, head: &Head, wanted: &Wanted) -> Taken {
-        let ((from, touched), mut taken, mut looks) = (wanted.start(head), Taken::default(), 0);
-        let enters = |summary: &Summary| summary.newest >= from && summary.touched >= touched;
-        let take = |leaf: Leaf<'_>| {
+        let (mut taken, mut looks) = (Taken::default(), 0);
+        let take = |members: Unpacking<'_>| {
             let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
-            for member in leaf.members().filter(is_wanted) {
-                leaf::append(&mut taken.leaf, 0, member);
+            for member in members.filter(is_wanted) {
+                leaf::append(&mut taken.leaf, &member);
                 (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
             }
             taken.all < PIECE_MEMBERS && taken.leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS
         };
-        let next = stored.view().named.walk(self.from.spot(), enters, take);
+        let next = stored.view().changes(self.from, wanted.start(head), take);
         Taken { next, ..taken }
     }
 }

@@ -66,7 +66,7 @@ pub(super) struct Written {
 
 impl Written {
     pub(super) fn member<'m>(&'m self, name: &'m [u8]) -> Member<'m> {
-        Member { name, value: self.value.as_deref(), stamp: self.stamp, tally: &self.tally }
+        Member { name: name.into(), value: self.value.as_deref(), stamp: self.stamp, tally: &self.tally }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests members against a map, and the forms in which they are stored and sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use proptest::{
@@ -10,8 +10,8 @@ use proptest::{
 };
 
 use super::{
-    Collection, Cut, Head, Piece, Place, Shape, Stored, Wanted, coding::Reader, leaf::Member, members::Members,
-    number_of,
+    Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, Wanted, coding::Reader, leaf::Member,
+    members::Members, number_of,
 };
 use crate::store::Expiry;
 
@@ -97,6 +97,73 @@ proptest! {
         let digests = expected.iter().map(|pair| super::members::digest_of(*pair));
         prop_assert_eq!(view.digest(), digests.fold(0, u64::wrapping_add));
         prop_assert_eq!((view.len(), ranked), (expected.len(), expected));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn pushes_are_those_of_a_queue(steps in vec((0..4_u8, 1..300_usize, stamps(), any::<bool>()), 1..12)) {
+        let (mut members, mut queue, mut next) = (Members::new(Shape::List), VecDeque::new(), 0_u32);
+        for (what, count, stamp, leaves_trace) in steps {
+            let is_left = what % 2 == 0;
+            let edge = |members: &Members| {
+                let view = members.view();
+                view.element_at(if is_left { 0 } else { view.len().saturating_sub(1) }).map(|(name, _)| name.to_vec())
+            };
+            let mut push = Push::beyond(edge(&members).as_ref().map(Name::from), stamp, is_left);
+            for _ in 0..count {
+                if what < 2 {
+                    let value = next.to_be_bytes();
+                    prop_assert!(!members.set(Member::plain(push.name(), Some(&value), stamp)));
+                    if is_left { queue.push_front(value) } else { queue.push_back(value) }
+                    (push, next) = (push.next(), next + 1);
+                } else if let Some(name) = edge(&members) {
+                    let removal = Member::plain(&name, None, stamp);
+                    let was_live = if leaves_trace { members.set(removal) } else { members.forget(&name) };
+                    let popped = if is_left { queue.pop_front() } else { queue.pop_back() };
+                    prop_assert!(was_live && popped.is_some());
+                }
+            }
+            prop_assert!(members.view().iter().map(|(_, value)| value).eq(queue.iter().map(|value| &value[..])));
+        }
+    }
+
+    /// Changes arrive between the steps.
+    #[test]
+    fn sifting_keeps_the_later_members(
+        shape in select(&Shape::ALL[..]),
+        end in 0..1_200_u64,
+        changes in vec((0..1_000_u16, 0..1_200_u64, any::<bool>()), 0..60),
+    ) {
+        let (mut members, mut map) = (Members::new(shape), BTreeMap::new());
+        let all = (0..1_000).map(|name| (name, u64::from(name) * 7 % 1_000, true));
+        for (step, (name, time, is_live)) in all.chain(changes).enumerate() {
+            let name = name.to_be_bytes();
+            members.set(Member::plain(&name, is_live.then_some(b"v"), stamp(time, 1)));
+            map.insert(name, (time, is_live));
+            if step >= 1_000 {
+                members.sift(stamp(end, 1), 20);
+                prop_assert_eq!(members.view().len(), map.values().filter(|(_, is_live)| *is_live).count());
+            }
+        }
+        members.keep_after(stamp(end, 1));
+        for (name, (time, is_live)) in map {
+            let found = members.view().member(&name).map(|member| (member.stamp, member.value.is_some()));
+            prop_assert_eq!(found, (time > end).then_some((stamp(time, 1), is_live)));
+        }
+    }
+}
+
+#[test]
+fn values_are_found_in_a_page_of_over_64_kib() {
+    let (mut members, value) =
+        (Members::new(Shape::List), |name: u8| vec![name; [70_000, 3, 3][usize::from(name % 3)]]);
+    (0..90).for_each(|name| _ = members.set(Member::plain(&[name], Some(&value(name)), stamp(1, 1))));
+    (0..90).step_by(6).for_each(|name| _ = members.set(Member::plain(&[name], None, stamp(2, 1))));
+    for name in 0..90 {
+        assert_eq!(members.view().value(&[name]), (name % 6 != 0).then(|| value(name)).as_deref());
     }
 }
 

@@ -1,4 +1,4 @@
-//! A B-tree of [leaves](super::leaf).
+//! A B-tree of [pages](super::page).
 //!
 //! Each node has a [`Summary`] of what lies below it. So a rank, the changes since a time, and the removed members that
 //! are due are all found without visiting the rest. No operation moves more than a few nodes.
@@ -8,12 +8,12 @@ use std::mem;
 use clock::{Stamp, Time};
 
 use super::{
-    leaf::{self, Leaf, Member},
+    leaf::{Leaf, Member},
     order::{Order, Place, Spot},
+    page::{Ends, Marked, PAGE_MEMBERS_MAX, Page},
 };
 
-/// A leaf with more members or bytes is split. It is searched from its start, so it has to be short.
-const LEAF_MEMBERS_MAX: u32 = 48;
+/// A leaf with more bytes is split. A change moves the bytes that follow it.
 const LEAF_BYTES_MAX: usize = 4_096;
 /// A branch with more children is split.
 const CHILDREN_MAX: usize = 32;
@@ -24,18 +24,18 @@ pub(super) struct Node {
     pub(super) summary: Summary,
     /// No member lies before this place. It has no meaning in a first child.
     first: Place,
-    pub(super) body: Body,
+    body: Body,
 }
 
 #[derive(Debug)]
-pub(super) enum Body {
-    Leaf(Vec<u8>),
+enum Body {
+    Leaf(Page),
     Branch(Vec<Node>),
 }
 
 impl Default for Body {
     fn default() -> Self {
-        Self::Leaf(Vec::new())
+        Self::Leaf(Page::default())
     }
 }
 
@@ -92,15 +92,11 @@ impl Summary {
 }
 
 impl Node {
-    fn of_members<'m>(members: impl IntoIterator<Item = Member<'m>>, first: Place, touched: u64) -> Self {
-        let (mut bytes, mut summary) = (Vec::new(), Summary { touched, ..Summary::default() });
-        for member in members {
-            leaf::append(&mut bytes, 0, member);
-            summary.add(&member);
-        }
-        bytes.shrink_to_fit();
-        summary.bytes = bytes.capacity() + size_of::<Self>();
-        Self { summary, first, body: Body::Leaf(bytes) }
+    /// Returns a leaf with the live members and all members that are counted. It has the times of `former`.
+    fn of_page((page, [live, all]): (Page, [u32; 2]), first: Place, former: Summary) -> Self {
+        let oldest_removed = if live < all { former.oldest_removed } else { Time::MAX };
+        let summary = Summary { live, all, bytes: page.size() + size_of::<Self>(), oldest_removed, ..former };
+        Self { summary, first, body: Body::Leaf(page) }
     }
 
     fn of_children(children: Vec<Self>, first: Place) -> Self {
@@ -111,7 +107,7 @@ impl Node {
     #[inline]
     pub(super) fn read(&self) -> Branching<'_> {
         match &self.body {
-            Body::Leaf(bytes) => Branching::Leaf(Leaf(bytes)),
+            Body::Leaf(page) => Branching::Leaf(page.read()),
             Body::Branch(children) => Branching::Branch(children),
         }
     }
@@ -121,7 +117,7 @@ impl Node {
         &mut self,
         order: Order,
         spot: Spot<'_>,
-        change: impl FnOnce(&mut Vec<u8>, &mut Summary) -> T,
+        change: impl FnOnce(&mut Page, &mut Summary) -> T,
     ) -> T {
         let result = self.change_below(order, spot, change);
         self.balance_root(order);
@@ -132,23 +128,25 @@ impl Node {
         &mut self,
         order: Order,
         spot: Spot<'_>,
-        change: impl FnOnce(&mut Vec<u8>, &mut Summary) -> T,
+        change: impl FnOnce(&mut Page, &mut Summary) -> T,
     ) -> T {
         match &mut self.body {
-            Body::Leaf(bytes) => {
-                let result = change(bytes, &mut self.summary);
-                if bytes.len() < bytes.capacity() / 2 {
-                    bytes.shrink_to_fit();
+            Body::Leaf(page) => {
+                page.mark_if_empty();
+                let result = change(page, &mut self.summary);
+                if 2 * page.bytes.len() + SPARE_BYTES < page.bytes.capacity() {
+                    page.bytes.shrink_to_fit();
                 }
-                self.summary.bytes = bytes.capacity() + size_of::<Self>();
+                self.summary.bytes = page.size() + size_of::<Self>();
                 result
             }
             Body::Branch(children) => {
                 let index = child_at(children, |first| first <= spot);
-                let before = children[index].summary;
-                let result = children[index].change_below(order, spot, change);
-                self.summary = self.summary.without(before).join(children[index].summary);
-                if balance(children, index, order) {
+                let child = &mut children[index];
+                self.summary = self.summary.without(child.summary);
+                let result = child.change_below(order, spot, change);
+                self.summary = self.summary.join(child.summary);
+                if !child.is_balanced() && balance(children, index, order) {
                     self.summary = sum(children);
                 }
                 result
@@ -163,18 +161,10 @@ impl Node {
         greatest
     }
 
-    /// As [`purge`](Self::purge), but a leaf stays one.
-    pub(super) fn purge_below(&mut self, order: Order, until: Time) -> Stamp {
+    fn purge_below(&mut self, order: Order, until: Time) -> Stamp {
         let mut greatest = Stamp::ZERO;
         match &mut self.body {
-            Body::Leaf(bytes) => {
-                let kept = Leaf(bytes).members().filter(|member| {
-                    let is_due = member.value.is_none() && member.stamp.time <= until;
-                    greatest = if is_due { greatest.max(member.stamp) } else { greatest };
-                    !is_due
-                });
-                *self = Self::of_members(kept, mem::take(&mut self.first), self.summary.touched);
-            }
+            Body::Leaf(page) => greatest = purge_page(page, &mut self.summary, until),
             Body::Branch(children) => {
                 let is_due = |oldest: Time| oldest <= until && oldest < Time::MAX;
                 if let Some(index) = children.iter().position(|child| is_due(child.summary.oldest_removed)) {
@@ -194,6 +184,7 @@ impl Node {
         }
     }
 
+    #[inline]
     fn balance_root(&mut self, order: Order) {
         if self.is_overfull() {
             let mut children = vec![mem::take(self)];
@@ -211,31 +202,33 @@ impl Node {
         self.summary.all > 1 && self.load() > LOAD_MAX
     }
 
+    /// Returns whether [`balance`] has nothing to do for this node.
+    #[inline]
+    fn is_balanced(&self) -> bool {
+        (LOAD_MAX / 4..=LOAD_MAX).contains(&self.load())
+    }
+
     /// Returns how full the node is, as a part of [`LOAD_MAX`].
     #[inline]
     fn load(&self) -> usize {
         match &self.body {
-            Body::Leaf(bytes) => {
-                (self.summary.all as usize * (LOAD_MAX / LEAF_MEMBERS_MAX as usize)).max(bytes.len() * BYTE_LOAD)
+            Body::Leaf(page) => {
+                (self.summary.all as usize * (LOAD_MAX / PAGE_MEMBERS_MAX)).max(page.bytes.len() * BYTE_LOAD)
             }
             Body::Branch(children) => children.len() * (LOAD_MAX / CHILDREN_MAX),
         }
     }
 
-    /// Moves the later half to a new node. Returns `None` if all members have one place.
-    fn split(&mut self, order: Order) -> Option<Self> {
-        let (first, touched) = (self.first.clone(), self.summary.touched);
+    /// Moves the later part to a new node. Returns `None` if all members have one place.
+    fn split(&mut self, order: Order, ends: Ends) -> Option<Self> {
+        let first = self.first.clone();
         let (earlier, later) = match &mut self.body {
-            Body::Leaf(bytes) => {
-                let members: Vec<_> = Leaf(bytes).members().collect();
-                let mut spots: Vec<_> = members.iter().map(|it| order.spot(it.name, it.value.unwrap_or(&[]))).collect();
-                let own = spots.clone();
-                spots.sort_unstable();
-                let middle = *spots[spots.len() / 2..].iter().find(|spot| **spot > spots[0])?;
-                let half = |is_later| {
-                    members.iter().zip(&own).filter(move |(_, spot)| (**spot >= middle) == is_later).map(|(it, _)| *it)
+            Body::Leaf(page) => {
+                let (middle, are_later) = page.halves(order, self.summary.all as usize, ends)?;
+                let part = |is_later, first| {
+                    Self::of_page(page.select(|index, _| are_later[index] == is_later), first, self.summary)
                 };
-                (Self::of_members(half(false), first, touched), Self::of_members(half(true), middle.into(), touched))
+                (part(false, first), part(true, middle))
             }
             Body::Branch(children) => {
                 let later = children.split_off(children.len() / 2);
@@ -250,10 +243,11 @@ impl Node {
 
     /// Takes in the next node of the same level.
     fn unite(&mut self, next: Self) {
-        let (first, touched) = (mem::take(&mut self.first), self.summary.touched.max(next.summary.touched));
+        let (first, both) = (mem::take(&mut self.first), self.summary.join(next.summary));
         *self = match (mem::take(&mut self.body), next.body) {
-            (Body::Leaf(own), Body::Leaf(more)) => {
-                Self::of_members(Leaf(&own).members().chain(Leaf(&more).members()), first, touched)
+            (Body::Leaf(mut own), Body::Leaf(more)) => {
+                own.unite(&more);
+                Self::of_page((own, [both.live, both.all]), first, both)
             }
             (Body::Branch(mut own), Body::Branch(mut more)) => {
                 more[0].first = next.first;
@@ -267,7 +261,27 @@ impl Node {
 
 /// The load of a full node, and that of a byte of a leaf.
 const LOAD_MAX: usize = LEAF_BYTES_MAX * BYTE_LOAD;
-const BYTE_LOAD: usize = 3;
+const BYTE_LOAD: usize = PAGE_MEMBERS_MAX;
+/// A leaf may keep this much room beyond twice its bytes.
+const SPARE_BYTES: usize = 256;
+
+/// Forgets the members of a page that were removed up to a time. Returns their greatest stamp.
+pub(super) fn purge_page(page: &mut Page, summary: &mut Summary, until: Time) -> Stamp {
+    let mut greatest = Stamp::ZERO;
+    *summary = Summary { touched: summary.touched, ..Summary::default() };
+    (*page, _) = page.select(|_, packed| {
+        let member = Leaf(&page.bytes).unpack(packed);
+        let is_due = member.value.is_none() && member.stamp.time <= until;
+        if is_due {
+            greatest = greatest.max(member.stamp)
+        } else {
+            summary.add(&member)
+        }
+        !is_due
+    });
+    summary.bytes = page.size() + size_of::<Node>();
+    greatest
+}
 
 fn sum(children: &[Node]) -> Summary {
     children.iter().fold(Summary::default(), |sum, child| sum.join(child.summary))
@@ -275,11 +289,11 @@ fn sum(children: &[Node]) -> Summary {
 
 /// Splits the child at `index` if it is too full, removes it if it is empty, and unites it with a neighbour if both are
 /// sparse. Returns whether it did any of that.
-#[inline]
 fn balance(children: &mut Vec<Node>, index: usize, order: Order) -> bool {
+    let ends = Ends { is_first: index == 0, is_last: index + 1 == children.len() };
     let child = &mut children[index];
     if child.is_overfull() {
-        let Some(later) = child.split(order) else { return false };
+        let Some(later) = child.split(order, ends) else { return false };
         children.insert(index + 1, later);
         // A large value takes several splits until it has a leaf of its own.
         for half in [index + 1, index] {
@@ -309,18 +323,29 @@ fn child_at(children: &[Node], is_before: impl Fn(Spot<'_>) -> bool) -> usize {
 /// A tree for reading. That of a small collection is a leaf in its entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Branching<'a> {
-    Leaf(Leaf<'a>),
+    Leaf(Marked<'a>),
     Branch(&'a [Node]),
 }
 
 impl<'a> Branching<'a> {
+    /// Returns the page to which a spot belongs.
+    #[inline]
+    pub(super) fn page_of(mut self, spot: Spot<'_>) -> Marked<'a> {
+        loop {
+            match self {
+                Self::Leaf(page) => return page,
+                Self::Branch(children) => self = children[child_at(children, |first| first <= spot)].read(),
+            }
+        }
+    }
+
     /// Returns the leaf in which the spots end that `is_before` holds for, and the number of live members before it.
     #[inline]
     pub(super) fn leaf_after(mut self, is_before: impl Fn(Spot<'_>) -> bool) -> (Leaf<'a>, usize) {
         let mut rank = 0;
         loop {
             match self {
-                Self::Leaf(leaf) => return (leaf, rank),
+                Self::Leaf(page) => return (page.leaf, rank),
                 Self::Branch(children) => {
                     let index = child_at(children, &is_before);
                     rank += children[..index].iter().map(|child| child.summary.live as usize).sum::<usize>();
@@ -330,17 +355,23 @@ impl<'a> Branching<'a> {
         }
     }
 
-    /// Returns the leaf with the live member of this rank, and how many live members come before it there.
-    pub(super) fn leaf_at(mut self, mut rank: usize) -> (Leaf<'a>, usize) {
-        while let Self::Branch(children) = self {
-            let has_it = |child: &&Node| {
-                let later = rank.checked_sub(child.summary.live as usize);
-                rank = later.unwrap_or(rank);
-                later.is_none()
+    /// Returns the page with the member of this rank among all `live` ones, and how many of them come before it there.
+    #[inline]
+    pub(super) fn page_at(mut self, rank: usize, live: usize) -> (Marked<'a>, usize) {
+        let is_from_end = rank > live / 2 && rank < live;
+        let (mut skipped, mut live) = (if is_from_end { live - 1 - rank } else { rank }, live);
+        loop {
+            let children = match self {
+                Self::Leaf(page) => return (page, if is_from_end { live - 1 - skipped } else { skipped }),
+                Self::Branch(children) => children,
             };
-            self = children.iter().find(has_it).map_or(Self::Leaf(Leaf::default()), Node::read);
+            let has_it = |child: &&Node| {
+                live = child.summary.live as usize;
+                skipped.checked_sub(live).map(|later| skipped = later).is_none()
+            };
+            let child = if is_from_end { children.iter().rfind(has_it) } else { children.iter().find(has_it) };
+            self = child.map_or(Self::Leaf(Marked::default()), Node::read);
         }
-        (self.leaf_after(|_| false).0, rank)
     }
 
     /// Visits the leaves from that of a spot on, as far as `enters` accepts their summaries. After each, `visit`
@@ -362,7 +393,7 @@ impl<'a> Branching<'a> {
         visit: &mut impl FnMut(Leaf<'a>) -> bool,
     ) -> Result<(), Option<&'a Place>> {
         let children = match self {
-            Self::Leaf(leaf) => return if visit(leaf) { Ok(()) } else { Err(None) },
+            Self::Leaf(page) => return if visit(page.leaf) { Ok(()) } else { Err(None) },
             Self::Branch(children) => children,
         };
         for index in child_at(children, |first| first <= from)..children.len() {

@@ -2,15 +2,19 @@
 
 use std::iter;
 
+use clock::Time;
 use smallvec::SmallVec;
 
 use super::{
-    leaf::{Leaf, Member},
-    order::{HASH_STEP, Shape, Spot},
-    tree::Branching,
+    leaf::{Leaf, Member, Packed, Unpacking},
+    members::{Large, digest_of},
+    name::Name,
+    order::{HASH_STEP, Order, Place, Shape, Spot},
+    page::Marked,
+    tree::{Branching, Summary},
 };
 
-/// The name and the value of a member.
+/// The name and the value of a member. In a list, the name is left out where possible: see [`View::element_at`].
 pub type Pair<'a> = (&'a [u8], &'a [u8]);
 
 /// The members of a collection. Removed ones do not count.
@@ -18,14 +22,11 @@ pub type Pair<'a> = (&'a [u8], &'a [u8]);
 /// Ranks begin at zero. In a hash or a set they follow no promised order, and last only until the next change.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
-    pub(super) shape: Shape,
-    pub(super) live: usize,
-    /// The tree that finds names.
-    pub(super) named: Branching<'a>,
-    /// The tree that has the ranks. It is the same, except in a large sorted set.
-    pub(super) ranked: Branching<'a>,
-    /// The [digest](super::members::digest_of) of a large collection.
-    pub(super) digest: Option<u64>,
+    shape: Shape,
+    live: usize,
+    /// The members of a small collection.
+    leaf: Leaf<'a>,
+    large: Option<&'a Large>,
 }
 
 impl<'a> View<'a> {
@@ -35,7 +36,11 @@ impl<'a> View<'a> {
     }
 
     pub(super) const fn of_leaf(shape: Shape, live: usize, leaf: Leaf<'a>) -> Self {
-        Self { shape, live, named: Branching::Leaf(leaf), ranked: Branching::Leaf(leaf), digest: None }
+        Self { shape, live, leaf, large: None }
+    }
+
+    pub(super) const fn of_large(shape: Shape, large: &'a Large) -> Self {
+        Self { shape, live: large.named.summary.live as usize, leaf: Leaf(&[]), large: Some(large) }
     }
 
     /// Returns the shape.
@@ -56,19 +61,26 @@ impl<'a> View<'a> {
     /// Returns whether the members lie in the entry of their key. Those of a hash or a set are then ranked by their
     /// arrival.
     pub const fn is_packed(&self) -> bool {
-        self.digest.is_none()
+        self.large.is_none()
     }
 
     /// Returns the value of a member.
     #[inline]
     pub fn value(&self, name: &[u8]) -> Option<&'a [u8]> {
-        self.leaf_of(name).seek(self.shape.order(), name, &[]).ok()?.value
+        self.seek(name)?.1.value
     }
 
     /// Returns the member of a rank.
     pub fn at(&self, rank: usize) -> Option<Pair<'a>> {
-        let (leaf, before) = self.ranked.leaf_at(rank);
-        leaf.live().nth(before)
+        let (page, before) = self.ranked().page_at(rank, self.live);
+        page.packed_from(before).live().next()
+    }
+
+    /// As [`at`](Self::at), with the name even if it is a position in a list.
+    pub fn element_at(&self, rank: usize) -> Option<(Name<'a>, &'a [u8])> {
+        let (page, before) = self.ranked().page_at(rank, self.live);
+        let member = page.leaf.unpack(&page.packed_from(before).next()?);
+        Some((member.name, member.value?))
     }
 
     /// Returns all members, in the order of their ranks.
@@ -78,28 +90,33 @@ impl<'a> View<'a> {
 
     /// Returns the members from a rank on.
     pub fn ascending(&self, mut rank: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        let (ranked, end, mut members) = (self.ranked, self.live, Leaf::default().live());
+        let (ranked, end, mut members) = (self.ranked(), self.live, Leaf::default().packed().live());
         iter::from_fn(move || {
             if rank >= end {
                 return None;
             }
             rank += 1;
-            members.next().or_else(|| {
-                let (leaf, before) = ranked.leaf_at(rank - 1);
-                members = leaf.live();
-                members.nth(before)
-            })
+            loop {
+                if let Some(member) = members.next() {
+                    return Some(member);
+                }
+                let (page, before) = ranked.page_at(rank - 1, end);
+                members = page.packed_from(before).live();
+            }
         })
     }
 
     /// Returns the members below a rank, the last one first.
     pub fn descending(&self, end: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        let (ranked, mut end, mut members) = (self.ranked, end.min(self.live), SmallVec::<[Pair<'a>; 16]>::new());
+        const STEP: usize = 32;
+        let (ranked, live, mut members) = (self.ranked(), self.live, SmallVec::<[Pair<'a>; STEP]>::new());
+        let mut end = end.min(live);
         iter::from_fn(move || {
             end = end.checked_sub(1)?;
             if members.is_empty() {
-                let (leaf, before) = ranked.leaf_at(end);
-                members.extend(leaf.live().take(before + 1));
+                let (page, before) = ranked.page_at(end, live);
+                let count = STEP.min(before + 1);
+                members.extend(page.packed_from(before + 1 - count).live().take(count));
             }
             members.pop()
         })
@@ -109,8 +126,8 @@ impl<'a> View<'a> {
     /// [number](super::number_of) and their name. It has to hold up to some place in their order, and not after that.
     pub fn count_before(&self, is_before: impl Fn(u64, &[u8]) -> bool) -> usize {
         let is_before = |spot: Spot<'_>| is_before(spot.number, spot.name);
-        let (leaf, rank) = self.ranked.leaf_after(is_before);
-        rank + leaf.live().take_while(|(name, value)| is_before(self.shape.ranking().spot(name, value))).count()
+        let (leaf, rank) = self.ranked().leaf_after(is_before);
+        rank + leaf.packed().live().take_while(|(name, value)| is_before(Order::ByValue.spot(name, value))).count()
     }
 
     /// Visits about `count` members of a hash, a set or a sorted set. Returns the cursor of the next call. Zero begins
@@ -119,30 +136,62 @@ impl<'a> View<'a> {
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Pair<'a>)) -> u64 {
         let (from, mut left) = (Spot { number: cursor.saturating_mul(HASH_STEP), name: &[] }, count);
         let visit = |leaf: Leaf<'a>| {
-            left = left.saturating_sub(leaf.live().map(&mut visit).count());
+            left = left.saturating_sub(leaf.packed().live().map(&mut visit).count());
             left > 0
         };
-        self.named.walk(from, |summary| summary.live > 0, visit).map_or(0, |next| next.number / HASH_STEP)
+        self.named().walk(from, |summary| summary.live > 0, visit).map_or(0, |next| next.number / HASH_STEP)
     }
 
     /// Returns the latest change of a member, even if it has removed it.
     pub(in crate::store) fn member(&self, name: &[u8]) -> Option<Member<'a>> {
-        let leaf = self.leaf_of(name);
-        leaf.seek(self.shape.order(), name, &[]).ok().map(|packed| leaf.unpack(&packed))
+        let member = self.seek(name).map(|(leaf, packed)| leaf.unpack(&packed))?;
+        Some(self.large.and_then(|large| large.lifted).map_or(member, |stamp| member.lifted(stamp)))
+    }
+
+    /// Visits the members of the leaves from that of a place on, with the removed ones. It may pass over those that
+    /// were changed before a time, or before the log had so many items. After each leaf, `visit` returns whether it
+    /// wants another. Returns where the next one begins, or `None` at the end.
+    pub(super) fn changes(
+        &self,
+        from: &Place,
+        (time, touched): (Time, u64),
+        mut visit: impl FnMut(Unpacking<'a>) -> bool,
+    ) -> Option<Place> {
+        let lifted = self.large.and_then(|large| large.lifted);
+        let are_all_new = lifted.is_some_and(|stamp| stamp.time >= time);
+        let enters = |summary: &Summary| are_all_new || summary.newest >= time && summary.touched >= touched;
+        self.named().walk(from.spot(), enters, |leaf| visit(leaf.lifted_members(lifted)))
     }
 
     /// Returns a number that is the same wherever the members have the same names and values.
     pub(in crate::store) fn digest(&self) -> u64 {
-        let sum = || self.iter().fold(0, |sum: u64, pair| sum.wrapping_add(super::members::digest_of(pair)));
-        self.digest.unwrap_or_else(sum)
+        let digests = self.leaf.members().filter_map(|member| Some(digest_of((&member.name, member.value?))));
+        digests.fold(self.large.map_or(0, |large| large.digest), u64::wrapping_add)
     }
 
     #[inline]
-    fn leaf_of(&self, name: &[u8]) -> Leaf<'a> {
-        if let Branching::Leaf(leaf) = self.named {
-            return leaf;
-        }
-        let spot = self.shape.order().spot(name, &[]);
-        self.named.leaf_after(|first| first <= spot).0
+    fn seek(&self, name: &[u8]) -> Option<(Leaf<'a>, Packed<'a>)> {
+        let order = self.shape.order();
+        let (leaf, (_, found)) = match self.large {
+            None => (self.leaf, self.leaf.seek(order, name, order.number_in_leaf(name))),
+            Some(large) => {
+                let spot = order.spot(name, &[]);
+                let page = large.named.read().page_of(spot);
+                (page.leaf, page.seek(order, name, spot.number))
+            }
+        };
+        Some((leaf, found.ok()?))
+    }
+
+    /// Returns the tree that finds names.
+    #[inline]
+    fn named(&self) -> Branching<'a> {
+        self.large.map_or(Branching::Leaf(Marked::unmarked(self.leaf)), |large| large.named.read())
+    }
+
+    /// Returns the tree that has the ranks. It is the same, except in a large sorted set.
+    #[inline]
+    fn ranked(&self) -> Branching<'a> {
+        self.large.filter(|_| self.shape == Shape::SortedSet).map_or_else(|| self.named(), |large| large.ranked.read())
     }
 }

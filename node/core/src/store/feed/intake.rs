@@ -131,6 +131,11 @@ impl Intake {
         let has_room = items.iter().all(|item| item.stamp().is_none()) || store.make_room(now.wall).is_ok();
         let mut stripe = store.lock(store.stripe_of(first));
         for item in items {
+            while prepare(&mut stripe, item) {
+                stripe = store.let_others_pass(store.stripe_of(first), stripe);
+            }
+        }
+        for item in items {
             // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
                 continue;
@@ -162,7 +167,11 @@ impl Intake {
                 let accepted: Vec<_> =
                     self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
                 for index in store.stripes_of(slots) {
-                    store.lock(index).flush(&accepted, *flush);
+                    let (mut stripe, mut next) = (store.lock(index), 0);
+                    while stripe.prepare_flush(&accepted, *flush, &mut next) {
+                        stripe = store.let_others_pass(index, stripe);
+                    }
+                    stripe.flush(&accepted, *flush);
                 }
             }
             FeedItem::Speaks { origin, slots, .. } => {
@@ -469,5 +478,17 @@ impl Intake {
             Outcome::Stale => self.tally.stale += 1,
             Outcome::Refused => self.tally.refused += 1,
         }
+    }
+}
+
+/// Does a step toward an item that ends a part of a large collection. Returns whether more are needed.
+#[inline]
+fn prepare(stripe: &mut Stripe, item: &FeedItem<'_>) -> bool {
+    match item {
+        FeedItem::Record { slot, record } if record.state != State::Evicted => {
+            stripe.prepare_end(*slot, record.key, |_| record.stamp)
+        }
+        FeedItem::Piece { slot, piece } => stripe.prepare_end(*slot, piece.key, |shape| piece.end_of(shape)),
+        _ => false,
     }
 }

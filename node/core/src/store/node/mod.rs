@@ -105,9 +105,23 @@ pub struct Store {
     wake: RwLock<Vec<Box<dyn Fn() + Send + Sync>>>,
 }
 
-/// A lock begins a cache line, which it shares with the fields that every command writes.
-#[repr(align(128))]
-struct StripeLock(Mutex<Stripe>);
+/// A lock begins a cache line, which it shares with the fields that every command writes. The numbers count the threads
+/// that have had to wait for it, and those of them that have got it.
+#[repr(C, align(128))]
+struct StripeLock(Mutex<Stripe>, [AtomicU64; 2]);
+
+impl StripeLock {
+    #[cold]
+    fn wait(&self) -> MutexGuard<'_, Stripe> {
+        let Self(mutex, [arrived, served]) = self;
+        arrived.fetch_add(1, Relaxed);
+        // A connection catches the panic of its command. Every change to a stripe is complete before anything can
+        // panic, so the stripe is still consistent.
+        let stripe = mutex.lock().unwrap_or_else(PoisonError::into_inner);
+        served.fetch_add(1, Relaxed);
+        stripe
+    }
+}
 
 /// For each origin, the slots in which statements about it are meaningful. Valid until the speakers or the owned slots
 /// change.
@@ -150,7 +164,9 @@ impl Store {
             let hlc = Hlc::new(options.origin, options.start);
             Stripe::new(slots, hlc, options.log_records / options.stripes, shared.clone())
         };
-        let stripes = (0..options.stripes as u16).map(|index| StripeLock(Mutex::new(stripe(index)))).collect();
+        let stripes = (0..options.stripes as u16)
+            .map(|index| StripeLock(Mutex::new(stripe(index)), Default::default()))
+            .collect();
         let matrix = Matrix::new(options.origin, options.start, options.peers.iter().copied());
         let Shared { hasher, settings, ledger, order, listening, waiters } = shared;
         settings.set_peers(matrix.peers());
@@ -215,10 +231,19 @@ impl Store {
     /// Locks a stripe. To hold several, lock them in ascending order.
     #[inline]
     pub fn lock(&self, index: usize) -> StripeGuard<'_> {
-        // A connection catches the panic of its command. Every change to a stripe is complete before anything can
-        // panic, so the stripe is still consistent.
-        let stripe = self.stripes[index].0.lock().unwrap_or_else(PoisonError::into_inner);
-        StripeGuard::new(self, stripe)
+        let lock = &self.stripes[index];
+        StripeGuard::new(self, lock.0.try_lock().ok().unwrap_or_else(|| lock.wait()))
+    }
+
+    /// Releases a stripe, and locks it again after the threads that wait for it. The lock alone is not fair.
+    pub(in crate::store) fn let_others_pass<'s>(&'s self, index: usize, stripe: StripeGuard<'s>) -> StripeGuard<'s> {
+        let StripeLock(_, [arrived, served]) = &self.stripes[index];
+        let waiting = arrived.load(Relaxed);
+        drop(stripe);
+        while served.load(Relaxed) < waiting {
+            std::thread::yield_now();
+        }
+        self.lock(index)
     }
 
     /// Locks a stripe if it is free.

@@ -4,44 +4,21 @@
 //! tombstone while there are none, and as a marker while something is missing. So expiry, eviction and the graveyard
 //! treat it like any other entry. A large collection lies beside the heap, and its entry has its number.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    mem,
-};
+use std::mem;
 
 use clock::{Stamp, Time};
 
-use super::Stripe;
+use super::{Stripe, shelf::Account};
 use crate::{
-    limits::{GARBAGE_NODES_PER_WRITE, REMOVED_MEMBER_BYTES},
+    database::Database,
     slot::Slot,
     store::{
-        collection::{Collection, Edit, Garbage, Head, Shape, Sharing, Stored, View},
+        collection::{Collection, Edit, Head, Shape, Sharing, Stored, View},
         eviction::access,
         memory::{Entry, Handle, HeapFull, Item, entry},
         records::{Address, Expiry, Kind, Record, State},
     },
 };
-
-/// What a stripe keeps for its collections, beside their entries.
-#[derive(Debug, Default)]
-pub(super) struct Collections {
-    /// The large ones by their numbers. One that is open is missing.
-    large: Vec<Option<Box<Collection>>>,
-    vacant: Vec<u32>,
-    /// The memory of the large ones, in bytes.
-    pub(super) bytes: usize,
-    /// The number of removed members in all collections.
-    removed: usize,
-    /// Keys with removed members, and a time that none of these exceeded when the key was added.
-    pub(super) untidy: VecDeque<(Address, Time)>,
-    /// Keys of which a copy is arriving, and until when they are kept for its next piece.
-    pub(super) copying: BTreeMap<Address, Time>,
-    pub(super) garbage: Garbage,
-    /// For the next small collection that is opened, and for its entry.
-    spare: Option<Box<Collection>>,
-    value: Vec<u8>,
-}
 
 /// A collection that is being changed. It has to be [stored](Stripe::store_open) or [left](Stripe::leave_open).
 pub(super) struct Open {
@@ -54,13 +31,6 @@ pub(super) struct Open {
     removed: usize,
 }
 
-/// What the entry of a collection accounts for.
-#[derive(Clone, Copy)]
-pub(super) struct Account {
-    number: Option<u32>,
-    removed: usize,
-}
-
 /// Why a collection was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EditError {
@@ -70,67 +40,6 @@ pub enum EditError {
     Refused,
     /// See [`HeapFull`].
     HeapFull,
-}
-
-impl Collections {
-    #[inline]
-    fn stored<'s>(&'s self, entry: Entry<'s>) -> Option<Stored<'s>> {
-        let large = |number: u32| self.large[number as usize].as_deref().expect("it is not open");
-        entry.is_collection().then(|| Stored::new(entry.value(), entry.stamp(), large))
-    }
-
-    /// Returns the value of an entry, if it has a counter. It is empty unless readers see one.
-    #[inline(never)]
-    pub(super) fn counted<'s>(&'s self, entry: Entry<'s>) -> Option<&'s [u8]> {
-        let stored = self.stored(entry).filter(|stored| stored.shape() == Shape::Counter)?;
-        Some(stored.view().value(b"").unwrap_or_default())
-    }
-
-    /// Returns what the removed members count for in the budget of tombstones, in bytes.
-    pub(super) const fn removed_bytes(&self) -> usize {
-        self.removed * REMOVED_MEMBER_BYTES
-    }
-
-    /// Frees what an entry has accounted for, now that it is gone.
-    pub(super) fn release(&mut self, Account { number, removed }: Account) {
-        self.removed -= removed;
-        if let Some(number) = number {
-            let large = self.take(number);
-            self.vacant.push(number);
-            self.recycle(large);
-        }
-    }
-
-    /// Frees everything, after all entries were removed.
-    pub(super) fn empty(&mut self) {
-        mem::take(&mut self.large).into_iter().flatten().for_each(|large| self.recycle(large));
-        *self = Self { garbage: mem::take(&mut self.garbage), ..Self::default() };
-    }
-
-    fn take(&mut self, number: u32) -> Box<Collection> {
-        let large = self.large[number as usize].take().expect("an entry names a collection that is there");
-        self.bytes -= large.members.bytes() + size_of::<Collection>();
-        large
-    }
-
-    fn put(&mut self, number: u32, large: Box<Collection>) {
-        self.bytes += large.members.bytes() + size_of::<Collection>();
-        self.large[number as usize] = Some(large);
-    }
-
-    fn new_number(&mut self) -> u32 {
-        self.vacant.pop().unwrap_or_else(|| {
-            self.large.push(None);
-            self.large.len() as u32 - 1
-        })
-    }
-
-    fn recycle(&mut self, mut collection: Box<Collection>) {
-        collection.members.reset(Shape::Hash);
-        self.garbage.take_over(&mut collection.members.garbage);
-        self.garbage.free(GARBAGE_NODES_PER_WRITE);
-        self.spare = Some(collection);
-    }
 }
 
 impl Stripe {
@@ -340,7 +249,9 @@ impl Stripe {
         if collection.members.removed() > 0 && !mem::replace(&mut collection.head.is_queued, true) {
             self.collections.untidy.push_back((at, stamp.time));
         }
-        let number = collection.is_large().then(|| open.number.unwrap_or_else(|| self.collections.new_number()));
+        let number = collection
+            .is_large()
+            .then(|| open.number.unwrap_or_else(|| self.collections.new_number((at.slot, Database::split(key).0))));
         let mut value = mem::take(&mut self.collections.value);
         value.clear();
         collection.store(&mut value, number);
@@ -349,13 +260,13 @@ impl Stripe {
         let written = self.write_collection(at, open.found, &record, kind, used);
         self.collections.value = value;
         let Ok(handle) = written else {
-            self.collections.vacant.extend(number.filter(|_| open.number.is_none()));
+            self.collections.free_number(number.filter(|_| open.number.is_none()));
             self.leave_open(open);
             return Err(HeapFull);
         };
         let Open { mut collection, removed, .. } = open;
         self.collections.removed = self.collections.removed + collection.members.removed() - removed;
-        self.collections.vacant.extend(open.number.filter(|_| number.is_none()));
+        self.collections.free_number(open.number.filter(|_| number.is_none()));
         self.collections.garbage.take_over(&mut collection.members.garbage);
         match number {
             Some(number) => self.collections.put(number, collection),

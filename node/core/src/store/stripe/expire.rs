@@ -141,7 +141,6 @@ impl Stripe {
         }
         hidden.into_iter().for_each(|handle| self.note_change(slot, handle));
         swept.expired += ended.len();
-        self.counters.expired += ended.len() as u64;
         for handle in ended {
             let at = Address { slot, hash: self.hash_of(handle) };
             self.expire_value(at, handle);

@@ -24,10 +24,12 @@ pub(super) mod flush;
 mod forget;
 mod incarnations;
 pub(super) mod lacks;
+mod large;
 mod lookup;
 mod pieces;
 mod resend;
 mod restamp;
+mod shelf;
 mod tidy;
 mod tracking;
 mod values;
@@ -42,10 +44,10 @@ use std::{
 use clock::{Hlc, Stamp, Time};
 use foldhash::fast::FixedState;
 
-use self::{collections::Collections, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends};
 pub use self::{
     collections::EditError,
     expire::Swept,
+    large::Taken,
     lookup::{Asking, Computed, Freshness, Lookup},
     restamp::{Ahead, Restamping},
     values::{Found, Present},
@@ -59,6 +61,7 @@ pub(super) use self::{
     walk::{News, Stretch},
     whole::{Kept, Source, Whole, WholeEnd},
 };
+use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf};
 use super::{
     eviction::{Access, Evictor, Order, access},
     fills::Fills,
@@ -138,7 +141,7 @@ pub struct Stripe {
     readers: Readers,
     /// Whether an entry is being rewritten without a change that a reader could see.
     is_quiet: bool,
-    collections: Collections,
+    collections: Shelf,
     waiters: Arc<Waiters>,
     pub(super) fills: Fills,
     pub(super) flushes: Flushes,
@@ -176,7 +179,7 @@ impl Stripe {
             settings,
             readers: Readers::new(listening, hasher.clone()),
             is_quiet: false,
-            collections: Collections::default(),
+            collections: Shelf::default(),
             waiters,
             fills: Fills::default(),
             flushes: Flushes::default(),
@@ -419,7 +422,6 @@ impl Stripe {
             None => Some(handle),
             Some(expiry) => {
                 if self.is_expired_for_good(at.slot, held, expiry, now.unix_ms()) {
-                    self.counters.expired += 1;
                     self.as_no_client(|stripe| stripe.expire_value(at, handle));
                 }
                 None

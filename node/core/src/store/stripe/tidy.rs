@@ -18,7 +18,7 @@ impl Stripe {
     /// dropped collections. Does about as much as examining `items_max` entries. Returns whether there may be more.
     pub(super) fn tidy(&mut self, items_max: usize) -> bool {
         self.end_stalled_copies();
-        let mut is_more = self.collections.garbage.free(items_max);
+        let mut is_more = self.collections.garbage.free(items_max) | self.continue_expiring();
         for _ in 0..items_max.div_ceil(PURGED_LEAVES_PER_HOLD) {
             let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
             let is_due = self.is_forgettable(at.slot, time);
@@ -83,14 +83,16 @@ impl Stripe {
     /// another region may have extended it, and it is dropped as if it were evicted.
     pub(super) fn expire_value(&mut self, at: Address, handle: Handle) {
         let held = Entry::at(&self.heap, handle);
-        let end = self.stored(held).and_then(|stored| stored.head().end());
+        let (end, expiry) = (self.stored(held).and_then(|stored| stored.head().end()), held.expiry());
         match end.filter(|end| self.is_alone() || self.is_behind_frontier(at.slot, end.time)) {
+            Some(end) if self.prepare_expiry(handle, end) => return self.note_due(at.slot, expiry),
             Some(end) => {
-                let key = held.key().to_vec();
+                let key = Entry::at(&self.heap, handle).key().to_vec();
                 self.change_collection(at, &key, |collection| collection.clear(end));
             }
             None => self.drop_value(at, handle),
         }
+        self.counters.expired += 1;
     }
 
     /// Returns whether a flush has ended a part of an entry's collection, which it still has.

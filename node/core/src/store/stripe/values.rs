@@ -4,10 +4,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{
-    EditError, Stripe,
-    collections::{Collections, shape_of},
-};
+use super::{EditError, Stripe, collections::shape_of, shelf::Shelf};
 use crate::store::{
     collection::Shape,
     memory::{End, Entry, Handle, HeapFull, entry},
@@ -275,7 +272,7 @@ impl Stripe {
 }
 
 #[inline(always)]
-fn found<'s>(entry: Entry<'s>, collections: &'s Collections) -> Found<'s> {
+fn found<'s>(entry: Entry<'s>, collections: &'s Shelf) -> Found<'s> {
     let (value, shape) = match shape_of(entry) {
         Some(Shape::Counter) => (collections.counted(entry).unwrap_or_default(), None),
         shape => (entry.value(), shape),

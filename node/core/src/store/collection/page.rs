@@ -1,0 +1,241 @@
+//! A page: a [leaf](super::leaf) in a tree, with marks that find a member without reading those before it.
+
+use std::{cmp::Ordering, ops::Range};
+
+use clock::Stamp;
+use smallvec::SmallVec;
+
+use super::{
+    leaf::{self, Leaf, Member, Packed, Packing, Sought},
+    order::{HASH_STEP, Order, Place},
+};
+
+/// A page with more members is split.
+pub(super) const PAGE_MEMBERS_MAX: usize = 59;
+const MARKS: usize = PAGE_MEMBERS_MAX + 1;
+
+/// The bytes of a leaf. That of a small collection has no marks.
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    pub(super) bytes: Vec<u8>,
+    marks: Option<Box<Marks>>,
+}
+
+/// What is known of each member of a leaf, by its index.
+#[derive(Debug)]
+#[repr(C)]
+struct Marks {
+    /// The lowest byte of the hash of each name, in the hashed order.
+    prints: [u8; MARKS],
+    count: u8,
+    /// The index of the member that was added last, if the page was not rebuilt since.
+    added: Option<u8>,
+    /// One bit for each member that is not removed.
+    live: u64,
+    /// They wrap around in a leaf with very large values, and are not used then.
+    offsets: [u16; MARKS],
+}
+
+/// A page for reading.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Marked<'a> {
+    pub(super) leaf: Leaf<'a>,
+    marks: Option<&'a Marks>,
+}
+
+/// The ends of a page that are also ends of its branch.
+#[derive(Clone, Copy)]
+pub(super) struct Ends {
+    pub(super) is_first: bool,
+    pub(super) is_last: bool,
+}
+
+impl Marks {
+    const fn new() -> Self {
+        Self { prints: [0; MARKS], count: 0, added: None, live: 0, offsets: [0; MARKS] }
+    }
+
+    fn push(&mut self, offset: usize, print: u8, is_live: bool) {
+        let index = usize::from(self.count);
+        (self.prints[index], self.offsets[index], self.count) = (print, offset as u16, self.count + 1);
+        self.live |= u64::from(is_live) << index;
+    }
+
+    #[inline]
+    fn insert(&mut self, index: usize, offset: usize, print: u8) {
+        let (count, before) = (usize::from(self.count), (1 << index) - 1);
+        if index < count {
+            self.prints.copy_within(index..count, index + 1);
+            self.offsets.copy_within(index..count, index + 1);
+        }
+        (self.prints[index], self.offsets[index]) = (print, offset as u16);
+        (self.count, self.added) = (self.count + 1, Some(index as u8));
+        self.live = self.live & before | (self.live & !before) << 1;
+    }
+
+    #[inline]
+    fn remove(&mut self, index: usize) {
+        let (count, before) = (usize::from(self.count), (1 << index) - 1);
+        self.prints.copy_within(index + 1..count, index);
+        self.offsets.copy_within(index + 1..count, index);
+        (self.count, self.live) = (self.count - 1, self.live & before | self.live >> 1 & !before);
+    }
+}
+
+impl<'a> Marked<'a> {
+    pub(super) const fn unmarked(leaf: Leaf<'a>) -> Self {
+        Self { leaf, marks: None }
+    }
+
+    /// As [`Leaf::seek`]. `number` is that of the member's spot.
+    #[inline]
+    pub(super) fn seek(self, order: Order, name: &[u8], number: u64) -> Sought<'a> {
+        let Some(marks) = self.marks else { return self.leaf.seek(order, name, number) };
+        let count = usize::from(marks.count);
+        let at = |index: usize| self.leaf.packed_from(marks.offsets[index].into()).next().expect("it is marked");
+        if order == Order::Hashed {
+            for index in memchr::memchr_iter(print_of(number), &marks.prints[..count]) {
+                let packed = at(index);
+                if packed.name == name {
+                    return (index, Ok(packed));
+                }
+            }
+            return (count, Err(self.leaf.0.len()));
+        }
+        let (mut low, mut high, mut offset) = (0, count, self.leaf.0.len());
+        while low < high {
+            // Lists mostly change at their ends.
+            let index = match (order, low, high == count) {
+                (Order::ByName, 0, true) => 0,
+                (Order::ByName, 1, true) => count - 1,
+                _ => low.midpoint(high),
+            };
+            let packed = at(index);
+            match self.leaf.compare(&packed, order, name, number) {
+                Ordering::Less => low = index + 1,
+                Ordering::Equal => return (index, Ok(packed)),
+                Ordering::Greater => (high, offset) = (index, packed.span.start),
+            }
+        }
+        (low, Err(offset))
+    }
+
+    /// Returns the members from the live one of this rank on.
+    #[inline]
+    pub(super) fn packed_from(self, rank: usize) -> Packing<'a> {
+        let Some(marks) = self.marks else { return self.leaf.packed().after_live(rank) };
+        let first = marks.live.trailing_zeros() as usize;
+        let is_one_run = marks.live.unbounded_shr(first as u32).trailing_ones() as usize > rank;
+        let later = || (0..rank).fold(marks.live, |live, _| live & live.wrapping_sub(1)).trailing_zeros() as usize;
+        let offset = marks.offsets.get(if is_one_run { first + rank } else { later() });
+        self.leaf.packed_from(offset.map_or(self.leaf.0.len(), |offset| usize::from(*offset)))
+    }
+}
+
+impl Page {
+    #[inline]
+    pub(super) fn read(&self) -> Marked<'_> {
+        let marks = self.marks.as_deref().filter(|_| self.bytes.len() <= u16::MAX.into());
+        Marked { leaf: Leaf(&self.bytes), marks }
+    }
+
+    /// Returns the memory of the page, in bytes.
+    #[inline]
+    pub(super) const fn size(&self) -> usize {
+        self.bytes.capacity() + size_of::<Marks>()
+    }
+
+    /// Gives marks to an empty page.
+    #[inline]
+    pub(super) fn mark_if_empty(&mut self) {
+        if self.bytes.is_empty() && self.marks.is_none() {
+            self.marks = Some(Box::new(Marks::new()));
+        }
+    }
+
+    /// Puts a member, or nothing, in the place of the bytes that were [sought](Marked::seek) with this number.
+    #[inline]
+    pub(super) fn splice(&mut self, (index, span): (usize, Range<usize>), number: u64, member: Option<&Member<'_>>) {
+        let (before, is_new, offset) = (self.bytes.len(), span.is_empty(), span.start.max(Stamp::SIZE));
+        leaf::splice(&mut self.bytes, span, member);
+        // Members with one hash cannot be split up, however many they are.
+        self.marks.take_if(|marks| is_new && usize::from(marks.count) == MARKS);
+        let Some(marks) = &mut self.marks else { return };
+        match member {
+            None => marks.remove(index),
+            Some(_) if is_new => marks.insert(index, offset, print_of(number)),
+            Some(_) => {}
+        }
+        if let Some(member) = member {
+            marks.live = marks.live & !(1 << index) | u64::from(member.value.is_some()) << index;
+        }
+        let growth = self.bytes.len().wrapping_sub(before) as u16;
+        if growth != 0 {
+            let later = &mut marks.offsets[index + usize::from(member.is_some())..marks.count.into()];
+            later.iter_mut().for_each(|offset| *offset = offset.wrapping_add(growth));
+        }
+    }
+
+    /// Returns a page with some of the members, the number of the live ones, and that of all.
+    pub(super) fn select(&self, mut is_kept: impl FnMut(usize, &Packed<'_>) -> bool) -> (Self, [u32; 2]) {
+        let members = Leaf(&self.bytes).packed().enumerate().filter(|(index, packed)| is_kept(*index, packed));
+        let kept: SmallVec<[_; 64]> = members.map(|(index, it)| (index, it.span, it.value.is_some())).collect();
+        if kept.is_empty() {
+            return (Self::default(), [0; 2]);
+        }
+        let mut bytes = Vec::with_capacity(kept.iter().fold(Stamp::SIZE, |sum, (_, span, _)| sum + span.len()));
+        let (mut marks, mut live, mut run) = (self.marks.as_ref().map(|_| Box::new(Marks::new())), 0, 0..Stamp::SIZE);
+        for (index, span, is_live) in &kept {
+            if span.start != run.end {
+                bytes.extend_from_slice(&self.bytes[std::mem::replace(&mut run, span.start..span.start)]);
+            }
+            if let (Some(marks), Some(former)) = (&mut marks, &self.marks) {
+                marks.push(bytes.len() + run.len(), former.prints[*index], *is_live);
+            }
+            (run.end, live) = (span.end, live + u32::from(*is_live));
+        }
+        bytes.extend_from_slice(&self.bytes[run]);
+        (Self { bytes, marks }, [live, kept.len() as u32])
+    }
+
+    /// Returns where a split of the page begins its later part, and for each member whether it belongs there. Returns
+    /// `None` if all members have one place.
+    ///
+    /// A list, or a sorted set of times, grows at one of its `ends`. Only the new member moves then, so pages are full.
+    pub(super) fn halves(&self, order: Order, count: usize, ends: Ends) -> Option<(Place, SmallVec<[bool; 64]>)> {
+        let leaf = Leaf(&self.bytes);
+        if order == Order::Hashed {
+            let hashes: SmallVec<[u64; 64]> = leaf.packed().map(|it| order.spot(it.name, &[]).number).collect();
+            let (mut sorted, least) = (hashes.clone(), *hashes.iter().min()?);
+            let (_, middle, later) = sorted.select_nth_unstable(count / 2);
+            let number = later.iter().chain([&*middle]).copied().filter(|hash| *hash > least).min()?;
+            return Some((Place { number, ..Place::default() }, hashes.iter().map(|hash| *hash >= number).collect()));
+        }
+        let middle = match self.marks.as_ref().and_then(|marks| marks.added).map(usize::from) {
+            Some(0) if ends.is_first => 1,
+            Some(added) if ends.is_last && added + 1 == count => added,
+            _ => count / 2,
+        };
+        let first = leaf.unpack(&leaf.packed().nth(middle)?);
+        let place = order.spot(&first.name, first.value.unwrap_or_default()).into();
+        Some((place, (0..count).map(|index| index >= middle).collect()))
+    }
+
+    /// Takes in the members of the next page. They have to fit.
+    pub(super) fn unite(&mut self, next: &Self) {
+        self.mark_if_empty();
+        self.marks.take_if(|_| next.marks.is_none() && !next.bytes.is_empty());
+        for (index, member) in Leaf(&next.bytes).members().enumerate() {
+            if let (Some(marks), Some(more)) = (&mut self.marks, &next.marks) {
+                marks.push(self.bytes.len().max(Stamp::SIZE), more.prints[index], member.value.is_some());
+            }
+            leaf::append(&mut self.bytes, &member);
+        }
+        self.bytes.shrink_to_fit();
+    }
+}
+
+#[inline]
+const fn print_of(hash: u64) -> u8 {
+    (hash / HASH_STEP) as u8
+}
