@@ -1,6 +1,7 @@
 //! No key is lost without a reason, and no receiver shows a state that its sender never had.
 
 mod changes;
+mod collections;
 mod copies;
 mod expiries;
 mod flushes;
