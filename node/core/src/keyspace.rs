@@ -10,6 +10,8 @@
 
 mod key;
 
+use std::mem::ManuallyDrop;
+
 use clock::{Now, Stamp};
 
 pub use self::key::{Copied, Key, Type, Value, WrongType};
@@ -33,19 +35,29 @@ pub struct Keyspace<'s> {
     client: u64,
     known: KnownKey<'s>,
     /// The locked stripes. `None` if there are none, which costs nothing to drop.
-    held: Option<HeldStripes<'s>>,
+    held: ManuallyDrop<Option<HeldStripes<'s>>>,
+}
+
+impl Drop for Keyspace<'_> {
+    // Most commands hold nothing, and need no call.
+    #[inline(always)]
+    fn drop(&mut self) {
+        if self.is_holding() {
+            self.release();
+        }
+    }
 }
 
 impl<'s> Keyspace<'s> {
     /// Creates an access that holds nothing yet. All its operations happen at `now`.
     pub const fn new(store: &'s Store, now: Now) -> Self {
-        Self { store, now, client: 0, known: None, held: None }
+        Self { store, now, client: 0, known: None, held: ManuallyDrop::new(None) }
     }
 
     /// Creates an access for a request of `client`, which need not be told of its own changes.
     #[inline]
     pub const fn of_request(store: &'s Store, now: Now, client: u64, known: KnownKey<'s>) -> Self {
-        Self { store, now, client, known, held: None }
+        Self { store, now, client, known, held: ManuallyDrop::new(None) }
     }
 
     /// Returns the time of the operations.
@@ -99,7 +111,7 @@ impl<'s> Keyspace<'s> {
     #[inline]
     pub fn on_stripe<T>(&mut self, index: usize, act: impl FnOnce(&mut Stripe) -> T) -> T {
         let mut locked;
-        let stripe = match &mut self.held {
+        let stripe = match &mut *self.held {
             None => {
                 locked = self.store.lock(index);
                 locked.set_writer(self.client);
@@ -142,7 +154,7 @@ impl<'s> Keyspace<'s> {
 
     /// Locks these stripes, given as bits, while none is held.
     fn hold_stripes(&mut self, wanted: u64) {
-        self.held = (wanted != 0).then(|| HeldStripes::lock(self.store, self.client, wanted));
+        *self.held = (wanted != 0).then(|| HeldStripes::lock(self.store, self.client, wanted));
     }
 
     /// Locks more stripes, given as bits, in addition to those that are held. Gives up, and returns `false`, if another
@@ -154,7 +166,8 @@ impl<'s> Keyspace<'s> {
     }
 
     /// Returns whether any stripes are held.
-    pub const fn is_holding(&self) -> bool {
+    #[inline]
+    pub fn is_holding(&self) -> bool {
         self.held.is_some()
     }
 
@@ -169,8 +182,9 @@ impl<'s> Keyspace<'s> {
     }
 
     /// Releases all stripes.
+    #[inline(never)]
     pub fn release(&mut self) {
-        self.held = None;
+        *self.held = None;
     }
 
     /// Returns whether the stripe of a key is held.
