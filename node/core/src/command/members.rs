@@ -56,12 +56,7 @@ pub(super) fn remove(call: &mut Call<'_, '_, '_>, shape: Shape) -> Done {
 
 /// Removes the members of these ranks. Returns their number.
 pub(super) fn remove_ranks(edit: &mut Edit<'_>, ranks: Range<usize>) -> usize {
-    let mut name = Vec::new();
-    for _ in ranks.clone() {
-        edit.view().element_at(ranks.start).iter().for_each(|(found, _)| (**found).clone_into(&mut name));
-        edit.take(&name);
-    }
-    ranks.len()
+    ranks.clone().filter_map(|_| edit.pop(ranks.start, |_, _| ())).count()
 }
 
 /// Returns the ranks from `start` to `stop` among `length` members. Negative numbers count from the end.

@@ -3,7 +3,7 @@
 //! Such a file contains the command's syntax, its parsing, its execution and its tests. A command is a function from a
 //! [`Call`] to a reply that is written into the call, or to an error. This module does not deal with connections,
 //! sockets or threads. Commands that concern those (CLIENT, CONFIG, INFO, MULTI and others) belong to the shell.
-//! [`execute`] is the entry point. Replies, errors and corner cases are those of Redis 7.0; `tests/redis_oracle.rs`
+//! [`execute`] is the entry point. Replies, errors and corner cases are those of Redis 7.0; `tests/redis_oracle`
 //! compares them with a real Redis, byte for byte.
 //!
 //! # Before a call

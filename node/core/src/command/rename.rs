@@ -112,7 +112,10 @@ fn move_present(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8]) -> Done {
     keyspace.with(to, |mut key| key.make_way_for(large))?;
     let taken = keyspace.with(from, |mut key| key.take_members());
     keyspace.with(to, |mut key| match taken {
-        Ok(members) => Ok(key.put_members(members)),
+        Ok(members) => {
+            key.put_members(members);
+            Ok(())
+        }
         Err(full) => key.delete().and(Err(full)),
     })?;
     Ok(())

@@ -60,9 +60,7 @@ pub(super) fn spop(call: &mut Call<'_, '_, '_>) -> Done {
             None => {}
         }
         for _ in 0..taken {
-            let name = set.view().at(random.below(set.view().len())).unwrap_or_default().0.to_vec();
-            reply.bulk(&name);
-            set.remove(&name);
+            set.pop(random.below(set.view().len()), |name, _| reply.bulk(name));
         }
     })
 }

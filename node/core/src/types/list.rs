@@ -24,7 +24,12 @@ impl End {
     /// Returns the element at this end.
     #[inline]
     pub fn of<'a>(self, list: &View<'a>) -> Option<(Name<'a>, &'a [u8])> {
-        list.element_at(if self == Self::Left { 0 } else { list.len().checked_sub(1)? })
+        list.element_at(self.index_in(list)?)
+    }
+
+    #[inline]
+    fn index_in(self, list: &View<'_>) -> Option<usize> {
+        list.len().checked_sub(1).map(|last| if self == Self::Left { 0 } else { last })
     }
 }
 
@@ -44,9 +49,7 @@ pub fn push<'e>(list: &mut Edit<'_>, end: End, elements: impl IntoIterator<Item 
 
 /// Removes the element at an end, after showing it to `take`.
 pub fn pop<T>(list: &mut Edit<'_>, end: End, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
-    let (position, taken) = end.of(&list.view()).map(|(name, element)| (Position::from_slice(&name), take(element)))?;
-    list.take(&position);
-    Some(taken)
+    list.pop(end.index_in(&list.view())?, |_, element| take(element))
 }
 
 /// Adds an element, so that it has this index.

@@ -81,7 +81,7 @@ pub(super) fn lrem(call: &mut Call<'_, '_, '_>) -> Done {
         let found = from_end(&view, count < 0).enumerate().filter(|(_, (_, element))| **element == args[3]).take(most);
         let indexes = found.map(|(step, _)| if count < 0 { view.len() - 1 - step } else { step });
         let positions: Vec<_> = indexes.filter_map(|index| list::position(&view, index)).collect();
-        positions.iter().filter(|position| list.take(position)).count()
+        positions.iter().filter(|position| list.remove(position)).count()
     })
 }
 

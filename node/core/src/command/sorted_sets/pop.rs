@@ -48,15 +48,13 @@ fn pop(call: &mut Call<'_, '_, '_>, end: End) -> Done {
 
 /// Removes the member at an end, and writes it and its score, with or without an array around them.
 fn take(set: &mut Edit<'_>, end: End, is_nested: bool, reply: &mut Reply<'_>) {
-    let view = set.view();
-    let (name, value) = view.at(if end == End::Min { 0 } else { view.len() - 1 }).unwrap_or_default();
-    if is_nested {
-        reply.array(2);
-    }
-    reply.bulk(name);
-    reply.double(Score::read(value));
-    let name = name.to_vec();
-    set.remove(&name);
+    set.pop(if end == End::Min { 0 } else { set.view().len() - 1 }, |name, value| {
+        if is_nested {
+            reply.array(2);
+        }
+        reply.bulk(name);
+        reply.double(Score::read(value));
+    });
 }
 
 /// `BZPOPMIN key [key …] timeout`

@@ -55,8 +55,11 @@ pub(super) fn decode_stamp(bytes: &[u8], base: Stamp) -> Option<Stamp> {
 }
 
 /// Appends a stamp after its class.
-#[inline]
+#[inline(always)]
 pub(super) fn put_stamp(out: &mut impl Extend<u8>, stamp: Stamp, base: Stamp) {
+    if stamp == base {
+        return out.extend([0]);
+    }
     let coded = Coded::new(stamp, base);
     out.extend([coded.class]);
     out.extend(coded.bytes().iter().copied());
@@ -140,9 +143,11 @@ impl<'a> Reader<'a> {
         self.bytes(length)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn stamp(&mut self, base: Stamp) -> Option<Stamp> {
-        let class = self.byte()?;
-        decode_stamp(self.bytes(stamp_bytes(class))?, base)
+        match self.byte()? {
+            0 => Some(base),
+            class => decode_stamp(self.bytes(stamp_bytes(class))?, base),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! A client's write to a collection. All its changes have one stamp.
 
 use clock::{Stamp, Time};
+use smallvec::SmallVec;
 
 use super::{
     Collection,
@@ -103,9 +104,17 @@ impl<'e> Edit<'e> {
         (self.sharing == Sharing::Regions || self.view().value(name).is_some()) && self.take(name)
     }
 
-    /// As [`remove`](Self::remove), for a caller that has found the member.
+    /// Removes the member of a rank, after showing its name and its value to `look`.
     #[inline]
-    pub fn take(&mut self, name: &[u8]) -> bool {
+    pub fn pop<T>(&mut self, rank: usize, look: impl FnOnce(&[u8], &[u8]) -> T) -> Option<T> {
+        let (name, value) = self.view().element_at(rank)?;
+        let (seen, name) = (look(&name, value), SmallVec::<[u8; 32]>::from_slice(&name));
+        self.take(&name);
+        Some(seen)
+    }
+
+    #[inline]
+    fn take(&mut self, name: &[u8]) -> bool {
         self.begin_write();
         let Collection { head, members } = self.collection;
         if self.sharing == Sharing::Alone {

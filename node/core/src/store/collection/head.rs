@@ -180,8 +180,8 @@ impl Head {
             self.late > 0,
             self.is_queued,
         ];
-        let present = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).chain(others);
-        let fields = present.enumerate().fold(0, |fields, (bit, is_present)| fields | u64::from(is_present) << bit);
+        let push = |fields: u64, is_present: bool| fields << 1 | u64::from(is_present);
+        let fields = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).rfold(others.into_iter().rfold(0, push), push);
         put_number(out, fields);
         let mut base = greatest;
         for stamp in stamps.into_iter().filter(|stamp| *stamp != Stamp::ZERO) {
@@ -208,11 +208,12 @@ impl Head {
             base = *stamp;
         }
         let [top, expiry_stamp, born, named, cleared, gone, extended] = stamps;
-        let mut list = || {
-            let length = bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)?;
-            (0..length).map(|_| bytes.stamp(greatest)).collect::<Option<_>>().map(Stamps)
-        };
-        let (latest, lacks) = (list()?, if fields & LACKS == 0 { Stamps::default() } else { list()? });
+        let (mut latest, mut lacks) = (Stamps::default(), Stamps::default());
+        for list in [&mut latest, &mut lacks].into_iter().take(1 + usize::from(fields & LACKS != 0)) {
+            for _ in 0..bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)? {
+                list.0.push(bytes.stamp(greatest)?);
+            }
+        }
         let mut number = |field| if fields & field == 0 { Some(0) } else { bytes.number() };
         let (expiry, lost, late) = (number(EXPIRY)?, Time::from_ntp64(number(LOST)?), number(LATE)? as u16);
         let expiry =

@@ -114,6 +114,12 @@ impl<'a> Leaf<'a> {
         Packing { rest: Reader(self.0.get(offset..).unwrap_or_default()), length: self.0.len() }
     }
 
+    /// Returns the member that begins at an offset.
+    #[inline(always)]
+    pub(super) fn packed_at(self, offset: usize) -> Packed<'a> {
+        self.packed_from(offset).next().expect("a stored leaf is valid")
+    }
+
     pub(super) fn members(self) -> Unpacking<'a> {
         self.lifted_members(None)
     }
@@ -123,7 +129,7 @@ impl<'a> Leaf<'a> {
         Unpacking { packing: self.packed(), base: self.base().unwrap_or(Stamp::ZERO), lifted }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn unpack(self, packed: &Packed<'a>) -> Member<'a> {
         self.base().and_then(|base| packed.unpack(base)).expect("a stored leaf has valid stamps")
     }

@@ -112,14 +112,15 @@ impl Collection {
         self.members.packed().is_none()
     }
 
-    /// Appends the value of the entry. A large collection needs its `number`.
-    pub(in crate::store) fn store(&self, out: &mut Vec<u8>, number: Option<u32>) {
+    /// Appends the value of an entry that has the `greatest` stamp of the head. A large collection needs its `number`.
+    #[inline]
+    pub(in crate::store) fn store(&self, out: &mut Vec<u8>, greatest: Stamp, number: Option<u32>) {
         let Some(([live, all], leaf)) = self.members.packed() else {
             out.push(self.members.shape as u8 | LARGE);
             return out.extend(number.unwrap_or_default().to_le_bytes());
         };
         out.extend([self.members.shape as u8, live, all, 0, 0]);
-        self.head.write(out, self.head.greatest());
+        self.head.write(out, greatest);
         let length = (out.len() - HEAD_AT) as u16;
         out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
         out.extend_from_slice(leaf.0);

@@ -6,9 +6,10 @@ use clock::Stamp;
 use smallvec::SmallVec;
 
 use super::{
-    leaf::{self, Leaf, Member, Packed, Packing, Sought},
+    leaf::{self, Leaf, Member, Packing, Sought},
     order::{HASH_STEP, Order, Place},
 };
+use crate::store::memory::cpu::{LINE, prefetch};
 
 /// A page with more members is split.
 pub(super) const PAGE_MEMBERS_MAX: usize = 59;
@@ -30,10 +31,10 @@ struct Marks {
     count: u8,
     /// The index of the member that was added last, if the page was not rebuilt since.
     added: Option<u8>,
-    /// One bit for each member that is not removed.
-    live: u64,
     /// They wrap around in a leaf with very large values, and are not used then.
     offsets: [u16; MARKS],
+    /// One bit for each member that is not removed.
+    live: u64,
 }
 
 /// A page for reading.
@@ -88,19 +89,22 @@ impl<'a> Marked<'a> {
     }
 
     /// As [`Leaf::seek`]. `number` is that of the member's spot.
-    #[inline]
+    #[inline(always)]
     pub(super) fn seek(self, order: Order, name: &[u8], number: u64) -> Sought<'a> {
         let Some(marks) = self.marks else { return self.leaf.seek(order, name, number) };
         let count = usize::from(marks.count);
-        let at = |index: usize| self.leaf.packed_from(marks.offsets[index].into()).next().expect("it is marked");
         if order == Order::Hashed {
+            marks.offsets.iter().step_by(LINE / size_of::<u16>()).for_each(prefetch);
             for index in memchr::memchr_iter(print_of(number), &marks.prints[..count]) {
-                let packed = at(index);
+                let packed = self.leaf.packed_at(marks.offsets[index].into());
                 if packed.name == name {
                     return (index, Ok(packed));
                 }
             }
             return (count, Err(self.leaf.0.len()));
+        }
+        if order == Order::ByValue {
+            self.leaf.0.iter().step_by(LINE).for_each(prefetch);
         }
         let (mut low, mut high, mut offset) = (0, count, self.leaf.0.len());
         while low < high {
@@ -110,7 +114,7 @@ impl<'a> Marked<'a> {
                 (Order::ByName, 1, true) => count - 1,
                 _ => low.midpoint(high),
             };
-            let packed = at(index);
+            let packed = self.leaf.packed_at(marks.offsets[index].into());
             match self.leaf.compare(&packed, order, name, number) {
                 Ordering::Less => low = index + 1,
                 Ordering::Equal => return (index, Ok(packed)),
@@ -177,9 +181,17 @@ impl Page {
     }
 
     /// Returns a page with some of the members, the number of the live ones, and that of all.
-    pub(super) fn select(&self, mut is_kept: impl FnMut(usize, &Packed<'_>) -> bool) -> (Self, [u32; 2]) {
-        let members = Leaf(&self.bytes).packed().enumerate().filter(|(index, packed)| is_kept(*index, packed));
-        let kept: SmallVec<[_; 64]> = members.map(|(index, it)| (index, it.span, it.value.is_some())).collect();
+    pub(super) fn select(&self, mut is_kept: impl FnMut(usize) -> bool) -> (Self, [u32; 2]) {
+        let mut kept = SmallVec::<[_; 64]>::new();
+        if let Some(Marks { count, live, offsets, .. }) = self.read().marks {
+            let offsets = &offsets[..usize::from(*count)];
+            let start = |index: usize| offsets.get(index).map_or(self.bytes.len(), |offset| usize::from(*offset));
+            let indexes = (0..offsets.len()).filter(|index| is_kept(*index));
+            kept.extend(indexes.map(|index| (index, start(index)..start(index + 1), live >> index & 1 == 1)));
+        } else {
+            let members = Leaf(&self.bytes).packed().enumerate().filter(|(index, _)| is_kept(*index));
+            kept.extend(members.map(|(index, packed)| (index, packed.span, packed.value.is_some())));
+        }
         if kept.is_empty() {
             return (Self::default(), [0; 2]);
         }
@@ -216,7 +228,8 @@ impl Page {
             Some(added) if ends.is_last && added + 1 == count => added,
             _ => count / 2,
         };
-        let first = leaf.unpack(&leaf.packed().nth(middle)?);
+        let marked = self.read().marks.map(|marks| leaf.packed_at(marks.offsets[middle].into()));
+        let first = leaf.unpack(&marked.or_else(|| leaf.packed().nth(middle))?);
         let place = order.spot(&first.name, first.value.unwrap_or_default()).into();
         Some((place, (0..count).map(|index| index >= middle).collect()))
     }

@@ -30,7 +30,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
         collection.members.set(Member::plain(&number.to_be_bytes(), Some(b""), stamp(number, 1)));
     }
     collection.head.top = top;
-    collection.store(&mut value, Some(0));
+    collection.store(&mut value, top, Some(0));
     let (mut from, mut pieces) = (Some(Place::default()), Vec::new());
     while let Some(place) = &from {
         let cut =

@@ -17,6 +17,8 @@ use super::{
 const LEAF_BYTES_MAX: usize = 4_096;
 /// A branch with more children is split.
 const CHILDREN_MAX: usize = 32;
+/// Each further level takes 16 times as many splits, so no tree gets this deep.
+const DEPTH_MAX: usize = 16;
 
 /// A leaf, or a branch.
 #[derive(Debug, Default)]
@@ -119,39 +121,45 @@ impl Node {
         spot: Spot<'_>,
         change: impl FnOnce(&mut Page, &mut Summary) -> T,
     ) -> T {
-        let result = self.change_below(order, spot, change);
-        self.balance_root(order);
+        let (mut path, mut depth, mut node) = ([0; DEPTH_MAX], 0, &mut *self);
+        let (page, summary) = loop {
+            match &mut node.body {
+                Body::Leaf(page) => break (page, &mut node.summary),
+                Body::Branch(children) => {
+                    let index = child_of(children, spot);
+                    (path[depth], depth, node) = (index as u8, depth + 1, &mut children[index]);
+                }
+            }
+        };
+        let before = *summary;
+        page.mark_if_empty();
+        let result = change(page, summary);
+        if 2 * page.bytes.len() + SPARE_BYTES < page.bytes.capacity() {
+            page.bytes.shrink_to_fit();
+        }
+        summary.bytes = page.size() + size_of::<Self>();
+        let (after, load, mut node) = (*summary, load_of(page, summary), &mut *self);
+        for index in &path[..depth] {
+            node.summary = node.summary.without(before).join(after);
+            let Body::Branch(children) = &mut node.body else { break };
+            node = &mut children[usize::from(*index)];
+        }
+        if !(LOAD_MAX / 4..=LOAD_MAX).contains(&load) {
+            self.balance_along(&path[..depth], order);
+            self.balance_root(order);
+        }
         result
     }
 
-    fn change_below<T>(
-        &mut self,
-        order: Order,
-        spot: Spot<'_>,
-        change: impl FnOnce(&mut Page, &mut Summary) -> T,
-    ) -> T {
-        match &mut self.body {
-            Body::Leaf(page) => {
-                page.mark_if_empty();
-                let result = change(page, &mut self.summary);
-                if 2 * page.bytes.len() + SPARE_BYTES < page.bytes.capacity() {
-                    page.bytes.shrink_to_fit();
-                }
-                self.summary.bytes = page.size() + size_of::<Self>();
-                result
-            }
-            Body::Branch(children) => {
-                let index = child_at(children, |first| first <= spot);
-                let child = &mut children[index];
-                self.summary = self.summary.without(child.summary);
-                let result = child.change_below(order, spot, change);
-                self.summary = self.summary.join(child.summary);
-                if !child.is_balanced() && balance(children, index, order) {
-                    self.summary = sum(children);
-                }
-                result
-            }
+    /// Balances the nodes on a path, from its leaf on. Returns whether that has changed any.
+    fn balance_along(&mut self, path: &[u8], order: Order) -> bool {
+        let (Body::Branch(children), [index, below @ ..]) = (&mut self.body, path) else { return false };
+        let index = usize::from(*index);
+        let is_changed = children[index].balance_along(below, order) | balance(children, index, order);
+        if is_changed {
+            self.summary = sum(children);
         }
+        is_changed
     }
 
     /// Forgets the members of one leaf below this root that were removed up to a time. Returns their greatest stamp.
@@ -202,19 +210,11 @@ impl Node {
         self.summary.all > 1 && self.load() > LOAD_MAX
     }
 
-    /// Returns whether [`balance`] has nothing to do for this node.
-    #[inline]
-    fn is_balanced(&self) -> bool {
-        (LOAD_MAX / 4..=LOAD_MAX).contains(&self.load())
-    }
-
     /// Returns how full the node is, as a part of [`LOAD_MAX`].
     #[inline]
     fn load(&self) -> usize {
         match &self.body {
-            Body::Leaf(page) => {
-                (self.summary.all as usize * (LOAD_MAX / PAGE_MEMBERS_MAX)).max(page.bytes.len() * BYTE_LOAD)
-            }
+            Body::Leaf(page) => load_of(page, &self.summary),
             Body::Branch(children) => children.len() * (LOAD_MAX / CHILDREN_MAX),
         }
     }
@@ -226,7 +226,7 @@ impl Node {
             Body::Leaf(page) => {
                 let (middle, are_later) = page.halves(order, self.summary.all as usize, ends)?;
                 let part = |is_later, first| {
-                    Self::of_page(page.select(|index, _| are_later[index] == is_later), first, self.summary)
+                    Self::of_page(page.select(|index| are_later[index] == is_later), first, self.summary)
                 };
                 (part(false, first), part(true, middle))
             }
@@ -265,12 +265,18 @@ const BYTE_LOAD: usize = PAGE_MEMBERS_MAX;
 /// A leaf may keep this much room beyond twice its bytes.
 const SPARE_BYTES: usize = 256;
 
+#[inline]
+fn load_of(page: &Page, summary: &Summary) -> usize {
+    (summary.all as usize * (LOAD_MAX / PAGE_MEMBERS_MAX)).max(page.bytes.len() * BYTE_LOAD)
+}
+
 /// Forgets the members of a page that were removed up to a time. Returns their greatest stamp.
 pub(super) fn purge_page(page: &mut Page, summary: &mut Summary, until: Time) -> Stamp {
     let mut greatest = Stamp::ZERO;
     *summary = Summary { touched: summary.touched, ..Summary::default() };
-    (*page, _) = page.select(|_, packed| {
-        let member = Leaf(&page.bytes).unpack(packed);
+    let mut members = Leaf(&page.bytes).members();
+    (*page, _) = page.select(|_| {
+        let member = members.next().expect("a stored leaf is valid");
         let is_due = member.value.is_none() && member.stamp.time <= until;
         if is_due {
             greatest = greatest.max(member.stamp)
@@ -320,6 +326,22 @@ fn child_at(children: &[Node], is_before: impl Fn(Spot<'_>) -> bool) -> usize {
     children[1..].partition_point(|child| is_before(child.first.spot()))
 }
 
+/// Returns the child to which a spot belongs.
+#[inline(always)]
+fn child_of(children: &[Node], spot: Spot<'_>) -> usize {
+    let later = &children[1..];
+    // Numbers alone are compared without branches. Lists mostly change at their ends.
+    let index = match later {
+        [first, ..] if spot.number < first.first.number => return 0,
+        [.., last] if spot.number > last.first.number => return later.len(),
+        _ => later.partition_point(|child| child.first.number < spot.number),
+    };
+    match later.get(index) {
+        Some(next) if next.first.number == spot.number => index + child_at(&children[index..], |first| first <= spot),
+        _ => index,
+    }
+}
+
 /// A tree for reading. That of a small collection is a leaf in its entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Branching<'a> {
@@ -334,7 +356,7 @@ impl<'a> Branching<'a> {
         loop {
             match self {
                 Self::Leaf(page) => return page,
-                Self::Branch(children) => self = children[child_at(children, |first| first <= spot)].read(),
+                Self::Branch(children) => self = children[child_of(children, spot)].read(),
             }
         }
     }
@@ -396,7 +418,7 @@ impl<'a> Branching<'a> {
             Self::Leaf(page) => return if visit(page.leaf) { Ok(()) } else { Err(None) },
             Self::Branch(children) => children,
         };
-        for index in child_at(children, |first| first <= from)..children.len() {
+        for index in child_of(children, from)..children.len() {
             if enters(&children[index].summary) {
                 let next = || children.get(index + 1).map(|next| &next.first);
                 children[index].read().walk_below(from, enters, visit).map_err(|below| below.or_else(next))?;

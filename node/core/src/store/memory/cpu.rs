@@ -1,7 +1,7 @@
 //! The steps of a lookup that plain Rust makes slow or cannot name, with portable forms for other processors.
 
 /// Bytes of a cache line.
-pub(super) const LINE: usize = 64;
+pub(in crate::store) const LINE: usize = 64;
 
 /// Begins to load the cache line of a value, and does not wait for it.
 #[inline(always)]

@@ -254,7 +254,7 @@ impl Stripe {
             .then(|| open.number.unwrap_or_else(|| self.collections.new_number((at.slot, Database::split(key).0))));
         let mut value = mem::take(&mut self.collections.value);
         value.clear();
-        collection.store(&mut value, number);
+        collection.store(&mut value, stamp, number);
         let expiry = collection.head.expiry.filter(|_| kind == Kind::Value);
         let record = Record { key, stamp, state: State::Value { bytes: &value, expiry } };
         let written = self.write_collection(at, open.found, &record, kind, used);
@@ -302,6 +302,14 @@ impl Stripe {
         kind: Kind,
         used: Option<Time>,
     ) -> Result<Handle, HeapFull> {
+        if let (Some(handle), Kind::Value, State::Value { bytes, expiry }) = (found, kind, record.state)
+            && !self.flushes.is_sweeping()
+            && entry::replace_in_place::<true>(&mut self.heap, handle, record.stamp, bytes, expiry)
+        {
+            self.note_change_at(at, handle);
+            used.into_iter().for_each(|now| _ = self.touch(handle, now));
+            return Ok(handle);
+        }
         let before = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| held.kind() == Kind::Value);
         let (had_value, now) = (before.is_some(), used.unwrap_or(record.stamp.time));
         let access = match before.map(Entry::access) {

@@ -304,8 +304,8 @@ impl<'a> Entry<'a> {
     /// Returns whether the entry is a value, and another value of `length` bytes, with or without an expiry, would have
     /// the same header.
     #[inline]
-    fn has_shape_of(self, length: usize, expires: bool) -> bool {
-        let flags = if expires { EXPIRES } else { 0 };
+    fn has_shape_of(self, length: usize, expires: bool, is_collection: bool) -> bool {
+        let flags = if expires { EXPIRES } else { 0 } | if is_collection { COLLECTION } else { 0 };
         self.0[0] & (KIND_MASK | EXPIRES | CHANGED | COLLECTION) == kind_bits(Kind::Value) | flags
             && self.lengths().1 == length
     }

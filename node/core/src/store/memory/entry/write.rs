@@ -162,9 +162,9 @@ fn put(heap: &mut Heap, handle: Handle, layout: &Layout, record: &Record<'_>, ac
 }
 
 /// Overwrites a value with one of the same length if the header keeps its length. Otherwise returns `false` and does
-/// nothing.
+/// nothing. Both are collections, or both are strings.
 #[inline]
-pub(in crate::store) fn replace_in_place(
+pub(in crate::store) fn replace_in_place<const IS_COLLECTION: bool>(
     heap: &mut Heap,
     handle: Handle,
     stamp: Stamp,
@@ -173,7 +173,7 @@ pub(in crate::store) fn replace_in_place(
 ) -> bool {
     let block = heap.bytes_mut(handle);
     let entry = Entry(block);
-    if !entry.has_shape_of(value.len(), expiry.is_some()) || !entry.can_hold(stamp, expiry) {
+    if !entry.has_shape_of(value.len(), expiry.is_some(), IS_COLLECTION) || !entry.can_hold(stamp, expiry) {
         return false;
     }
     let (key, _, end) = entry.lengths();
