@@ -22,15 +22,13 @@ const PAUSE_BETWEEN_REGIONS: Duration = Duration::from_millis(10);
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn regions_equal_a_redis_that_got_all_writes_in_order() {
-    if !is_installed("redis-server") {
-        return;
-    }
+    let Some(program) = ["valkey-server", "redis-server"].into_iter().find(|it| is_installed(it)) else { return };
     let seed = Seed::choose().unwrap();
     seed.announce("regions_equal_a_redis");
     let settings = ["--node-set=cluster.lease=10s", "--node-set=cluster.proxy=127.0.0.1:0"];
     with_lab(&[["--primaries=2", "--replicas=1"], settings].concat(), |lab| {
         let (lab, port): (&Lab, _) = (lab, TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
-        let mut server = Command::new("redis-server");
+        let mut server = Command::new(program);
         server
             .args(["--bind", "127.0.0.1", "--save", "", "--logfile", "redis.log", "--port", &port.to_string()])
             .current_dir(lab.dir.path());
