@@ -1,82 +1,173 @@
-//! Compares the processor time per command with that of Valkey or Redis.
+//! Compares the processor time per command, and the memory of collections, with Valkey and Redis.
 //!
 //! Throughput means little on a machine that also runs the client. So all servers get the same requests from a
 //! [`flood`] on another core, and the benchmark compares the processor time of their processes. Each has one worker,
-//! pinned to a core, and a million keys with values of 100 bytes. They take turns, and the median of the rounds counts.
+//! pinned to a core. They take turns, and the median of the rounds counts.
 //!
 //! ```text
-//! cargo bench -p meridian-tests --bench against_redis [-- ROUNDS [ROWS]]
+//! cargo bench -p meridian-tests --bench against_redis [-- [ROUNDS] [strings] [collections] [memory]]
 //! ```
-//! `VALKEY_SERVER=PATH` replaces redis-server. `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last
-//! row needs `ulimit -n 20000`.
+//! `VALKEY_SERVER=PATH[:PATH…]` replaces redis-server, and the ratios refer to the best of these peers.
+//! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last row of strings needs `ulimit -n 20000`.
 
 mod flood;
 
 use std::{
     env,
-    ffi::OsStr,
     net::TcpListener,
-    path::Path,
+    path::{Path, PathBuf},
     process::{self, Command, Stdio},
     time::Duration,
 };
 
 use anyhow::Result;
-use flood::{CONNECTIONS, COUNTER_START, Flood, Request};
-use meridian_tests::{ChildProcess, CpuTime, meridian, pin, until};
+use flood::{CONNECTIONS, Flood, Request};
+use meridian_tests::{ChildProcess, CpuTime, info, meridian, pin, until};
+use redis::Connection;
 
 /// The core of the servers, and the core of the client.
 const CORES: [usize; 2] = [0, 1];
 const KEYS: u64 = 1_000_000;
+const MEMBERS: u64 = 100_000;
 const ROUNDS: usize = 5;
+
+/// A command, and how often it is sent with the numbers from zero on.
+type Filling = (Request, u64);
 
 /// The command, its number in a pipeline, the connections, and the commands of a round. A round lasts long enough for
 /// the steps of 10 ms in which the kernel reports times.
-const ROWS: [(Request, u64, u64, u64); 12] = [
-    (Request::Get, 16, CONNECTIONS, 1_000_000),
-    (Request::Set, 16, CONNECTIONS, 1_000_000),
-    (Request::Get, 64, CONNECTIONS, 2_000_000),
-    (Request::Set, 64, CONNECTIONS, 2_000_000),
-    (Request::Get, 1, CONNECTIONS, 100_000),
-    (Request::Set, 1, CONNECTIONS, 100_000),
-    (Request::Incr, 16, CONNECTIONS, 1_000_000),
-    (Request::Mget, 16, CONNECTIONS, 160_000),
-    (Request::Mset, 16, CONNECTIONS, 160_000),
-    (Request::Eval, 16, CONNECTIONS, 160_000),
-    (Request::Get, 16, 1_000, 1_000_000),
-    (Request::Get, 16, 9_900, 1_000_000),
+type Row = (Request, u64, u64, u64);
+
+const STRINGS: &[Filling] = &[(Request::SET, KEYS), (Request("SET num:# 1000000000", 1), KEYS)];
+const ON_STRINGS: &[Row] = &[
+    (Request::GET, 16, CONNECTIONS, 1_000_000),
+    (Request::SET, 16, CONNECTIONS, 1_000_000),
+    (Request::GET, 64, CONNECTIONS, 2_000_000),
+    (Request::SET, 64, CONNECTIONS, 2_000_000),
+    (Request::GET, 1, CONNECTIONS, 100_000),
+    (Request::SET, 1, CONNECTIONS, 100_000),
+    (Request("INCR num:#", 1), 16, CONNECTIONS, 1_000_000),
+    (Request("MGET* key:#", 21), 16, CONNECTIONS, 160_000),
+    (Request("MSET* key:# VALUE", 1), 16, CONNECTIONS, 160_000),
+    (Request("EVAL LIMITER 1 limit:# 60000 1000000000", 1), 16, CONNECTIONS, 160_000),
+    (Request::GET, 16, 1_000, 1_000_000),
+    (Request::GET, 16, 9_900, 1_000_000),
+];
+
+const HASHES_OF_TEN: Request = Request("HSET ten:#* field@ 0123456789", 1);
+const LISTS_OF_TEN: Request = Request("RPUSH list:#* 0123456789", 1);
+const HSET: Request = Request("HSET hash field:# 0123456789", 1);
+const SADD: Request = Request("SADD set member:#", 1);
+const ZADD: Request = Request("ZADD sorted % member:#", 1);
+const LPUSH: Request = Request("LPUSH list 0123456789", 1);
+
+const COLLECTIONS: &[Filling] =
+    &[(HASHES_OF_TEN, MEMBERS), (HSET, MEMBERS), (SADD, MEMBERS), (ZADD, MEMBERS), (LPUSH, MEMBERS)];
+const ON_COLLECTIONS: &[Row] = &[
+    (Request("HSET ten:# field7 0123456789", 1), 16, CONNECTIONS, 800_000),
+    (Request("HGET ten:# field7", 2), 16, CONNECTIONS, 800_000),
+    (Request("HGETALL ten:#", 41), 16, CONNECTIONS, 400_000),
+    (HSET, 16, CONNECTIONS, 800_000),
+    (Request("HGET hash field:#", 2), 16, CONNECTIONS, 800_000),
+    (SADD, 16, CONNECTIONS, 800_000),
+    (ZADD, 16, CONNECTIONS, 320_000),
+    (Request("ZRANGE sorted 50000 50009", 21), 16, CONNECTIONS, 400_000),
+    (Request("LRANGE list 0 99", 201), 16, CONNECTIONS, 160_000),
+    (LPUSH, 16, CONNECTIONS, 800_000),
+    (Request("LPOP list", 2), 16, CONNECTIONS, 800_000),
+];
+
+/// What is stored, the command that writes it with how many numbers, and how often all that is sent.
+const IN_MEMORY: &[(&str, Filling, u64)] = &[
+    ("hashes of 10", (HASHES_OF_TEN, MEMBERS), 1),
+    ("sets of 10", (Request("SADD set:#* member@", 1), MEMBERS), 1),
+    ("sorted sets of 10", (Request("ZADD sorted:#* 100@ member@", 1), MEMBERS), 1),
+    ("lists of 10", (LISTS_OF_TEN, MEMBERS), 1),
+    ("lists of 100", (LISTS_OF_TEN, MEMBERS / 10), 10),
+    ("a large hash", (HSET, KEYS), 1),
+    ("a large set", (SADD, KEYS), 1),
+    ("a large sorted set", (ZADD, KEYS), 1),
+    ("a large list", (LPUSH, KEYS), 1),
 ];
 
 fn main() -> Result<()> {
-    let mut numbers = env::args().skip(1).filter_map(|argument| argument.parse().ok());
-    let (rounds, rows) = (numbers.next().unwrap_or(ROUNDS), numbers.next().unwrap_or(ROWS.len()));
+    let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(ROUNDS);
+    let parts = ["strings", "collections", "memory"].map(|part| env::args().any(|argument| argument == part));
+    let [strings, collections, memory] = if parts.contains(&true) { parts } else { [true; 3] };
+    let peers = env::var_os("VALKEY_SERVER").unwrap_or_else(|| "redis-server".into());
+    let builds = [meridian()?.into()].into_iter().chain(env::var_os("MERIDIAN_OTHER_BINARY").map(PathBuf::from));
+    let programs = Programs { peers: env::split_paths(&peers).collect(), builds: builds.collect() };
     pin(process::id(), CORES[1])?;
-    let (logs, peer) = (tempfile::tempdir()?, env::var_os("VALKEY_SERVER").unwrap_or_else(|| "redis-server".into()));
-    let mut servers =
-        vec![Server::start(&peer, &["--save", "", "--bind", "127.0.0.1", "--port", "PORT"], logs.path())?];
-    for program in [meridian()?.into()].into_iter().chain(env::var_os("MERIDIAN_OTHER_BINARY")) {
-        let node = ["--until-stdin-closes", "node", "--workers=1", "--admin=off", "--listen=127.0.0.1:PORT"];
-        servers.push(Server::start(&program, &node, logs.path())?);
+    println!("columns: {:?}, {:?}", programs.peers, programs.builds);
+    if strings {
+        programs.compare_times(STRINGS, ON_STRINGS, KEYS, rounds)?;
     }
-    println!("microseconds per command (user + kernel), median of {rounds} rounds, and ratio to {}", peer.display());
-    for (request, pipeline, connections, commands) in ROWS.into_iter().take(rows) {
-        let (flood, mut runs) = (Flood::new(request, KEYS, pipeline), vec![Vec::new(); servers.len()]);
-        for _ in 0..rounds {
-            for (server, runs) in servers.iter().zip(&mut runs) {
-                runs.push(server.measure(&flood, connections, commands)?);
+    if collections {
+        programs.compare_times(COLLECTIONS, ON_COLLECTIONS, MEMBERS, rounds)?;
+    }
+    if memory {
+        programs.compare_memory()?;
+    }
+    Ok(())
+}
+
+struct Programs {
+    peers: Vec<PathBuf>,
+    builds: Vec<PathBuf>,
+}
+
+impl Programs {
+    fn compare_times(&self, fillings: &[Filling], rows: &[Row], numbers: u64, rounds: usize) -> Result<()> {
+        let servers = self.start()?;
+        fillings.iter().try_for_each(|filling| fill(&servers, *filling))?;
+        println!("microseconds per command (user + kernel), median of {rounds} rounds, and ratio to the best peer");
+        for &(request, pipeline, connections, commands) in rows {
+            let (flood, mut runs) = (Flood::new(request, numbers, pipeline), vec![Vec::new(); servers.len()]);
+            for _ in 0..rounds {
+                for (server, runs) in servers.iter().zip(&mut runs) {
+                    runs.push(server.measure(&flood, connections, commands)?);
+                }
             }
+            let medians: Vec<_> = runs.into_iter().map(median).collect();
+            let best = medians[..self.peers.len()].iter().map(|time| time.sum()).min().unwrap_or_default();
+            print!("{:<19.18}by {pipeline:<3}{connections:>5} clients", request.0);
+            for time in &medians {
+                let micros = |time: Duration| time.as_secs_f64() * 1e6 / commands as f64;
+                let [all, user, kernel] = [time.sum(), time.user, time.kernel].map(micros);
+                print!("{all:>8.2} ({user:.2}+{kernel:.2}) {:.2}", time.sum().div_duration_f64(best));
+            }
+            println!();
         }
-        let medians: Vec<_> = runs.into_iter().map(median).collect();
-        print!("{:<5}by {pipeline:<3}{connections:>5} clients", request.name());
-        for time in &medians {
-            let [all, user, kernel] =
-                [time.sum(), time.user, time.kernel].map(|time: Duration| time.as_secs_f64() * 1e6 / commands as f64);
-            print!("{all:>8.2} ({user:.2}+{kernel:.2}) {:.2}", time.sum().div_duration_f64(medians[0].sum()));
-        }
-        println!();
+        Ok(())
     }
-    // Redis does not end when its standard input closes.
-    Ok(servers[0].process.child().kill()?)
+
+    fn compare_memory(&self) -> Result<()> {
+        println!("growth of used_memory in bytes per key, or per member of a large key, and ratio to the best peer");
+        for &(name, filling, times) in IN_MEMORY {
+            let servers = self.start()?;
+            let used = || servers.iter().map(|it| info(&mut it.connect()?, "used_memory")).collect::<Result<Vec<_>>>();
+            let before = used()?;
+            (0..times).try_for_each(|_| fill(&servers, filling))?;
+            let grown: Vec<_> = used()?.iter().zip(before).map(|(after, before)| after - before).collect();
+            let best = grown[..self.peers.len()].iter().copied().fold(f64::MAX, f64::min);
+            print!("{name:<20}");
+            grown.iter().for_each(|bytes| print!("{:>9.1} {:.2}", bytes / filling.1 as f64, bytes / best));
+            println!();
+        }
+        Ok(())
+    }
+
+    fn start(&self) -> Result<Vec<Server>> {
+        let peer = ["--save", "", "--bind", "127.0.0.1", "--port", "PORT"];
+        let node = ["--until-stdin-closes", "node", "--workers=1", "--admin=off", "--listen=127.0.0.1:PORT"];
+        let peers = self.peers.iter().map(|program| Server::start(program, &peer));
+        peers.chain(self.builds.iter().map(|program| Server::start(program, &node))).collect()
+    }
+}
+
+fn fill(servers: &[Server], (request, count): Filling) -> Result<()> {
+    let flood = Flood::of_each(request, count);
+    servers.iter().try_for_each(|server| flood.send_all(server.port, count))
 }
 
 /// Returns the run with the median total time.
@@ -92,22 +183,18 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a server, and writes all keys and counters. `PORT` in an argument stands for a free port.
-    fn start(program: &OsStr, arguments: &[&str], logs: &Path) -> Result<Self> {
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    /// Starts a server. `PORT` in an argument stands for a free port.
+    fn start(program: &Path, arguments: &[&str]) -> Result<Self> {
+        let (port, log) = (TcpListener::bind("127.0.0.1:0")?.local_addr()?.port(), tempfile::NamedTempFile::new()?);
         let mut command = Command::new("taskset");
         command.args(["-c", &CORES[0].to_string()]).arg(program).stdout(Stdio::null());
         command.args(arguments.iter().map(|argument| argument.replace("PORT", &port.to_string())));
-        let process = ChildProcess::start(&mut command, &logs.join(port.to_string()))?;
-        let mut client =
-            until("the server is up", || Ok(Some(redis::Client::open(("127.0.0.1", port))?.get_connection()?)))?;
-        Flood::of_each(KEYS).send_all(port, KEYS)?;
-        for counters in
-            (0..KEYS).map(|number| (flood::counter(number), COUNTER_START)).collect::<Vec<_>>().chunks(1_000)
-        {
-            redis::cmd("MSET").arg(counters).exec(&mut client)?;
-        }
-        Ok(Self { process, port })
+        let server = Self { process: ChildProcess::start(&mut command, log.path())?, port };
+        server.connect().map(|_| server)
+    }
+
+    fn connect(&self) -> Result<Connection> {
+        until("the server is up", || Ok(Some(redis::Client::open(("127.0.0.1", self.port))?.get_connection()?)))
     }
 
     /// Returns the processor time that the server takes for this many commands.
@@ -115,5 +202,12 @@ impl Server {
         let (streams, before) = (flood::connect(self.port, connections)?, CpuTime::of(self.process.pid())?);
         flood.send_on(&streams, commands)?;
         Ok(CpuTime::of(self.process.pid())?.since(before))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // Redis does not end when its standard input closes.
+        _ = self.process.child().kill();
     }
 }

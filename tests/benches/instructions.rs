@@ -32,7 +32,7 @@ fn main() -> Result<()> {
     let wrapper = [&CALLGRIND[..], &["--callgrind-out-file=counts"]].concat();
     let (node, mut others) = (LoneNode::start(&wrapper, "")?, Vec::new());
     node.connect()?;
-    Flood::of_each(KEYS).send_all(node.port, KEYS)?;
+    Flood::of_each(Request::SET, KEYS).send_all(node.port, KEYS)?;
     println!("{:<26}{:>8}{:>8}", "instructions", "GET", "SET");
     for (name, commands) in CASES {
         let other = others.push_mut(node.connect()?);
@@ -42,7 +42,7 @@ fn main() -> Result<()> {
             continue;
         }
         cmd("EXISTS").arg((0..10_000).map(|number| format!("tracked:{number}")).collect::<Vec<_>>()).exec(other)?;
-        println!("{name:<26}{:>8}{:>8}", count(&node, Request::Get)?, count(&node, Request::Set)?);
+        println!("{name:<26}{:>8}{:>8}", count(&node, Request::GET)?, count(&node, Request::SET)?);
     }
     drop(node);
     count_replication()
@@ -62,7 +62,7 @@ fn count_replication() -> Result<()> {
     let lab = Lab::start_under(&wrapper, &of_one_node(&["--regions=us-east,eu-west"]))?;
     let [sender, receiver] = [0, 1].map(|region| &lab.regions[region].nodes[0]);
     let write = || {
-        Flood::of_each(KEYS).send_all(sender.addr.parse::<SocketAddr>()?.port(), KEYS)?;
+        Flood::of_each(Request::SET, KEYS).send_all(sender.addr.parse::<SocketAddr>()?.port(), KEYS)?;
         lab.until_caught_up()
     };
     write()?;

@@ -19,7 +19,7 @@ const ROUNDS: usize = 5;
 fn main() -> Result<()> {
     let (apart, shared) = ([start(&[0])?, start(&[1])?], [start(&[0, 1])?]);
     println!("us per command  two nodes  two workers  ratio");
-    for request in [Request::Get, Request::Set] {
+    for request in [Request::GET, Request::SET] {
         let (flood, mut rounds) = (Flood::new(request, KEYS, 16), [Vec::new(), Vec::new()]);
         for _ in 0..ROUNDS {
             rounds[0].push(measure(&apart, &flood)?);
@@ -29,7 +29,7 @@ fn main() -> Result<()> {
             times.sort_unstable();
             times[ROUNDS / 2].as_secs_f64() * 1e6 / COMMANDS as f64
         });
-        println!("{:<14}{apart:>11.2}{shared:>13.2}{:>7.2}", request.name(), shared / apart);
+        println!("{:<14}{apart:>11.2}{shared:>13.2}{:>7.2}", &request.0[..3], shared / apart);
     }
     Ok(())
 }
@@ -38,7 +38,7 @@ fn main() -> Result<()> {
 fn start(cores: &[usize]) -> Result<LoneNode> {
     let node = LoneNode::with_workers(cores.len(), &[], "")?;
     node.connect()?;
-    Flood::of_each(KEYS).send_all(node.port, KEYS)?;
+    Flood::of_each(Request::SET, KEYS).send_all(node.port, KEYS)?;
     for (worker, core) in cores.iter().enumerate() {
         pin_threads(node.process.pid(), &format!("worker-{worker}"), *core)?;
     }

@@ -2,7 +2,7 @@
 //!
 //! A benchmark client that parses replies is slower than a fast server. The server then sleeps between requests, and
 //! waking up costs it more than answering. So such a client mostly measures how often a fast server sleeps. This client
-//! prepares its requests in advance and only counts the bytes of the replies. It never sleeps itself, so the server
+//! prepares its requests in advance and only counts the lines of the replies. It never sleeps itself, so the server
 //! spends no time on waking it.
 
 use std::{
@@ -21,55 +21,38 @@ pub(crate) const CONNECTIONS: u64 = 50;
 const PREPARED: u64 = 4_096;
 /// The size of a value, in bytes.
 const VALUE_BYTES: usize = 100;
-/// How many keys one MSET or MGET has.
-const KEYS_AT_ONCE: u64 = 10;
-
-/// The first value of a counter.
-pub(crate) const COUNTER_START: u64 = 1_000_000_000;
-
-/// Returns the name of a counter. It has to exist before [`Request::Incr`] is sent.
-pub(crate) fn counter(number: u64) -> String {
-    format!("num:{number:012}")
-}
-
-/// The kind of command.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Request {
-    Set,
-    Get,
-    /// INCR of counters whose number of digits stays the same.
-    Incr,
-    /// MSET of ten keys.
-    Mset,
-    /// MGET of ten keys.
-    Mget,
-    /// EVAL of a rate limiter.
-    Eval,
-}
+/// How often a command has the words that it repeats.
+const REPEATS: usize = 10;
 
 /// Counts the requests of a minute, and returns whether another one is allowed.
 const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
                        if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end \
                        return count <= tonumber(ARGV[2]) and 1 or 0";
 
-impl Request {
-    /// Returns the name that redis-benchmark uses.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Set => "set",
-            Self::Get => "get",
-            Self::Incr => "incr",
-            Self::Mset => "mset",
-            Self::Mget => "mget",
-            Self::Eval => "eval",
-        }
-    }
+/// The words of a command, and the number of lines of its reply.
+///
+/// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, and `LIMITER` for the
+/// script of a rate limiter. The words after `*` come ten times, and `@` counts them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Request(pub(crate) &'static str, pub(crate) usize);
 
-    /// Returns how many keys one command has.
-    const fn keys(self) -> u64 {
-        match self {
-            Self::Set | Self::Get | Self::Incr | Self::Eval => 1,
-            Self::Mset | Self::Mget => KEYS_AT_ONCE,
+impl Request {
+    pub(crate) const GET: Self = Self("GET key:#", 2);
+    pub(crate) const SET: Self = Self("SET key:# VALUE", 1);
+
+    fn write(self, out: &mut Vec<u8>, mut number: impl FnMut() -> u64) {
+        let (first, repeated) = self.0.split_once('*').unwrap_or((self.0, ""));
+        let repeats = (0..REPEATS).map(|count| repeated.replace('@', &count.to_string()));
+        let text = repeats.fold(first.to_owned(), |text, repeat| text + &repeat);
+        out.extend(format!("*{}\r\n", text.split_whitespace().count()).bytes());
+        for word in text.split_whitespace() {
+            let word = match word {
+                "VALUE" => "v".repeat(VALUE_BYTES),
+                "LIMITER" => LIMITER.to_owned(),
+                "%" => number().to_string(),
+                _ => word.strip_suffix('#').map_or_else(|| word.to_owned(), |name| format!("{name}{:012}", number())),
+            };
+            out.extend(format!("${}\r\n{word}\r\n", word.len()).bytes());
         }
     }
 }
@@ -80,64 +63,39 @@ pub(crate) struct Flood {
     pipelines: Vec<Range<usize>>,
     /// How many commands each pipeline has.
     commands: u64,
-    /// How many bytes the replies to a pipeline have.
-    reply: usize,
+    /// How many lines the replies to a pipeline have.
+    lines: usize,
 }
 
 impl Flood {
-    /// Prepares pipelines of this many commands, with random keys out of this many.
-    pub(crate) fn new(request: Request, keys: u64, commands: u64) -> Self {
-        let mut rng = Pcg64Mcg::seed_from_u64(keys);
-        let mut flood = Self { bytes: Vec::new(), pipelines: Vec::new(), commands, reply: 0 };
-        for _ in 0..PREPARED.max(keys / commands / request.keys()) {
-            let keys: Vec<u64> = (0..commands * request.keys()).map(|_| rng.random_range(0..keys)).collect();
-            flood.prepare(request, &keys);
-        }
-        flood
+    /// Prepares pipelines of this many commands, with random numbers below `numbers`.
+    pub(crate) fn new(request: Request, numbers: u64, commands: u64) -> Self {
+        let mut rng = Pcg64Mcg::seed_from_u64(numbers);
+        let needed = numbers / commands / if request.0.contains('*') { REPEATS as u64 } else { 1 };
+        Self::prepare(request, PREPARED.max(needed), commands, |_| rng.random_range(0..numbers))
     }
 
-    /// Prepares pipelines that write each of this many keys once. The number is a multiple of 1,000.
-    pub(crate) fn of_each(keys: u64) -> Self {
-        let mut flood = Self { bytes: Vec::new(), pipelines: Vec::new(), commands: 20, reply: 0 };
-        Vec::from_iter(0..keys).chunks(20).for_each(|keys| flood.prepare(Request::Set, keys));
-        flood
+    /// Prepares this many commands, each with a number of its own. They are a multiple of 1,000.
+    pub(crate) fn of_each(request: Request, count: u64) -> Self {
+        Self::prepare(request, count / 20, 20, |index| index)
     }
 
-    fn prepare(&mut self, request: Request, keys: &[u64]) {
-        let (value, start) = ("v".repeat(VALUE_BYTES), self.bytes.len());
-        let bulk = format!("${VALUE_BYTES}\r\n{value}\r\n").len();
-        self.reply = 0;
-        for keys in keys.chunks(request.keys() as usize) {
-            let mut words = vec![request.name().to_uppercase()];
-            if matches!(request, Request::Eval) {
-                let limit = format!("limit:{:012}", keys[0]);
-                words.extend([LIMITER, "1", &limit, "60000", "1000000000"].map(str::to_owned));
-            }
-            for key in keys.iter().filter(|_| !matches!(request, Request::Eval)) {
-                words.push(if matches!(request, Request::Incr) { counter(*key) } else { format!("key:{key:012}") });
-                if matches!(request, Request::Set | Request::Mset) {
-                    words.push(value.clone());
-                }
-            }
-            self.bytes.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-            for word in words {
-                self.bytes.extend_from_slice(format!("${}\r\n{word}\r\n", word.len()).as_bytes());
-            }
-            self.reply += match request {
-                Request::Set | Request::Mset => "+OK\r\n".len(),
-                Request::Get => bulk,
-                Request::Incr => format!(":{COUNTER_START}\r\n").len(),
-                Request::Eval => ":1\r\n".len(),
-                Request::Mget => format!("*{KEYS_AT_ONCE}\r\n").len() + keys.len() * bulk,
-            };
-        }
-        self.pipelines.push(start..self.bytes.len());
+    /// `number` gets the index of the command.
+    fn prepare(request: Request, pipelines: u64, commands: u64, mut number: impl FnMut(u64) -> u64) -> Self {
+        let mut bytes = Vec::new();
+        let pipeline = |pipeline| {
+            let start = bytes.len();
+            (0..commands).for_each(|index| request.write(&mut bytes, || number(pipeline * commands + index)));
+            start..bytes.len()
+        };
+        let pipelines = (0..pipelines).map(pipeline).collect();
+        Self { bytes, pipelines, commands, lines: request.1 * commands as usize }
     }
 
     /// Sends this many commands, with one pipeline in flight on each connection.
     ///
     /// # Errors
-    /// If a reply is an error, or does not have the expected length.
+    /// If a reply is an error, or has too many lines.
     pub(crate) fn send_all(&self, port: u16, commands: u64) -> Result<()> {
         self.send_on(&connect(port, CONNECTIONS)?, commands)
     }
@@ -148,7 +106,7 @@ impl Flood {
         let begin =
             |(place, stream)| Connection { stream, next: place * self.pipelines.len() / streams.len(), awaited: 0 };
         let mut connections: Vec<_> = streams.iter().enumerate().map(begin).collect();
-        let mut scratch = vec![0; self.reply + 1];
+        let mut scratch = vec![0; 256 * 1024];
         loop {
             let mut is_idle = true;
             for connection in &mut connections {
@@ -188,7 +146,7 @@ struct Connection<'s> {
     stream: &'s TcpStream,
     /// The index of the next pipeline.
     next: usize,
-    /// How many bytes of replies are still missing.
+    /// How many lines of replies are still missing.
     awaited: usize,
 }
 
@@ -197,7 +155,7 @@ impl Connection<'_> {
         // The socket buffer is larger than any pipeline, and is empty now.
         self.stream.write_all(&flood.bytes[flood.pipelines[self.next].clone()])?;
         self.next = (self.next + 1) % flood.pipelines.len();
-        self.awaited = flood.reply;
+        self.awaited = flood.lines;
         Ok(())
     }
 
@@ -206,12 +164,10 @@ impl Connection<'_> {
         match self.stream.read(scratch) {
             Ok(0) => bail!("the server closed the connection"),
             Ok(count) => {
-                ensure!(
-                    scratch[0] != b'-' && count <= self.awaited,
-                    "an unexpected reply: {}",
-                    scratch[..count].escape_ascii()
-                );
-                self.awaited -= count;
+                let received = &scratch[..count];
+                let lines = memchr::memchr_iter(b'\n', received).count();
+                ensure!(received[0] != b'-' && lines <= self.awaited, "unexpected: {}", received.escape_ascii());
+                self.awaited -= lines;
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => std::hint::spin_loop(),
             Err(error) => return Err(error.into()),
