@@ -18,7 +18,10 @@ use clock::{Incarnation, Now, Origin, RegionId, Time};
 use mimalloc::MiMalloc;
 use node_core::{
     limits::{COLLECT_ITEMS, FEED_BYTES_PER_HOLD, MOVED_PER_HOLD, SWEEP_VISITS},
-    store::{Edit, EvictionPolicy, Expiry, Feed, Intake, Polled, Scope, Seen, Shape, Store, StoreOptions, Stripe},
+    store::{
+        Changes, Edit, EvictionPolicy, Expiry, Feed, FeedItem, Intake, Polled, Scope, Seen, Shape, Store, StoreOptions,
+        Stripe,
+    },
     types::list::{self, End},
 };
 use parcel::Parcel;
@@ -137,7 +140,7 @@ impl Run {
             while run.time("free", || copy.lock(index).collect(COLLECT_ITEMS)) {}
             assert!(copy.settings().used_bytes() < MEMBERS as usize, "{kind} has freed the members");
         }
-        for name in (0..MEMBERS).map(name) {
+        for name in (1..MEMBERS).map(name) {
             let remove = |edit: &mut Edit<'_>| list::pop(edit, End::Left, |_| ()).is_some();
             let remove =
                 |edit: &mut Edit<'_>| if shape == Shape::List { remove(edit) } else { edit.remove(name.as_bytes()) };
@@ -158,12 +161,15 @@ impl Run {
             let (mut batch, began) = (Vec::new(), Instant::now());
             let polled =
                 feed.poll(&self.store, now, FEED_BYTES_PER_HOLD, |item| batch.push_mut(Parcel::of(item)).bytes());
-            if batch.iter().any(|parcel| matches!(parcel, Parcel::Piece { .. })) {
+            // Other batches take a hold for each slot.
+            if batch.len() > 1 && batch.iter().all(|parcel| matches!(parcel, Parcel::Piece { .. })) {
                 self.holds.entry("send").or_default().push(began.elapsed());
             }
-            for parcel in batch {
-                self.time("receive", || intake.take(&copy, &parcel.item(), &Seen::new(), now)).unwrap();
-            }
+            let mut take =
+                |items: &[FeedItem<'_>]| self.time("receive", || intake.take_change(&copy, items, &Seen::new(), now));
+            let mut changes = Changes::default();
+            batch.iter().for_each(|parcel| changes.add(&copy, parcel.item(), &mut take).unwrap());
+            changes.end(&copy, &mut take).unwrap();
             if polled == Polled::Drained {
                 return copy;
             }

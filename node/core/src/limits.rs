@@ -270,8 +270,9 @@ pub const PACKED_BYTES_MAX: usize = 1_900;
 /// The most members that HRANDFIELD, SRANDMEMBER or ZRANDMEMBER picks with repetitions. Policy: an error.
 pub const RANDOM_MEMBERS_MAX: i64 = 10_000_000;
 
-/// Members after which a piece of a collection ends. The receiver applies them in well under a millisecond.
-pub const PIECE_MEMBERS: usize = 512;
+/// Members after which a piece of a collection ends. The receiver applies them in under a millisecond, even to a
+/// large sorted set.
+pub const PIECE_MEMBERS: usize = 256;
 
 /// Bytes of members after which a piece ends.
 pub const PIECE_BYTES: usize = 256 * 1024;

@@ -73,6 +73,11 @@ impl<'a> Piece<'a> {
         self.content().is_some_and(|content| content.extent == Extent::Unsure)
     }
 
+    /// Returns whether the piece has reached the size at which a sender begins another.
+    pub(in crate::store) fn is_full(&self) -> bool {
+        self.bytes.len() >= PIECE_BYTES || self.content().is_some_and(|it| it.leaf.packed().count() >= PIECE_MEMBERS)
+    }
+
     /// Returns the stamp up to which the piece ends a collection of this shape with later writes.
     pub(in crate::store) fn end_of(&self, shape: Shape) -> Stamp {
         self.content().map_or(Stamp::ZERO, |sent| if sent.shape == shape { sent.head.cleared } else { sent.head.top })

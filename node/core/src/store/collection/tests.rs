@@ -48,7 +48,7 @@ fn whole_copy_has_each_member_once_in_pieces_of_bounded_size() {
         .iter()
         .map(|(stamp, bytes)| Piece { key: b"", stamp: *stamp, bytes }.content().unwrap().leaf.members().count())
         .collect();
-    assert!(counts.iter().sum::<usize>() == 3_000 && counts.iter().all(|count| *count < 600), "{counts:?}");
+    assert!(counts.iter().sum::<usize>() == 3_000 && counts.iter().all(|count| *count < 320), "{counts:?}");
 }
 
 proptest! {

@@ -9,8 +9,8 @@ use crate::{
 };
 
 /// Finds the changes in a feed, which have to be applied at once: consecutive items of one slot, which lead from one
-/// state that the slot had to another, and consecutive items of one stripe with one stamp. It collects a few, so that
-/// their keys can be prefetched together.
+/// state that the slot had to another, and consecutive items of one stripe with one stamp. Only a collection that
+/// fills several pieces arrives in steps. A few changes are collected, so that their keys can be prefetched together.
 #[derive(Debug, Default)]
 pub struct Changes<'i> {
     items: SmallVec<[FeedItem<'i>; PREFETCHED_KEYS]>,
@@ -58,6 +58,12 @@ impl<'i> Changes<'i> {
 /// Returns whether two consecutive items belong to one change.
 fn are_one(store: &Store, one: &FeedItem<'_>, next: &FeedItem<'_>) -> bool {
     let (Some(slot), Some(other)) = (one.slot(), next.slot()) else { return false };
+    if let (FeedItem::Piece { piece, .. }, FeedItem::Piece { piece: next, .. }) = (one, next)
+        && piece.key == next.key
+        && piece.is_full()
+    {
+        return false;
+    }
     slot == other
         || one.stamp() == next.stamp() && one.stamp().is_some() && store.stripe_of(slot) == store.stripe_of(other)
 }

@@ -5,6 +5,7 @@ use node_core::{
     command_table::resolve,
     database::Database,
     keyspace::Keyspace,
+    limits::PIECE_MEMBERS,
     resp::{ArgsBuf, Protocol, Reply},
     store::{Feed, Polled, Scope, Store},
 };
@@ -119,6 +120,19 @@ fn many_later_members_outlast_an_expiry_that_their_region_did_not_know() {
             assert_eq!(members(store, read, "k", 300_000), Vec::from_iter(MEMBERS..2 * MEMBERS), "{command}");
         }
     }
+}
+
+#[test]
+fn replica_takes_a_large_change_in_steps_that_readers_can_pass() {
+    let us = node(1, 2, 10_000);
+    let (replica, mut lengths) = (replica_of(&us), Vec::new());
+    let mut link = Link::new(&us, &replica, 0);
+    add(&us, "SADD @ m#", "k", [0], 1);
+    link.flow(2);
+    add(&us, "SADD @ m#", "k", 1..MEMBERS, 3);
+    while !link.step(at_ms(4), usize::MAX, || lengths.push(members(&replica, "SMEMBERS @", "k", 4).len())) {}
+    let steps: Vec<_> = [1].iter().chain(&lengths).zip(&lengths).map(|(before, after)| after - before).collect();
+    assert!(lengths.last() == Some(&MEMBERS) && steps.iter().all(|step| *step < 2 * PIECE_MEMBERS), "{steps:?}");
 }
 
 /// The bytes are those of a batch before its compression.
