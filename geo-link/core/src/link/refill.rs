@@ -25,6 +25,9 @@
 //! stays complete. A region serves clients from the start; while it is incomplete, some reads miss. Its status shows
 //! this.
 //!
+//! A promoted replica clones nobody, so a single link vouches for nothing. It also waits for the streams that have not
+//! connected yet, for some patience after the first greeting.
+//!
 //! # Clusters
 //! Each primary refills its own slots. A link from a cluster consists of several streams, one from each primary, and
 //! each of them sends a part of the clone. The clone is finished when the streams that have delivered a watermark cover
@@ -46,7 +49,7 @@ use crate::stream::Want;
 /// How a region refills.
 #[derive(Clone, Copy, Debug)]
 pub struct RefillOptions {
-    /// How long to wait for a complete peer after the first greeting.
+    /// How long to wait for a complete peer, or for all peers, after the first greeting.
     pub patience: Duration,
 }
 
@@ -101,6 +104,8 @@ pub(crate) struct Refill {
     /// When a region was last chosen, in monotonic time.
     chosen: Duration,
     owed: Owed,
+    /// Whether streams that are not connected keep the store from being complete.
+    awaits_all: bool,
     is_complete: bool,
 }
 
@@ -127,6 +132,13 @@ struct LinkStream {
     is_settled: bool,
     /// Its records lie too far ahead of the local clock to be applied.
     is_held: bool,
+}
+
+impl LinkStream {
+    /// Returns whether the stream has sent all that can be applied.
+    const fn is_heard(&self) -> bool {
+        self.is_settled || self.is_held
+    }
 }
 
 /// The properties by which a region is chosen for cloning.
@@ -183,13 +195,14 @@ impl Refill {
             first_greeting: None,
             chosen: Duration::ZERO,
             owed: Owed::default(),
+            awaits_all: false,
             is_complete: peers == 0,
         }
     }
 
     /// Starts with a store that has data of other regions already, so that no clone is needed.
     fn go_on(peers: usize, options: RefillOptions) -> Self {
-        Self { stage: Stage::Through, ..Self::new(peers, options) }
+        Self { stage: Stage::Through, awaits_all: true, ..Self::new(peers, options) }
     }
 
     /// Starts with a store that owns no slot and therefore lacks nothing: slot moves bring all data of their slots.
@@ -294,7 +307,23 @@ impl Refill {
         {
             self.stage = Stage::Through;
         }
+        if self.awaits_all {
+            let has_sent = |it: &&Candidate| self.missing(it.region, wanted, LinkStream::is_heard) == 0;
+            self.awaits_all = self.candidates(wanted).iter().filter(has_sent).count() < self.peers;
+        }
         self.check_complete();
+    }
+
+    /// Notes that some stream has received data at this monotonic time.
+    pub(crate) fn heard(&mut self, at: Duration) {
+        if self.awaits_all && self.has_waited(at) {
+            self.awaits_all = false;
+            self.check_complete();
+        }
+    }
+
+    fn has_waited(&self, now: Duration) -> bool {
+        self.first_greeting.is_some_and(|first| now >= first + self.options.patience)
     }
 
     /// Returns what is wanted of a stream that was told [`Wish::Later`], if that has changed.
@@ -369,8 +398,7 @@ impl Refill {
 
     /// Returns the region to clone; `None` if none is complete yet and it is worth waiting for one.
     fn best(&self, candidates: &[Candidate], now: Duration) -> Option<RegionId> {
-        let has_waited = self.first_greeting.is_some_and(|first| now >= first + self.options.patience);
-        let takes_any = has_waited || candidates.len() >= self.peers;
+        let takes_any = self.has_waited(now) || candidates.len() >= self.peers;
         let complete = candidates.iter().filter(|candidate| candidate.is_complete && !candidate.is_held);
         let any = || candidates.iter().filter(|_| takes_any).min_by_key(|candidate| candidate.rank());
         complete.min_by_key(|candidate| candidate.rank()).or_else(any).map(|candidate| candidate.region)
@@ -404,10 +432,10 @@ impl Refill {
     fn check_complete(&mut self) {
         if self.peers == 0 && self.streams.is_empty() {
             // No peer is left that could send a clone.
-            self.stage = Stage::Through;
+            (self.stage, self.awaits_all) = (Stage::Through, false);
         }
-        let is_heard = |stream: &LinkStream| stream.is_settled || stream.is_held;
-        self.is_complete |= self.stage == Stage::Through && self.streams.values().all(is_heard);
+        self.is_complete |=
+            self.stage == Stage::Through && !self.awaits_all && self.streams.values().all(LinkStream::is_heard);
     }
 }
 
@@ -667,5 +695,20 @@ mod tests {
         assert_eq!(refill.greeted(link(2, 1), true, &all(), None, NOW), Wish::Resume);
         refill.watermark(link(2, 1), None);
         assert!(refill.is_complete());
+    }
+
+    #[test]
+    fn store_with_data_waits_a_while_for_peers_that_have_not_greeted() {
+        let options = RefillOptions::default();
+        let mut refill = Refill::go_on(2, options);
+        refill.greeted(link(2, 1), true, &all(), None, NOW);
+        refill.watermark(link(2, 1), None);
+        refill.heard(NOW + options.patience / 2);
+        assert!(!refill.is_complete());
+        let mut alone = refill.clone();
+        alone.heard(NOW + options.patience);
+        refill.greeted(link(3, 1), true, &all(), None, NOW);
+        refill.watermark(link(3, 1), None);
+        assert!(alone.is_complete() && refill.is_complete());
     }
 }

@@ -1,4 +1,4 @@
-//! A primary that started empty and is complete has what all other regions had then.
+//! A primary that is complete has what all other regions had when it started.
 //!
 //! It may clone any of them, so it is owed the least stamp that they had. Nothing is owed once one of them may have
 //! lost data itself. Like `seen`, this is checked for keys that are never deleted and never expire.
@@ -23,11 +23,12 @@ type Stamps = Vec<(Written, Stamp)>;
 impl World {
     /// Notes what the other regions have when a primary begins an incarnation.
     pub(in crate::world) fn note_start(&mut self, region: usize, index: usize) {
-        // A successor with data clones nobody, and waits only for the links that are connected.
+        // A successor with data clones nobody, and does not wait long for links that are down.
         let process = &self.regions[region].processes[index];
         let is_empty = process.store.census().values == 0
             && self.invariants.seen.writes().all(|written| self.held(process, written) == Stamp::ZERO);
-        let is_judged = is_empty && self.plan == Plan::Stays && !self.regions[region].may_miss();
+        let is_judged =
+            (is_empty || !self.options.is_stormy) && self.plan == Plan::Stays && !self.regions[region].may_miss();
         let least = |written: &Written| {
             let held = |other: &Region| other.owner(&written.name).map(|process| self.held(process, written));
             Some((written.clone(), self.others(region).map(held).min()??))

@@ -7,7 +7,7 @@
 //! | invariant | what must hold |
 //! |---|---|
 //! | [`seen`] | records that count as seen are there |
-//! | [`complete`] | a primary that started empty and is complete has what all other regions had then |
+//! | [`complete`] | a primary that is complete has what all other regions had when it started |
 //! | [`primaries`] | a slot never has two primaries in a region |
 //! | [`stamps`] | stamps increase, also across failovers and when clocks are set back |
 //! | [`lag`] | no missing record is older than the reported lag, and at rest the lag is low |
