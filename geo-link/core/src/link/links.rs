@@ -243,6 +243,7 @@ impl<E> Links<E> {
         if let Some(peer) = self.peers.get_mut(&region) {
             peer.hearing.hear(at);
         }
+        self.refill.heard(at);
     }
 
     /// Returns the regions from which nothing arrives.
@@ -277,8 +278,13 @@ impl<E> Links<E> {
     /// Returns the upper bound of the age of a region's writes that are missing here, given what was `seen` in all
     /// slots. `started` is when this process started.
     pub fn lag(&self, store: &Store, seen: &Seen, from: RegionId, started: Now, now: Now) -> Duration {
-        let ahead = self.peers.get(&from).map_or(Duration::ZERO, |peer| peer.ahead);
-        lag(store.seen_of(from, seen, started.wall), ahead, now.wall)
+        let peer = self.peers.get(&from);
+        let seen = if peer.is_some_and(|peer| peer.hearing.is_deaf(now, self.heartbeat)) {
+            store.seen_of_unheard(from, started.wall)
+        } else {
+            store.seen_of(from, seen, started.wall)
+        };
+        lag(seen, peer.map_or(Duration::ZERO, |peer| peer.ahead), now.wall)
     }
 }
 

@@ -79,8 +79,7 @@ impl World {
                 return Err(format!("not all regions are ready and complete: {}", world.describe_links()));
             }
             world.check_greatest()?;
-            // A relay does not tell who owns the slots of a cluster now, so its lag may count former owners.
-            if world.regions[0].make.is_single { world.check_low_lag(2) } else { Ok(()) }
+            world.check_low_lag(2)
         })?;
         self.cut_link = None;
         Ok(())

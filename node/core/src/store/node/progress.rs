@@ -88,6 +88,12 @@ impl Store {
         least.min(self.least_in(&unspoken, region, None, started))
     }
 
+    /// As [`seen_of`](Self::seen_of), for a region that is not heard. Its speakers may have changed unnoticed, so in
+    /// each slot its latest origin counts.
+    pub fn seen_of_unheard(&self, region: RegionId, started: Time) -> Time {
+        self.least_in(self.owned().as_deref().unwrap_or(&SlotSet::all()), region, None, started)
+    }
+
     fn least_in(&self, slots: &SlotSet, region: RegionId, speaker: Option<(Origin, Time)>, started: Time) -> Time {
         let in_stripe = |index: usize| {
             let stripe = self.lock(index);

@@ -373,7 +373,7 @@ impl SeenTable {
     /// Returns how far a region is seen in all of `slots` that are in this table; `None` if there are none. `speaker`
     /// is the origin that speaks for them, with its birth. In a slot where the speaker is seen beyond its birth, its
     /// time counts. Elsewhere the latest time of its predecessors counts, or `unseen` if none of them was seen, but not
-    /// more than the birth.
+    /// more than the birth. Without a speaker, all origins of the region count as predecessors.
     pub(in crate::store) fn least_of(
         &self,
         region: RegionId,
@@ -390,7 +390,7 @@ impl SeenTable {
             }
         }
         let said = |first, end, before: Time| {
-            let Some((speaker, birth)) = speaker else { return Some(before.min(unseen)) };
+            let Some((speaker, birth)) = speaker else { return Some(before) };
             let Some((_, times)) = self.origins.iter().find(|(known, _)| *known == speaker) else {
                 return Some(before.min(birth));
             };
