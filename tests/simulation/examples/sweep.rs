@@ -4,11 +4,16 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy` or `collections`. With the name of an oracle or invariant, only that one judges.
+//! The kind is `calm`, `stormy` or `collections`. With the name of an oracle or invariant, only that one judges;
+//! `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
 
 use simulation::{World, WorldOptions};
+
+/// Worlds spend a tenth of their time in the allocator of the system.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -20,6 +25,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     let [only, watched] = [3, 4].map(|index| words.get(index).map(|word| &*word.clone().leak()));
+    let only = only.filter(|name| *name != "all");
     let options = |seed| match kind {
         "collections" => WorldOptions { only, ..WorldOptions::with_collections(seed) },
         _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },

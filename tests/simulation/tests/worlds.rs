@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 use seeds::Seeds;
 use simulation::{Broken, World, WorldOptions};
 
+/// Worlds spend a tenth of their time in the allocator of the system.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// How many worlds of each weather one run has, unless the environment says otherwise.
 const SEEDS: u64 = 70;
 /// How many worlds with links under strain one run has.

@@ -14,3 +14,7 @@ mod spans;
 mod support;
 mod waits;
 mod world;
+
+/// Worlds spend a tenth of their time in the allocator of the system.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,5 +1,7 @@
 //! Links between regions: connecting, cutting, polling, and resuming from a third region.
 
+use std::sync::LazyLock;
+
 use clock::{Now, Stamp};
 use node_core::{
     slot::Slot,
@@ -134,7 +136,8 @@ impl World {
 }
 
 fn is_used(slot: Slot) -> bool {
-    KEYS.iter().any(|key| Slot::of(key) == slot)
+    static USED: LazyLock<[Slot; 5]> = LazyLock::new(|| KEYS.map(Slot::of));
+    USED.contains(&slot)
 }
 
 /// Runs a feed into another store until it is drained, or until `parcels_max` parcels were applied.
