@@ -146,7 +146,9 @@ impl<'a, 'o> Collection<'a, 'o> {
         let expiries = all.iter().copied().filter(is_expiry).filter(|expiry| expiry.may_have_written());
         let stays = |it: &&Operation| it.is_done() && !history.may_be_lost(it.region, it.called, it.returned);
         let successors = later.iter().copied().filter(|other| !is_expiry(other) && order.is_before(write, other));
-        let successors: Vec<_> = successors.filter(stays).collect();
+        // What a region has ended and forgotten says nothing about the writes of a stranger.
+        let is_linked = |it: &&Operation| !history.are_strangers([write.region, it.region], it.called);
+        let successors: Vec<_> = successors.filter(stays).filter(is_linked).collect();
         let first =
             |is_one: &dyn Fn(&Operation) -> bool| later.iter().filter(|it| is_one(it)).map(|it| it.called).min();
         let count = |read: &Operation| read.read().flatten().map(|found| count_of(found, value));

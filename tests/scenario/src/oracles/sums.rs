@@ -2,7 +2,8 @@
 //!
 //! At the end a counter on every node has counted each acknowledged increment, unless that was lost with its primary.
 //! `written` checks that it has counted no more. A flush, an eviction or early forgetting lets a counter begin anew, so
-//! it is not judged then.
+//! it is not judged then. Neither is one to which a region has added before it knew of any other: that is a plain
+//! write.
 
 use super::Finding;
 use crate::{
@@ -15,7 +16,15 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
     for key in order.keys().filter(|key| key.kind == Kind::Counter) {
         let all = order.operations(key);
-        if all.iter().any(|one| one.action == Action::Flush || history.may_lack(one.region, key)) {
+        let is_alone = |one: &Operation| {
+            let mut others = history.judged.iter().filter(|other| **other != one.region).peekable();
+            let knows_all = history.joined.is_some_and(|(late, _)| late == one.region);
+            !knows_all
+                && others.peek().is_some()
+                && others.all(|it| history.are_strangers([one.region, *it], one.called))
+        };
+        let resets = |one: &Operation| one.action == Action::Flush || one.action == Action::Increment && is_alone(one);
+        if all.iter().any(|one| resets(one) || history.may_lack(one.region, key)) {
             continue;
         }
         let counts = |one: &&&Operation| {
