@@ -104,6 +104,28 @@ pub enum Sabotage {
     DoubtsAll,
     /// A slot forgets at the frontier of its node, and refuses what arrives under that floor.
     ForgetsWhileCopied,
+    /// Of two creations of a collection at once, the later replaces the earlier.
+    OneCreationWins,
+    /// Removing the last member deletes the key.
+    EmptyDeletes,
+    /// A write to a collection that was dropped here does not clear what was dropped.
+    NoClear,
+    /// An absent key is taken to lack nothing.
+    NoLost,
+    /// A whole copy is trusted, whatever its source has seen.
+    AnySource,
+    /// Changes of a collection are served before its creation has arrived.
+    ServesTail,
+    /// Forgetting a removed member does not raise the floor of its key.
+    NoGone,
+    /// Increments are united as if every region had seen them.
+    EarlyFold,
+    /// A change of another type leaves the older members.
+    TwoTypes,
+    /// A sender that has dropped a change before sending it says nothing.
+    SilentDrop,
+    /// A consumer under the floor of a key gets only its changes.
+    NoWhole,
 }
 
 /// What the access bits of entries mean.
@@ -154,6 +176,8 @@ pub struct Settings {
     older_node_until: AtomicU64,
     /// The other regions, with one bit for each id.
     peers: AtomicU64,
+    /// Whether there are other regions, or ever were. One that was removed may return with what it has.
+    pub(super) has_known_peers: AtomicBool,
     pub(super) prefixes_checksum: AtomicU64,
     /// Whether a reader of the log waits for the next append.
     pub(super) news: News,
@@ -188,6 +212,7 @@ impl Default for Settings {
             older_regions: AtomicU64::new(0),
             older_node_until: AtomicU64::new(0),
             peers: AtomicU64::new(0),
+            has_known_peers: AtomicBool::new(false),
             prefixes_checksum: AtomicU64::new(0),
             news: News::new(),
             own_news: News::new(),
@@ -387,6 +412,10 @@ impl Settings {
         self.peers() != 0
     }
 
+    pub(super) fn has_known_peers(&self) -> bool {
+        self.has_known_peers.load(Relaxed)
+    }
+
     /// Returns the other regions, with one bit for each id.
     pub(super) fn peers(&self) -> u64 {
         self.peers.load(Relaxed)
@@ -400,6 +429,7 @@ impl Settings {
     /// Sets the other regions, with one bit for each id.
     pub(super) fn set_peers(&self, peers: u64) {
         self.peers.store(peers, Relaxed);
+        self.has_known_peers.fetch_or(peers != 0, Relaxed);
     }
 
     /// Returns the time up to which every record that any region has is known to have arrived here.

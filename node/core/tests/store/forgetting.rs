@@ -146,6 +146,35 @@ fn collections_are_served_whole_and_end_where_one_server_would() {
     judge_members(ONCE_FAILED_COLLECTIONS, World::with_collections, "served_whole");
 }
 
+/// Checks that the worlds with collections detect each broken rule. The number is a world that does so.
+macro_rules! shows_in_collections {
+    ($($test:ident: $rule:ident $seed:literal,)*) => {$(
+        #[test]
+        fn $test() {
+            shows_in(Broken::Rule(Sabotage::$rule), $seed, World::with_collections);
+        }
+    )*};
+}
+
+shows_in_collections! {
+    detects_a_creation_that_replaces_another: OneCreationWins 6,
+    detects_a_last_removal_that_deletes: EmptyDeletes 10,
+    detects_a_write_that_does_not_clear_what_was_dropped: NoClear 7,
+    detects_an_absent_key_that_lacks_nothing: NoLost 23,
+    detects_trust_in_any_whole_copy: AnySource 4,
+    detects_changes_that_are_served_before_their_creation: ServesTail 24,
+    detects_a_key_without_a_floor: NoGone 18,
+    detects_members_that_outlive_another_type: TwoTypes 3,
+    detects_a_drop_that_is_not_reported: SilentDrop 2,
+    detects_missing_transfers_of_whole_slots_with_collections: NoReset 4,
+    detects_missing_transfers_of_whole_collections: NoWhole 18,
+}
+
+#[test]
+fn detects_increments_that_are_united_too_early() {
+    shows_in(Broken::Rule(Sabotage::EarlyFold), 26, World::with_counters);
+}
+
 #[test]
 fn increments_of_all_regions_add_up() {
     judge_members(ONCE_FAILED_COUNTERS, World::with_counters, "add_up");

@@ -516,7 +516,7 @@ impl World {
     fn watch(&mut self) {
         let Some(watch) = &self.journal.watch else { return };
         let processes = self.regions.iter().flat_map(|region| &region.processes);
-        processes.for_each(|process| watch.look(process.label(), &process.store));
+        processes.enumerate().for_each(|(index, process)| watch.look(index, || process.label(), &process.store));
         watch.lines.take().into_iter().for_each(|line| self.note(|| line));
     }
 

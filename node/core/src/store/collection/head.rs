@@ -34,9 +34,9 @@ pub(in crate::store) struct Head {
     pub(in crate::store) latest: Stamps,
     /// For each origin, the latest write that was dropped here, or has never come.
     pub(in crate::store) lacks: Stamps,
-    /// Writes of any origin up to this time may have been dropped here. This field and the next ones are never sent.
+    /// Writes of any origin up to this time may have been dropped here.
     pub(in crate::store) lost: Time,
-    /// Up to where a copy has arrived that will end the lack.
+    /// Up to where a copy has arrived that will end the lack. This field and the next ones are never sent.
     pub(in crate::store) copied: Option<Place>,
     /// The number of changes that have left the greatest stamp as it was.
     pub(in crate::store) late: u16,
@@ -69,7 +69,7 @@ impl Stamps {
         self.0.iter().copied()
     }
 
-    pub(super) fn greatest(&self) -> Stamp {
+    pub(in crate::store) fn greatest(&self) -> Stamp {
         self.iter().max().unwrap_or(Stamp::ZERO)
     }
 }
@@ -241,7 +241,7 @@ impl Head {
 
     /// As [`read`](Self::read), for a head that a peer has sent.
     pub(super) fn read_sent(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let is_shared = { *bytes }.number()? < LOST;
+        let is_shared = { *bytes }.number()? < COPIED;
         let head = Self::read(bytes, greatest).filter(|_| is_shared)?;
         (head.stamps().into_iter().chain([head.greatest()]).all(|stamp| stamp <= greatest)).then_some(head)
     }

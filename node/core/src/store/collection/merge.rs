@@ -5,24 +5,30 @@ use smallvec::SmallVec;
 
 use super::{
     Collection,
-    head::Head,
+    head::{Head, just_under, last_at},
     leaf::{Member, Unpacking},
     order::{Place, Shape},
     piece::{Content, Extent},
     tally::Tally,
 };
-use crate::store::records::Clash;
+use crate::store::{records::Clash, settings::Sabotage};
 
 /// What the receiver and the source of a piece have seen of its slot.
 pub(in crate::store) trait Witness {
+    /// Returns whether this rule is broken on purpose.
+    fn breaks(&self, rule: Sabotage) -> bool;
     /// Returns whether the receiver copies the source, and so holds what the source holds.
     fn is_copy(&self) -> bool;
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     fn has_seen(&self, stamp: Stamp) -> bool;
-    /// The same for the source.
+    /// Returns whether the receiver has seen the region of a write beyond it, perhaps in a later origin.
+    fn has_passed(&self, stamp: Stamp) -> bool;
+    /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
     /// Returns whether the source has seen all that has arrived at the receiver, up to a time.
     fn source_knows(&self, until: Time) -> bool;
+    /// Returns whether the source has seen some region further than the receiver, up to a time.
+    fn is_behind(&self, until: Time) -> bool;
     /// Returns whether the source may have forgotten something up to a time that has ended a write of the receiver, and
     /// has not arrived there.
     fn doubts(&self, until: Time) -> bool;
@@ -61,6 +67,10 @@ pub(in crate::store) struct Merged {
     pub(in crate::store) has_refused: bool,
     /// Whether the members were dropped in doubt.
     pub(in crate::store) has_doubted: bool,
+    /// Whether another region has lost writes that will count as seen here.
+    pub(in crate::store) has_lost: bool,
+    /// The stamps of a removal or a delete that was held, and of a new member that it has ended on arrival.
+    pub(in crate::store) ended: Option<(Stamp, Stamp)>,
     /// The first conflict, with the stamp that was held and the one that was sent.
     pub(in crate::store) conflict: Option<(Clash, Stamp, Stamp)>,
 }
@@ -69,6 +79,12 @@ impl Merged {
     fn note_if_concurrent(&mut self, clash: Clash, held: Stamp, sent: Stamp, witness: &impl Witness) {
         if self.conflict.is_none() && witness.are_concurrent(held, sent) {
             self.conflict = Some((clash, held, sent));
+        }
+    }
+
+    fn note_if_ended(&mut self, removal: Stamp, sent: Member<'_>, witness: &impl Witness) {
+        if sent.value.is_some() && sent.stamp <= removal && !witness.has_seen(sent.stamp) {
+            self.ended = Some(self.ended.map_or((removal, sent.stamp), |first| first.min((removal, sent.stamp))));
         }
     }
 
@@ -89,7 +105,11 @@ impl Collection {
             let last = Tally::of(self.members.view().member(b"")).straddling(sent.cleared);
             last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, last, sent.top, witness));
         }
+        self.break_rules(piece, witness);
         self.merge_head(piece);
+        self.merge_expiry(piece, witness, &mut merged);
+        self.find_gap(piece, witness);
+        self.await_creation(piece, witness);
         let (adopts, lacks) = (self.adopts(piece, witness), self.head.lacks.clone());
         let is_ours = piece.shape == self.members.shape;
         match &piece.extent {
@@ -102,7 +122,15 @@ impl Collection {
         if is_ours {
             self.merge_members(piece, adopts, witness, &mut merged);
         }
-        sent.lacks.iter().filter(|stamp| !witness.has_seen(*stamp)).for_each(|stamp| self.head.lack(stamp));
+        let is_here = |stamp: Stamp| {
+            // A creation arrives with all that its origin has written before.
+            let is_born = stamp.origin == before.born.origin && stamp <= before.born;
+            witness.has_seen(stamp) || is_born || before.latest.covers(stamp) && witness.has_passed(stamp)
+        };
+        sent.lacks.iter().filter(|stamp| !is_here(*stamp)).for_each(|stamp| self.head.lack(stamp));
+        // Copies of this node have to learn of a lack before they count its write as seen.
+        self.head.lacks.iter().filter(|stamp| !lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
+        self.take_lost(sent.lost, witness, &mut merged);
         sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
         if merged.has_doubted {
             self.drop_in_doubt(sent.gone);
@@ -113,11 +141,29 @@ impl Collection {
             self.head.born = sent.born;
             merged.note(sent.born);
         }
+        // A source that lacks a part does not name the write that has cleared the key.
+        merged.is_regained |= merged.stamps.is_empty() && self.head.cleared > before.cleared;
         merged.has_changed = merged.is_regained || !merged.stamps.is_empty() || self.head != before;
         merged
     }
 
-    /// Merges the shape, what has ended, and the expiry.
+    /// Ends what was written up to a time, because it is `lost`: as after any eviction, the later writes have begun the
+    /// key anew. The `stamp` makes feeds tell all regions.
+    pub(in crate::store) fn begin_anew(&mut self, lost: Time, stamp: Stamp) {
+        self.clear(last_at(lost));
+        self.head.latest.note(stamp);
+    }
+
+    fn break_rules(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        if witness.breaks(Sabotage::OneCreationWins) && piece.head.born > Stamp::ZERO {
+            self.clear(just_under(piece.head.born.max(self.head.born)));
+        }
+        if witness.breaks(Sabotage::TwoTypes) && piece.shape != self.members.shape {
+            self.head.top = self.head.cleared;
+        }
+    }
+
+    /// Merges the shape, and what has ended.
     fn merge_head(&mut self, piece: &Content<'_>) {
         let (sent, top) = (&piece.head, self.head.top);
         if piece.shape != self.members.shape {
@@ -130,8 +176,75 @@ impl Collection {
         let head = &mut self.head;
         (head.top, head.named) = (top.max(sent.top), head.named.max(sent.named));
         head.is_anew |= sent.is_anew && sent.cleared == head.cleared;
-        if sent.expiry_stamp > head.cleared && (sent.expiry_stamp, sent.extended) > (head.expiry_stamp, head.extended) {
-            (head.expiry_stamp, head.extended, head.expiry) = (sent.expiry_stamp, sent.extended, sent.expiry);
+    }
+
+    /// Merges the expiry. Like a member, it may have ended with a key that one end has forgotten since.
+    fn merge_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+        let (sent, head) = (&piece.head, &mut self.head);
+        let [ours, theirs] = [&*head, sent].map(|it| it.expiry_stamp.max(it.extended));
+        if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
+            let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
+            let is_forgotten = is_last && theirs == Stamp::ZERO && ours <= sent.gone;
+            if is_forgotten && (witness.is_copy() || witness.source_has_seen(ours)) {
+                (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
+                merged.is_regained |= ours > Stamp::ZERO;
+            }
+            return;
+        }
+        let is_old = theirs <= head.gone && !witness.is_copy() && !head.is_lacking() && witness.has_seen(theirs);
+        if sent.expiry_stamp <= head.cleared || is_old && !(piece.can_vouch() && witness.source_knows(head.gone.time)) {
+            return;
+        }
+        // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
+        if let Some(end) = sent.end().filter(|end| is_old && *end <= head.gone) {
+            return self.clear(end);
+        }
+        (head.expiry_stamp, head.extended, head.expiry) = (sent.expiry_stamp, sent.extended, sent.expiry);
+        if head.note(theirs) {
+            merged.note(theirs);
+        }
+    }
+
+    /// Notes a lack if the collection has ended here, but lives at a source that knows all that was forgotten here. Its
+    /// members have only counted as seen, like the last writes of an incarnation that was forgotten.
+    fn find_gap(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let (head, view) = (&mut self.head, self.members.view());
+        if !view.is_empty() || !piece.is_whole() || witness.is_copy() || head.is_lacking() || head.gone <= head.cleared
+        {
+            return;
+        }
+        let is_missing = |member: &Member<'_>| {
+            let is_old = head.cleared < member.stamp && member.stamp <= head.gone && witness.has_seen(member.stamp);
+            is_old && member.value.is_some() && view.member(&member.name).is_none()
+        };
+        if let Some(missing) = piece.leaf.members().find(is_missing).filter(|_| witness.source_knows(head.gone.time)) {
+            head.lost = head.lost.max(missing.stamp.time);
+        }
+    }
+
+    /// Hides the members while a creation arrives in pieces, if a forgotten delete may lie before it. Readers would see
+    /// a mixture of both collections.
+    fn await_creation(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let (sent, born) = (&piece.head, self.head.born);
+        let is_awaited = match piece.extent {
+            Extent::Whole { to: Some(_), .. } => {
+                born <= sent.gone && self.members.has_any_until(sent.gone.time) && witness.is_behind(sent.gone.time)
+            }
+            // The original does not serve the collection either.
+            Extent::Partial | Extent::Unsure => witness.is_copy(),
+            Extent::Whole { to: None, .. } | Extent::Changes => false,
+        };
+        if is_awaited && born < sent.named && !witness.has_seen(sent.named) {
+            self.head.born = Stamp::ZERO;
+        }
+    }
+
+    /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.
+    fn take_lost(&mut self, lost: Time, witness: &impl Witness, merged: &mut Merged) {
+        let head = &mut self.head;
+        if lost > head.lost && (witness.is_copy() && head.born <= head.cleared || witness.is_behind(lost)) {
+            (head.lost, head.copied) = (lost, None);
+            merged.has_lost = !witness.is_copy();
         }
     }
 
@@ -145,7 +258,7 @@ impl Collection {
             head.lacks.iter().all(|stamp| witness.source_has_seen(stamp)) && witness.source_knows(until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
-        head.is_lacking() && is_next && (witness.is_copy() || has_all())
+        head.is_lacking() && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || has_all())
     }
 
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.
@@ -198,9 +311,13 @@ impl Collection {
     }
 
     fn merge_members(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
-        let (cleared, can_vouch) = (self.head.cleared, !matches!(piece.extent, Extent::Partial | Extent::Unsure));
+        let (cleared, can_vouch) = (self.head.cleared, piece.can_vouch());
         let gone = if adopts || witness.is_copy() { Stamp::ZERO } else { self.head.gone };
-        for member in piece.leaf.members().filter(|member| member.stamp > cleared) {
+        for member in piece.leaf.members() {
+            if member.stamp <= cleared {
+                merged.note_if_ended(cleared, member, witness);
+                continue;
+            }
             merged.shows_use |= member.value.is_some();
             let is_accepted = match self.members.view().member(&member.name) {
                 held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
@@ -208,6 +325,9 @@ impl Collection {
                     false
                 }
                 Some(held) => {
+                    if held.value.is_none() {
+                        merged.note_if_ended(held.stamp, member, witness);
+                    }
                     let are_removals = held.value.is_none() && member.value.is_none();
                     let clash = if are_removals { Clash::Removal } else { Clash::Member };
                     merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
@@ -270,6 +390,9 @@ impl Collection {
         let head = &mut self.head;
         merged.is_copying = to.is_some();
         if to.is_none() {
+            // Earlier pieces may have dropped members, which the copies of this node still hold.
+            let has_earlier = matches!(&piece.extent, Extent::Whole { from, .. } if *from != Place::default());
+            merged.is_regained |= has_earlier && piece.head.gone > head.gone;
             head.gone = head.gone.max(piece.head.gone);
         }
         if adopts && to.is_some() {

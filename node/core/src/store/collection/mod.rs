@@ -64,7 +64,7 @@ pub use self::{
 };
 pub(in crate::store) use self::{
     edit::Sharing,
-    head::{Head, last_at},
+    head::Head,
     members::{Garbage, Members},
     merge::{Merged, Verdict, Witness},
     order::Place,

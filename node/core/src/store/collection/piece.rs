@@ -130,6 +130,11 @@ impl<'a> Content<'a> {
         Self { shape: Shape::Counter, extent: Extent::Changes, arrived: Time::ZERO, head, leaf }
     }
 
+    /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
+    pub(super) const fn can_vouch(&self) -> bool {
+        !matches!(self.extent, Extent::Partial | Extent::Unsure)
+    }
+
     /// Returns whether the piece belongs to a whole copy.
     pub(in crate::store) const fn is_whole(&self) -> bool {
         matches!(self.extent, Extent::Whole { .. })
@@ -192,6 +197,10 @@ pub(in crate::store) struct Cut<'a> {
     pub(in crate::store) is_whole: bool,
     /// Returns whether the feed answers for the origin of a stamp.
     pub(in crate::store) speaks_for: &'a dyn Fn(Stamp) -> bool,
+    /// Returns whether the consumer is told of another write that is missing here, by its time alone.
+    pub(in crate::store) is_lost: &'a dyn Fn(Stamp) -> bool,
+    /// The latest time that the consumer is told of in this way.
+    pub(in crate::store) settled: Time,
     /// Returns the time up to which this node has seen all regions.
     pub(in crate::store) arrived: &'a dyn Fn() -> Time,
 }
@@ -237,6 +246,7 @@ impl Cut<'_> {
             Stamps(stamps.iter().filter(|it| is_sent(*it)).collect())
         };
         let is_recent = matches!(self.wanted, Wanted::Recent { .. });
+        let untold = head.lacks.iter().filter(|it| !(self.speaks_for)(*it) && (self.is_lost)(*it)).map(|it| it.time);
         let sent = Head {
             top: head.top,
             cleared: head.cleared,
@@ -249,6 +259,7 @@ impl Cut<'_> {
             is_anew: head.is_anew,
             latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),
             lacks: only(&head.lacks, self.speaks_for),
+            lost: if self.is_whole { Time::ZERO } else { untold.fold(head.lost, Time::max).min(self.settled) },
             ..Head::EMPTY
         };
         sent.write(out, stored.greatest);

@@ -33,8 +33,15 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
     collection.store(&mut value, top, Some(0));
     let (mut from, mut pieces) = (Some(Place::default()), Vec::new());
     while let Some(place) = &from {
-        let cut =
-            Cut { wanted: &Wanted::Whole, from: place, is_whole: true, speaks_for: &|_| true, arrived: &|| Time::ZERO };
+        let cut = Cut {
+            wanted: &Wanted::Whole,
+            from: place,
+            is_whole: true,
+            speaks_for: &|_| true,
+            is_lost: &|_| true,
+            settled: Time::MAX,
+            arrived: &|| Time::ZERO,
+        };
         let mut bytes = Vec::new();
         from = cut.write(Stored::new(&value, top, |_| &collection), &mut bytes).map(|(next, _)| next);
         pieces.push((top, bytes));

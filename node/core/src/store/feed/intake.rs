@@ -248,8 +248,11 @@ impl Intake {
         let outcome = match *item {
             FeedItem::Record { slot, record } => {
                 let at = stripe.address(slot, record.key);
-                // A marker does not say that the source has the members.
-                if record.state != State::Evicted || stripe.holds_collection(at, record.key) != Some(true) {
+                // A marker does not say that the source has the members, or has had a later value.
+                let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
+                let has_more =
+                    || stripe.find(at, record.key).is_some_and(|held| is_more(Entry::at(&stripe.heap, held)));
+                if record.state != State::Evicted || !has_more() {
                     self.note_kept(slot, record.key);
                 }
                 let is_old = record.stamp.time <= stripe.settings.frontier();

@@ -13,7 +13,7 @@ use crate::{
     store::{
         collection::Wanted,
         memory::Entry,
-        progress::Seen,
+        progress::{Seen, all_of},
         records::{Address, Kind, Reach, Record, State},
         stripe::{LATE_EXTENSION_MAX, News, Stripe},
     },
@@ -31,7 +31,7 @@ impl Context<'_> {
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         if entry.is_collection() {
-            return self.emit_collection(stripe, slot, entry, Wanted::Whole, emit);
+            return self.emit_collection(stripe, slot, entry, (Wanted::Whole, false), emit);
         }
         let has_life = news.life && !entry.is_partial();
         if let Some(region) = self.other_region()
@@ -84,6 +84,7 @@ impl Context<'_> {
                     stripe.wanted_of(stored, whole, since, low).filter(|_| !self.is_idle(stripe, slot, entry, since));
                 let is_news = |stamp: Stamp| stamp.time > since.at(stamp.origin);
                 let wanted = wanted.map(|it| if self.may_have_expired(stored, is_news) { Wanted::Whole } else { it });
+                let wanted = wanted.map(|wanted| (wanted, self.is_blank(since)));
                 return wanted.map_or(0, |wanted| self.emit_collection(stripe, slot, entry, wanted, emit));
             }
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));
@@ -153,7 +154,14 @@ impl Context<'_> {
         if self.vocabulary < Vocabulary::All || is_copy {
             return 0;
         }
-        emit(&FeedItem::SlotSeen { slot, seen: stripe.seen_in_full(slot, self.matrix) })
+        let mut seen = stripe.seen_in_full(slot, self.matrix);
+        // A region of which nothing is seen takes this node for a stranger, whose removals do not concern it.
+        let is_concerned =
+            |region: &_| stripe.floor_counts_for(slot, *region) || self.matrix.retired(*region).is_some();
+        if let Some(region) = self.other_region().filter(is_concerned) {
+            seen.advance(all_of(region), Time::ZERO.next());
+        }
+        emit(&FeedItem::SlotSeen { slot, seen })
     }
 
     /// Returns whether the fill that an item of the log names was dropped before it was sent, and the consumer may hold

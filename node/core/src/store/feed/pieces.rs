@@ -15,7 +15,9 @@ use crate::{
     store::{
         collection::{Cut, Piece, Place, Stored, Wanted},
         memory::Entry,
+        progress::Seen,
         records::{Reach, Record, State},
+        settings::Sabotage,
         stripe::{LATE_EXTENSION_MAX, Stripe},
     },
 };
@@ -32,6 +34,8 @@ struct Job {
     began: Epoch,
     /// What is wanted after that.
     again: Option<Wanted>,
+    /// Whether the consumer [has nothing](Context::is_blank) of other regions in the slot.
+    is_first_copy: bool,
 }
 
 /// The pieces of one job only fit together as long as this stays the same.
@@ -86,7 +90,7 @@ impl Context<'_> {
         stripe: &Stripe,
         slot: Slot,
         entry: Entry<'_>,
-        wanted: Wanted,
+        (wanted, is_first_copy): (Wanted, bool),
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let (Some(stored), key) = (stripe.stored(entry), entry.key()) else { return 0 };
@@ -100,7 +104,11 @@ impl Context<'_> {
             let record = stripe.counter_as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
             return emit(&FeedItem::Record { slot, record });
         }
-        let job = Job { wanted, next: Place::default(), began: Epoch::of(stripe, slot, stored), again: None };
+        let began = Epoch::of(stripe, slot, stored);
+        let job = Job { wanted, next: Place::default(), began, again: None, is_first_copy };
+        if !job.began.is_whole && stripe.settings.is_sabotaged(Sabotage::SilentDrop) {
+            return 0;
+        }
         let (bytes, rest) = self.emit_piece(stripe, slot, (entry, stored), job, emit);
         rest.into_iter().for_each(|job| self.begun.borrow_mut().add((slot, key.into()), job));
         bytes
@@ -117,23 +125,36 @@ impl Context<'_> {
     ) -> usize {
         let is_forgotten = |stored: Stored<'_>| {
             let head = stored.head();
-            from <= head.gone.time && head.cleared < head.gone
+            from <= head.gone.time && head.cleared < head.gone && !stripe.settings.is_sabotaged(Sabotage::NoWhole)
         };
         let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
         let has_expired = |stored| is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
         if stripe.stored(entry).is_some_and(|stored| is_forgotten(stored) || has_expired(stored)) {
-            return self.emit_seen(stripe, slot, emit) + self.emit_collection(stripe, slot, entry, Wanted::Whole, emit);
+            return self.emit_seen(stripe, slot, emit)
+                + self.emit_collection(stripe, slot, entry, (Wanted::Whole, false), emit);
         }
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
-        let is_unvouched = stripe.table(slot).floor > Stamp::ZERO && stripe.arrived(slot) == Time::ZERO;
+        let creates = || stripe.stored(entry).is_some_and(|stored| stored.head().born.time >= from);
+        let is_unvouched = stripe.arrived(slot) == Time::ZERO && (stripe.table(slot).floor > Stamp::ZERO || creates());
         let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
-        bytes + self.emit_collection(stripe, slot, entry, Wanted::Recent { from, touched }, emit)
+        bytes + self.emit_collection(stripe, slot, entry, (Wanted::Recent { from, touched }, false), emit)
     }
 
     /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
     /// the collection, and cannot ask for it.
     pub(super) fn may_have_expired(&self, stored: Stored<'_>, is_news: impl Fn(Stamp) -> bool) -> bool {
         self.scope == Scope::Everything && self.other_region().is_none() && is_news(stored.head().expiry_stamp)
+    }
+
+    /// Returns whether a consumer that has seen `since` has nothing of other regions. It takes over what was seen here,
+    /// and with that what was lost.
+    pub(super) fn is_blank(&self, since: &Seen) -> bool {
+        since.iter().all(|(of, time)| of.region() == self.consumer.region() || time <= self.matrix.birth(of))
+    }
+
+    /// Returns the time up to which the consumer may be told that writes of unnamed origins are lost.
+    pub(super) fn settled(&self, stripe: &Stripe) -> Time {
+        if self.other_region().is_some() { stripe.settings.frontier() } else { Time::MAX }
     }
 
     /// Emits the next piece of a job. Returns its size, and the job if it has more.
@@ -150,7 +171,9 @@ impl Context<'_> {
             from: &job.next,
             is_whole: job.began.is_whole,
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
-            arrived: &|| stripe.arrived(slot).min(self.now.wall),
+            is_lost: &|stamp| job.is_first_copy && stamp.origin.region() != self.consumer.region(),
+            settled: self.settled(stripe).min(entry.stamp().time),
+            arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };
         let mut bytes = Vec::new();
         let rest = cut.write(stored, &mut bytes);
@@ -161,7 +184,7 @@ impl Context<'_> {
             (Some((next, false)), again) => (size, Some(Job { next, again, ..job })),
             (None, again) => {
                 let began = || Epoch::of(stripe, slot, stored);
-                (size, again.map(|wanted| Job { wanted, next: Place::default(), began: began(), again: None }))
+                (size, again.map(|wanted| Job { wanted, next: Place::default(), began: began(), again: None, ..job }))
             }
         }
     }
@@ -187,7 +210,7 @@ impl Lane {
         };
         let has_forgotten = now.gone > job.began.gone && job.wanted != Wanted::Whole && job.wanted.has(now.gone);
         if now.born != job.began.born || now.is_whole != job.began.is_whole || has_forgotten {
-            job = Job { wanted: Wanted::Whole, next: Place::default(), began: now, again: None };
+            job = Job { wanted: Wanted::Whole, next: Place::default(), began: now, again: None, ..job };
         }
         context.emit_seen(stripe, slot, emit);
         let (_, rest) = context.emit_piece(stripe, slot, held, job, emit);

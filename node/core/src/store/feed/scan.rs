@@ -212,11 +212,8 @@ impl Scan {
             has_vouched |= is_first;
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
             if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
-                // The consumer is not told of these, so it has to wait for the feeds of their origins.
-                for Stamp { time, origin } in head.lacks.iter().filter(|it| !context.answers_for(it.origin, slot)) {
-                    let most = if time > since.at(origin) { since.at(origin) } else { Time::MAX };
-                    *claimed = claimed.with(|of, seen| Some(if of == origin { seen.min(most) } else { seen }));
-                }
+                let untold = head.lacks.iter().filter(|it| !context.answers_for(it.origin, slot));
+                untold.for_each(|lacked| hold_back(claimed, lacked, since, stripe, context));
             }
             bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)
         };
@@ -259,6 +256,18 @@ impl Scan {
         });
         (self.stage, self.position) = (Stage::Sending, stopped.unwrap_or_default());
         stopped.is_none()
+    }
+}
+
+/// Lowers what a scan has `claimed`, so that a consumer that has seen `since` waits for the feed of a write that is
+/// `lacked` here. That is not necessary as far as the piece says that writes are lost.
+fn hold_back(claimed: &mut Seen, lacked: Stamp, since: &Seen, stripe: &Stripe, context: &Context<'_>) {
+    let region = lacked.origin.region();
+    let settled = if context.is_blank(since) { context.settled(stripe) } else { Time::ZERO };
+    let known = |origin| since.at(origin).max(settled);
+    if lacked.time > known(lacked.origin) {
+        // What is seen of a successor includes the records of its predecessors.
+        *claimed = claimed.with(|of, seen| Some(if of.region() == region { seen.min(known(of)) } else { seen }));
     }
 }
 

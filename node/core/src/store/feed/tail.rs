@@ -222,6 +222,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             }
             Subject::Fill(at) => is_news && context.has_lost_fill(stripe, at, item.stamp()),
             Subject::Reset(_) => context.reports_others(),
+            // A copy may still hold members of a collection that has ended here without a write.
+            Subject::Regained(at) if context.copies_fills() && stripe.entries_at(at).next().is_none() => is_news,
             Subject::Regained(_) => self.overlap.is_some() && item.stamp().time <= stripe.resends.due(slot),
             Subject::Flush => false,
         }

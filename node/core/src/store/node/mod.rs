@@ -401,6 +401,7 @@ impl Store {
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
         let added = matrix_now.peers() & !self.settings.peers();
         self.settings.set_peers(matrix_now.peers() & !added);
+        self.settings.has_known_peers.fetch_or(matrix_now.former_peers() != 0, Relaxed);
         let (returning, after) = (added & matrix_now.former_peers(), matrix_now.forgetting().after);
         drop(matrix);
         if added != 0 {

@@ -50,16 +50,26 @@ impl Stripe {
         is_vouched: impl FnOnce(&Self) -> bool,
     ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
-        let found = self.find(at, record.key);
+        let mut found = self.find(at, record.key);
         if self.has_flushed(at.slot, record.key, record.stamp) {
             self.disturb_fill(at, record.key, record.stamp, Outcome::Refused);
             return Ok(if found.is_some() { Outcome::Stale } else { Outcome::Refused });
         }
-        let entry = found.map(|handle| Entry::at(&self.heap, handle));
-        if entry.is_some_and(|entry| entry.is_collection() && entry.stamp() >= record.stamp) {
-            let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
-            self.disturb_fill(at, record.key, record.stamp, outcome);
-            return Ok(outcome);
+        let mut entry = found.map(|handle| Entry::at(&self.heap, handle));
+        if let Some(stored) =
+            entry.filter(|it| it.is_collection() && it.stamp() >= record.stamp).and_then(|it| self.stored(it))
+        {
+            let head = stored.head();
+            if record.state.kind() != Kind::Value
+                || record.stamp <= head.written().max(head.cleared).max(head.lacks.greatest())
+            {
+                let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
+                self.disturb_fill(at, record.key, record.stamp, outcome);
+                return Ok(outcome);
+            }
+            // The string ends the collection, which only has a later floor from its slot. That floor decides.
+            found.take().into_iter().for_each(|handle| self.remove(at.slot, at.hash, handle));
+            entry = None;
         }
         let held = entry.map(Entry::version);
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);

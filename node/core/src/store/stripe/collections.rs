@@ -17,6 +17,7 @@ use crate::{
         eviction::access,
         memory::{Entry, Handle, HeapFull, Item, entry},
         records::{Address, Expiry, Kind, Record, State},
+        settings::Sabotage,
     },
 };
 
@@ -84,12 +85,17 @@ impl Stripe {
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, EditError> {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
-        let times = (stamp, now, self.settings.frontier());
+        let settled =
+            if self.settings.is_sabotaged(Sabotage::EarlyFold) { Time::MAX } else { self.settings.frontier() };
+        let times = (stamp, now, settled);
         let mut edit = Edit::new(&mut open.collection, shape, times, self.sharing(key), is_served);
         if replaces {
             edit.clear();
         }
         let result = change(&mut edit);
+        if self.settings.is_sabotaged(Sabotage::EmptyDeletes) && is_served && edit.view().is_empty() {
+            edit.clear();
+        }
         let has_written = edit.finish();
         self.close_for_client(at, key, open, has_written.then_some(stamp), now).map(|()| result)
     }
@@ -113,6 +119,9 @@ impl Stripe {
         let mut open = self.open(at.slot, key, found);
         if shape == Shape::Counter {
             self.begin_counter(&mut open);
+        }
+        if self.settings.is_sabotaged(Sabotage::NoClear) {
+            (open.collection.head.lacks, open.collection.head.lost) = Default::default();
         }
         Ok((open, stamp, is_served))
     }
@@ -150,7 +159,7 @@ impl Stripe {
     }
 
     pub(super) fn sharing(&self, key: &[u8]) -> Sharing {
-        match self.settings.has_peers() {
+        match self.settings.has_known_peers() {
             true if self.prefixes.rule(key).shares_values_with(self.hlc.origin().region()) => Sharing::Regions,
             false if self.owned.is_none() => Sharing::Alone,
             _ => Sharing::Copies,
@@ -282,7 +291,8 @@ impl Stripe {
             Kind::Evicted
         } else if members.view().is_empty() {
             Kind::Tombstone
-        } else if head.has_begun(|named| self.has_seen(slot, named)) {
+        } else if head.has_begun(|named| self.has_seen(slot, named)) || self.settings.is_sabotaged(Sabotage::ServesTail)
+        {
             Kind::Value
         } else {
             Kind::Evicted

@@ -26,6 +26,11 @@ impl Stripe {
         self.table(slot).floor_regions == u64::MAX
     }
 
+    /// Returns whether what a slot has forgotten may have replaced records of a region.
+    pub(in crate::store) fn floor_counts_for(&self, slot: Slot, region: RegionId) -> bool {
+        self.table(slot).floor_regions & bit(region) != 0
+    }
+
     /// Returns whether a slot has seen anything of a region.
     pub(in crate::store) fn has_seen_region(&self, slot: Slot, region: RegionId) -> bool {
         let mut of_region = self.seen.origins().filter(|origin| origin.region() == region);
@@ -93,6 +98,14 @@ impl Stripe {
         if is_withheld {
             table.raise_withheld_floors([stamp.time, if is_early { stamp.time } else { Time::ZERO }]);
         }
+    }
+
+    /// Notes that a collection has forgotten removed members. They may have ended writes of every region that the slot
+    /// knows, and of any region if that was early.
+    pub(super) fn note_purged(&mut self, slot: Slot, is_early: bool) {
+        let members = self.settings.peers() | bit(self.hlc.origin().region());
+        let regions = if is_early { u64::MAX } else { members | self.acquaintances(slot, members) };
+        self.table_mut(slot).floor_regions |= regions;
     }
 
     /// Returns the regions other than `members` of which a slot has had anything.

@@ -69,6 +69,8 @@ impl Stripe {
             return false;
         }
         let after = Time::from_unix_ms(expiry.unix_ms() + 1);
+        // The end of a collection may lie after its expiry. Its later members stay.
+        let after = self.stored(held).and_then(|stored| stored.head().end()).map_or(after, |end| end.time);
         let settled = held.is_fill() || self.is_alone() || self.is_behind_frontier(slot, after);
         settled || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
     }

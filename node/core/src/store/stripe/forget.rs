@@ -147,8 +147,10 @@ impl Stripe {
 
     /// Notes that other nodes may have collections of a slot, written up to this time, of which nothing is left here.
     pub(super) fn note_lost(&mut self, slot: Slot, time: Time) {
-        let table = self.table_mut(slot);
-        table.lost = table.lost.max(time);
+        if !self.settings.is_sabotaged(Sabotage::NoLost) {
+            let table = self.table_mut(slot);
+            table.lost = table.lost.max(time);
+        }
     }
 
     pub(super) fn owns(&self, slot: Slot) -> bool {

@@ -2,15 +2,16 @@
 
 use clock::{Incarnation, Origin, Stamp, Time};
 
-use super::{Source, Stripe, collections::shape_of};
+use super::{Source, Stripe, WholeEnd, collections::shape_of};
 use crate::{
     limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX, REGAINING_SHARE},
     slot::Slot,
     store::{
-        collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness, last_at},
+        collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness},
         memory::{Entry, HeapFull, Item},
         progress::Seen,
-        records::{Address, Clash, Kind, Outcome, Record},
+        records::{Address, Clash, Kind, Outcome, Record, bit},
+        settings::Sabotage,
     },
 };
 
@@ -20,7 +21,7 @@ pub(in crate::store) struct Sender<'a> {
     pub(in crate::store) source: Source,
     /// What it has seen of the slot, if it has said so.
     pub(in crate::store) seen: Option<&'a Seen>,
-    /// What it has reported to have seen of all slots.
+    /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
     pub(in crate::store) row: &'a Seen,
 }
 
@@ -83,11 +84,7 @@ impl Stripe {
             (collection.head.gone, collection.head.lost) = (Stamp::ZERO, Time::ZERO);
         }
         let head = &mut collection.head;
-        if found.is_none()
-            && content.head.named <= head.gone
-            && self.prefixes.rule(key).lists(self.hlc.origin().region())
-        {
-            // A region that may not have the key may have reported it as seen.
+        if found.is_none() && content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
             head.lost = head.lost.max(head.gone.time);
         }
         // The items of this piece come next in the log.
@@ -99,6 +96,19 @@ impl Stripe {
         // Copies of this node have been told of the lack.
         merged.is_regained |= was_lacking && !collection.head.is_lacking();
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
+        let is_old = |(held, sent): (Stamp, Stamp)| {
+            held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
+        };
+        if sender.source == Source::Region && merged.ended.is_some_and(is_old) {
+            // A stranger's member has lost against a removal that some regions have forgotten by now.
+            self.resend(at, now);
+        }
+        if merged.has_lost && was_value && self.has_begun_anew(at.slot, collection) {
+            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
+            collection.begin_anew(collection.head.lost, stamp);
+            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            merged.has_lost = false;
+        }
         let is_wanted = has_room && (!collection.head.is_lacking() || self.has_room_to_regain());
         if merged.is_copying && is_wanted {
             self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
@@ -118,7 +128,7 @@ impl Stripe {
         self.disturb_fill(at, key, written, Outcome::Applied);
         self.note_merged(at, &merged, lacked.is_none(), now);
         match lacked {
-            Some(top) if is_wanted && (merged.shows_use || was_value) && !merged.is_copying => {
+            Some(top) if is_wanted && (merged.shows_use || merged.has_lost || was_value) && !merged.is_copying => {
                 self.ask_for(at.slot, key, top, now);
             }
             Some(_) => {}
@@ -128,10 +138,32 @@ impl Stripe {
         // A copy only follows its original, which has counted the reason.
         self.counters.dropped_in_doubt +=
             u64::from(merged.has_doubted && was_value && sender.source != Source::Original);
-        if merged.has_doubted && was_value {
+        if merged.has_doubted && was_value || merged.has_lost {
             self.log_reset(at.slot);
         }
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
+    }
+
+    /// Returns whether a collection that has ended here by all that is known may still live elsewhere.
+    fn may_live_on(&self, slot: Slot, key: &[u8], sent: &Content<'_>, now: Time) -> bool {
+        let Head { expiry, expiry_stamp, named, .. } = sent.head;
+        // It may have expired here while the region that has extended it was removed.
+        let is_extended = named < expiry_stamp
+            && !self.has_seen(slot, expiry_stamp)
+            && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
+        // A region that may not have the key may have reported it as seen.
+        is_extended && self.has_seen(slot, named) || self.prefixes.rule(key).lists(self.hlc.origin().region())
+    }
+
+    /// Returns whether this region has created a collection after all that other regions have lost of it.
+    fn has_begun_anew(&self, slot: Slot, Collection { head, members }: &Collection) -> bool {
+        let is_own = head.born.origin.region() == self.hlc.origin().region();
+        let is_later = head.born.time > head.lost && !members.has_any_until(head.lost);
+        is_own && is_later && head.lacks.0.is_empty() && self.may_stamp(slot)
+    }
+
+    fn may_stamp(&self, slot: Slot) -> bool {
+        self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot)
     }
 
     /// Returns the conflict of a piece with all that readers see of its key, if there is one.
@@ -221,31 +253,36 @@ impl Stripe {
     }
 
     /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
-    /// Others, up to `lost`, may have been dropped there before they came here.
-    pub(super) fn doubt_collection(&mut self, slot: Slot, key: &[u8], floor: Stamp, doubt: Time, lost: Time) {
+    /// Others, up to `lost`, may have been dropped there before they came here. Returns whether it has changed.
+    pub(super) fn doubt_collection(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        end: WholeEnd<'_>,
+        doubt: Time,
+        lost: Time,
+    ) -> bool {
         let at = self.address(slot, key);
-        let Some(handle) = self.find(at, key) else { return };
-        let held = Entry::at(&self.heap, handle);
-        let (is_value, newest) = (held.kind() == Kind::Value, held.stamp());
-        let may_stamp = self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot);
-        let is_lost = self.stored(held).is_some_and(|stored| lost > stored.head().cleared.time);
-        let stamp = (is_lost && is_value && may_stamp).then(|| self.issue(slot, newest, Time::ZERO));
-        let mut is_dropped = false;
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return false };
+        let (is_value, newest, before) = (held.kind() == Kind::Value, held.stamp(), stored.head().into_owned());
+        let is_lost = lost > before.cleared.time;
+        let stamp = (is_lost && is_value && self.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
+        let (mut is_dropped, mut has_changed) = (false, false);
         self.change_collection(at, key, |collection: &mut Collection| {
-            is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
+            is_dropped = collection.members.has_any_until(doubt);
             match stamp {
-                _ if is_dropped => collection.drop_in_doubt(floor),
-                // Its writer has begun it anew, as after any eviction. All regions have to learn of that.
-                Some(stamp) => {
-                    collection.clear(last_at(lost));
-                    collection.head.latest.note(stamp);
-                }
+                _ if is_dropped => collection.drop_in_doubt(end.floor),
+                Some(stamp) => collection.begin_anew(lost, stamp),
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),
             }
+            has_changed = is_dropped || collection.head != before;
         });
         stamp.into_iter().for_each(|stamp| self.log_change(slot, Item::key(slot, at.hash, stamp)));
-        self.counters.dropped_in_doubt += u64::from(is_dropped && is_value);
+        // A copy only follows its original, which has counted the reason.
+        self.counters.dropped_in_doubt += u64::from(is_dropped && is_value && end.source != Source::Original);
+        has_changed
     }
 }
 
@@ -256,12 +293,22 @@ impl Knowledge<'_> {
 }
 
 impl Witness for Knowledge<'_> {
+    fn breaks(&self, rule: Sabotage) -> bool {
+        self.stripe.settings.is_sabotaged(rule)
+    }
+
     fn is_copy(&self) -> bool {
         self.sender.source == Source::Original
     }
 
     fn has_seen(&self, stamp: Stamp) -> bool {
         self.stripe.has_seen(self.slot, stamp)
+    }
+
+    fn has_passed(&self, Stamp { time, origin }: Stamp) -> bool {
+        let (stripe, region) = (self.stripe, origin.region());
+        let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;
+        is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
     }
 
     fn source_has_seen(&self, Stamp { time, origin }: Stamp) -> bool {
@@ -280,25 +327,40 @@ impl Witness for Knowledge<'_> {
         let is_stranger = |origin| {
             until == stripe.floor(slot).time && stripe.floor_for(slot, Stamp { time: until, origin }) == Stamp::ZERO
         };
-        until <= self.arrived
-            || origins
-                .filter(|origin| Self::is_real(*origin) && !is_stranger(*origin))
-                .all(|it| self.source_has_seen(reached(it)))
+        // The first stamps of an origin may lie under the last watermark of its predecessor. So for what was
+        // forgotten early, it is not enough that the source has seen a whole region.
+        let is_early = |time| stripe.floor_counts_for_all(slot) && time > stripe.settings.frontier();
+        let is_known = |stamp @ Stamp { time, origin }: Stamp| {
+            self.sender.seen.is_some_and(|seen| time <= seen.at(origin))
+                || !is_early(time) && self.source_has_seen(stamp)
+        };
+        until <= self.arrived && !is_early(until)
+            || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
     }
 
-    fn doubts(&self, until: Time) -> bool {
+    fn is_behind(&self, until: Time) -> bool {
         let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
+        let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
         // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
         let is_ahead = |(origin, time): (Origin, Time)| {
             let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
-            origin.region() != own && reached.fold(here.at(origin), Time::max) < time.min(until)
+            let reached = reached.fold(here.at(origin), Time::max);
+            // Nothing of a region that has just joined is forgotten before it has arrived here.
+            origin.region() != own && reached < time.min(until) && (reached > Time::ZERO || !has_met)
         };
+        match self.sender.seen {
+            Some(seen) => seen.iter().any(is_ahead),
+            None => self.is_copy() && self.stripe.arrived(self.slot) < until,
+        }
+    }
+
+    fn doubts(&self, until: Time) -> bool {
+        let own = self.stripe.hlc.origin().region();
         // What a stranger has forgotten says nothing about the writes of this region.
         let knows_region = |seen: &Seen| {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
-        let is_behind = |seen: &Seen| seen.iter().any(is_ahead) && knows_region(seen);
-        self.sender.seen.map_or(self.is_copy(), is_behind)
+        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(until) && knows_region(seen))
     }
 
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
@@ -306,8 +368,9 @@ impl Witness for Knowledge<'_> {
     }
 
     fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict {
-        let is_stranger = self.stripe.floor_for(self.slot, stamp) == Stamp::ZERO
-            && !self.stripe.has_seen_region(self.slot, stamp.origin.region());
+        let region = stamp.origin.region();
+        let is_stranger =
+            !self.stripe.floor_counts_for(self.slot, region) && !self.stripe.has_seen_region(self.slot, region);
         if is_stranger || can_vouch && self.source_knows(floor) {
             Verdict::Accepted
         } else if self.sender.source == Source::Replica {

@@ -10,6 +10,7 @@ use crate::{
         collection::Collection,
         memory::{Entry, Handle, Item},
         records::{Address, Kind},
+        settings::Sabotage,
     },
 };
 
@@ -38,13 +39,22 @@ impl Stripe {
         let frontier = self.settings.frontier();
         let until = if self.is_forgettable(at.slot, frontier) { time.max(frontier) } else { time };
         let (mut greatest, mut is_more_due) = (Stamp::ZERO, false);
+        let keeps_floor = self.settings.is_sabotaged(Sabotage::NoGone);
         self.is_quiet = true;
         self.change_collection(at, key, |collection| {
+            let gone = collection.head.gone;
             (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD);
+            if keeps_floor {
+                collection.head.gone = gone;
+            }
             collection.head.is_queued = is_more_due;
         });
         self.is_quiet = false;
-        self.counters.forgotten_early += u64::from(!is_due && !self.is_behind_frontier(at.slot, greatest.time));
+        if greatest > Stamp::ZERO {
+            let is_early = !is_due && !self.is_behind_frontier(at.slot, greatest.time);
+            self.counters.forgotten_early += u64::from(is_early);
+            self.note_purged(at.slot, is_early);
+        }
         if is_more_due {
             self.collections.untidy.push_front((at, time));
         }

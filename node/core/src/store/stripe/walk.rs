@@ -124,6 +124,11 @@ impl Stripe {
         Record { key: entry.key(), stamp: stored.head().top, state }
     }
 
+    /// Describes all that is known of a key's collection beside its members, for a trace.
+    pub fn describe_collection(&self, at: Address, key: &[u8]) -> Option<String> {
+        Some(format!("{:?}", self.stored(Entry::at(&self.heap, self.find(at, key)?))?.head()))
+    }
+
     /// Returns the first position of a slot.
     pub(in crate::store) fn scan_start(&self, slot: Slot) -> ScanPosition {
         ScanPosition(self.table(slot).first_bucket())
@@ -300,7 +305,7 @@ impl Stripe {
         low: Time,
     ) -> Option<Wanted> {
         let head = stored.head();
-        if whole || low < head.gone.time && head.cleared < head.gone {
+        if whole || low < head.gone.time && head.cleared < head.gone && !self.settings.is_sabotaged(Sabotage::NoWhole) {
             return Some(Wanted::Whole);
         }
         let has_news = head.latest.iter().chain(head.lacks.iter()).any(|stamp| self.is_wanted(stamp, false, since));

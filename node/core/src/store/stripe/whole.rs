@@ -109,7 +109,7 @@ impl Stripe {
         };
         let doubts = judge.others;
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
-        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, floor, forgotten.lost.min(doubts.fills));
+        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, end, forgotten.lost.min(doubts.fills));
         if source == Source::Original {
             if self.fills.are_used() {
                 self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
@@ -195,19 +195,23 @@ impl Stripe {
     }
 
     /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
-    /// have not come here. Returns whether any may have changed.
-    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, floor: Stamp, lost: Time) -> bool {
+    /// have not come here. Returns whether any has changed.
+    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, end: WholeEnd<'_>, lost: Time) -> bool {
         self.note_lost(slot, lost);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
-            let (doubt, is_shared) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).is_everywhere());
+            let doubt = self.doubt_of(entry, judge).min(end.floor.time);
+            let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
             // Any string that the source has forgotten may be the base of a counter in a third region.
             let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
             (doubt > Time::ZERO).then(|| (entry.key().to_vec(), doubt, if is_shared { lost } else { Time::ZERO }))
         });
         let doubtful: Vec<_> = doubtful.collect();
-        doubtful.iter().for_each(|(key, doubt, lost)| self.doubt_collection(slot, key, floor, *doubt, *lost));
-        !doubtful.is_empty()
+        let mut has_changed = false;
+        for (key, doubt, lost) in doubtful {
+            has_changed |= self.doubt_collection(slot, &key, end, doubt, lost);
+        }
+        has_changed
     }
 
     /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a

@@ -4,6 +4,7 @@
 //! - It has no member that was ended by a write which the region claims to have seen.
 //! - It lacks no member of such a write, unless a later write has ended it. A write to a key that its region may have
 //!   dropped counts as that, but not for members that are newer than one which is served.
+//! - If the key was created only once, it lacks no member of that creation, seen or not, unless a write has ended it.
 //!
 //! Checks at rest:
 //! - All regions that serve a key serve the same.
@@ -60,6 +61,10 @@ impl Write {
     fn ends(&self, earlier: &Self, name: u16) -> bool {
         let is_hit = matches!(self.what, What::Replace | What::String) || self.names.contains(&name);
         self.key == earlier.key && self.stamp > earlier.stamp && (is_hit || self.shape != earlier.shape)
+    }
+
+    fn creates(&self) -> bool {
+        self.puts().next().is_some() && (self.is_on_miss || self.what != What::Put)
     }
 
     fn puts(&self) -> impl Iterator<Item = u16> {
@@ -143,12 +148,21 @@ impl World {
                     return Err(format!("region {id} serves member {name} of {write:?} and has seen {later:?}"));
                 }
             }
+            let is_due = |write: &Write, name| {
+                !members.contains_key(&name) && !writes.iter().any(|later| later.ends(write, name))
+            };
+            let mut creations = writes.iter().filter(|write| write.creates());
+            if let (Some(only), None) = (creations.next(), creations.next())
+                && let Some(name) = only.puts().filter(is_sampled).find(|name| is_due(only, *name))
+            {
+                return Err(format!("region {id} serves the key without member {name} of its creation {only:?}"));
+            }
             let oldest = members.values().map(|number| self.history()[*number].stamp).min();
             for write in claimed {
                 let may_be_dropped = !is_pristine
                     && oldest > Some(write.stamp)
                     && writes.iter().any(|later| later.is_on_miss && later.stamp > write.stamp);
-                let is_due = |name: &u16| !members.contains_key(name) && !writes.iter().any(|it| it.ends(write, *name));
+                let is_due = |name: &u16| is_due(write, *name);
                 if let Some(name) = write.puts().filter(is_sampled).find(is_due).filter(|_| !may_be_dropped) {
                     return Err(format!("region {id} has seen {write:?} and serves the key without member {name}"));
                 }
