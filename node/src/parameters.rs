@@ -50,7 +50,7 @@ pub struct Parameters {
 }
 
 /// The defaults of [`Parameters::encodings`]. CONFIG has their names.
-const ENCODINGS: [i64; 9] = [128, 64, 512, 128, 64, 128, 64, -2, 0];
+const ENCODINGS: [i64; 10] = [128, 64, 512, 128, 64, 128, 64, -2, 0, 3_000];
 
 /// The value of `slowlog_microseconds` for "never".
 const NEVER: u64 = u64::MAX;

@@ -75,12 +75,13 @@ impl Transaction {
     }
 }
 
-/// Returns whether a command may touch keys that its request does not name: those on the whole keyspace, scripts, and
-/// commands such as INFO, which read all stripes.
+/// Returns whether a command may touch keys that its request does not name: those on the whole keyspace, scripts,
+/// SORT, and commands such as INFO, which read all stripes.
 pub(crate) fn may_touch_any_key(command: &Command) -> bool {
     let is_plain = command.group == Group::Connection
         || matches!(command.id, CommandId::ConfigGet | CommandId::ConfigSet | CommandId::Time);
-    command.is(Flags::ALL_KEYS) || command.is(Flags::NO_MANDATORY_KEYS) || (command.keys.is_empty() && !is_plain)
+    [Flags::ALL_KEYS, Flags::NO_MANDATORY_KEYS, Flags::PATTERNS].into_iter().any(|flag| command.is(flag))
+        || (command.keys.is_empty() && !is_plain)
 }
 
 /// Returns whether a command locks stripes itself, so that it cannot run while a transaction or a script holds them.

@@ -247,6 +247,7 @@ const PARAMETERS: &[Parameter] = &[
     encoding::<7>("list-max-listpack-size"),
     encoding::<7>("list-max-ziplist-size"),
     encoding::<8>("list-compress-depth"),
+    encoding::<9>("hll-sparse-max-bytes"),
     Parameter { name: "databases", read: |_| config::Node::DATABASES.to_string(), change: Fixed },
     Parameter { name: "cluster-enabled", read: |server| yes_or_no(server.cluster.is_enabled), change: Fixed },
     Parameter {

@@ -337,7 +337,9 @@ impl Worker {
         if transaction::queues(session, command) {
             return None;
         }
-        let needs_all = |command: &Command| command.is(Flags::ALL_KEYS) || command.group == Group::Region;
+        let needs_all = |command: &Command| {
+            command.is(Flags::ALL_KEYS) || command.is(Flags::PATTERNS) || command.group == Group::Region
+        };
         let is_exec = command.id == CommandId::Exec;
         if needs_all(command) || is_exec && transaction::queued(session).any(|(command, _)| needs_all(command)) {
             return Some(delayed(session, Reason::Swap));

@@ -3,6 +3,7 @@
 use crate::{
     keyspace::WrongType,
     store::{EditError, HeapFull, OutOfMemory},
+    types::hyperloglog::BadSketch,
 };
 
 /// The reason why a command was not executed. It displays as Redis's reply, beginning with the error code.
@@ -50,6 +51,9 @@ pub enum CommandError {
     /// A key holds another type.
     #[error(transparent)]
     WrongType(#[from] WrongType),
+    /// A string is no HyperLogLog.
+    #[error(transparent)]
+    BadSketch(#[from] BadSketch),
     /// Memory is full and the eviction policy allows nothing to be dropped.
     #[error("OOM {0}.")]
     OutOfMemory(#[from] OutOfMemory),
@@ -62,6 +66,9 @@ pub enum CommandError {
     /// Anything else, with Redis's text.
     #[error("ERR {0}")]
     Other(&'static str),
+    /// The same, with parts of the request in the text.
+    #[error("ERR {0}")]
+    Composed(String),
 }
 
 impl From<EditError> for CommandError {

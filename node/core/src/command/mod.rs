@@ -13,7 +13,7 @@
 //! stripes one after the other, in its own order.
 //!
 //! In a transaction the shell holds everything that the commands will touch: the stripes of their keys, or all stripes
-//! if any command has [`Flags::ALL_KEYS`]. Every command here works both ways: it locks stripes itself, or uses those
+//! if any command has [`Flags::ALL_KEYS`] or [`Flags::PATTERNS`]. Every command here works both ways: it locks stripes itself, or uses those
 //! that are held already.
 //!
 //! # How to write a command
@@ -27,16 +27,21 @@
 //! - A command that changes nothing writes no record. The exceptions are those that may change something in
 //!   another region: DEL (see [`key`]), and unconditional writes of members.
 
+mod bitmaps;
 pub mod blocking;
 pub mod cache;
+mod condition;
 pub mod error;
 pub mod expire;
+mod geo;
 pub mod get;
 mod hashes;
 pub mod help;
+mod hyperloglog;
 pub mod incr;
 pub mod key;
 pub mod keyspace_wide;
+mod lcs;
 mod lists;
 mod members;
 pub mod mset;
@@ -45,6 +50,7 @@ pub mod rename;
 pub mod scan;
 pub mod set;
 mod sets;
+mod sort;
 mod sorted_sets;
 pub mod substring;
 pub mod swap;

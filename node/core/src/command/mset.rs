@@ -1,14 +1,20 @@
-//! Writing several values at once: MSET and MSETNX.
+//! Writing several values at once: MSET, MSETNX and MSETEX.
 //!
 //! ```text
 //! MSET key value [key value …]      always writes
 //! MSETNX key value [key value …]    writes all, or none if any of the keys exists
+//! MSETEX count key value … [NX | XX] [expiry]    with the options of SET; writes all or none
 //! ```
 //!
 //! All stripes are held from the first check to the last write, so no client in this region sees a part of the changes.
 //! Readers at replicas and in other regions see the keys of one slot change together, and different slots separately.
 
-use super::{Call, CommandError, Done};
+use super::{
+    Call, CommandError, Done,
+    condition::Condition,
+    members::at_least,
+    set::{self, Options},
+};
 use crate::{keyspace::Keyspace, resp::Args};
 
 /// `MSET key value [key value …]`
@@ -37,6 +43,27 @@ pub fn msetnx(call: &mut Call<'_, '_, '_>) -> Done {
     Ok(())
 }
 
+/// `MSETEX numkeys key value [key value …] [NX|XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+pub(super) fn msetex(call: &mut Call<'_, '_, '_>) -> Done {
+    let (rest, now) = (call.args.from(2), call.keyspace.now());
+    let words = at_least(1, &call.args[1], "invalid numkeys value or out of range")?.saturating_mul(2);
+    let Options { condition, get, ending } = Options::parse(rest.from(words))?;
+    if words > rest.len() || get || !matches!(condition, None | Some(Condition::Exists(_))) {
+        return Err(CommandError::Syntax);
+    }
+    let (pairs, ending) = (Pairs(rest.until(words)), ending.resolve("msetex", now)?);
+    call.keyspace.hold(pairs.keys());
+    let holds = |condition: Condition<'_>| {
+        pairs.keys().all(|key| call.keyspace.with(key, |mut key| condition.holds(&mut key)) == Ok(true))
+    };
+    let is_written = condition.is_none_or(holds);
+    for (key, value) in pairs.keys().zip(pairs.values()).filter(|_| is_written) {
+        call.keyspace.with(key, |key| set::store(key, value, None, ending, now))?;
+    }
+    call.reply.integer(is_written.into());
+    Ok(())
+}
+
 /// Alternating keys and values.
 struct Pairs<'a>(Args<'a>);
 
@@ -50,9 +77,13 @@ impl<'a> Pairs<'a> {
         self.0.iter().step_by(2)
     }
 
+    fn values(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.0.from(1).iter().step_by(2)
+    }
+
     /// Writes all pairs. A key that is given twice gets its last value.
     fn write(&self, keyspace: &mut Keyspace<'_>) -> Result<(), CommandError> {
-        for ((key, value), at) in self.keys().zip(self.0.from(1).iter().step_by(2)).zip(keyspace.hold(self.keys())) {
+        for ((key, value), at) in self.keys().zip(self.values()).zip(keyspace.hold(self.keys())) {
             keyspace.with_at(key, at, |mut key| key.set_string(value, None))?;
         }
         Ok(())

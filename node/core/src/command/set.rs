@@ -1,7 +1,7 @@
 //! Writing a value: SET and the older commands SETNX, SETEX, PSETEX and GETSET.
 //!
 //! ```text
-//! SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
+//! SET key value [NX | XX | IFEQ v | IFNE v | IFDEQ d | IFDNE d] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
 //! SETNX key value               only if the key is absent
 //! SETEX key seconds value       with an expiry
 //! PSETEX key milliseconds value
@@ -14,7 +14,7 @@
 
 use clock::Now;
 
-use super::{Call, CommandError, Done, expire::ExpiryForm};
+use super::{Call, CommandError, Done, condition::Condition, expire::ExpiryForm};
 use crate::{keyspace::Key, resp::Args, store::Expiry};
 
 /// `SET key value [options]`
@@ -53,7 +53,8 @@ pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn setnx(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now) = (call.args, call.keyspace.now());
     let (key, value) = (&args[1], &args[2]);
-    let stored = call.keyspace.with(key, |key| store(key, value, Some(Presence::Absent), Ending::Never, now))?;
+    let stored =
+        call.keyspace.with(key, |key| store(key, value, Some(Condition::Exists(false)), Ending::Never, now))?;
     call.reply.integer(i64::from(stored));
     Ok(())
 }
@@ -98,22 +99,21 @@ fn set_with_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static
 }
 
 /// Writes `value` if the condition holds. Returns whether it was written.
-fn store(
+pub(super) fn store(
     mut key: Key<'_>,
     value: &[u8],
-    condition: Option<Presence>,
+    condition: Option<Condition<'_>>,
     ending: Ending,
     now: Now,
 ) -> Result<bool, CommandError> {
-    // Most writes do not depend on the existing value and skip this lookup.
-    let looks = condition.is_some() || ending == Ending::Kept;
-    let held = if looks { key.probe().map(|found| found.expiry) } else { None };
-    if condition.is_some_and(|wanted| (wanted == Presence::Present) != held.is_some()) {
+    if let Some(condition) = condition
+        && !condition.holds(&mut key)?
+    {
         return Ok(false);
     }
     let expiry = match ending {
         Ending::Never => None,
-        Ending::Kept => held.flatten(),
+        Ending::Kept => key.probe().and_then(|present| present.expiry),
         Ending::At(expiry) => Some(expiry),
     };
     if expiry.is_some_and(|expiry| expiry.is_in_the_past(now.unix_ms())) {
@@ -124,16 +124,9 @@ fn store(
     Ok(true)
 }
 
-/// The condition on the key for a write to happen.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Presence {
-    Present,
-    Absent,
-}
-
 /// The expiry of the written value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Ending {
+pub(super) enum Ending {
     Never,
     /// The expiry of the old value.
     Kept,
@@ -142,14 +135,14 @@ enum Ending {
 
 /// An [`Ending`] in the form in which the client specified it.
 #[derive(Clone, Copy)]
-enum GivenEnding<'a> {
+pub(super) enum GivenEnding<'a> {
     Never,
     Kept,
     At(ExpiryForm, &'a [u8]),
 }
 
 impl GivenEnding<'_> {
-    fn resolve(self, command: &'static str, now: Now) -> Result<Ending, CommandError> {
+    pub(super) fn resolve(self, command: &'static str, now: Now) -> Result<Ending, CommandError> {
         Ok(match self {
             Self::Never => Ending::Never,
             Self::Kept => Ending::Kept,
@@ -159,14 +152,14 @@ impl GivenEnding<'_> {
 }
 
 /// The options of SET.
-struct Options<'a> {
-    condition: Option<Presence>,
-    get: bool,
-    ending: GivenEnding<'a>,
+pub(super) struct Options<'a> {
+    pub(super) condition: Option<Condition<'a>>,
+    pub(super) get: bool,
+    pub(super) ending: GivenEnding<'a>,
 }
 
 impl<'a> Options<'a> {
-    fn parse(options: Args<'a>) -> Result<Self, CommandError> {
+    pub(super) fn parse(options: Args<'a>) -> Result<Self, CommandError> {
         let mut parsed = Self { condition: None, get: false, ending: GivenEnding::Never };
         let mut options = options.iter();
         while let Some(option) = options.next() {
@@ -176,27 +169,28 @@ impl<'a> Options<'a> {
                     return Err(CommandError::Syntax);
                 }
                 parsed.ending = GivenEnding::At(form, options.next().ok_or(CommandError::Syntax)?);
-            } else {
-                parsed.take_flag(option)?;
+            } else if !parsed.take_flag(option) {
+                let condition = options.next().and_then(|operand| Condition::comparing(option, operand));
+                parsed.condition = Some(condition.filter(|_| parsed.condition.is_none()).ok_or(CommandError::Syntax)?);
             }
         }
         Ok(parsed)
     }
 
-    fn take_flag(&mut self, option: &[u8]) -> Result<(), CommandError> {
+    /// Returns whether the option is a flag that goes with the earlier ones.
+    fn take_flag(&mut self, option: &[u8]) -> bool {
         let is = |name: &[u8]| option.eq_ignore_ascii_case(name);
-        if is(b"nx") && self.condition != Some(Presence::Present) {
-            self.condition = Some(Presence::Absent);
-        } else if is(b"xx") && self.condition != Some(Presence::Absent) {
-            self.condition = Some(Presence::Present);
+        let exists = Condition::Exists(is(b"xx"));
+        if (is(b"nx") || is(b"xx")) && self.condition.is_none_or(|earlier| earlier == exists) {
+            self.condition = Some(exists);
         } else if is(b"get") {
             self.get = true;
         } else if is(b"keepttl") && !matches!(self.ending, GivenEnding::At(..)) {
             self.ending = GivenEnding::Kept;
         } else {
-            return Err(CommandError::Syntax);
+            return false;
         }
-        Ok(())
+        true
     }
 }
 

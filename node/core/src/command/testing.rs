@@ -131,7 +131,7 @@ impl Server {
 /// Holds the stripes that a transaction with only this request holds.
 fn hold(args: Args<'_>, keyspace: &mut Keyspace<'_>) {
     match resolve(args) {
-        Ok(command) if command.is(Flags::ALL_KEYS) => keyspace.hold_all(),
+        Ok(command) if command.is(Flags::ALL_KEYS) || command.is(Flags::PATTERNS) => keyspace.hold_all(),
         Ok(command) => _ = keyspace.hold(command.keys_of(args)),
         Err(_) => {}
     }

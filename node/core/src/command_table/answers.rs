@@ -83,7 +83,7 @@ fn key_spec(spec: &KeySpec, reply: &mut Reply<'_>) {
     reply.text("begin_search");
     match spec.begin {
         Begin::Index(index) => typed_spec("index", &[("index", index.into())], reply),
-        Begin::Keyword { word, from } => {
+        Begin::Keyword { word, from } | Begin::Destination { word, from } => {
             begin_spec("keyword", 2, reply);
             ["keyword", word, "startfrom"].into_iter().for_each(|text| reply.text(text));
             reply.integer(from.into());

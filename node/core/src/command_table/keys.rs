@@ -26,6 +26,9 @@ pub(super) enum Begin {
     Index(u8),
     /// After the first argument from the index `from` on that is `word`, in any case.
     Keyword { word: &'static str, from: u8 },
+    /// After the last option from the index `from` on that names a destination, if that is `word`. Clients are shown a
+    /// keyword.
+    Destination { word: &'static str, from: u8 },
 }
 
 /// Which arguments are keys, from the beginning of the search on.
@@ -60,6 +63,16 @@ impl KeySpec {
         Self { begin: Begin::Index(first - 1), find: Find::Counted, step: 1, flags }
     }
 
+    /// As [`counted`](Self::counted), for keys with a value after each.
+    pub const fn counted_pairs(first: u8, flags: &'static [&'static str]) -> Self {
+        Self { step: 2, ..Self::counted(first, flags) }
+    }
+
+    /// Specifies the key that SORT or GEORADIUS replaces, if the option `word` names it.
+    pub const fn destination(word: &'static str, from: u8) -> Self {
+        Self { begin: Begin::Destination { word, from }, ..Self::one(0, &["OW", "update"]) }
+    }
+
     /// Specifies the first half of the arguments after `word`, which is searched from the index `from` on.
     pub const fn half_after(word: &'static str, from: u8, flags: &'static [&'static str]) -> Self {
         Self { begin: Begin::Keyword { word, from }, find: Find::Range { last: -1, limit: 2 }, step: 1, flags }
@@ -72,6 +85,9 @@ impl KeySpec {
             Begin::Keyword { word, from } => {
                 let is_word = |argument: &[u8]| argument.eq_ignore_ascii_case(word.as_bytes());
                 usize::from(from) + args.from(from.into()).iter().position(is_word)? + 1
+            }
+            Begin::Destination { word, from } => {
+                last_destination(args, from.into()).filter(|at| args[*at].eq_ignore_ascii_case(word.as_bytes()))? + 1
             }
         };
         let rest = args.from(begin);
@@ -91,6 +107,17 @@ impl KeySpec {
             }
         }
     }
+}
+
+/// Returns the index of the last STORE or STOREDIST among the options from an index on. Their operands do not count.
+fn last_destination(args: Args<'_>, mut index: usize) -> Option<usize> {
+    let mut last = None;
+    while let Some(option) = args.get(index) {
+        let is_any = |names: &[&str]| names.iter().any(|name| option.eq_ignore_ascii_case(name.as_bytes()));
+        last = is_any(&["store", "storedist"]).then_some(index).or(last);
+        index += 1 + usize::from(is_any(&["store", "storedist", "by", "get"]));
+    }
+    last
 }
 
 /// Indexes of keys among the arguments of a request, in the order of their specifications.

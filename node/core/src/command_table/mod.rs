@@ -217,6 +217,10 @@ impl Rejection {
                 error.extend(clip(args.get(0)));
                 error.extend_from_slice(b"', with args beginning with: ");
                 echo(args.from(1), &mut error);
+                // Their commands have names such as JSON.GET.
+                if args.get(0).is_some_and(|name| name.contains(&b'.') || name.eq_ignore_ascii_case(b"module")) {
+                    error.extend_from_slice(b"(Meridian does not support modules or their types)");
+                }
             }
         }
         reply.error_bytes(&error);
@@ -315,6 +319,8 @@ bits!(Flags {
 impl Flags {
     /// Touches keys that its arguments do not name. A transaction with such a command has to hold all stripes.
     pub const ALL_KEYS: Self = Self(1 << 30);
+    /// Also reads keys that its patterns name. A transaction with such a command has to hold all stripes, too.
+    pub const PATTERNS: Self = Self(1 << 29);
     /// Needs [random bits](crate::command::Call::random).
     pub const RANDOM: Self = Self(1 << 31);
 }

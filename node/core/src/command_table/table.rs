@@ -46,6 +46,16 @@ const TAKE_FIRST: &[KeySpec] = &[KeySpec::range(1, -2, &["RW", "access", "delete
 const STORE_COUNTED: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::counted(3, &["RO", "access"])];
 const TAKE_COUNTED: &[KeySpec] = &[KeySpec::counted(2, &["RW", "access", "delete"])];
 const STORE_ONE: &[KeySpec] = &[KeySpec::one(1, &["OW", "update"]), KeySpec::one(2, &["RO", "access"])];
+const REMOVE: &[KeySpec] = &[KeySpec::one(1, &["RM", "delete"])];
+const REMOVE_IF: &[KeySpec] = &[KeySpec::one(1, &["RW", "delete", "variable_flags"])];
+const READ_TWO: &[KeySpec] = &[KeySpec::range(1, 1, &["RO", "access"])];
+const PUT_COUNTED_PAIRS: &[KeySpec] = &[KeySpec::counted_pairs(2, &["OW", "update"])];
+const STORE_SECOND: &[KeySpec] = &[KeySpec::one(2, &["OW", "update"]), KeySpec::range(3, -1, &["RO", "access"])];
+const ESTIMATE_ALL: &[KeySpec] = &[KeySpec::every(1, &["RW", "access"])];
+const UNITE: &[KeySpec] = &[KeySpec::one(1, &["RW", "access", "insert"]), KeySpec::range(2, -1, &["RO", "access"])];
+const SORT: &[KeySpec] = &[READ[0], KeySpec::destination("STORE", 2)];
+const AROUND_POINT: &[KeySpec] = &[READ[0], KeySpec::destination("STORE", 6), KeySpec::destination("STOREDIST", 6)];
+const AROUND_MEMBER: &[KeySpec] = &[READ[0], KeySpec::destination("STORE", 5), KeySpec::destination("STOREDIST", 5)];
 
 const NO_TIPS: &[&str] = &[];
 const VARIES: &[&str] = &["nondeterministic_output"];
@@ -157,6 +167,16 @@ table! {
     Decrby "decrby" 3 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
         "1.0.0" "O(1)" "key:key decrement:integer" "Subtracts from the integer at a key; an absent key counts as 0"
         hot => incr::decrby;
+    Delex "delex" -2 [WRITE FAST] [STRING] String REMOVE_IF NO_TIPS
+        "8.4.0" "O(N), where N is the length of the value"
+        "key:key [condition=(IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest)]"
+        "Deletes a key if its value meets a condition" => condition::delex;
+    Delifeq "delifeq" 3 [WRITE FAST] [STRING] String REMOVE NO_TIPS
+        "9.0.0" "O(N), where N is the length of the value" "key:key value" "Deletes a key if it has this value"
+        => condition::delifeq;
+    Digest "digest" 2 [READONLY FAST] [STRING] String READ NO_TIPS
+        "8.4.0" "O(N), where N is the length of the value" "key:key"
+        "Returns a hash of the value of a key, for conditions" => condition::digest;
     Get "get" 2 [READONLY FAST] [STRING] String READ NO_TIPS
         "1.0.0" "O(1)" "key:key" "Returns the value of a key" hot => get::get;
     Getdel "getdel" 2 [WRITE FAST] [STRING] String TAKE NO_TIPS
@@ -178,12 +198,21 @@ table! {
     Incrbyfloat "incrbyfloat" 3 [WRITE DENYOOM FAST] [STRING] String MODIFY NO_TIPS
         "2.6.0" "O(1)" "key:key increment:double" "Adds to the number at a key; an absent key counts as 0"
         hot => incr::incrbyfloat;
+    Lcs "lcs" -3 [READONLY] [STRING] String READ_TWO NO_TIPS
+        "7.0.0" "O(N M) for values of N and M bytes"
+        "key1:key key2:key [LEN] [IDX] [MINMATCHLEN len:integer] [WITHMATCHLEN]"
+        "Finds the longest sequence of bytes that two values have in the same order" => lcs::lcs;
     Mget "mget" -2 [READONLY FAST] [STRING] String READ_ALL SPLIT
         "1.0.0" "O(N), where N is the number of keys" "key:key..." "Returns the values of several keys"
         hot => get::mget;
     Mset "mset" -3 [WRITE DENYOOM] [STRING] String PUT_PAIRS SPLIT_ALL_OK
         "1.0.1" "O(N), where N is the number of keys" "key_value=(key:key value)..." "Sets several keys"
         hot => mset::mset;
+    Msetex "msetex" -4 [WRITE DENYOOM MOVABLEKEYS] [STRING] String PUT_COUNTED_PAIRS NO_TIPS
+        "8.4.0" "O(N), where N is the number of keys"
+        "numkeys:integer key_value=(key:key value)... [condition=(NX | XX)] [expiration=(EX seconds:integer | PX \
+            milliseconds:integer | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | \
+            KEEPTTL)]" "Sets several keys with one expiry" => mset::msetex;
     Msetnx "msetnx" -3 [WRITE DENYOOM] [STRING] String PUT_NEW_PAIRS SPLIT_MIN
         "1.0.1" "O(N), where N is the number of keys" "key_value=(key:key value)..."
         "Sets several keys if none of them exists" hot => mset::msetnx;
@@ -191,8 +220,9 @@ table! {
         "2.6.0" "O(1)" "key:key milliseconds:integer value" "Sets a key and its time to live in milliseconds"
         hot => set::psetex;
     Set "set" -3 [WRITE DENYOOM] [STRING] String PUT_OR_GET NO_TIPS
-        "1.0.0" "O(1)" "key:key value [condition=(NX | XX)] [GET] \
-            [expiration=(EX seconds:integer | PX milliseconds:integer | \
+        "1.0.0" "O(1)" "key:key value \
+            [condition=(NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest)] \
+            [GET] [expiration=(EX seconds:integer | PX milliseconds:integer | \
             EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time | KEEPTTL)]"
         "Sets the value of a key, whatever it held before" hot => set::set;
     Setex "setex" 4 [WRITE DENYOOM] [STRING] String PUT NO_TIPS
@@ -207,6 +237,42 @@ table! {
     Substr "substr" 4 [READONLY] [STRING] String READ NO_TIPS
         "1.0.0" "O(N), where N is the length of the result" "key:key start:integer end:integer"
         "Returns a part of the value of a key; the former name of GETRANGE" hot => substring::getrange;
+
+    // Bitmaps.
+    Bitcount "bitcount" -2 [READONLY] [BITMAP] Bitmap READ NO_TIPS
+        "2.6.0" "O(N), where N is the length of the value"
+        "key:key [range=(start:integer [end_unit=(end:integer [unit=(BYTE | BIT)])])]" "Counts the bits that are set"
+        => bitmaps::bitcount;
+    Bitfield "bitfield" -2 [WRITE DENYOOM] [BITMAP] Bitmap PUT_OR_GET NO_TIPS
+        "3.2.0" "O(K) for K operations"
+        "key:key [operation=(GET get=(encoding offset) | SET set=(encoding offset value:integer) | INCRBY \
+            incrby=(encoding offset increment:integer) | OVERFLOW overflow=(WRAP | SAT | FAIL))]..."
+        "Reads and changes integers of any width in a value" => bitmaps::field::bitfield;
+    BitfieldRo "bitfield_ro" -2 [READONLY FAST] [BITMAP] Bitmap READ NO_TIPS
+        "6.0.0" "O(K) for K operations" "key:key [GET get=(encoding offset)]..."
+        "Reads integers of any width in a value" => bitmaps::field::bitfield_ro;
+    Bitop "bitop" -4 [WRITE DENYOOM] [BITMAP] Bitmap STORE_SECOND NO_TIPS
+        "2.6.0" "O(N), where N is the length of all values" "operation=(AND | OR | XOR | NOT) destkey:key key:key..."
+        "Replaces a key by a combination of the bits of others" => bitmaps::bitop;
+    Bitpos "bitpos" -3 [READONLY] [BITMAP] Bitmap READ NO_TIPS
+        "2.8.7" "O(N), where N is the length of the value"
+        "key:key bit:integer [range=(start:integer [end_unit=(end:integer [unit=(BYTE | BIT)])])]"
+        "Finds the first bit that is set, or that is not" => bitmaps::bitpos;
+    Getbit "getbit" 3 [READONLY FAST] [BITMAP] Bitmap READ NO_TIPS
+        "2.2.0" "O(1)" "key:key offset:integer" "Returns one bit of a value" => bitmaps::getbit;
+    Setbit "setbit" 4 [WRITE DENYOOM] [BITMAP] Bitmap MODIFY NO_TIPS
+        "2.2.0" "O(1), unless the value grows" "key:key offset:integer value:integer"
+        "Sets one bit of a value and returns what it was" => bitmaps::setbit;
+
+    // HyperLogLog.
+    Pfadd "pfadd" -2 [WRITE DENYOOM FAST] [HYPERLOGLOG] Hyperloglog EXTEND NO_TIPS
+        "2.8.9" "O(K) for K elements" "key:key [element]..." "Adds elements to a HyperLogLog" => hyperloglog::pfadd;
+    Pfcount "pfcount" -2 [READONLY] [HYPERLOGLOG] Hyperloglog ESTIMATE_ALL NO_TIPS
+        "2.8.9" "O(N), where N is the number of keys" "key:key..."
+        "Estimates how many different elements were added to any of the keys" => hyperloglog::pfcount;
+    Pfmerge "pfmerge" -2 [WRITE DENYOOM] [HYPERLOGLOG] Hyperloglog UNITE NO_TIPS
+        "2.8.9" "O(N), where N is the number of keys" "destkey:key [sourcekey:key]..."
+        "Adds the elements of other HyperLogLogs to one" => hyperloglog::pfmerge;
 
     // Hashes.
     Hdel "hdel" -3 [WRITE FAST] [HASH] Hash SHRINK NO_TIPS
@@ -412,6 +478,53 @@ table! {
         "destination:key numkeys:integer key:key... [WEIGHTS weight:integer...] [AGGREGATE aggregate=(SUM | MIN | \
             MAX)]" "Replaces a key by the result of ZUNION" => sorted_sets::combine::zunionstore;
 
+    // Places in sorted sets.
+    Geoadd "geoadd" -5 [WRITE DENYOOM] [GEO] Geo PATCH NO_TIPS
+        "3.2.0" "O(K log N) for K members"
+        "key:key [condition=(NX | XX)] [CH] place=(longitude:double latitude:double member)..."
+        "Adds members with their places" => geo::geoadd;
+    Geodist "geodist" -4 [READONLY] [GEO] Geo READ NO_TIPS
+        "3.2.0" "O(log N)" "key:key member1 member2 [unit=(M | KM | FT | MI)]"
+        "Returns the distance between two members" => geo::geodist;
+    Geohash "geohash" -2 [READONLY] [GEO] Geo READ NO_TIPS
+        "3.2.0" "O(K log N) for K members" "key:key [member]..." "Returns the places of members as geohashes"
+        => geo::geohash;
+    Geopos "geopos" -2 [READONLY] [GEO] Geo READ NO_TIPS
+        "3.2.0" "O(K log N) for K members" "key:key [member]..." "Returns the longitudes and latitudes of members"
+        => geo::geopos;
+    Georadius "georadius" -6 [WRITE DENYOOM MOVABLEKEYS] [GEO] Geo AROUND_POINT NO_TIPS
+        "3.2.0" "O(log N + K log K) for K members near the area"
+        "key:key longitude:double latitude:double radius:double unit=(M | KM | FT | MI) [WITHCOORD] [WITHDIST] \
+            [WITHHASH] [count_any=(COUNT count:integer [ANY])] [order=(ASC | DESC)] [STORE store:key] [STOREDIST \
+            storedist:key]" "Returns or stores the members around a place" => geo::search::georadius;
+    GeoradiusRo "georadius_ro" -6 [READONLY] [GEO] Geo READ NO_TIPS
+        "3.2.10" "O(log N + K log K) for K members near the area"
+        "key:key longitude:double latitude:double radius:double unit=(M | KM | FT | MI) [WITHCOORD] [WITHDIST] \
+            [WITHHASH] [count_any=(COUNT count:integer [ANY])] [order=(ASC | DESC)]"
+        "Returns the members around a place" => geo::search::georadius_ro;
+    Georadiusbymember "georadiusbymember" -5 [WRITE DENYOOM MOVABLEKEYS] [GEO] Geo AROUND_MEMBER NO_TIPS
+        "3.2.0" "O(log N + K log K) for K members near the area"
+        "key:key member radius:double unit=(M | KM | FT | MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count_any=(COUNT \
+            count:integer [ANY])] [order=(ASC | DESC)] [STORE store:key] [STOREDIST storedist:key]"
+        "Returns or stores the members around a member" => geo::search::georadiusbymember;
+    GeoradiusbymemberRo "georadiusbymember_ro" -5 [READONLY] [GEO] Geo READ NO_TIPS
+        "3.2.10" "O(log N + K log K) for K members near the area"
+        "key:key member radius:double unit=(M | KM | FT | MI) [WITHCOORD] [WITHDIST] [WITHHASH] [count_any=(COUNT \
+            count:integer [ANY])] [order=(ASC | DESC)]" "Returns the members around a member"
+        => geo::search::georadiusbymember_ro;
+    Geosearch "geosearch" -7 [READONLY] [GEO] Geo READ NO_TIPS
+        "6.2.0" "O(log N + K log K) for K members near the area"
+        "key:key from=(FROMMEMBER member | FROMLONLAT place=(longitude:double latitude:double)) by=(circle=(BYRADIUS \
+            radius:double unit=(M | KM | FT | MI)) | box=(BYBOX width:double height:double unit=(M | KM | FT | MI))) \
+            [count_any=(COUNT count:integer [ANY])] [order=(ASC | DESC)] [WITHCOORD] [WITHDIST] [WITHHASH]"
+        "Returns the members in a circle or a rectangle" => geo::search::geosearch;
+    Geosearchstore "geosearchstore" -8 [WRITE DENYOOM] [GEO] Geo STORE_ONE NO_TIPS
+        "6.2.0" "O(log N + K log K) for K members near the area"
+        "destination:key source:key from=(FROMMEMBER member | FROMLONLAT place=(longitude:double latitude:double)) \
+            by=(circle=(BYRADIUS radius:double unit=(M | KM | FT | MI)) | box=(BYBOX width:double height:double \
+            unit=(M | KM | FT | MI))) [count_any=(COUNT count:integer [ANY])] [order=(ASC | DESC)] [STOREDIST]"
+        "Replaces a key by the result of GEOSEARCH" => geo::search::geosearchstore;
+
     // Lists.
     Blmove "blmove" 6 [WRITE DENYOOM BLOCKING] [LIST] List TRANSFER NO_TIPS
         "6.2.0" "O(log N)" "source:key destination:key wherefrom=(LEFT | RIGHT) whereto=(LEFT | RIGHT) timeout:double"
@@ -534,6 +647,16 @@ table! {
         "2.8.0" "O(1) for each call, O(N) for all N keys of the node"
         "cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [TYPE type]" "Returns the keys, some at a time"
         => scan::scan;
+    Sort "sort" -2 [WRITE DENYOOM MOVABLEKEYS PATTERNS] [SET SORTEDSET LIST DANGEROUS] Generic SORT NO_TIPS
+        "1.0.0" "O(N log N) for N elements"
+        "key:key [BY by-pattern:pattern] [LIMIT offset_count=(offset:integer count:integer)] [GET \
+            get-pattern:pattern]... [order=(ASC | DESC)] [ALPHA] [STORE destination:key]"
+        "Returns or stores the elements of a key in order" => sort::sort;
+    SortRo "sort_ro" -2 [READONLY MOVABLEKEYS PATTERNS] [SET SORTEDSET LIST DANGEROUS] Generic READ NO_TIPS
+        "7.0.0" "O(N log N) for N elements"
+        "key:key [BY by-pattern:pattern] [LIMIT offset_count=(offset:integer count:integer)] [GET \
+            get-pattern:pattern]... [order=(ASC | DESC)] [ALPHA]" "Returns the elements of a key in order"
+        => sort::sort_ro;
     Touch "touch" -2 [READONLY FAST] [KEYSPACE] Generic LOOK_ALL SPLIT_SUM
         "3.2.1" "O(N), where N is the number of keys" "key:key..."
         "Marks keys as used, and returns how many exist" hot => key::touch;

@@ -13,8 +13,8 @@ use crate::resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder};
 /// first:last:step, categories, tips, key specifications.
 const REDIS: &str = include_str!("redis-7.0.txt");
 
-/// Rows that differ from Redis on purpose: Redis hides the subcommands of DEBUG.
-const DIFFERENT: [&str; 1] = ["debug"];
+/// Rows that differ from Redis on purpose: Redis hides the subcommands of DEBUG, and calls most keys of SORT unknown.
+const DIFFERENT: [&str; 3] = ["debug", "sort", "sort_ro"];
 
 fn request(line: &str) -> ArgsBuf {
     line.split(' ').collect()
@@ -47,7 +47,7 @@ fn row_as_redis_shows_it(command: &Command) -> String {
         let flags = spec.flags.join("+");
         let begin = match spec.begin {
             Begin::Index(index) => index.to_string(),
-            Begin::Keyword { word, from } => format!("{word}@{from}"),
+            Begin::Keyword { word, from } | Begin::Destination { word, from } => format!("{word}@{from}"),
         };
         let find = match spec.find {
             Find::Range { last, limit: 0 } => last.to_string(),
@@ -176,6 +176,11 @@ fn rejections_have_the_texts_of_redis() {
         ("client foo bar", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),
         ("command FOO", "ERR unknown subcommand 'FOO'. Try COMMAND HELP."),
         ("foo", "ERR unknown command 'foo', with args beginning with: "),
+        (
+            "json.get k",
+            "ERR unknown command 'json.get', with args beginning with: 'k' \
+             (Meridian does not support modules or their types)",
+        ),
         ("foo a b", "ERR unknown command 'foo', with args beginning with: 'a' 'b' "),
     ] {
         assert_eq!(rejected(&request(line)), error);

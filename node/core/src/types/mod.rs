@@ -7,7 +7,11 @@
 //! | sorted set | the element | its [score](score::Score) |
 //! | list | its [position](list) | the element |
 //! | counter | empty | the string |
+//!
+//! [Places](geo) are scores, and a [HyperLogLog](hyperloglog) is a string.
 
+pub mod geo;
+pub mod hyperloglog;
 pub mod list;
 pub mod score;
 pub mod sum;

@@ -1,8 +1,8 @@
-//! Runs random sequences of key commands here and on a real server, and compares every reply byte for byte, in RESP2 and
-//! in RESP3.
+//! Runs random sequences of key commands here and on a real server, and compares every reply byte for byte, in RESP2
+//! and in RESP3.
 //!
-//! Strings are compared with Redis 7.0. Collections are compared with Valkey 9, or else with Redis 7.0. If the `PATH` has
-//! no such server, the test prints a note to standard error and checks nothing.
+//! Strings and SORT are compared with Redis 7.0, and all else with Valkey 9. Redis can stand in for collections. If the
+//! `PATH` lacks a server, the test prints a note to standard error and leaves out its part.
 //!
 //! # Time
 //! Redis reads its clock, while the commands here get the time as an argument. So each command is sent between two
@@ -16,8 +16,9 @@
 //! # Less strict comparisons
 //! - KEYS and SCAN return another order, so their lists are sorted. Cursors differ too, so SCAN asks for all keys at
 //!   once.
-//! - The members of hashes and sets have another order, too. The lines of such a reply are sorted.
-//! - The score -0 is 0 here.
+//! - The members of hashes and sets, and unsorted places, have another order, too. The lines of such a reply are sorted.
+//! - If a search for places has several faults, its error may name another one.
+//! - The score -0 is 0 here, and Valkey writes more scores with an exponent.
 //! - RANDOMKEY is random, so only null or not is compared. Of random members, only the number is.
 //! - OBJECT ENCODING, REFCOUNT, IDLETIME and MEMORY USAGE depend on the internals of Redis, so only the kind of the
 //!   reply is compared. Also, Redis's MEMORY USAGE still finds an expired key.
@@ -50,7 +51,7 @@ use proptest::{
 use self::{
     requests::{KEYS, Step, command, words},
     server::{REDIS, Redis, VALKEY},
-    syntax::{COLLECTION_COMMANDS, COMMANDS, ON_ANY_TYPE},
+    syntax::{COLLECTION_COMMANDS, COMMANDS, FURTHER_COMMANDS, ON_ANY_TYPE},
 };
 
 /// Number of sequences in one run, for each command of the run. A quick run has a tenth.
@@ -72,6 +73,15 @@ fn replies_about_strings_are_those_of_redis() {
 fn replies_about_collections_are_those_of_valkey() {
     for commands in COLLECTION_COMMANDS {
         compare_sequences(Redis::start(VALKEY).or_else(|| Redis::start(REDIS)), &[commands, ON_ANY_TYPE].concat());
+    }
+}
+
+#[test]
+fn replies_about_bits_sketches_conditions_orders_and_places_are_those_of_valkey() {
+    for commands in FURTHER_COMMANDS {
+        // Valkey 9 no longer sorts an empty text as zero.
+        let peer = if commands.iter().any(|syntax| syntax.starts_with("SORT")) { REDIS } else { VALKEY };
+        compare_sequences(Redis::start(peer), &[commands, ON_ANY_TYPE].concat());
     }
 }
 
@@ -140,6 +150,11 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
         b"HRANDFIELD" | b"SRANDMEMBER" | b"ZRANDMEMBER" => first_line(theirs) == first_line(mine),
         // Versions after 7.0 have an option.
         b"ZRANK" | b"ZREVRANK" if request.len() == 4 => kind(theirs) == kind(mine),
+        [b'G', b'E', b'O', b'R' | b'S', ..] if mine[0] == b'-' => theirs[0] == b'-',
+        [b'G', b'E', b'O', b'R' | b'S', ..] if !request.iter().any(|word| word.ends_with(b"SC")) => {
+            sorted_lines(theirs) == sorted_lines(mine)
+        }
+        b"ZRANGE" if theirs.windows(2).any(|pair| matches!(pair, b"e+" | b"e-")) => numbers(theirs) == numbers(mine),
         [b'Z', ..] if theirs != mine => with_one_zero(theirs) == with_one_zero(mine),
         b"MEMORY" if is_null(mine) => theirs[0] != b'-',
         b"RANDOMKEY" | b"MEMORY" | b"OBJECT" if mine[0] != b'-' => kind(theirs) == kind(mine),
@@ -159,6 +174,12 @@ fn first_line(reply: &[u8]) -> Option<&[u8]> {
 
 fn with_one_zero(reply: &[u8]) -> String {
     reply.escape_ascii().to_string().replace(r"$2\r\n-0\r", r"$1\r\n0\r").replace(r",-0\r", r",0\r")
+}
+
+/// Returns the lines without lengths, and with each number in one notation.
+fn numbers(reply: &[u8]) -> Vec<String> {
+    let plain = |line: &str| line.trim_start_matches(',').parse().map_or(line.into(), |it: f64| (it + 0.0).to_string());
+    reply.escape_ascii().to_string().split(r"\r\n").filter(|line| !line.starts_with('$')).map(plain).collect()
 }
 
 fn sorted_lines(reply: &[u8]) -> Vec<String> {

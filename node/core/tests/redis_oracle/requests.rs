@@ -91,6 +91,13 @@ fn kind(name: &str) -> BoxedStrategy<Words> {
         "many-pairs" => {
             Just((0..150).flat_map(|number| words(&format!("{number} {}", 149 - number))).collect()).boxed()
         }
+        // Enough for a dense HyperLogLog.
+        "thousands" => Just((0..3_000).flat_map(|number| words(&number.to_string())).collect()).boxed(),
+        "field-action" => {
+            let field = |action| (with(action, "field-type"), kind("field-offset")).prop_map(|(a, b)| [a, b].concat());
+            let change = |action| (field(action), kind("amount")).prop_map(|(a, b)| [a, b].concat()).boxed();
+            union(vec![field("GET").boxed(), change("SET"), change("incrby")])
+        }
         "float-key" => key(&KEYS[7..9]),
         "odd-key" => key(&KEYS[9..]),
         "value" => union(vec![kind("text"), kind("integer"), bytes]),

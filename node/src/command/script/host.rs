@@ -222,7 +222,7 @@ impl<'h, 's> Host<'h, 's> {
             stored = self.session.database.request(command, args);
             stored.as_args()
         };
-        if command.is(Flags::ALL_KEYS)
+        if (command.is(Flags::ALL_KEYS) || command.is(Flags::PATTERNS))
             && self.worker.server.swap.is_running()
             && self.may_start_over
             && !self.has_written
@@ -264,7 +264,7 @@ impl<'h, 's> Host<'h, 's> {
             }
         }
         if transaction::may_touch_any_key(command) {
-            return self.stray(u64::MAX, self.keyspace.holds_all());
+            self.stray(u64::MAX, self.keyspace.holds_all())?;
         }
         for key in command.keys_of(args) {
             if self.worker.server.cluster.is_enabled {
