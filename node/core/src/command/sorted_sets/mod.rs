@@ -66,7 +66,12 @@ impl Options {
     }
 }
 
+/// Digits that are too many for a double are refused, and not taken for infinity.
 fn parse_score(text: &[u8]) -> Option<f64> {
+    parse_bound(text).filter(|score| score.is_finite() || !text.iter().any(u8::is_ascii_digit))
+}
+
+fn parse_bound(text: &[u8]) -> Option<f64> {
     number::parse_double(text).filter(|score| !score.is_nan())
 }
 

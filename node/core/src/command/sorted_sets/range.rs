@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use super::parse_score;
+use super::parse_bound;
 use crate::{
     command::{
         Call, CommandError, Done, integer,
@@ -49,7 +49,7 @@ impl<'a> Bound<'a> {
     /// Parses the lower or the upper end. It lies on the `outer` side of its members, unless it excludes them.
     fn parse(by: By, text: &'a [u8], outer: Side) -> Result<Self, CommandError> {
         let inner = if outer == Side::Before { Side::After } else { Side::Before };
-        let score = |text, side| parse_score(text).map(|score| Self::Score(Score::number(score), side));
+        let score = |text, side| parse_bound(text).map(|score| Self::Score(Score::number(score), side));
         match (by, text) {
             (By::Name, b"-") => Ok(Self::Outside(Side::Before)),
             (By::Name, b"+") => Ok(Self::Outside(Side::After)),
