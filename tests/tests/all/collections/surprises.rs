@@ -10,7 +10,7 @@ use redis::Value;
 /// Longer than the clocks of two processes differ, and than the span of a cell.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// One row of the table. Its key is its name.
+/// One row of the table.
 struct Surprise {
     kind: &'static str,
     /// What region b does before the cut.
@@ -21,7 +21,7 @@ struct Surprise {
     after: (&'static str, &'static str),
 }
 
-const SURPRISES: [Surprise; 6] = [
+const SURPRISES: [Surprise; 10] = [
     Surprise {
         kind: "value",
         before: "DEL value",
@@ -33,6 +33,18 @@ const SURPRISES: [Surprise; 6] = [
         before: "HSET member other 1",
         during: [("HSETNX member owner a", "1"), ("HSETNX member owner b", "1")],
         after: ("HMGET member other owner", "1 b"),
+    },
+    Surprise {
+        kind: "member",
+        before: "ZADD best 1 ada",
+        during: [("ZADD best GT CH 100 ada", "1"), ("ZADD best GT CH 5 ada", "1")],
+        after: ("ZSCORE best ada", "5"),
+    },
+    Surprise {
+        kind: "delete",
+        before: "RPUSH deleted first second",
+        during: [("DEL deleted", "1"), ("LSET deleted 1 new", "OK")],
+        after: ("LRANGE deleted 0 -1", "new"),
     },
     Surprise {
         kind: "removal",
@@ -58,6 +70,18 @@ const SURPRISES: [Surprise; 6] = [
         during: [("SMEMBERS eviction", "old"), ("SADD eviction new", "1")],
         after: ("SMEMBERS eviction", "new"),
     },
+    Surprise {
+        kind: "eviction",
+        before: "SADD extended old",
+        during: [("EXPIRE extended 1000", "1"), ("SADD extended new", "1")],
+        after: ("SMEMBERS extended", "new"),
+    },
+    Surprise {
+        kind: "expiry",
+        before: "SADD emptied old",
+        during: [("SADD emptied new", "1"), ("SREM emptied old", "1")],
+        after: ("TTL emptied", "-1"),
+    },
 ];
 
 #[test]
@@ -74,22 +98,29 @@ fn each_surprise_ends_as_documented_and_is_counted() {
         say(b, "EXPIRE eviction 1000")?;
         lab.until_caught_up()?;
         evict_what_expires(b, "eviction")?;
+        say(b, "EXPIRE emptied 1000")?;
+        lab.until_caught_up()?;
         lab.wan.partition(&["b"])?;
+        // Only region b sees this expiry pass, since the later one of region a replaces it.
+        say(b, "PEXPIRE extended 500")?;
+        thread::sleep(PAUSE);
         for (turn, region) in [a, b].into_iter().enumerate() {
             for (command, reply) in SURPRISES.map(|surprise| surprise.during[turn]) {
                 let said = say(region, command)?;
                 ensure!(said == reply, "{command} in {} gives {said}", region.name);
             }
             thread::sleep(PAUSE);
+            until("the key has expired", || Ok((turn > 0 || say(b, "EXISTS extended")? == "0").then_some(())))?;
         }
         lab.wan.heal()?;
         for Surprise { kind, after: (command, reply), .. } in SURPRISES {
             until(&format!("{command} gives {reply}, and the conflict is counted"), || {
+                let key = command.split(' ').nth(1).unwrap_or_default();
                 let (said, mut counted, mut is_listed) = ([say(a, command)?, say(b, command)?], 0.0, false);
                 for region in [a, b] {
                     counted += region.metric(&format!("meridian_conflicts_by_kind_total{{kind=\"{kind}\"}}"))?;
                     let told: Vec<HashMap<String, Value>> = region.run(&["REGION", "CONFLICTS", "100"])?;
-                    is_listed |= told.iter().any(|it| text(&it["key"]) == kind && text(&it["kind"]) == kind);
+                    is_listed |= told.iter().any(|it| text(&it["key"]) == key && text(&it["kind"]) == kind);
                 }
                 ensure!(said == [reply; 2] && counted > 0.0 && is_listed, "{said:?}, {counted}, {is_listed}");
                 Ok(Some(()))
@@ -111,6 +142,22 @@ fn repair_brings_back_a_collection_and_a_counter_that_goes_on_adding_up() {
         let said = verify(&lab.regions, &["--repair", "--yes"])?;
         ensure!((say(b, "SCARD set")?, say(b, "INCR count")?) == ("2".into(), "6".into()), "{said:?}");
         a.until_result(&["GET", "count"], &6)
+    });
+}
+
+#[test]
+fn removal_of_a_member_reaches_the_region_that_alone_may_hold_it() {
+    let rules = ["--prefix=row,reach=deletes", "--prefix=own,regions=a"];
+    with_lab(&of_one_node(&[["--regions=a,b", "--wan=none"], rules].concat()), |lab| {
+        let [a, b] = ["a", "b"].map(|name| lab.region(name));
+        lab.until_settled("before")?;
+        for key in ["row:1", "own:1"] {
+            say(a, &format!("HSET {key} old 1 other 2"))?;
+            lab.until_caught_up()?;
+            ensure!(say(b, &format!("HDEL {key} old"))? == "0");
+            a.until_result(&["HEXISTS", key, "old"], &false)?;
+        }
+        Ok(())
     });
 }
 

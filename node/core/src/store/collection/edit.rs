@@ -15,12 +15,14 @@ use super::{
 use crate::{store::records::Expiry, types::sum::Amount};
 
 /// Who else gets the changes of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
 pub(in crate::store) enum Sharing {
     /// No other node. A removed member is forgotten at once.
     Alone,
     /// The nodes that copy this one.
     Copies,
+    /// Those, and other regions that only hear of the changes, or that may have members which this one must not.
+    Notices,
     /// Other regions, which may have members that this one lacks.
     Regions,
 }
@@ -101,7 +103,7 @@ impl<'e> Edit<'e> {
 
     /// Removes a member, even if only another region has it. Returns whether it was here.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        (self.sharing == Sharing::Regions || self.view().value(name).is_some()) && self.take(name)
+        (self.sharing >= Sharing::Notices || self.view().value(name).is_some()) && self.take(name)
     }
 
     /// Removes the member of a rank, after showing its name and its value to `look`.
@@ -204,6 +206,7 @@ impl<'e> Edit<'e> {
         let has_expired = collection.head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
         if let Some(end) = collection.head.end().filter(|_| has_expired) {
             collection.clear(end.min(under));
+            collection.head.is_anew = true;
         }
         if collection.head.expiry.is_some() && (has_expired || collection.members.view().is_empty()) {
             (collection.head.expiry_stamp, collection.head.expiry) = (self.stamp, None);

@@ -28,7 +28,7 @@ pub(in crate::store) struct Head {
     /// string, so it cannot be the stamp of the expiry.
     pub(in crate::store) extended: Stamp,
     pub(in crate::store) expiry: Option<Expiry>,
-    /// Whether it was a write after an eviction that has last cleared the key.
+    /// Whether it was a write after an eviction or an expiry that has last cleared the key.
     pub(in crate::store) is_anew: bool,
     /// The latest write of each origin.
     pub(in crate::store) latest: Stamps,

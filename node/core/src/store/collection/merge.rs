@@ -122,6 +122,10 @@ impl Collection {
         if is_ours {
             self.merge_members(piece, adopts, witness, &mut merged);
         }
+        let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == sent.expiry_stamp);
+        if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
+            merged.note_if_concurrent(Clash::Expiry, before.top, sent.expiry_stamp, witness);
+        }
         let is_here = |stamp: Stamp| {
             // A creation arrives with all that its origin has written before.
             let is_born = stamp.origin == before.born.origin && stamp <= before.born;

@@ -51,17 +51,30 @@ pub enum Clash {
     Type,
     /// A reset may have taken increments that were made after it.
     Increment,
-    /// A region has written to a key that it had evicted, and so has ended what this region still had.
+    /// A region has written to a key that it had evicted or saw expired, and so has ended what this region still had.
     Eviction,
+    /// One region has deleted a collection, and another one has changed it later.
+    Delete,
+    /// One region has emptied a collection, and so has ended the expiry of what another one has added.
+    Expiry,
 }
 
 impl Clash {
     /// All kinds.
-    pub const ALL: [Self; 6] = [Self::Value, Self::Member, Self::Removal, Self::Type, Self::Increment, Self::Eviction];
+    pub const ALL: [Self; 8] = [
+        Self::Value,
+        Self::Member,
+        Self::Removal,
+        Self::Type,
+        Self::Increment,
+        Self::Eviction,
+        Self::Delete,
+        Self::Expiry,
+    ];
 
     /// Returns the name that operators see.
     pub const fn name(self) -> &'static str {
-        ["value", "member", "removal", "type", "increment", "eviction"][self as usize]
+        ["value", "member", "removal", "type", "increment", "eviction", "delete", "expiry"][self as usize]
     }
 }
 

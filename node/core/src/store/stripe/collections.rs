@@ -16,7 +16,7 @@ use crate::{
         collection::{Collection, Edit, Head, Shape, Sharing, Stored, View},
         eviction::access,
         memory::{Entry, Handle, HeapFull, Item, entry},
-        records::{Address, Expiry, Kind, Record, State},
+        records::{Address, Expiry, Kind, Reach, Record, State},
         settings::Sabotage,
     },
 };
@@ -161,6 +161,7 @@ impl Stripe {
     pub(super) fn sharing(&self, key: &[u8]) -> Sharing {
         match self.settings.has_known_peers() {
             true if self.prefixes.rule(key).shares_values_with(self.hlc.origin().region()) => Sharing::Regions,
+            true if self.prefixes.rule(key).reach != Reach::Nothing => Sharing::Notices,
             false if self.owned.is_none() => Sharing::Alone,
             _ => Sharing::Copies,
         }

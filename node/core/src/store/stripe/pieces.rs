@@ -229,6 +229,8 @@ impl Stripe {
         }
         let straddled = stored.straddling(stamp).filter(|_| !is_marker).map(|last| (Clash::Increment, last, stamp));
         let conflict = straddled.or_else(|| self.is_other_type(held, record).then_some((Clash::Type, top, stamp)));
+        let outlasts = !is_marker && !is_counter && held.kind() == Kind::Value && top > stamp;
+        let conflict = conflict.or(outlasts.then_some((Clash::Delete, top, stamp)));
         if let Some(conflict) = conflict.filter(|(_, held, _)| self.are_concurrent(at.slot, *held, stamp, row)) {
             self.note_conflict(key, conflict, now);
         }
