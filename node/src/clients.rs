@@ -12,7 +12,7 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{
             AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
-            Ordering::{AcqRel, Acquire, Relaxed, Release},
+            Ordering::{AcqRel, Acquire, Relaxed},
         },
     },
     task::Waker,
@@ -21,7 +21,11 @@ use std::{
 
 use node_core::command_table::{Command, CommandId, TABLE};
 
-use crate::{command::Signal, limits::STALL_MAX, outbox::Outbox};
+use crate::{
+    command::Signal,
+    limits::{MESSAGE_BYTES_MAX, MESSAGE_BYTES_SOFT, MESSAGE_SOFT_PATIENCE, READ_BYTES, STALL_MAX},
+    outbox::Outbox,
+};
 
 /// All clients of a node.
 #[derive(Debug, Default)]
@@ -61,6 +65,12 @@ impl Default for Buffers {
 }
 
 impl Clients {
+    /// Creates the clients of a node of a cluster. Their ids begin at random, so that other nodes have others. They stay
+    /// exact as doubles.
+    pub(crate) fn in_cluster() -> Self {
+        Self { last_id: AtomicU64::new(rand::random_range(0..1 << 52)), ..Self::default() }
+    }
+
     /// Admits a client, unless `max` clients are connected already.
     pub(crate) fn admit(
         self: &Arc<Self>,
@@ -223,8 +233,11 @@ pub(crate) struct Client {
     /// The version of the protocol.
     pub(crate) protocol: AtomicU8,
     pub(crate) database: AtomicU8,
-    /// Whether it listens to the channel of invalidations.
+    /// Whether it has any subscription, and how many of each [kind](crate::channels::Kind).
     pub(crate) is_subscribed: AtomicBool,
+    pub(crate) subscriptions: [AtomicUsize; 3],
+    /// Whether this is the proxy of another node.
+    pub(crate) is_node: AtomicBool,
     /// Commands queued in a transaction; -1 outside of one.
     pub(crate) queued: AtomicI64,
     pub(crate) watched: AtomicUsize,
@@ -236,6 +249,7 @@ pub(crate) struct Client {
     input_held: AtomicUsize,
     output_held: AtomicUsize,
     ring_held: AtomicUsize,
+    mail_held: AtomicUsize,
     /// The buffers of all clients.
     buffers: Arc<Buffers>,
     pub(crate) no_evict: AtomicBool,
@@ -248,10 +262,18 @@ pub(crate) struct Client {
     /// Messages that are not replies. The connection sends them between two turns.
     outbox: Mutex<Outbox>,
     has_mail: AtomicBool,
+    /// When the client last had few messages waiting, in nanoseconds on the monotonic clock.
+    kept_up: AtomicU64,
     closing: AtomicBool,
     /// The limit at which the client is closed, if it is one.
     limit: OnceLock<Limit>,
     waker: Mutex<Option<Waker>>,
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.note_held(&self.mail_held, 0);
+    }
 }
 
 /// The names that a client has set.
@@ -274,6 +296,8 @@ impl Client {
             command: AtomicU32::new(0),
             protocol: AtomicU8::new(2),
             is_subscribed: AtomicBool::new(false),
+            subscriptions: Default::default(),
+            is_node: AtomicBool::new(false),
             database: AtomicU8::new(0),
             queued: AtomicI64::new(-1),
             watched: AtomicUsize::new(0),
@@ -282,6 +306,7 @@ impl Client {
             input_held: AtomicUsize::new(0),
             output_held: AtomicUsize::new(0),
             ring_held: AtomicUsize::new(0),
+            mail_held: AtomicUsize::new(0),
             buffers,
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
@@ -290,6 +315,7 @@ impl Client {
             labels: Mutex::new(Labels::default()),
             outbox: Mutex::default(),
             has_mail: AtomicBool::new(false),
+            kept_up: AtomicU64::new(0),
             closing: AtomicBool::new(false),
             limit: OnceLock::new(),
             waker: Mutex::new(None),
@@ -360,7 +386,10 @@ impl Client {
 
     /// Returns the capacity of the client's buffers, in bytes.
     pub(crate) fn buffer_bytes(&self) -> usize {
-        self.input_held.load(Relaxed) + self.output_held.load(Relaxed) + self.ring_held.load(Relaxed)
+        [&self.input_held, &self.output_held, &self.ring_held, &self.mail_held]
+            .map(|held| held.load(Relaxed))
+            .iter()
+            .sum()
     }
 
     /// Records whether the client waits for something outside of its control.
@@ -379,9 +408,22 @@ impl Client {
     }
 
     /// Sends a message that is neither a reply nor an invalidation. Closes the connection if too many wait.
-    pub(crate) fn post(&self, message: &[u8]) {
-        let fits = self.outbox().push(message);
-        if fits { self.announce_mail() } else { _ = self.close_at(Limit::Outbox) }
+    pub(crate) fn post(&self, message: &[u8], now: Duration) {
+        let mut outbox = self.outbox();
+        let before = outbox.size().0 + self.unsent_bytes.load(Relaxed);
+        if before <= MESSAGE_BYTES_SOFT {
+            self.kept_up.store(now.as_nanos() as u64, Relaxed);
+        }
+        let is_late = now > Duration::from_nanos(self.kept_up.load(Relaxed)) + MESSAGE_SOFT_PATIENCE;
+        if is_late || before + message.len() > MESSAGE_BYTES_MAX {
+            self.close_at(Limit::Outbox);
+        } else if !self.is_closing() {
+            outbox.push(message);
+            // Small buffers are not counted: all workers share the sum.
+            self.note_held(&self.mail_held, Some(outbox.size().1).filter(|held| *held > READ_BYTES).unwrap_or(0));
+            drop(outbox);
+            self.announce_mail();
+        }
     }
 
     /// Sends an invalidation, unless it repeats the last message. If too many wait, that `of_all` keys replaces them.
@@ -391,8 +433,9 @@ impl Client {
     }
 
     fn announce_mail(&self) {
-        self.has_mail.store(true, Release);
-        self.wake();
+        if !self.has_mail.swap(true, AcqRel) {
+            self.wake();
+        }
     }
 
     fn outbox(&self) -> MutexGuard<'_, Outbox> {
@@ -406,7 +449,9 @@ impl Client {
             return None;
         }
         self.has_mail.store(false, Relaxed);
-        Some(self.outbox().take())
+        let mut outbox = self.outbox();
+        self.note_held(&self.mail_held, 0);
+        Some(outbox.take())
     }
 
     /// Closes the connection after its current turn. Returns `false` if that was already requested.

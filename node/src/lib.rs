@@ -4,6 +4,7 @@
 //! Operators and labs are clients of nodes, through [`bus::control`], [`resp_client`] and [`tls`].
 
 mod allocator;
+pub mod channels;
 mod clients;
 pub mod cluster;
 mod command;

@@ -133,9 +133,21 @@ pub const REFILL_CONTACT_MAX: Duration = Duration::from_secs(3);
 /// How long it waits while other regions send its data. Policy: it is ready, and the rest arrives later.
 pub const REFILL_MAX: Duration = Duration::from_secs(600);
 
-/// Messages that wait for one client. Policy: an invalidation of all keys replaces the other invalidations; any other
-/// message closes the connection.
+/// Invalidations that wait for one client. Policy: an invalidation of all keys replaces them.
 pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
+
+/// Messages that wait for one client, as in Redis. Policy: close the connection.
+pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// The same, if they have exceeded this for [`MESSAGE_SOFT_PATIENCE`].
+pub const MESSAGE_BYTES_SOFT: usize = 8 << 20;
+
+/// See [`MESSAGE_BYTES_SOFT`].
+pub const MESSAGE_SOFT_PATIENCE: Duration = Duration::from_secs(60);
+
+/// What a subscription takes beside its name. Policy: all of a client count against `client-query-buffer-limit`, beyond
+/// which it is refused more.
+pub const SUBSCRIPTION_BYTES: usize = 256;
 
 /// Changed keys that a turn collects for the clients that follow their prefixes. Policy: they are sent at once.
 pub const BATCHED_KEYS_MAX: usize = 10_000;

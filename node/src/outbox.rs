@@ -1,7 +1,7 @@
 //! The messages for one client that are not replies, until its connection sends them.
 //!
 //! An invalidation may be merged with others: a repetition says nothing new, and one about all keys covers the rest.
-//! Every other message is kept as it is. See [`OUTBOX_BYTES_MAX`] for the limit.
+//! Every other message is kept as it is.
 
 use crate::limits::OUTBOX_BYTES_MAX;
 
@@ -16,14 +16,15 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Adds a message that is not an invalidation. Returns `false`, and adds nothing, if there is no room.
-    pub(crate) fn push(&mut self, message: &[u8]) -> bool {
-        let fits = self.has_room(message);
-        if fits {
-            self.bytes.extend_from_slice(message);
-            (self.invalidations, self.last_invalidation) = (self.bytes.len(), self.bytes.len());
-        }
-        fits
+    /// Adds a message that is not an invalidation. The caller bounds these.
+    pub(crate) fn push(&mut self, message: &[u8]) {
+        self.bytes.extend_from_slice(message);
+        (self.invalidations, self.last_invalidation) = (self.bytes.len(), self.bytes.len());
+    }
+
+    /// Returns the bytes of the messages, and those of their buffer.
+    pub(crate) const fn size(&self) -> (usize, usize) {
+        (self.bytes.len(), self.bytes.capacity())
     }
 
     /// Adds an invalidation, unless it repeats the last message. If there is no room, the one `of_all` keys replaces it
@@ -32,7 +33,7 @@ impl Outbox {
         if self.bytes[self.last_invalidation..] == *message {
             return;
         }
-        if self.has_room(message) {
+        if self.bytes.len() + message.len() <= OUTBOX_BYTES_MAX {
             self.last_invalidation = self.bytes.len();
             self.bytes.extend_from_slice(message);
         } else {
@@ -44,10 +45,6 @@ impl Outbox {
     /// Removes all messages, and returns them.
     pub(crate) fn take(&mut self) -> Vec<u8> {
         std::mem::take(self).bytes
-    }
-
-    fn has_room(&self, message: &[u8]) -> bool {
-        self.bytes.len() + message.len() <= OUTBOX_BYTES_MAX
     }
 }
 
@@ -63,7 +60,7 @@ mod tests {
     fn only_a_repeated_invalidation_is_dropped() {
         let mut outbox = Outbox::default();
         (0..2).for_each(|_| invalidate(&mut outbox, b"key "));
-        (0..2).for_each(|_| assert!(outbox.push(b"news ")));
+        (0..2).for_each(|_| outbox.push(b"news "));
         invalidate(&mut outbox, b"key ");
         assert_eq!(outbox.take(), b"key news news key ");
         invalidate(&mut outbox, b"key ");
@@ -79,12 +76,11 @@ mod tests {
     }
 
     #[test]
-    fn full_outbox_merges_invalidations_and_refuses_other_messages() {
+    fn full_outbox_merges_invalidations_and_keeps_other_messages() {
         let (mut outbox, large) = (Outbox::default(), vec![b'x'; OUTBOX_BYTES_MAX]);
-        assert!(outbox.push(b"news "));
+        outbox.push(b"news ");
         invalidate(&mut outbox, b"key ");
         invalidate(&mut outbox, &large);
-        assert!(!outbox.push(&large));
         assert_eq!(outbox.take(), b"news all ");
     }
 }

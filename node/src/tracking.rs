@@ -180,7 +180,7 @@ fn send(clients: &Clients, reader: u64, mode: &Mode, keys: Option<&[&[u8]]>) {
         if receiver.id == wanted {
             receiver.post_invalidation(&message(protocol, None, keys), || message(protocol, None, None));
         } else {
-            receiver.post(&message(protocol, Some(wanted), None));
+            receiver.post(&message(protocol, Some(wanted), None), receiver.active());
         }
     }
 }

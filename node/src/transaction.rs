@@ -78,7 +78,7 @@ impl Transaction {
 /// Returns whether a command may touch keys that its request does not name: those on the whole keyspace, scripts,
 /// SORT, and commands such as INFO, which read all stripes.
 pub(crate) fn may_touch_any_key(command: &Command) -> bool {
-    let is_plain = command.group == Group::Connection
+    let is_plain = matches!(command.group, Group::Connection | Group::Pubsub)
         || matches!(command.id, CommandId::ConfigGet | CommandId::ConfigSet | CommandId::Time);
     [Flags::ALL_KEYS, Flags::NO_MANDATORY_KEYS, Flags::PATTERNS].into_iter().any(|flag| command.is(flag))
         || (command.keys.is_empty() && !is_plain)

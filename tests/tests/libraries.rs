@@ -50,9 +50,9 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "requests-cache", ALL),
     (Python, "redis-py lock", ALL),
     (Python, "redis-py asyncio lock", ALL),
-    (Python, "Celery", Lacks("pub/sub channels", "channels are not supported")),
-    (Python, "Celery results", Lacks("pub/sub channels", "unknown command 'PUBLISH'")),
-    (Python, "RQ", Lacks("streams and pub/sub channels", "unknown command 'XREVRANGE'")),
+    (Python, "Celery", ONE_SHARD),
+    (Python, "Celery results", PLAIN),
+    (Python, "RQ", Lacks("streams", "unknown command 'XREVRANGE'")),
     (Python, "huey", PLAIN),
     (Python, "arq", ONE_SHARD),
 
@@ -68,8 +68,8 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (NodeJs, "@fastify/rate-limit", ALL),
     (NodeJs, "rate-limit-redis", ALL),
     (NodeJs, "BullMQ", Lacks("streams", IN_SCRIPT)),
-    (NodeJs, "bee-queue", Lacks("pub/sub channels", "channels are not supported")),
-    (NodeJs, "socket.io adapter", Lacks("pub/sub channels", "unknown command 'PUBSUB'")),
+    (NodeJs, "bee-queue", ONE_SHARD),
+    (NodeJs, "socket.io adapter", PLAIN),
 
     (Php, "PHP sessions", ALL),
     (Php, "PHP sessions in database 1", PLAIN),
@@ -90,7 +90,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
 enum Expected {
     /// It works in these ways.
     Works(&'static [Access]),
-    /// It needs values of this type, or channels. Its error contains these words.
+    /// It needs values of this type. Its error contains these words.
     Lacks(&'static str, &'static str),
 }
 

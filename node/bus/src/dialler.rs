@@ -20,7 +20,10 @@ use super::{
     BusStream, Channel,
     calls::{self, Call, CallError},
     greeting::{self, GreetingError, GreetingReply, Version},
-    limits::{ANSWER_MAX, CALLS_QUEUED, DIAL_MAX, DIAL_PAUSE, POSTS_QUEUED, REFUSED_PAUSE, frame_bytes_max},
+    limits::{
+        ANSWER_MAX, CALLS_QUEUED, DIAL_MAX, DIAL_PAUSE, MESSAGE_BYTES_QUEUED, MESSAGE_OVERHEAD_BYTES, POSTS_QUEUED,
+        REFUSED_PAUSE, frame_bytes_max,
+    },
     lines::{Line, Lines},
     posts, prepare,
 };
@@ -33,6 +36,7 @@ struct Shared {
     credentials: Option<Arc<Credentials>>,
     calls: Lines<Call>,
     posts: Lines<Bytes>,
+    messages: Lines<Bytes>,
 }
 
 /// Why there is no connection.
@@ -80,7 +84,9 @@ impl Bus {
     /// Creates a bus without connections. With credentials, all its connections use TLS. Its tasks run on the runtime
     /// in which this is called, no matter which thread uses the bus later.
     pub fn new(credentials: Option<Arc<Credentials>>) -> Self {
-        Self(Arc::new(Shared { credentials, calls: Lines::new(CALLS_QUEUED), posts: Lines::new(POSTS_QUEUED) }))
+        let (calls, posts) = (Lines::new(CALLS_QUEUED, |_| 1), Lines::new(POSTS_QUEUED, |_| 1));
+        let messages = Lines::new(MESSAGE_BYTES_QUEUED, |message: &Bytes| message.len() + MESSAGE_OVERHEAD_BYTES);
+        Self(Arc::new(Shared { credentials, calls, posts, messages }))
     }
 
     /// Returns the node at this address, `HOST:PORT`.
@@ -92,6 +98,7 @@ impl Bus {
     pub async fn shutdown(&self) {
         self.0.calls.shutdown().await;
         self.0.posts.shutdown().await;
+        self.0.messages.shutdown().await;
     }
 
     /// Connects to a node, and returns its version as well. Takes at most [`DIAL_MAX`].
@@ -180,14 +187,22 @@ impl Peer {
         rmp_serde::from_slice(&answer).map_err(CallError::Answer)
     }
 
-    /// Sends a message, or drops it. Never waits.
+    /// Sends a gossip message, or drops it. Never waits.
     pub fn post(&self, message: Bytes) {
-        let line = Line { address: self.address.clone(), channel: Channel::Gossip };
-        let bus = self.bus.clone();
-        if message.len() > frame_bytes_max(line.channel)
-            || self.bus.0.posts.send(line.clone(), message, |messages| posts::run(bus, line, messages)).is_err()
+        self.post_on(Channel::Gossip, &self.bus.0.posts, message);
+    }
+
+    /// As [`post`](Self::post), for what a client has published.
+    pub fn publish(&self, message: Bytes) {
+        self.post_on(Channel::Messages, &self.bus.0.messages, message);
+    }
+
+    fn post_on(&self, channel: Channel, lines: &Lines<Bytes>, message: Bytes) {
+        let line = || Line { address: self.address.clone(), channel };
+        if message.len() > frame_bytes_max(channel)
+            || lines.send(line(), message, |messages| posts::run(self.bus.clone(), line(), messages)).is_err()
         {
-            posts::count_lost(1);
+            posts::count_lost(channel, 1);
         }
     }
 

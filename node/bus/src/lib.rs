@@ -14,7 +14,8 @@
 //!
 //! # Posts
 //! On [`Channel::Gossip`] messages go one way ([`Peer::post`]). A message that cannot be sent is lost: gossip tolerates
-//! that, and nothing waits for it.
+//! that, and nothing waits for it. The same holds for what clients publish, on [`Channel::Messages`]
+//! ([`Peer::publish`]).
 //!
 //! # Feeds
 //! On [`Channel::Feed`] the dialler sends one frame that says what it wants. From then on the handler owns the stream
@@ -96,10 +97,12 @@ pub enum Channel {
     Feed = 3,
     /// Reports to the leader, and requests of operators.
     Control = 4,
+    /// Messages that clients publish. Nodes before 0.3.0 refuse it.
+    Messages = 5,
 }
 
 impl Channel {
-    const ALL: [Self; 4] = [Self::Raft, Self::Gossip, Self::Feed, Self::Control];
+    const ALL: [Self; 5] = [Self::Raft, Self::Gossip, Self::Feed, Self::Control, Self::Messages];
 }
 
 /// A connection between nodes, plain or under TLS. Boxed, since the state of TLS is a kilobyte.
@@ -112,6 +115,8 @@ pub const PROTOCOL: &[u8] = b"meridian-bus/1";
 pub mod names {
     /// Gossip messages that could not be sent.
     pub const BUS_POSTS_LOST_TOTAL: &str = "meridian_bus_posts_lost_total";
+    /// Published messages that could not be sent to a node.
+    pub const MESSAGES_DROPPED_TOTAL: &str = "meridian_messages_dropped_total";
     /// Refused connections, by `reason`: `tls`, `region`, `version`, `malformed`, `timeout`, `full`.
     pub const BUS_REFUSED_TOTAL: &str = "meridian_bus_refused_total";
 }

@@ -14,8 +14,8 @@ pub const GREETING_MAX: Duration = Duration::from_secs(5);
 pub const HALF_OPEN_MAX: usize = 64;
 
 /// Maximum connections that are served at once, without feeds, which their handler limits. A further connection is told
-/// that the limit is reached, and closed. A node has at most three connections to each other node.
-pub const CONNECTIONS_MAX: usize = 4 * NODES_MAX;
+/// that the limit is reached, and closed. A node has at most four connections to each other node.
+pub const CONNECTIONS_MAX: usize = 5 * NODES_MAX;
 
 /// Maximum addresses that are dialled for calls, and as many for posts. Calls and posts to further addresses are
 /// refused.
@@ -41,6 +41,12 @@ pub const CALLS_IN_FLIGHT: usize = 64;
 /// Maximum posts to one peer that wait to be sent; further posts are dropped. Gossip repeats itself, and old news is
 /// useless.
 pub const POSTS_QUEUED: usize = 64;
+
+/// Maximum bytes of published messages that wait to be sent to one peer; further messages are dropped.
+pub const MESSAGE_BYTES_QUEUED: usize = 64 << 20;
+
+/// What a message counts for beside its bytes.
+pub const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
 /// The longest time that a call may wait for its answer. If an answer is due and nothing arrives for this long, the
 /// connection is given up: behind a proxy, TCP alone would not notice the failure.
@@ -73,5 +79,7 @@ pub const fn frame_bytes_max(channel: Channel) -> usize {
         Channel::Gossip => 64 * 1024,
         Channel::Feed => 4 * 1024 * 1024,
         Channel::Control => 1024 * 1024,
+        // No subscriber takes more.
+        Channel::Messages => 32 * 1024 * 1024,
     }
 }

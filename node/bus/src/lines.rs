@@ -7,12 +7,15 @@ use std::{
     collections::HashMap,
     fmt,
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use tokio::{
     runtime::Handle,
-    sync::mpsc::{self, error::TrySendError},
+    sync::mpsc::{self, error::SendError},
     task::JoinSet,
     time::timeout,
 };
@@ -43,22 +46,25 @@ pub(super) enum Rejected {
 
 /// All lines of one kind.
 pub(super) struct Lines<T> {
-    queue_length: usize,
+    /// The most that the items of one queue may weigh, and the weight of an item.
+    weight_max: usize,
+    weigh: fn(&T) -> usize,
     runtime: Handle,
     stopping: CancellationToken,
     table: Mutex<Table<T>>,
 }
 
 struct Table<T> {
-    open: HashMap<Line, mpsc::Sender<T>>,
+    /// With the weight of the items that wait.
+    open: HashMap<Line, (mpsc::UnboundedSender<T>, Arc<AtomicUsize>)>,
     tasks: JoinSet<()>,
 }
 
 impl<T: Send + 'static> Lines<T> {
     /// Creates a table without lines. The tasks of its lines will run on the runtime in which this is called.
-    pub(super) fn new(queue_length: usize) -> Self {
+    pub(super) fn new(weight_max: usize, weigh: fn(&T) -> usize) -> Self {
         let table = Mutex::new(Table { open: HashMap::new(), tasks: JoinSet::new() });
-        Self { queue_length, runtime: Handle::current(), stopping: CancellationToken::new(), table }
+        Self { weight_max, weigh, runtime: Handle::current(), stopping: CancellationToken::new(), table }
     }
 
     /// Queues an item on its line. Opens the line with `run` as its task if it is not open.
@@ -73,13 +79,17 @@ impl<T: Send + 'static> Lines<T> {
         if self.stopping.is_cancelled() {
             return Err(Rejected::Shutdown);
         }
+        let weight = (self.weigh)(&item);
         let item = match table.open.get(&line) {
             None => item,
-            Some(queue) => match queue.try_send(item) {
-                Ok(()) => return Ok(()),
-                Err(TrySendError::Full(_)) => return Err(Rejected::QueueFull),
-                Err(TrySendError::Closed(item)) => item,
-            },
+            Some((queue, waiting)) if !queue.is_closed() && waiting.load(Relaxed) + weight > self.weight_max => {
+                return Err(Rejected::QueueFull);
+            }
+            Some((queue, waiting)) => {
+                waiting.fetch_add(weight, Relaxed);
+                let Err(SendError(item)) = queue.send(item) else { return Ok(()) };
+                item
+            }
         };
         self.open(&mut table, line, item, run)
     }
@@ -95,11 +105,12 @@ impl<T: Send + 'static> Lines<T> {
         if table.open.len() >= LINES_MAX {
             return Err(Rejected::TooManyLines);
         }
-        let (queue, items) = mpsc::channel(self.queue_length);
-        queue.try_send(item).map_err(|_| Rejected::QueueFull)?;
-        let (task, stopping) = (run(Queue { items }), self.stopping.clone());
+        let ((queue, items), waiting) = (mpsc::unbounded_channel(), Arc::new(AtomicUsize::new((self.weigh)(&item))));
+        queue.send(item).map_err(|_| Rejected::QueueFull)?;
+        let (task, stopping) =
+            (run(Queue { items, waiting: waiting.clone(), weigh: self.weigh }), self.stopping.clone());
         table.tasks.spawn_on(async move { _ = stopping.run_until_cancelled(task).await }, &self.runtime);
-        table.open.insert(line, queue);
+        table.open.insert(line, (queue, waiting));
         Ok(())
     }
 
@@ -122,7 +133,7 @@ impl<T: 'static> Table<T> {
                 tracing::error!(%error, "a connection to another node panicked");
             }
         }
-        self.open.retain(|_, queue| !queue.is_closed());
+        self.open.retain(|_, (queue, _)| !queue.is_closed());
     }
 }
 
@@ -134,24 +145,31 @@ impl<T> fmt::Debug for Lines<T> {
 
 /// The items that wait on a line.
 pub(super) struct Queue<T> {
-    items: mpsc::Receiver<T>,
+    items: mpsc::UnboundedReceiver<T>,
+    waiting: Arc<AtomicUsize>,
+    weigh: fn(&T) -> usize,
 }
 
 impl<T> Queue<T> {
     /// Returns the next item, or `None` when the line has been idle for too long. Dropping the future loses no item.
     pub(super) async fn next(&mut self) -> Option<T> {
-        match timeout(IDLE_MAX, self.items.recv()).await {
+        let item = match timeout(IDLE_MAX, self.items.recv()).await {
             Ok(item) => item,
             Err(_) => {
                 // A later sender opens the line again; items that were sent just now are still served.
                 self.items.close();
                 self.items.recv().await
             }
-        }
+        };
+        item.inspect(|item| self.release(item))
     }
 
     /// Returns the next item if there is one already.
     pub(super) fn try_next(&mut self) -> Option<T> {
-        self.items.try_recv().ok()
+        self.items.try_recv().ok().inspect(|item| self.release(item))
+    }
+
+    fn release(&self, item: &T) {
+        self.waiting.fetch_sub((self.weigh)(item), Relaxed);
     }
 }

@@ -54,6 +54,9 @@ pub trait Handlers: Send + Sync + 'static {
     /// Takes a gossip message. The address is that of the connection, not the one at which the sender can be reached.
     fn gossip(&self, from: SocketAddr, message: Bytes);
 
+    /// Takes a message that a client of another node has published.
+    fn published(&self, _message: &[u8]) {}
+
     /// Takes a connection for a feed. From then on the handler owns it: the handler limits the number of feeds, and
     /// ends them.
     fn feed(&self, arrival: Arrival);
@@ -262,6 +265,15 @@ impl<H: Handlers> Shared<H> {
                 let mut messages = FramedRead::new(stream, codec(channel));
                 while let Some(message) = messages.next().await {
                     self.handlers.gossip(from, message?.freeze());
+                }
+                Ok(())
+            }
+            Channel::Messages => {
+                let mut messages = FramedRead::new(stream, codec(channel));
+                while let Some(message) = messages.next().await {
+                    self.handlers.published(&message?);
+                    // This thread also renews the lease.
+                    tokio::task::consume_budget().await;
                 }
                 Ok(())
             }

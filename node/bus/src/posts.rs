@@ -11,7 +11,7 @@ use tokio::{io::AsyncReadExt, time::sleep};
 use tokio_util::{bytes::Bytes, codec::FramedWrite};
 
 use super::{
-    BusStream, calls, codec,
+    BusStream, Channel, calls, codec,
     dialler::Bus,
     lines::{Line, Queue},
 };
@@ -26,14 +26,14 @@ pub(super) async fn run(bus: Bus, line: Line, mut queue: Queue<Bytes>) {
                 is_repeated = false;
                 match send(stream, &line, first, &mut queue).await {
                     Ok(()) => return,
-                    Err(error) => tracing::debug!(address = %line.address, %error, "connection for gossip has ended"),
+                    Err(error) => tracing::debug!(address = %line.address, %error, "connection for posts has ended"),
                 }
             }
             Err(error) => {
                 calls::tell(&line, &error, is_repeated);
                 is_repeated = true;
                 sleep(error.pause()).await;
-                count_lost(1 + std::iter::from_fn(|| queue.try_next()).count() as u64);
+                count_lost(line.channel, 1 + std::iter::from_fn(|| queue.try_next()).count() as u64);
             }
         }
     }
@@ -45,8 +45,12 @@ async fn send(stream: BusStream, line: &Line, first: Bytes, queue: &mut Queue<By
     let write = async {
         let (mut writer, mut next) = (FramedWrite::new(writer, codec(line.channel)), Some(first));
         while let Some(message) = next {
-            writer.send(message).await?;
-            next = queue.next().await;
+            writer.feed(message).await?;
+            next = queue.try_next();
+            if next.is_none() {
+                SinkExt::<Bytes>::flush(&mut writer).await?;
+                next = queue.next().await;
+            }
         }
         Ok(())
     };
@@ -57,6 +61,7 @@ async fn send(stream: BusStream, line: &Line, first: Bytes, queue: &mut Queue<By
 }
 
 /// Counts lost messages.
-pub(super) fn count_lost(messages: u64) {
-    counter!(names::BUS_POSTS_LOST_TOTAL).increment(messages);
+pub(super) fn count_lost(channel: Channel, messages: u64) {
+    let name = if channel == Channel::Messages { names::MESSAGES_DROPPED_TOTAL } else { names::BUS_POSTS_LOST_TOTAL };
+    counter!(name).increment(messages);
 }

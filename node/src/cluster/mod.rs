@@ -14,6 +14,7 @@ pub mod replication;
 pub(crate) mod testing;
 
 use std::{
+    cell::LazyCell,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{
@@ -26,6 +27,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use bus::{CallError, Channel, Version};
+use bytes::Bytes;
 use clock::{RegionId, Time};
 use config::Secret;
 use node_core::{
@@ -363,6 +365,15 @@ impl Cluster {
     pub async fn until_handed_over(&self) {
         if self.running.get().is_some() {
             self.left.cancelled().await;
+        }
+    }
+
+    /// Sends a published message to all other nodes that are up, if there are any. Never waits.
+    pub(crate) fn broadcast(&self, frame: impl FnOnce() -> Bytes) {
+        let Some(running) = self.running.get().filter(|_| self.is_enabled) else { return };
+        let (map, frame) = (self.map.load(), LazyCell::new(frame));
+        for (_, node) in map.nodes().filter(|(id, node)| *id != self.me && node.health == Health::Up) {
+            running.replication.bus.peer(node.addresses.bus()).publish(frame.clone());
         }
     }
 

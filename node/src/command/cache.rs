@@ -52,7 +52,7 @@ pub(super) fn get(Context { session, args, keyspace, reply, .. }: Context<'_, '_
     if !patience.is_zero() && !keyspace.is_holding() {
         keyspace.hold(read.keys.iter());
         if let Some(until) = read.awaits(keyspace, patience) {
-            if session.is_node {
+            if session.is_node() {
                 return Err(Failure::text(FILLING));
             }
             let (changed, pause) = (Arc::<Changed>::default(), until.since(now.wall).min(patience));

@@ -17,7 +17,10 @@ use crate::{
     clients::Client,
     limits::CLIENT_NAME_BYTES,
     pause::Paused,
-    server::{Server, session::Replies},
+    server::{
+        Server,
+        session::{Replies, Session},
+    },
 };
 
 /// `CLIENT ID`
@@ -82,13 +85,12 @@ pub(super) fn info(call: Context<'_, '_, '_>) -> Done {
 
 /// `CLIENT LIST [TYPE type | ID client-id ...]`
 pub(super) fn list(call: Context<'_, '_, '_>) -> Done {
-    let mut clients = call.server().clients.all();
+    let mut clients = call.server().clients.matching(|client| is_shown(client, call.session));
     match (call.args.get(2), call.args.get(3)) {
         (None, _) => {}
         (Some(word), Some(kind)) if is(word, "type") && call.args.len() == 4 => {
-            if !is_type(kind)? {
-                clients.clear();
-            }
+            let wanted = parse_type(kind)?;
+            clients.retain(|client| Type::of(client) == wanted);
         }
         (Some(word), Some(_)) if is(word, "id") => {
             let ids: Result<Vec<_>, _> = call.args.from(3).iter().map(client_id).collect();
@@ -103,11 +105,30 @@ pub(super) fn list(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-/// Returns whether clients are of this type. All clients are normal ones.
-fn is_type(kind: &[u8]) -> Result<bool, Failure> {
+/// A proxy asks for one of its clients, to which the connections between nodes do not exist.
+fn is_shown(client: &Client, asker: &Session) -> bool {
+    !(asker.is_node() && client.is_node.load(Relaxed))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Type {
+    Normal,
+    Subscriber,
+    /// Primaries and replicas are not clients here.
+    Node,
+}
+
+impl Type {
+    fn of(client: &Client) -> Self {
+        if client.is_subscribed.load(Relaxed) { Self::Subscriber } else { Self::Normal }
+    }
+}
+
+fn parse_type(kind: &[u8]) -> Result<Type, Failure> {
     match kind.to_ascii_lowercase().as_slice() {
-        b"normal" => Ok(true),
-        b"master" | b"replica" | b"slave" | b"pubsub" => Ok(false),
+        b"normal" => Ok(Type::Normal),
+        b"pubsub" => Ok(Type::Subscriber),
+        b"master" | b"replica" | b"slave" => Ok(Type::Node),
         _ => Err(format!("ERR Unknown client type '{}'", utf8(kind)).into()),
     }
 }
@@ -145,8 +166,9 @@ fn describe(server: &Server, client: &Client, now: Duration) -> String {
     // Writing to a string cannot fail.
     let _ = write!(line, " name={} age={} idle={}", labels.name, seconds(client.since), seconds(client.active()));
     let (database, watched) = (client.database.load(Relaxed), client.watched.load(Relaxed));
-    let channels = u8::from(client.is_subscribed.load(Relaxed));
-    let _ = write!(line, " flags={flags} db={database} sub={channels} psub=0 ssub=0 multi={queued} watch={watched}");
+    let [channels, patterns, sharded] = client.subscriptions.each_ref().map(|count| count.load(Relaxed));
+    let _ = write!(line, " flags={flags} db={database} sub={channels} psub={patterns} ssub={sharded}");
+    let _ = write!(line, " multi={queued} watch={watched}");
     let _ = write!(line, " qbuf={pending} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={unsent} oll=0");
     let _ = write!(line, " omem={unsent} tot-mem={} events=r", size_of::<Client>() + client.buffer_bytes());
     let redirect = mode.map_or(-1, |mode| mode.redirect.map_or(0, u64::cast_signed));
@@ -167,7 +189,8 @@ struct Filter {
     /// `Some(None)` for a text that is no address, here and in `local`.
     address: Option<Option<SocketAddr>>,
     local: Option<Option<SocketAddr>>,
-    of_other_type: bool,
+    spared: Vec<u64>,
+    of_type: Option<Type>,
     max_age: Option<Duration>,
     includes_self: bool,
 }
@@ -189,7 +212,8 @@ impl Filter {
                 b"id" => filter.id = Some(client_id(value)?),
                 b"addr" => filter.address = Some(utf8(value).parse().ok()),
                 b"laddr" => filter.local = Some(utf8(value).parse().ok()),
-                b"type" => filter.of_other_type |= !is_type(value)?,
+                b"not-id" => filter.spared.push(client_id(value)?),
+                b"type" => filter.of_type = Some(parse_type(value)?),
                 b"user" if value == b"default" => {}
                 b"user" => return Err(format!("ERR No such user '{}'", utf8(value)).into()),
                 b"skipme" => filter.includes_self = !is_yes(value).ok_or(Failure::SYNTAX)?,
@@ -209,17 +233,23 @@ impl Filter {
         self.id.is_none_or(|id| id == client.id)
             && address(self.address, client.address)
             && address(self.local, client.local)
-            && !self.of_other_type
+            && !self.spared.contains(&client.id)
+            && self.of_type.is_none_or(|wanted| wanted == Type::of(client))
             && self.max_age.is_none_or(|least| now.saturating_sub(client.since) >= least)
     }
 }
 
-/// `CLIENT KILL ip:port` and `CLIENT KILL [ID id] [TYPE type] [ADDR a] [LADDR a] [USER u] [SKIPME yes|no] [MAXAGE s]`
+/// Returns whether a CLIENT KILL also closes the client that sends it.
+pub(crate) fn kills_asker(args: Args<'_>, asker: &Client, now: Duration) -> bool {
+    Filter::parse(args.from(2)).is_ok_and(|(it, _)| it.includes_self && it.takes(asker, now))
+}
+
+/// `CLIENT KILL ip:port` and `CLIENT KILL filter value [filter value …]`
 pub(super) fn kill(call: Context<'_, '_, '_>) -> Done {
     let (filter, is_old_form) = Filter::parse(call.args.from(2))?;
     let (own, now) = (call.session.client.id, call.keyspace.now().monotonic);
     let mut closed = 0;
-    for client in call.server().clients.matching(|client| filter.takes(client, now)) {
+    for client in call.server().clients.matching(|client| is_shown(client, call.session) && filter.takes(client, now)) {
         let own = client.id == own;
         if own && !filter.includes_self {
             continue;

@@ -21,7 +21,11 @@ use super::{
     Context, Done, Failure,
     words::{is_yes, utf8},
 };
-use crate::{memory, server::Server};
+use crate::{
+    limits::{MESSAGE_BYTES_MAX, MESSAGE_BYTES_SOFT, MESSAGE_SOFT_PATIENCE},
+    memory,
+    server::Server,
+};
 
 /// One parameter.
 struct Parameter {
@@ -193,7 +197,8 @@ const PARAMETERS: &[Parameter] = &[
         name: "client-output-buffer-limit",
         read: |server| {
             let bytes = server.parameters.output_bytes_max();
-            format!("normal {bytes} {bytes} 0 slave {bytes} {bytes} 0 pubsub {bytes} {bytes} 0")
+            let messages = format!("{MESSAGE_BYTES_MAX} {MESSAGE_BYTES_SOFT} {}", MESSAGE_SOFT_PATIENCE.as_secs());
+            format!("normal {bytes} {bytes} 0 slave {bytes} {bytes} 0 pubsub {messages}")
         },
         change: Fixed,
     },

@@ -74,7 +74,8 @@ pub(super) fn reset(call: Context<'_, '_, '_>) -> Done {
     session.cluster.asking = false;
     session.select(Database::FIRST);
     session.tracking = None;
-    session.client.is_subscribed.store(false, Relaxed);
+    session.subscriptions = None;
+    super::channels::flush_mail(session, call.reply);
     call.worker.server.tracking.forget(session.client.id, &call.worker.server.store);
     set_protocol(session, Protocol::Resp2);
     session.client.update_labels(|labels| labels.name.clear());
@@ -129,7 +130,7 @@ fn authenticate(server: &Server, session: &mut Session, user: &[u8], password: &
         user => user == NODE.as_bytes() && is_secret(&server.admission, password),
     };
     if is_known {
-        session.is_node = user == NODE.as_bytes();
+        session.client.is_node.store(user == NODE.as_bytes(), Relaxed);
         return Ok(());
     }
     Err(Failure::text("WRONGPASS invalid username-password pair or user is disabled."))

@@ -17,7 +17,7 @@ use node_core::{
 };
 
 use super::{Context, Done, connection::REDIS_VERSION};
-use crate::{memory::Usage, process, server::Server};
+use crate::{channels::Kind, memory::Usage, process, server::Server};
 
 /// A section: its name, whether it is shown by default, and the function that writes it.
 type Section = (&'static str, bool, fn(&mut Text<'_>));
@@ -182,6 +182,7 @@ fn clients(text: &mut Text<'_>) {
         ("client_recent_max_output_buffer", &unsent),
         ("blocked_clients", &blocked),
         ("tracking_clients", &text.server.tracking.count().0),
+        ("pubsub_clients", &clients.iter().filter(|client| client.is_subscribed.load(Relaxed)).count()),
         ("clients_in_timeout_table", &0),
     ]);
 }
@@ -271,8 +272,9 @@ fn stats(text: &mut Text<'_>) {
         ("evicted_clients", &server.clients.evicted()),
         ("keyspace_hits", &counters.hits),
         ("keyspace_misses", &counters.misses),
-        ("pubsub_channels", &0),
-        ("pubsub_patterns", &0),
+        ("pubsub_channels", &server.channels.count(Kind::Channel)),
+        ("pubsub_patterns", &server.channels.count(Kind::Pattern)),
+        ("pubsubshard_channels", &server.channels.count(Kind::Sharded)),
         ("latest_fork_usec", &0),
         ("total_forks", &0),
         ("migrate_cached_sockets", &0),

@@ -5,6 +5,7 @@
 
 mod blocking;
 mod cache;
+mod channels;
 mod client;
 mod cluster;
 mod config;
@@ -18,7 +19,6 @@ mod replication;
 mod script;
 mod server;
 mod slowlog;
-mod subscribe;
 mod swapdb;
 mod tracking;
 mod words;
@@ -36,14 +36,16 @@ use self::cluster::in_cluster;
 pub(crate) use self::{
     blocking::{Blocked, Signal, UNBLOCKED},
     cache::{FILLING, FillWait},
+    channels::refusal_to_subscriber,
+    client::kills_asker,
     confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},
     region::stamp,
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},
-    subscribe::refusal_to_subscriber,
     words::utf8,
 };
 use crate::{
+    channels::Kind,
     server::{Server, session::Session, worker::Worker},
     transaction,
 };
@@ -169,8 +171,20 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::Hello => connection::hello(call),
         C::Reset => connection::reset(call),
         C::Quit => connection::quit(call),
-        C::Subscribe => subscribe::subscribe(call),
-        C::Unsubscribe => subscribe::unsubscribe(call),
+
+        C::Publish => channels::publish(call, false),
+        C::Spublish => channels::publish(call, true),
+        C::Subscribe => channels::subscribe(call, Kind::Channel, command),
+        C::Psubscribe => channels::subscribe(call, Kind::Pattern, command),
+        C::Ssubscribe => channels::subscribe(call, Kind::Sharded, command),
+        C::Unsubscribe => channels::unsubscribe(call, Kind::Channel, command),
+        C::Punsubscribe => channels::unsubscribe(call, Kind::Pattern, command),
+        C::Sunsubscribe => channels::unsubscribe(call, Kind::Sharded, command),
+        C::PubsubChannels => channels::list(call, Kind::Channel),
+        C::PubsubShardchannels => channels::list(call, Kind::Sharded),
+        C::PubsubNumsub => channels::count_subscribers(call, Kind::Channel),
+        C::PubsubShardnumsub => channels::count_subscribers(call, Kind::Sharded),
+        C::PubsubNumpat => channels::count_patterns(call),
 
         C::CacheGet | C::CacheMget => cache::get(call),
         C::Multi => transaction::multi(call),

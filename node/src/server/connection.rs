@@ -139,9 +139,17 @@ impl Connection {
         if self.wire.client.is_closing() {
             return Poll::Ready(Ok((Vec::new(), Next::Close)));
         }
-        if let Some(mail) = self.wire.client.take_mail() {
+        let Some(mut mail) = self.wire.client.take_mail() else { return self.poll_requests(cx, worker) };
+        // Even a client that always has messages gets its turn.
+        let Poll::Ready((output, next)) = self.poll_requests(cx, worker)? else {
             return Poll::Ready(Ok((mail, Next::Read)));
-        }
+        };
+        mail.extend_from_slice(&output);
+        worker.give_back(output);
+        Poll::Ready(Ok((mail, next)))
+    }
+
+    fn poll_requests(&mut self, cx: &mut Context<'_>, worker: &Worker) -> Poll<io::Result<(Vec<u8>, Next)>> {
         if !self.requests.pending.is_empty() {
             while !self.requests.pending.is_due() {
                 if ready!(self.wire.poll_read_more(cx, &mut self.requests.pending, worker))? == 0 {

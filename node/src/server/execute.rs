@@ -283,7 +283,11 @@ impl Worker {
         }
         match self.server.pause.scope() {
             Paused::Nothing => Admission::Yes,
-            Paused::Writes if !writes && (!scripted || command::only_reads(self, session, command, args)) => {
+            Paused::Writes
+                if !writes
+                    && !command.has_effect()
+                    && (!scripted || command::only_reads(self, session, command, args)) =>
+            {
                 Admission::Yes
             }
             // Otherwise no client could end the pause.

@@ -48,6 +48,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    channels::Channels,
     clients::Clients,
     cluster::Cluster,
     functions::Functions,
@@ -99,6 +100,8 @@ pub struct Server {
     pub functions: Functions,
     /// The clients that track keys.
     pub tracking: Arc<Tracking>,
+    /// The subscriptions of the clients.
+    pub channels: Arc<Channels>,
     /// The links to other regions.
     pub links: Links,
     /// The other regions.
@@ -164,7 +167,8 @@ pub struct ServerParts {
 impl Server {
     /// Creates a server without clients and links.
     pub fn new(parts: ServerParts) -> Self {
-        let (clients, tracking) = (Arc::<Clients>::default(), Arc::<Tracking>::default());
+        let clients = Arc::new(if parts.cluster.is_enabled { Clients::in_cluster() } else { Clients::default() });
+        let tracking = Arc::<Tracking>::default();
         tracking.listen(&parts.store, &clients);
         let ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address } = parts;
         Self {
@@ -179,6 +183,7 @@ impl Server {
             admission: Secret::new(random_digits()),
             clients,
             tracking,
+            channels: Arc::default(),
             slowlog: Slowlog::default(),
             latency: LatencyMonitor::default(),
             pause: Pause::default(),

@@ -108,7 +108,7 @@ fn keys_that_come_through_a_proxy_may_lie_in_any_slots_of_this_node() {
     let mut client = Client::of(&worker);
     let undeclared = |key| format!("EVAL return(redis.pcall('EXISTS',ARGV[1])) 1 b {key}");
     assert!(client.raw(&undeclared("f")).contains("do not hash to the same slot"));
-    client.session.is_node = true;
+    client.session.client.is_node.store(true, std::sync::atomic::Ordering::Relaxed);
     client.gives(&[("MSET b 1 f 2", "+OK"), ("RENAME b f", "+OK"), (&undeclared("f"), ":1")]);
     client.gives(&[("RENAME f a", MOVED_THEIRS), ("MGET b f", "*2 $-1 $1 1")]);
     assert!(client.raw(&undeclared("a")).contains("or run the region as one shard"));
@@ -124,7 +124,7 @@ fn keys_that_come_through_a_proxy_may_lie_in_any_slots_of_this_node() {
 fn replica_refuses_what_finds_its_own_keys_and_comes_through_a_proxy() {
     let worker = worker_of(cluster(two_shards(), node(0, 1)));
     let mut client = Client::of(&worker);
-    client.session.is_node = true;
+    client.session.client.is_node.store(true, std::sync::atomic::Ordering::Relaxed);
     client.gives(&[("EVAL_RO return(1) 0", READ_ONLY), ("MULTI", "+OK"), ("DBSIZE", "+QUEUED"), ("EXEC", READ_ONLY)]);
 }
 

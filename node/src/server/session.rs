@@ -8,7 +8,10 @@ use std::{
 use node_core::{database::Database, resp::Protocol};
 
 use super::{proxy::Proxied, wait::Wait};
-use crate::{clients::Client, cluster::Cluster, command::Failure, tracking::Mode, transaction::Transaction};
+use crate::{
+    channels::Subscriptions, clients::Client, cluster::Cluster, command::Failure, tracking::Mode,
+    transaction::Transaction,
+};
 
 /// Which replies a client wants, as set by CLIENT REPLY.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,12 +60,12 @@ pub(crate) struct Session {
     pub(crate) client: Arc<Client>,
     pub(crate) protocol: Protocol,
     pub(crate) authenticated: bool,
-    /// Whether this is the proxy of another node.
-    pub(crate) is_node: bool,
     /// The database that SELECT has chosen.
     pub(crate) database: Database,
     /// How the client tracks its reads, if it does.
     pub(crate) tracking: Option<Box<Mode>>,
+    /// What the client listens to. Boxed, since few clients ever subscribe.
+    pub(crate) subscriptions: Option<Box<Subscriptions>>,
     /// What CLIENT CACHING has said about the next command.
     pub(crate) caching: Option<bool>,
     /// Why the node refuses writes of the script that is about to run.
@@ -86,9 +89,9 @@ impl Session {
             client,
             protocol: Protocol::default(),
             authenticated,
-            is_node: false,
             database: Database::FIRST,
             tracking: None,
+            subscriptions: None,
             caching: None,
             refusal: None,
             wait: Wait::default(),
@@ -107,8 +110,13 @@ impl Session {
     }
 
     /// Returns whether the requests come through a proxy: that of this node, or of another.
-    pub(crate) const fn is_through_proxy(&self) -> bool {
-        self.proxied.is_some() || self.is_node
+    pub(crate) fn is_through_proxy(&self) -> bool {
+        self.proxied.is_some() || self.is_node()
+    }
+
+    /// Returns whether this is the proxy of another node.
+    pub(crate) fn is_node(&self) -> bool {
+        self.client.is_node.load(Relaxed)
     }
 
     /// Chooses the database of the next commands.

@@ -87,7 +87,6 @@ fn client_of_resp2_takes_the_messages_on_a_channel() {
     let channel = "$20 __redis__:invalidate";
     reader.gives(&[(&format!("CLIENT TRACKING ON REDIRECT {}", receiver.session.client.id), "+OK")]);
     receiver.gives(&[
-        ("SUBSCRIBE news", "-ERR channels are not supported, except __redis__:invalidate"),
         ("SUBSCRIBE __redis__:invalidate", &format!("*3 $9 subscribe {channel} :1")),
         ("PING a", "*2 $4 pong $1 a"),
     ]);

@@ -5,6 +5,7 @@
 mod around_a_cut;
 mod capacity;
 mod certificates;
+mod channels;
 mod clock_drift;
 mod collections;
 mod container;

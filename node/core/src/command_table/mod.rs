@@ -9,7 +9,7 @@
 //! they connect (CLIENT SETINFO, CLIENT NO-TOUCH), and Meridian's own REGION and CACHE.
 //!
 //! A subcommand is a row too, named `client|id` as in Redis; its container is directly before the first of its
-//! subcommands. Commands on types that Meridian does not store, publishing and replication are left out. They are
+//! subcommands. Commands on types that Meridian does not store, and on replication, are left out. They are
 //! unknown commands, and get the same error as in Redis.
 
 mod answers;
@@ -134,6 +134,11 @@ impl Command {
     #[inline]
     pub fn is(&self, flags: Flags) -> bool {
         self.flags.contains(flags)
+    }
+
+    /// Returns whether the command may write or publish, so that a script cannot begin again after it.
+    pub fn has_effect(&self) -> bool {
+        self.is(Flags::WRITE) || matches!(self.id, CommandId::Publish | CommandId::Spublish)
     }
 
     /// Returns whether the first argument selects a subcommand.

@@ -164,6 +164,7 @@ fn describe() {
     );
     describe_gauge!(names::CERTIFICATE_REFUSED, "1 while the certificate files cannot be read or used");
     describe_counter!(bus::names::BUS_POSTS_LOST_TOTAL, "gossip messages that could not be sent");
+    describe_counter!(bus::names::MESSAGES_DROPPED_TOTAL, "published messages that could not be sent to another node");
     describe_counter!(
         bus::names::BUS_REFUSED_TOTAL,
         "connections of other nodes that were refused, or closed because of invalid messages"

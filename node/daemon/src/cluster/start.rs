@@ -292,6 +292,11 @@ impl Handlers for Node {
         let _ = self.packets.try_send(message);
     }
 
+    fn published(&self, message: &[u8]) {
+        let server = &self.agent.parts.server;
+        server.channels.receive(message, server.clock.now().monotonic);
+    }
+
     fn feed(&self, arrival: Arrival) {
         // A connection that does not fit is closed, and the other node dials again.
         let _ = self.feeds.arrivals.try_send(arrival);

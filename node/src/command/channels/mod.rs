@@ -1,6 +1,7 @@
-//! SUBSCRIBE and UNSUBSCRIBE, for the one channel that exists: it brings invalidations to clients of RESP2.
-//!
-//! Other channels are refused. A client that could subscribe to them would wait for messages that never come.
+//! The commands on [channels](crate::channels): SUBSCRIBE, PUBLISH and their variants, and PUBSUB.
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,29 +11,73 @@ use node_core::{
 };
 
 use super::{Context, Done, Failure};
-use crate::tracking::CHANNEL;
+use crate::{
+    channels::{Kind, Message, Subscriptions},
+    server::session::{Replies, Session},
+    transaction,
+};
 
-/// `SUBSCRIBE channel [channel …]`
-pub(super) fn subscribe(call: Context<'_, '_, '_>) -> Done {
-    let channels = call.args.from(1);
-    if channels.iter().any(|channel| channel != CHANNEL) {
-        return Err(Failure::text("ERR channels are not supported, except __redis__:invalidate"));
-    }
-    call.session.client.is_subscribed.store(true, Relaxed);
-    channels.iter().for_each(|channel| confirm("subscribe", Some(channel), true, call.reply));
+/// `PUBLISH channel message`, and SPUBLISH.
+pub(super) fn publish(call: Context<'_, '_, '_>, is_sharded: bool) -> Done {
+    let (server, message) = (call.server(), Message { is_sharded, channel: &call.args[1], payload: &call.args[2] });
+    let count = server.channels.deliver(message, call.keyspace.now().monotonic);
+    server.cluster.broadcast(|| message.frame());
+    call.reply.count(count);
     Ok(())
 }
 
-/// `UNSUBSCRIBE [channel …]`
-pub(super) fn unsubscribe(call: Context<'_, '_, '_>) -> Done {
-    let is_subscribed = &call.session.client.is_subscribed;
-    if call.args.len() == 1 {
-        confirm("unsubscribe", is_subscribed.swap(false, Relaxed).then_some(CHANNEL), false, call.reply);
+/// `SUBSCRIBE channel [channel …]`, PSUBSCRIBE and SSUBSCRIBE.
+pub(super) fn subscribe(mut call: Context<'_, '_, '_>, kind: Kind, command: &Command) -> Done {
+    let (names, bytes_max) = (call.args.from(1), call.server().parameters.query_bytes_max.load(Relaxed) as usize);
+    if subscriptions(&mut call).bytes_with(names.iter()) > bytes_max {
+        return Err(Failure::text("ERR subscriptions exceed client-query-buffer-limit"));
     }
-    for channel in call.args.from(1).iter() {
-        is_subscribed.fetch_and(channel != CHANNEL, Relaxed);
-        confirm("unsubscribe", Some(channel), is_subscribed.load(Relaxed), call.reply);
+    for name in names.iter() {
+        subscriptions(&mut call).add(kind, name);
+        confirm(&mut call, kind, command, Some(name));
     }
+    Ok(())
+}
+
+/// `UNSUBSCRIBE [channel …]`, PUNSUBSCRIBE and SUNSUBSCRIBE.
+pub(super) fn unsubscribe(mut call: Context<'_, '_, '_>, kind: Kind, command: &Command) -> Done {
+    let given: Vec<_> = call.args.from(1).iter().map(Box::from).collect();
+    let names = if given.is_empty() { subscriptions(&mut call).names(kind) } else { given };
+    for name in &names {
+        subscriptions(&mut call).remove(kind, name);
+        flush_mail(call.session, call.reply);
+        confirm(&mut call, kind, command, Some(name));
+    }
+    if names.is_empty() {
+        confirm(&mut call, kind, command, None);
+    }
+    Ok(())
+}
+
+/// `PUBSUB CHANNELS [pattern]`, and SHARDCHANNELS.
+pub(super) fn list(call: Context<'_, '_, '_>, kind: Kind) -> Done {
+    if call.args.len() > 3 {
+        return Err(Failure::too_many_arguments(call.args));
+    }
+    let names = call.server().channels.list(kind, call.args.get(2));
+    call.reply.array(names.len());
+    names.iter().for_each(|name| call.reply.bulk(name));
+    Ok(())
+}
+
+/// `PUBSUB NUMSUB [channel …]`, and SHARDNUMSUB.
+pub(super) fn count_subscribers(call: Context<'_, '_, '_>, kind: Kind) -> Done {
+    call.reply.array(2 * (call.args.len() - 2));
+    for name in call.args.from(2).iter() {
+        call.reply.bulk(name);
+        call.reply.count(call.worker.server.channels.subscribers(kind, name));
+    }
+    Ok(())
+}
+
+/// `PUBSUB NUMPAT`
+pub(super) fn count_patterns(call: Context<'_, '_, '_>) -> Done {
+    call.reply.count(call.worker.server.channels.count(Kind::Pattern));
     Ok(())
 }
 
@@ -40,13 +85,31 @@ pub(super) fn unsubscribe(call: Context<'_, '_, '_>) -> Done {
 #[cold]
 pub(crate) fn refusal_to_subscriber(command: &Command) -> Option<Failure> {
     let allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
-    let is_allowed = matches!(command.id, C::Subscribe | C::Unsubscribe | C::Ping | C::Quit | C::Reset);
+    let is_allowed = matches!(command.id, C::Ping | C::Quit | C::Reset) || command.name.ends_with("subscribe");
     (!is_allowed).then(|| format!("ERR Can't execute '{}': {allowed}", command.name).into())
 }
 
-fn confirm(what: &str, channel: Option<&[u8]>, is_subscribed: bool, reply: &mut Reply<'_>) {
-    reply.push(3);
-    reply.text(what);
-    reply.bulk_or_null(channel);
-    reply.integer(is_subscribed.into());
+/// Writes the messages that wait for the client. After the end of its subscriptions it would take them for replies.
+pub(super) fn flush_mail(session: &Session, reply: &mut Reply<'_>) {
+    if session.replies == Replies::On && !transaction::is_open(session) {
+        session.client.take_mail().iter().for_each(|mail| reply.raw(mail));
+    }
+}
+
+fn subscriptions<'c>(call: &'c mut Context<'_, '_, '_>) -> &'c mut Subscriptions {
+    let Session { subscriptions, client, .. } = call.session;
+    subscriptions
+        .get_or_insert_with(|| Box::new(Subscriptions::new(call.worker.server.channels.clone(), client.clone())))
+}
+
+/// A confirmation is a message, so CLIENT REPLY does not suppress it.
+fn confirm(call: &mut Context<'_, '_, '_>, kind: Kind, command: &Command, name: Option<&[u8]>) {
+    let (count, start) = (subscriptions(call).count(kind), call.reply.buffered());
+    call.reply.push(3);
+    call.reply.text(command.name);
+    call.reply.bulk_or_null(name);
+    call.reply.count(count);
+    if call.session.replies != Replies::On {
+        call.session.client.post(call.reply.since(start), call.keyspace.now().monotonic);
+    }
 }

@@ -74,7 +74,7 @@ impl Rights {
         // A transaction may run several scripts.
         let refusal = session.refusal.clone();
         if flags.has_header {
-            if flags.no_cluster && session.sees(&worker.server.cluster) && !session.is_node {
+            if flags.no_cluster && session.sees(&worker.server.cluster) && !session.is_node() {
                 return Err(Failure::text("ERR Can not run script on cluster, 'no-cluster' flag is set."));
             }
             if !flags.no_writes {
@@ -104,11 +104,11 @@ impl Rights {
         if command.is(Flags::NOSCRIPT) && command.id != CommandId::Wait || transaction::locks_by_itself(command) {
             return Err(Failure::text("ERR This Redis command is not allowed from script"));
         }
+        if self.reads_only && command.has_effect() {
+            return Err(Failure::text("ERR Write commands are not allowed from read-only scripts."));
+        }
         if !command.is(Flags::WRITE) {
             return Ok(());
-        }
-        if self.reads_only {
-            return Err(Failure::text("ERR Write commands are not allowed from read-only scripts."));
         }
         if self.is_full && command.is(Flags::DENYOOM) {
             return Err(Failure::text("OOM command not allowed when used memory > 'maxmemory'."));
@@ -232,7 +232,7 @@ impl<'h, 's> Host<'h, 's> {
         }
         self.reach(command, args)?;
         self.has_listed |= matches!(command.id, CommandId::Keys | CommandId::Scan);
-        if command.is(Flags::WRITE) && !self.has_written {
+        if command.has_effect() && !self.has_written {
             if (self.is_unpredictable || self.has_listed) && self.may_go_aside() {
                 self.outcome = Outcome::Risky;
                 return Err(KEYS_IN_USE);

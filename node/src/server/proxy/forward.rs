@@ -18,7 +18,7 @@ use std::{
 
 use futures_util::future::join_all;
 use node_core::{
-    cluster::{ClusterMap, ShardId},
+    cluster::{ClusterMap, NodeId, ShardId},
     resp::{Protocol, Reply, Value},
     slot::Slot,
 };
@@ -101,6 +101,7 @@ impl Worker {
         let (mut redirections, mut hops) = (Redirections::new(), 0);
         loop {
             let map = cluster.map();
+            run.iter_mut().for_each(|request| request.leave_out_failed(&map, cluster.me));
             let needed = run.iter_mut().take(1).flat_map(Request::due_subrequests).count();
             let mut open: Vec<&mut Subrequest> = run.iter_mut().flat_map(Request::due_subrequests).collect();
             let is_cut_short;
@@ -234,11 +235,12 @@ impl Subrequest {
         if let Some(redirection) = self.redirection(redirections) {
             return Ok(redirection.clone());
         }
-        let shard = match self.target {
-            Target::Slot(slot) => map.owner(slot),
-            Target::Shard(shard) => Some(shard),
+        let to = match self.target {
+            Target::Slot(slot) => primary_of(map, map.owner(slot)),
+            Target::Shard(shard) => primary_of(map, Some(shard)),
+            Target::Node(node) => address_of(map, Some(node)),
         };
-        Ok(Redirection { to: primary_of(map, shard)?, asking: false })
+        Ok(Redirection { to: to?, asking: false })
     }
 
     /// Returns the number of replies to expect, including the one to ASKING.
@@ -315,8 +317,11 @@ impl Subrequest {
 
 /// Returns the address of a shard's primary, or the refusal for a request that cannot be sent there.
 pub(super) fn primary_of(map: &ClusterMap, shard: Option<ShardId>) -> Result<String, &'static str> {
-    let primary = shard.and_then(|shard| map.node(map.shard(shard)?.primary));
-    let addresses = &primary.ok_or("CLUSTERDOWN Hash slot not served")?.addresses;
+    address_of(map, shard.and_then(|shard| Some(map.shard(shard)?.primary)))
+}
+
+fn address_of(map: &ClusterMap, node: Option<NodeId>) -> Result<String, &'static str> {
+    let addresses = &node.and_then(|node| map.node(node)).ok_or("CLUSTERDOWN Hash slot not served")?.addresses;
     if addresses.port == 0 {
         return Err("CLUSTERDOWN the owner has no plain port through which the proxy could reach it");
     }

@@ -6,7 +6,7 @@
 use node_core::resp::{Protocol, Reply, Value};
 
 use super::{
-    exec,
+    everyone, exec,
     plan::{Join, Request},
     upstream::UpstreamReply,
 };
@@ -76,6 +76,9 @@ impl Join {
                 (0..arrays[0].len()).for_each(|place| reply.integer(i64::from(is_one(place))));
             }
             Self::Sum => reply.integer(integers(answers)?.iter().sum()),
+            Self::Names => everyone::write_names(answers, &mut reply)?,
+            Self::Counts => everyone::write_counts(answers, &mut reply)?,
+            Self::Lines => everyone::write_lines(answers, &mut reply)?,
             Self::Waited(_) | Self::Surveyed(_) => return Err(Unexpected),
             Self::Tokens => {
                 let tokens = answers.iter().map(|answer| match &answer.value {

@@ -28,7 +28,7 @@
 //! # Appearance of one server
 //! INFO and HELLO describe this port as a standalone server, and CLUSTER is refused. Otherwise clients that support
 //! clusters would look for the other nodes. INFO, CONFIG, CLIENT and REGION refer to this node, except for
-//! tokens and [`waits`], which cover all shards.
+//! tokens and [`waits`], which cover all shards, and for the lists of [`everyone`].
 //!
 //! # Keys of several slots
 //! A command or a script may have any keys that one shard owns; see [`spans`]. So a region of one shard runs what a
@@ -54,6 +54,7 @@
 mod blocking;
 mod cache;
 mod copies;
+mod everyone;
 mod exec;
 mod forward;
 mod join;
@@ -296,6 +297,7 @@ impl Worker {
             id if id == CommandId::Info || command.is(Flags::ALL_KEYS) => {
                 return alone(Request::survey(command, args, session.database));
             }
+            _ if let Some(request) = self.ask_everyone(session, command, args) => return alone(request),
             _ => {}
         }
         let keys = command.keys_of(args);
@@ -382,7 +384,8 @@ impl Worker {
         use CommandId as C;
         let (mut selects, mut finders) = (None, Vec::<Option<(ArgsBuf, Database)>>::new());
         for (command, args) in transaction::queued(session) {
-            let runs_anywhere = matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch);
+            let runs_anywhere =
+                matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch | C::Publish | C::Spublish);
             if !runs_anywhere && !finds_keys(command) && command.keys_of(args).next().is_none() {
                 return Ok(None);
             }

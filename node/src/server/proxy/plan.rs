@@ -11,7 +11,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use node_core::{
-    cluster::{ClusterMap, ShardId},
+    cluster::{ClusterMap, NodeId, ShardId},
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply},
@@ -79,6 +79,8 @@ pub(super) enum Target {
     Slot(Slot),
     /// The primary of this shard.
     Shard(ShardId),
+    /// This node, unless it fails.
+    Node(NodeId),
 }
 
 /// How the replies of the subrequests become one reply. An error of any subrequest becomes the whole reply.
@@ -95,6 +97,12 @@ pub(super) enum Join {
     Sum,
     /// There are no subrequests; the owners of slots are asked until the wait is over.
     Waited(Box<Asked>),
+    /// The different names in arrays.
+    Names,
+    /// Names, each with the sum of its numbers.
+    Counts,
+    /// All texts in a row.
+    Lines,
     /// The tokens, joined by commas.
     Tokens,
     /// There are no subrequests; the owners of slots are asked until all slots are covered.
@@ -136,7 +144,7 @@ impl Subrequest {
     pub(super) fn may_concern(&self, slot: Slot) -> bool {
         match self.target {
             Target::Slot(own) => own == slot || self.span.contains(slot) || !self.queued.is_empty(),
-            Target::Shard(_) => true,
+            Target::Shard(_) | Target::Node(_) => true,
         }
     }
 
@@ -194,7 +202,7 @@ impl Request {
         self.is_transaction()
             || self.waits_until().is_some()
             || matches!(self.join, Join::Watched(_) | Join::Waited(_) | Join::Surveyed(_))
-            || self.subrequests.iter().any(|subrequest| matches!(subrequest.target, Target::Shard(_)))
+            || self.subrequests.iter().any(|subrequest| !matches!(subrequest.target, Target::Slot(_)))
     }
 
     /// Returns until when the client waits for a fill or for members, if it does.

@@ -1,0 +1,194 @@
+//! Channels: which clients of this node listen to what, and how a message reaches them.
+//!
+//! A message goes into the outbox of each subscriber here, and over the bus to every other node of the region, which
+//! does the same. It is sent at most once and never stored. The messages of one node keep their order.
+//!
+//! Sharded channels have names of their own, and otherwise work alike. So any node serves any of them, and a
+//! subscription outlasts slot moves and failovers.
+//!
+//! ```text
+//! frame on the bus = 1 for a sharded channel or else 0, length of the channel (u32, big-endian), channel, payload
+//! ```
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use node_core::{
+    glob::{self, Case},
+    resp::{Protocol, Reply},
+};
+
+use crate::{clients::Client, limits::SUBSCRIPTION_BYTES};
+
+/// What a client subscribes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Channel,
+    Pattern,
+    Sharded,
+}
+
+/// The subscribers of each name, by their ids.
+type Names = HashMap<Box<[u8]>, BTreeMap<u64, Arc<Client>>>;
+
+/// The subscriptions of all clients of a node.
+#[derive(Debug, Default)]
+pub struct Channels(RwLock<[Names; 3]>);
+
+/// The subscriptions of one client. They end when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Subscriptions {
+    channels: Arc<Channels>,
+    client: Arc<Client>,
+    names: [BTreeSet<Box<[u8]>>; 3],
+    /// The memory that they take.
+    bytes: usize,
+}
+
+/// A published message.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Message<'a> {
+    pub(crate) is_sharded: bool,
+    pub(crate) channel: &'a [u8],
+    pub(crate) payload: &'a [u8],
+}
+
+impl Channels {
+    /// Posts a message that another node has sent. One that cannot be read is ignored.
+    pub fn receive(&self, frame: &[u8], now: Duration) {
+        Message::from_frame(frame).into_iter().for_each(|message| _ = self.deliver(message, now));
+    }
+
+    /// Posts a message to the subscribers of this node. Returns how many subscriptions it has matched.
+    pub(crate) fn deliver(&self, Message { is_sharded, channel, payload }: Message<'_>, now: Duration) -> usize {
+        let [channels, patterns, sharded] = &*self.read();
+        let (names, word): (_, &[u8]) = if is_sharded { (sharded, b"smessage") } else { (channels, b"message") };
+        let mut count = names.get(channel).map_or(0, |clients| post(clients, &[word, channel, payload], now));
+        for (pattern, clients) in patterns.iter().filter(|_| !is_sharded) {
+            if glob::matches(pattern, channel, Case::Sensitive) {
+                count += post(clients, &[b"pmessage", pattern, channel, payload], now);
+            }
+        }
+        count
+    }
+
+    /// Returns the number of names of a kind that have a subscriber.
+    pub(crate) fn count(&self, kind: Kind) -> usize {
+        self.read()[kind as usize].len()
+    }
+
+    /// Returns those of them that match a pattern, if there is one.
+    pub(crate) fn list(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Box<[u8]>> {
+        let mut names: Vec<_> = self.read()[kind as usize].keys().cloned().collect();
+        names.retain(|name| pattern.is_none_or(|pattern| glob::matches(pattern, name, Case::Sensitive)));
+        names
+    }
+
+    /// Returns the number of subscribers of a name.
+    pub(crate) fn subscribers(&self, kind: Kind, name: &[u8]) -> usize {
+        self.read()[kind as usize].get(name).map_or(0, BTreeMap::len)
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, [Names; 3]> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change(&self, kind: Kind, change: impl FnOnce(&mut Names)) {
+        change(&mut self.0.write().unwrap_or_else(PoisonError::into_inner)[kind as usize]);
+    }
+}
+
+/// Returns the number of clients.
+fn post(clients: &BTreeMap<u64, Arc<Client>>, words: &[&[u8]], now: Duration) -> usize {
+    let mut message = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
+    let mut push = Reply::new(&mut message, Protocol::Resp3);
+    push.push(words.len());
+    words.iter().for_each(|word| push.bulk(word));
+    for client in clients.values() {
+        // The protocols differ only in this byte.
+        message[0] = if client.protocol.load(Relaxed) == Protocol::Resp3.version() { b'>' } else { b'*' };
+        client.post(&message, now);
+    }
+    clients.len()
+}
+
+impl Subscriptions {
+    pub(crate) fn new(channels: Arc<Channels>, client: Arc<Client>) -> Self {
+        Self { channels, client, names: Default::default(), bytes: 0 }
+    }
+
+    /// Returns the memory that the subscriptions would take with these further names, at most.
+    pub(crate) fn bytes_with<'n>(&self, names: impl Iterator<Item = &'n [u8]>) -> usize {
+        self.bytes + names.map(bytes_of).sum::<usize>()
+    }
+
+    pub(crate) fn names(&self, kind: Kind) -> Vec<Box<[u8]>> {
+        self.names[kind as usize].iter().cloned().collect()
+    }
+
+    /// Returns the number that confirms a change of this kind. Channels and patterns count together.
+    pub(crate) fn count(&self, kind: Kind) -> usize {
+        let [channels, patterns, sharded] = self.names.each_ref().map(BTreeSet::len);
+        if kind == Kind::Sharded { sharded } else { channels + patterns }
+    }
+
+    pub(crate) fn add(&mut self, kind: Kind, name: &[u8]) {
+        if self.names[kind as usize].insert(name.into()) {
+            let client = self.client.clone();
+            self.channels.change(kind, |names| _ = names.entry(name.into()).or_default().insert(client.id, client));
+            self.bytes += bytes_of(name);
+            self.show(kind);
+        }
+    }
+
+    /// Ends a subscription. Nothing is posted for it afterwards.
+    pub(crate) fn remove(&mut self, kind: Kind, name: &[u8]) {
+        if self.names[kind as usize].remove(name) {
+            self.channels.change(kind, |names| {
+                if names
+                    .get_mut(name)
+                    .is_some_and(|clients| clients.remove(&self.client.id).is_some() && clients.is_empty())
+                {
+                    names.remove(name);
+                }
+            });
+            self.bytes -= bytes_of(name);
+            self.show(kind);
+        }
+    }
+
+    /// Updates the record of the client.
+    fn show(&self, kind: Kind) {
+        self.client.subscriptions[kind as usize].store(self.names[kind as usize].len(), Relaxed);
+        self.client.is_subscribed.store(self.bytes > 0, Relaxed);
+    }
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        for kind in [Kind::Channel, Kind::Pattern, Kind::Sharded] {
+            self.names(kind).iter().for_each(|name| self.remove(kind, name));
+        }
+    }
+}
+
+const fn bytes_of(name: &[u8]) -> usize {
+    2 * name.len() + SUBSCRIPTION_BYTES
+}
+
+impl<'a> Message<'a> {
+    pub(crate) fn frame(self) -> Bytes {
+        let length = (self.channel.len() as u32).to_be_bytes();
+        [&[self.is_sharded.into()][..], &length, self.channel, self.payload].concat().into()
+    }
+
+    fn from_frame(frame: &'a [u8]) -> Option<Self> {
+        let (&[kind, length @ ..], rest) = frame.split_first_chunk::<5>()?;
+        let (channel, payload) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
+        (kind <= 1).then_some(Self { is_sharded: kind == 1, channel, payload })
+    }
+}

@@ -1,0 +1,93 @@
+//! Commands about clients and their subscriptions. At the proxy port they cover every node of the region, since the
+//! clients of an application may be connected to any. A node that has failed is left out.
+
+use std::collections::BTreeSet;
+
+use node_core::{
+    cluster::{ClusterMap, Health, NodeId},
+    command_table::{Command, CommandId as C},
+    resp::{Args, ArgsBuf, Reply, Value},
+};
+
+use super::{
+    join::{Unexpected, elements},
+    plan::{Join, Request, Subrequest, Target},
+    upstream::UpstreamReply,
+};
+use crate::{
+    command::kills_asker,
+    server::{session::Session, worker::Worker},
+};
+
+impl Worker {
+    /// Returns the request for such a command. Returns `None` if it is another one, or concerns the asking client.
+    pub(super) fn ask_everyone(&self, session: &Session, command: &Command, args: Args<'_>) -> Option<Request> {
+        let join = match command.id {
+            C::PubsubChannels | C::PubsubShardchannels => Join::Names,
+            C::PubsubNumsub | C::PubsubShardnumsub => Join::Counts,
+            C::PubsubNumpat => Join::Sum,
+            C::ClientList => Join::Lines,
+            C::ClientKill if kills_asker(args, &session.client, self.server.clock.now().monotonic) => return None,
+            C::ClientKill if args.len() == 3 => Join::AnyDone,
+            C::ClientKill => Join::Sum,
+            _ => return None,
+        };
+        let subrequest = |(node, _)| {
+            let mut words = ArgsBuf::from(args);
+            // The request comes back to this node as that of another client.
+            if node == self.server.cluster.me && command.id == C::ClientKill && args.len() > 3 {
+                words.push(b"NOT-ID");
+                words.push(session.client.id.to_string().as_bytes());
+            }
+            Subrequest::new(Target::Node(node), words.as_args(), false)
+        };
+        let subrequests: Vec<_> = self.server.cluster.map().nodes().map(subrequest).collect();
+        (!subrequests.is_empty()).then(|| Request::new(subrequests, join))
+    }
+}
+
+impl Request {
+    /// Stops asking nodes that have failed or left.
+    pub(super) fn leave_out_failed(&mut self, map: &ClusterMap, me: NodeId) {
+        let is_up = |node| node == me || map.node(node).is_some_and(|node| node.health == Health::Up);
+        self.subrequests.retain(|subrequest| !matches!(subrequest.target, Target::Node(node) if !is_up(node)));
+    }
+}
+
+/// Writes each name that is in any of the arrays.
+pub(super) fn write_names(answers: &[&UpstreamReply], reply: &mut Reply<'_>) -> Result<(), Unexpected> {
+    let mut names = BTreeSet::new();
+    for answer in answers {
+        for name in elements(&answer.value)? {
+            names.insert(text_of(name)?);
+        }
+    }
+    reply.array(names.len());
+    names.into_iter().for_each(|name| reply.bulk(name));
+    Ok(())
+}
+
+/// Writes the names of the first array, each with the sum of the numbers that follow it in all arrays.
+pub(super) fn write_counts(answers: &[&UpstreamReply], reply: &mut Reply<'_>) -> Result<(), Unexpected> {
+    let arrays = answers.iter().map(|answer| elements(&answer.value)).collect::<Result<Vec<_>, _>>()?;
+    reply.array(arrays[0].len());
+    for (place, name) in arrays[0].iter().enumerate().step_by(2) {
+        let count = |array: &&[Value]| {
+            if let Some(Value::Integer(count)) = array.get(place + 1) { Ok(*count) } else { Err(Unexpected) }
+        };
+        reply.bulk(text_of(name)?);
+        reply.integer(arrays.iter().map(count).sum::<Result<_, _>>()?);
+    }
+    Ok(())
+}
+
+/// Writes all lists of clients as one.
+pub(super) fn write_lines(answers: &[&UpstreamReply], reply: &mut Reply<'_>) -> Result<(), Unexpected> {
+    let texts = answers.iter().map(|answer| text_of(&answer.value)).collect::<Result<Vec<_>, _>>()?;
+    reply.verbatim(&String::from_utf8_lossy(&texts.concat()));
+    Ok(())
+}
+
+fn text_of(value: &Value) -> Result<&[u8], Unexpected> {
+    if let Value::Bulk(text) | Value::Verbatim(_, text) = value { Ok(text) } else { Err(Unexpected) }
+}

@@ -1,0 +1,68 @@
+//! Messages reach the subscribers at every node of a region, and the proxy port shows all clients.
+
+use anyhow::{Result, ensure};
+use meridian_tests::{fail_over, until, until_feeds, with_lab};
+
+use crate::wire::Wire;
+
+/// More than a queue of the bus would hold if it counted messages as it counts gossip.
+const MESSAGES: usize = 2_000;
+const REGION: [&str; 4] =
+    ["--regions=us-east", "--primaries=1", "--replicas=2", "--node-set=cluster.proxy=127.0.0.1:0"];
+
+fn named(address: &str, name: &str, request: &str) -> Result<Wire> {
+    let mut wire = Wire::connect(address)?;
+    ensure!(wire.ask(&format!("CLIENT SETNAME {name}"))? == "+OK" && !wire.ask(request)?.starts_with('-'));
+    Ok(wire)
+}
+
+#[test]
+fn subscribers_at_all_nodes_get_messages_in_order_through_a_failover_and_are_listed_together() {
+    with_lab(&REGION, |lab| {
+        let region = &lab.regions[0];
+        let [first, second, third] = &region.nodes[..] else { panic!("three nodes") };
+        [second, third].into_iter().try_for_each(|replica| until_feeds(first, replica))?;
+        let mut plain = named(&first.addr, "plain", "SUBSCRIBE news")?;
+        let mut pattern = named(&lab.proxy_of(second)?, "pattern", "PSUBSCRIBE n*")?;
+        let mut sharded = named(&third.addr, "sharded", "SSUBSCRIBE news")?;
+        let mut writer = named(&lab.proxy_of(third)?, "writer", "PING")?;
+        let mut expect = |payload: &str| {
+            let tail = format!("$4 news ${} {payload}", payload.len());
+            ensure!(plain.receive()?.1 == format!("*3 $7 message {tail}"));
+            ensure!(pattern.receive()?.1 == format!("*4 $8 pmessage $2 n* {tail}"));
+            Ok(())
+        };
+        let payloads: Vec<_> = (0..MESSAGES).map(|number| number.to_string()).chain(["x".repeat(2 << 20)]).collect();
+        payloads.iter().try_for_each(|payload| writer.send(&[&format!("PUBLISH news {payload}")]))?;
+        payloads.iter().try_for_each(|payload| writer.receive().and_then(|_| expect(payload)))?;
+
+        fail_over(lab, region, second)?;
+        let script = "EVAL redis.call('SPUBLISH','news',ARGV[1]) 1 key script";
+        writer.send(&["MULTI", "SET key 1", "PUBLISH news queued", script, "EXEC"])?;
+        (0..5).try_for_each(|_| writer.receive().map(drop))?;
+        expect("queued")?;
+        ensure!(sharded.receive()?.1 == "*3 $8 smessage $4 news $6 script");
+
+        for (request, reply) in [
+            ("PUBSUB NUMSUB news none", "*4 $4 news :1 $4 none :0"),
+            ("PUBSUB CHANNELS n*", "*1 $4 news"),
+            ("PUBSUB NUMPAT", ":1"),
+        ] {
+            ensure!(writer.ask(request)? == reply, "{request}");
+        }
+        let list = writer.ask("CLIENT LIST")?;
+        let line = |name| list.lines().find(|line| line.contains(&format!(" name={name} ")));
+        ensure!(["plain", "pattern", "sharded", "writer"].into_iter().all(|name| line(name).is_some()), "{list}");
+        let id = line("pattern").and_then(|line| line.split(' ').find_map(|field| field.strip_prefix("id=")));
+        ensure!(
+            writer.ask(&format!("CLIENT KILL ID {}", id.unwrap_or_default()))? == ":1" && pattern.receive().is_err()
+        );
+        ensure!(writer.ask("CLIENT KILL TYPE normal")?.starts_with(':') && writer.ask("GET key")? == "$1 1");
+
+        lab.regions[0].nodes[0].kill()?;
+        until(
+            "the failed node is left out",
+            || Ok((writer.ask("PUBSUB NUMSUB news")? == "*2 $4 news :0").then_some(())),
+        )
+    });
+}
