@@ -19,7 +19,10 @@
 
 use clock::Now;
 
-use super::{Feed, FeedItem, Locking, Walk};
+use super::{
+    Feed, FeedItem,
+    poll::{Locking, Walk},
+};
 use crate::{
     limits::{SPAN_BYTES_MAX, SPAN_WALKS_MAX},
     store::node::Store,
