@@ -177,19 +177,30 @@ impl Collection {
         (greatest, is_more_due)
     }
 
-    /// Gives `stamp` to all that lies beyond `horizon`. That counts as a creation, so feeds send the collection whole.
-    pub(in crate::store) fn restamp(&mut self, horizon: Time, stamp: Stamp) {
+    /// Gives `stamp` to all that lies beyond `horizon`. If the collection `has_begun`, that counts as a creation, so
+    /// feeds send it whole.
+    pub(in crate::store) fn restamp(&mut self, horizon: Time, stamp: Stamp, has_begun: bool) {
         let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
         self.members.rebuild(|kept, member @ Member { name, value, .. }| {
-            kept.set(if member.stamp.time > horizon { Member::plain(name, value, stamp) } else { member });
+            if member.stamp.time <= horizon {
+                kept.set(member);
+                return;
+            }
+            let tally = Tally::of(Some(member)).restamp(kept.shape, horizon, stamp);
+            let written = tally.and_then(|tally| tally.write(kept.shape));
+            let plain = Member::plain(name, value, stamp);
+            kept.set(written.as_ref().map_or(plain, |written| Member { name, ..written.member(&[]) }));
         });
         let (head, under) = (&mut self.head, head::just_under(stamp));
+        head.lost = if head.is_lacking() { head.lost.min(stamp.time) } else { Time::ZERO };
         (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
         if head.extended.time > horizon {
             (head.expiry_stamp, head.extended) = (stamp, Stamp::ZERO);
         }
-        (head.expiry_stamp, head.lost) = (lowered(head.expiry_stamp, stamp), head.lost.min(stamp.time));
-        (head.top, head.born, head.named) = (lowered(head.top, stamp).max(stamp), stamp, stamp);
+        (head.expiry_stamp, head.top) = (lowered(head.expiry_stamp, stamp), lowered(head.top, stamp).max(stamp));
+        if has_begun || head.named.time > horizon {
+            (head.born, head.named) = (stamp, stamp);
+        }
         let lacks_any = head.lacks.iter().any(|lacked| lacked.time > horizon);
         head.latest.0.retain(|latest| latest.time <= horizon);
         head.lacks.0.retain(|lacked| lacked.time <= horizon);

@@ -213,6 +213,29 @@ impl<'a> Tally<'a> {
         Some(self)
     }
 
+    /// Gives `stamp` to the increments beyond `horizon`, so that those of other regions still add up. Returns `None` if
+    /// the sum has to be a plain write: one lies beyond the horizon, or an increment of another region does.
+    pub(super) fn restamp(mut self, shape: Shape, horizon: Time, stamp: Stamp) -> Option<Self> {
+        let is_ahead = |old: Stamp| old.time > horizon;
+        let is_foreign = |write: Stamp| is_ahead(write) && write.origin.region() != stamp.origin.region();
+        if self.reset().is_some_and(is_ahead) || self.writes().any(is_foreign) {
+            return None;
+        }
+        // No other region knows a share that has begun beyond the horizon. These become one.
+        let unknown: Vec<_> = self.shares.extract_if(.., |share| is_ahead(share.first)).collect();
+        let mut amounts = unknown.into_iter().flat_map(|share| share.cells).map(|cell| cell.amount);
+        if let Some(first) = amounts.next() {
+            let amount = amounts.try_fold(first, |sum, amount| sum::add(shape, &sum, &amount))?;
+            let share = Share { first: stamp, last: stamp, cells: vec![Cell { first: stamp, amount }] };
+            self.shares.insert(self.find(stamp).err()?, share);
+        }
+        for share in self.shares.iter_mut().filter(|share| is_ahead(share.last)) {
+            share.last = stamp;
+            share.cells.iter_mut().for_each(|cell| cell.first = cell.first.min(stamp));
+        }
+        Some(self)
+    }
+
     /// Returns the share that the origin of a stamp adds to.
     ///
     /// A new primary does not continue the share of its predecessor, since another region may have a later state of it.

@@ -74,6 +74,11 @@ impl Lacks {
         !self.is_empty() && self.keys.contains_key(&(slot, key.into()))
     }
 
+    /// Lowers the times of all attempts to `limit` at most.
+    pub(super) fn lower(&mut self, limit: Time) {
+        self.keys.values_mut().for_each(|lack| lack.since = lack.since.min(limit));
+    }
+
     fn of_slot(&self, slot: Slot) -> impl Iterator<Item = (&[u8], &Lack)> {
         let of_slot = self.keys.range((slot, Box::default())..).take_while(move |((of, _), _)| *of == slot);
         of_slot.map(|((_, key), lack)| (&**key, lack))

@@ -230,6 +230,7 @@ impl Stripe {
         self.log.forget(limit, gone);
         self.graveyard.lower(limit);
         self.resends.lower(limit);
+        self.lower_waits(limit);
         self.welcomes_until = self.welcomes_until.map(|until| until.min(limit));
     }
 

@@ -128,7 +128,18 @@ impl Stripe {
     /// Gives a new stamp to what a collection has beyond `horizon`.
     pub(super) fn restamp_collection(&mut self, slot: Slot, key: &[u8], limit: Time, horizon: Time) {
         let (at, stamp) = (self.address(slot, key), self.hlc.issue(limit, Time::ZERO));
-        self.change_collection(at, key, |collection| collection.restamp(horizon, stamp));
+        let stored = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle)));
+        let has_begun = stored.is_some_and(|stored| stored.head().has_begun(|named| self.has_seen(slot, named)));
+        self.change_collection(at, key, |collection| collection.restamp(horizon, stamp, has_begun));
         self.log_change(slot, Item::key(slot, at.hash, stamp));
+        // A replica drops what it holds of the key, so it needs all of it.
+        self.note_regained(at, limit);
+    }
+
+    /// Lowers the times for which collections wait to `limit` at most.
+    pub(super) fn lower_waits(&mut self, limit: Time) {
+        let untidy = self.collections.untidy.iter_mut().map(|(_, time)| time);
+        untidy.chain(self.collections.copying.values_mut()).for_each(|time| *time = limit.min(*time));
+        self.lacks.lower(limit);
     }
 }

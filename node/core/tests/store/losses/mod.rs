@@ -6,6 +6,7 @@ mod copies;
 mod expiries;
 mod flushes;
 mod incarnations;
+mod restamps;
 mod strangers;
 
 use clock::{Incarnation, Now, Origin, Time};
