@@ -114,6 +114,8 @@ impl Collection {
         let is_ours = piece.shape == self.members.shape;
         match &piece.extent {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
+            // The source has an older shape, and so none of the members here.
+            Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, &mut merged),
             Extent::Unsure if self.members.has_any_until(sent.gone.time) && witness.doubts(sent.gone.time) => {
                 merged.has_doubted = true;
             }
@@ -232,7 +234,9 @@ impl Collection {
         let (sent, born) = (&piece.head, self.head.born);
         let is_awaited = match piece.extent {
             Extent::Whole { to: Some(_), .. } => {
-                born <= sent.gone && self.members.has_any_until(sent.gone.time) && witness.is_behind(sent.gone.time)
+                let may_be_deleted = born <= sent.gone && self.members.has_any_until(sent.gone.time);
+                let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
+                may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone.time)
             }
             // The original does not serve the collection either.
             Extent::Partial | Extent::Unsure => witness.is_copy(),
@@ -278,7 +282,7 @@ impl Collection {
         if gone <= self.head.cleared || !self.members.has_any_until(gone.time) {
             return;
         }
-        let mut sent: Vec<_> = piece.leaf.members().collect();
+        let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == self.members.shape).collect();
         sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         let (shape, mut ended) = (self.members.shape, Vec::new());
         let look = |members: Unpacking<'_>| {
@@ -335,7 +339,10 @@ impl Collection {
                     let are_removals = held.value.is_none() && member.value.is_none();
                     let clash = if are_removals { Clash::Removal } else { Clash::Member };
                     merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
-                    (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
+                    // The original has forgotten the removal, and then accepted a stranger's older member.
+                    let is_undone = witness.is_copy() && held.value.is_none() && held.stamp <= piece.head.gone;
+                    is_undone && member.value.is_some()
+                        || (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
                 }
                 None if member.stamp > gone => true,
                 None if member.value.is_none() || witness.has_seen(member.stamp) => false,
@@ -416,5 +423,7 @@ fn judge_old(head: &mut Head, stamp: Stamp, can_vouch: bool, witness: &impl Witn
         head.lack(stamp);
     }
     merged.has_refused |= verdict != Verdict::Accepted;
+    // A copy of this node may still hold a removal of the member.
+    merged.is_regained |= verdict == Verdict::Accepted;
     verdict
 }

@@ -195,6 +195,8 @@ pub(in crate::store) struct Cut<'a> {
     pub(in crate::store) from: &'a Place,
     /// Whether the collection is whole here.
     pub(in crate::store) is_whole: bool,
+    /// Whether anything that was forgotten in the slot may have ended a write of the consumer's region.
+    pub(in crate::store) is_concerned: bool,
     /// Returns whether the feed answers for the origin of a stamp.
     pub(in crate::store) speaks_for: &'a dyn Fn(Stamp) -> bool,
     /// Returns whether the consumer is told of another write that is missing here, by its time alone.
@@ -250,7 +252,7 @@ impl Cut<'_> {
         let sent = Head {
             top: head.top,
             cleared: head.cleared,
-            gone: if is_all { head.gone } else { Stamp::ZERO },
+            gone: if is_all && (self.is_whole || self.is_concerned) { head.gone } else { Stamp::ZERO },
             born: if is_copy && taken.next.is_none() || is_creation && !is_all { head.born } else { Stamp::ZERO },
             named: head.named,
             expiry_stamp: head.expiry_stamp,

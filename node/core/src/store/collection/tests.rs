@@ -38,6 +38,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             from: place,
             is_whole: true,
             speaks_for: &|_| true,
+            is_concerned: true,
             is_lost: &|_| true,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use clock::{Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 
 use super::{FeedItem, Scope, Vocabulary, context::Context};
 use crate::{
@@ -156,12 +156,15 @@ impl Context<'_> {
         }
         let mut seen = stripe.seen_in_full(slot, self.matrix);
         // A region of which nothing is seen takes this node for a stranger, whose removals do not concern it.
-        let is_concerned =
-            |region: &_| stripe.floor_counts_for(slot, *region) || self.matrix.retired(*region).is_some();
-        if let Some(region) = self.other_region().filter(is_concerned) {
+        if let Some(region) = self.other_region().filter(|region| self.concerns(stripe, slot, *region)) {
             seen.advance(all_of(region), Time::ZERO.next());
         }
         emit(&FeedItem::SlotSeen { slot, seen })
+    }
+
+    /// Returns whether anything that was forgotten in a slot may have ended a write of a region.
+    pub(super) fn concerns(&self, stripe: &Stripe, slot: Slot, region: RegionId) -> bool {
+        stripe.floor_counts_for(slot, region) || self.matrix.retired(region).is_some()
     }
 
     /// Returns whether the fill that an item of the log names was dropped before it was sent, and the consumer may hold
