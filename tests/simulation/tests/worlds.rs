@@ -150,8 +150,8 @@ macro_rules! shows {
 
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
-    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 2,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 9,
+    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 7,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 7,
     register_detects_answers_of_replicas: ReplicaAnswers to "register" false 3,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
@@ -167,19 +167,19 @@ shows! {
     frontier_detects_waiting_for_a_removed_region: WaitsForTheRemoved to "frontier" false 5,
     finality_detects_a_flush_of_one_stripe: FlushesOneStripe to "finality" false 14,
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,
-    winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
+    winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 2,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
-    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 31,
+    seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 1,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 188,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 20,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 14,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 102,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
-    sums_detects_lost_pieces: LosesRecords to "sums" false 1,
+    sums_detects_lost_pieces: LosesRecords to "sums" false 5,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
     flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
@@ -188,7 +188,7 @@ shows! {
     sessions_detects_lost_expiries: LosesExpiries to "sessions" false 1,
     fills_detects_a_fill_without_a_token: FillsWithoutToken to "fills" false 2,
     reach_detects_nodes_without_rules: IgnoresReach to "reach" false 2,
-    refusals_detects_a_frontier_that_runs_ahead: FrontierRunsAhead to "refusals" false 7,
+    refusals_detects_a_frontier_that_runs_ahead: FrontierRunsAhead to "refusals" false 10,
 }
 
 fn shows(broken: Broken, only: &'static str, options: impl Fn(u64) -> WorldOptions, likely: u64) {
