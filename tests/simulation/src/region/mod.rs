@@ -166,6 +166,8 @@ pub struct Region {
     deletes: bool,
     /// Whether clients have stopped sending new requests.
     pub(crate) is_over: bool,
+    /// Whether the operator gives no orders for the moment.
+    pub(crate) is_operator_waiting: bool,
     /// Connections that have lost a frame, and so are broken.
     pub(crate) lost: BTreeSet<u64>,
     /// The arrival time of the last frame of a connection, by direction.
@@ -266,6 +268,7 @@ impl Region {
             maps_checked: 0,
             deletes: true,
             is_over: false,
+            is_operator_waiting: false,
             lost: BTreeSet::new(),
             last: BTreeMap::new(),
             cut_off: None,
@@ -494,7 +497,9 @@ impl Region {
             Event::Confirm(asked) => self.confirm(asked),
             Event::Operate => {
                 if !self.is_over {
-                    self.operate();
+                    if !self.is_operator_waiting {
+                        self.operate();
+                    }
                     let often = if self.are_faults_suspended { 8 } else { 2 };
                     self.after_ms(ORDER_MS * self.make.pace * often, Event::Operate);
                 }

@@ -597,10 +597,13 @@ impl World {
     fn rest(&mut self) -> Result<(), String> {
         let until = self.now + REST;
         loop {
-            if self.regions.iter().all(Region::is_well)
+            let is_ready = self.regions.iter().all(Region::is_well)
                 && self.is_linked()
-                && (self.is_plan_done() || !self.are_faults_suspended)
-            {
+                && (self.is_plan_done() || !self.are_faults_suspended);
+            // Each hand-over begins new streams. They may need longer to catch up than the operator pauses.
+            let is_late = !is_ready && self.now + REST / 2 > until;
+            self.regions.iter_mut().for_each(|region| region.is_operator_waiting = is_late);
+            if is_ready {
                 return Ok(());
             }
             if self.now > until {
