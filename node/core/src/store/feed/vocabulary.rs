@@ -58,7 +58,7 @@ pub enum FeedItem<'a> {
         /// The [checksum](crate::store::Prefixes::checksum) of the rules.
         checksum: u64,
     },
-    /// The slots that are [owed](Store::owed) at the sender from here on. Only sent within a region.
+    /// The slots that are [owed](crate::store::Store::owed) at the sender from here on. Only sent within a region.
     Owed {
         /// The slots.
         slots: Arc<SlotSet>,
