@@ -33,8 +33,6 @@ pub struct Edit<'e> {
     collection: &'e mut Collection,
     shape: Shape,
     stamp: Stamp,
-    /// The latest write before this one.
-    former_top: Stamp,
     now: Time,
     /// Every region has seen all writes up to this time.
     settled: Time,
@@ -53,8 +51,7 @@ impl<'e> Edit<'e> {
         sharing: Sharing,
         is_served: bool,
     ) -> Self {
-        let former_top = collection.head.top;
-        Self { former_top, collection, shape, stamp, now, settled, sharing, is_served, has_written: false }
+        Self { collection, shape, stamp, now, settled, sharing, is_served, has_written: false }
     }
 
     /// Returns the members, with the changes so far.
@@ -197,8 +194,8 @@ impl<'e> Edit<'e> {
     fn create(&mut self) {
         let (collection, under) = (&mut *self.collection, just_under(self.stamp));
         if collection.head.is_lacking() {
-            let dropped = self.former_top.max(collection.head.lacks.greatest()).max(last_at(collection.head.lost));
-            collection.members.reset(self.shape);
+            // Later writes are here or on their way, and stay.
+            let dropped = collection.head.lacks.greatest().max(last_at(collection.head.lost));
             collection.clear(dropped.min(under));
             (collection.head.lacks, collection.head.lost, collection.head.copied) = Default::default();
             collection.head.is_anew = true;

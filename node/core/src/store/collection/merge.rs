@@ -144,6 +144,10 @@ impl Collection {
             self.end_copy(piece, to.as_ref(), adopts && self.head.lacks == lacks, &mut merged);
         }
         if sent.born > self.head.born {
+            if witness.is_copy() && piece.extent == Extent::Changes {
+                // A creation has all members of the original, whatever the slot has lost here.
+                self.head.lost = Time::ZERO;
+            }
             self.head.born = sent.born;
             merged.note(sent.born);
         }
