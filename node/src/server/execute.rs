@@ -166,18 +166,10 @@ impl Worker {
             session.cluster.asking = asking;
             Flow::Wait
         };
-        match self.admit(session, command, args, known, turn) {
-            Admission::Yes => {}
-            Admission::Later => return wait(session),
-            Admission::Forwarded => return Flow::Next,
-            Admission::BehindRun => return Flow::Forward,
-            Admission::No(_) if session.has_run() => return Flow::Forward,
-            Admission::No(failure) => {
-                let failure =
-                    if command.id == CommandId::Exec { transaction::abort(session, &failure) } else { failure };
-                Reply::new(output, session.protocol).error(failure);
-                return self.finish_refused(session, Some(command), output, start);
-            }
+        let admission = self.admit(session, command, args, known, turn);
+        if !matches!(admission, Admission::Yes) {
+            let flow = self.turn_away(session, command, admission, output);
+            return if flow == Flow::Wait { wait(session) } else { flow };
         }
         if session.transaction.is_some() && transaction::queues(session, command) {
             transaction::queue(self, session, command, args, &mut Reply::new(output, session.protocol));
@@ -185,6 +177,30 @@ impl Worker {
             return wait(session);
         }
         self.finish(session, output, start)
+    }
+
+    /// Deals with a request that does not run here and now.
+    #[cold]
+    fn turn_away(
+        &self,
+        session: &mut Session,
+        command: &'static Command,
+        admission: Admission,
+        output: &mut Vec<u8>,
+    ) -> Flow {
+        match admission {
+            Admission::Yes | Admission::Later => Flow::Wait,
+            Admission::Forwarded => Flow::Next,
+            Admission::BehindRun => Flow::Forward,
+            Admission::No(_) if session.has_run() => Flow::Forward,
+            Admission::No(failure) => {
+                let start = output.len();
+                let failure =
+                    if command.id == CommandId::Exec { transaction::abort(session, &failure) } else { failure };
+                Reply::new(output, session.protocol).error(failure);
+                self.finish_refused(session, Some(command), output, start)
+            }
+        }
     }
 
     /// Counts a request for the hot keys. Returns how many to skip.

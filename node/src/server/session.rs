@@ -128,7 +128,7 @@ impl Session {
     /// Returns whether the client is a subscriber in RESP2.
     #[inline]
     pub(crate) fn only_listens(&self) -> bool {
-        self.client.is_subscribed.load(Relaxed) && self.protocol == Protocol::Resp2
+        self.subscriptions.is_some() && self.client.is_subscribed.load(Relaxed) && self.protocol == Protocol::Resp2
     }
 
     /// Returns whether requests wait to be forwarded. Their replies come first.

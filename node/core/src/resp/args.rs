@@ -40,10 +40,11 @@ impl<'a> Args<'a> {
         self.spans.is_empty()
     }
 
-    /// Returns the end of the last argument, in bytes. No argument is longer, so one check shows that all are short.
+    /// Returns the length of the bytes in which the arguments lie. No argument is longer, so one check shows that all are
+    /// short.
     #[inline]
     pub fn extent(&self) -> usize {
-        self.spans.last().map_or(0, |last| last.start as usize + last.len as usize)
+        self.bytes.len()
     }
 
     /// Returns the argument at `index`, if there is one.
