@@ -18,6 +18,7 @@
 //! Each module imports only those above it in this list.
 //!
 //! ```text
+//! cpu         prefetching and comparing, with the instructions of the processor
 //! records     what is stored and sent, and which of two versions wins
 //! progress    how far each node has seen the others
 //! collection  keys with members: their forms, and how they merge
@@ -36,6 +37,7 @@
 
 mod collection;
 mod compare;
+mod cpu;
 mod eviction;
 mod feed;
 mod fills;

@@ -9,7 +9,7 @@ use super::{
     leaf::{self, Leaf, Member, Packing, Sought},
     order::{HASH_STEP, Order, Place},
 };
-use crate::store::memory::cpu::{LINE, prefetch};
+use crate::store::cpu::{LINE, prefetch};
 
 /// A page with more members is split.
 pub(super) const PAGE_MEMBERS_MAX: usize = 59;

@@ -9,7 +9,8 @@
 //!
 //! The table has a fixed capacity; `segments` decides when it is replaced.
 
-use super::{cpu, heap::Handle};
+use super::heap::Handle;
+use crate::store::cpu;
 use crate::store::records::KeyHash;
 
 /// Buckets per line.

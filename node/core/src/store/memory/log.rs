@@ -14,7 +14,7 @@ use std::{mem, ops::Range};
 
 use clock::{Origin, Stamp, Time};
 
-use super::cpu;
+use crate::store::cpu;
 use crate::{
     slot::{SLOTS, Slot},
     store::{

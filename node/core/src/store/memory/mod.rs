@@ -1,7 +1,6 @@
 //! Where the entries of a stripe lie: the heap, the tables that find them, the log of their changes, and their counts.
 
 pub(super) mod census;
-pub(super) mod cpu;
 pub(super) mod entry;
 mod heap;
 mod lines;

@@ -14,12 +14,11 @@
 use clock::{Stamp, Time};
 
 use super::{
-    cpu,
     entry::Entry,
     heap::{Handle, Heap},
     segments::{PREFIX_BITS, Segment, Segments},
 };
-use crate::store::records::KeyHash;
+use crate::store::{cpu, records::KeyHash};
 
 /// The value of `due_ms` if no entry of the slot expires.
 pub(in crate::store) const NEVER: u64 = u64::MAX;

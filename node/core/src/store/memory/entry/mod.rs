@@ -33,11 +33,11 @@ pub(in crate::store) use self::write::{
     replace, replace_by_partial, replace_in_place, restamp_in_place, set_end, set_end_stamp, set_stamp, store,
     store_collection, store_copy, store_fill, store_partial, touch, value_mut,
 };
-use super::{
+use super::heap::{Handle, Heap};
+use crate::store::{
     cpu,
-    heap::{Handle, Heap},
+    records::{Change, Expiry, Fill, Kind, Life, Part, Record, State, Terms, Version},
 };
-use crate::store::records::{Change, Expiry, Fill, Kind, Life, Part, Record, State, Terms, Version};
 
 const KIND_MASK: u8 = 0b0000_0011;
 /// The kind of a value that is compressed with LZ4.

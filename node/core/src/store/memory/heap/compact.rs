@@ -1,7 +1,7 @@
 //! Gives memory back: empties sparse pages, and moves pages so that the allocator can release what they leave.
 
 use super::{CLASSES, Handle, Heap, PAGE};
-use crate::store::memory::cpu;
+use crate::store::cpu;
 
 /// The number of pages of a class that [`Heap::compact`] examines to find the one to empty. Policy: other pages are
 /// examined later.

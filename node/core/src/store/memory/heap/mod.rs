@@ -21,7 +21,7 @@ mod compact;
 
 use std::mem;
 
-use super::cpu;
+use crate::store::cpu;
 
 /// Size of the largest page, in bytes.
 const PAGE: usize = 16 * 1024;

@@ -1,11 +1,11 @@
 //! The steps of a lookup that plain Rust makes slow or cannot name, with portable forms for other processors.
 
 /// Bytes of a cache line.
-pub(in crate::store) const LINE: usize = 64;
+pub(super) const LINE: usize = 64;
 
 /// Begins to load the cache line of a value, and does not wait for it.
 #[inline(always)]
-pub(in crate::store) fn prefetch<T: Copy>(value: &T) {
+pub(super) fn prefetch<T: Copy>(value: &T) {
     #[cfg(target_arch = "x86_64")]
     safe_arch::prefetch_t0(value);
     #[cfg(not(target_arch = "x86_64"))]
