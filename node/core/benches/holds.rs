@@ -146,7 +146,7 @@ impl Run {
                 |edit: &mut Edit<'_>| if shape == Shape::List { remove(edit) } else { edit.remove(name.as_bytes()) };
             assert_eq!(run.hold("shrink", index, |stripe| stripe.edit(at, to, (shape, false), NOON, remove)), Ok(true));
         }
-        run.store.settings().set_frontier(LATER);
+        run.store.settings().set_tombstone_budget(0);
         run.until_done("forget", |stripe| stripe.collect(COLLECT_ITEMS));
         run.holds
     }
@@ -162,7 +162,9 @@ impl Run {
             let polled =
                 feed.poll(&self.store, now, FEED_BYTES_PER_HOLD, |item| batch.push_mut(Parcel::of(item)).bytes());
             // Other batches take a hold for each slot.
-            if batch.len() > 1 && batch.iter().all(|parcel| matches!(parcel, Parcel::Piece { .. })) {
+            if batch.len() > 1
+                && batch.iter().all(|parcel| matches!(parcel, Parcel::Piece { .. } | Parcel::SlotSeen { .. }))
+            {
                 self.holds.entry("send").or_default().push(began.elapsed());
             }
             let mut take =

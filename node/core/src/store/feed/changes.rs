@@ -48,22 +48,31 @@ impl<'i> Changes<'i> {
         if store.gains_by_prefetch(&self.keys) {
             store.prefetch(&self.keys);
         }
-        self.items.chunk_by(|one, next| are_one(store, one, next)).try_for_each(apply)?;
+        self.items.chunk_by(|one, next| are_one(store, one, next)).flat_map(steps).try_for_each(apply)?;
         self.items.clear();
         self.keys.clear();
         Ok(())
     }
 }
 
+/// Divides a change after each piece that is continued.
+fn steps<'c, 'i>(mut rest: &'c [FeedItem<'i>]) -> impl Iterator<Item = &'c [FeedItem<'i>]> {
+    let is_continued = |items: &[FeedItem<'_>]| match items {
+        [FeedItem::Piece { piece, .. }, FeedItem::Piece { piece: next, .. }, ..]
+        | [FeedItem::Piece { piece, .. }, FeedItem::SlotSeen { .. }, FeedItem::Piece { piece: next, .. }, ..] => {
+            piece.key == next.key && piece.is_full()
+        }
+        _ => false,
+    };
+    std::iter::from_fn(move || {
+        let length = (1..=rest.len()).find(|end| *end == rest.len() || is_continued(&rest[end - 1..]))?;
+        rest.split_off(..length)
+    })
+}
+
 /// Returns whether two consecutive items belong to one change.
 fn are_one(store: &Store, one: &FeedItem<'_>, next: &FeedItem<'_>) -> bool {
     let (Some(slot), Some(other)) = (one.slot(), next.slot()) else { return false };
-    if let (FeedItem::Piece { piece, .. }, FeedItem::Piece { piece: next, .. }) = (one, next)
-        && piece.key == next.key
-        && piece.is_full()
-    {
-        return false;
-    }
     slot == other
         || one.stamp() == next.stamp() && one.stamp().is_some() && store.stripe_of(slot) == store.stripe_of(other)
 }

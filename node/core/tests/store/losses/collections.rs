@@ -123,16 +123,18 @@ fn many_later_members_outlast_an_expiry_that_their_region_did_not_know() {
 }
 
 #[test]
-fn replica_takes_a_large_change_in_steps_that_readers_can_pass() {
-    let us = node(1, 2, 10_000);
-    let (replica, mut lengths) = (replica_of(&us), Vec::new());
-    let mut link = Link::new(&us, &replica, 0);
-    add(&us, "SADD @ m#", "k", [0], 1);
-    link.flow(2);
-    add(&us, "SADD @ m#", "k", 1..MEMBERS, 3);
-    while !link.step(at_ms(4), usize::MAX, || lengths.push(members(&replica, "SMEMBERS @", "k", 4).len())) {}
-    let steps: Vec<_> = [1].iter().chain(&lengths).zip(&lengths).map(|(before, after)| after - before).collect();
-    assert!(lengths.last() == Some(&MEMBERS) && steps.iter().all(|step| *step < 2 * PIECE_MEMBERS), "{steps:?}");
+fn large_change_is_taken_in_steps_that_readers_can_pass() {
+    for is_replica in [true, false] {
+        let us = node(1, 2, 10_000);
+        let (other, mut lengths) = (if is_replica { replica_of(&us) } else { node(2, 2, 10_000) }, vec![1]);
+        let mut link = Link::new(&us, &other, 0);
+        add(&us, "SADD @ m#", "k", [0], 1);
+        link.flow(2);
+        add(&us, "SADD @ m#", "k", 1..MEMBERS, 3);
+        while !link.step(at_ms(4), usize::MAX, || lengths.push(members(&other, "SMEMBERS @", "k", 4).len())) {}
+        let are_short = lengths.array_windows().all(|[before, after]| after - before < 2 * PIECE_MEMBERS);
+        assert!(lengths.last() == Some(&MEMBERS) && are_short, "{lengths:?}");
+    }
 }
 
 /// The bytes are those of a batch before its compression.
