@@ -67,9 +67,9 @@ pub use self::{
     progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable},
     records::{
         Address, Change, Clash, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,
-        Prefixes, Reach, Record, Rule, State, Terms, Version, merge, merge_part, merge_where_partial,
+        Prefixes, Reach, Record, Rule, Sabotage, State, Terms, Version, merge, merge_part, merge_where_partial,
     },
-    settings::{EvictionPolicy, Sabotage, Settings, Usage},
+    settings::{EvictionPolicy, Settings, Usage},
     stripe::{
         Ahead, Asking, Computed, EditError, Found, Freshness, Lookup, Present, Restamping, ScanPosition, Stripe, Swept,
         Taken,

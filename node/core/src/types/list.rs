@@ -1,7 +1,7 @@
 //! Lists: each element is a member whose name is its position.
 //!
 //! The position of a [`Push`] follows from its stamp. That of an inserted element is the shortest bytes between its
-//! neighbours, and then a [`suffix`] with its stamp. So the pushes of several regions merge in the order of their
+//! neighbours, and then a suffix with its stamp. So the pushes of several regions merge in the order of their
 //! stamps, no name is used twice, and a pop removes only the element that it saw.
 
 use clock::Stamp;

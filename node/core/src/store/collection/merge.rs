@@ -11,7 +11,7 @@ use super::{
     piece::{Content, Extent},
     tally::Tally,
 };
-use crate::store::{records::Clash, settings::Sabotage};
+use crate::store::records::{Clash, Sabotage};
 
 /// What the receiver and the source of a piece have seen of its slot.
 pub(in crate::store) trait Witness {

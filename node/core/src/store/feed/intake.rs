@@ -18,8 +18,7 @@ use crate::{
         memory::{Entry, HeapFull},
         node::Store,
         progress::Seen,
-        records::{Address, Kind, Outcome, Part, Record, State},
-        settings::Sabotage,
+        records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
         stripe::{Kept, Restamping, Sender, Source, Stripe, Whole, WholeEnd},
     },
 };

@@ -16,8 +16,7 @@ use crate::{
         collection::{Cut, Piece, Place, Stored, Wanted},
         memory::Entry,
         progress::Seen,
-        records::{Reach, Record, State},
-        settings::Sabotage,
+        records::{Reach, Record, Sabotage, State},
         stripe::{LATE_EXTENSION_MAX, Stripe},
     },
 };

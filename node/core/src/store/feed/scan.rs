@@ -34,8 +34,7 @@ use crate::{
     store::{
         memory::{Entry, LogPosition},
         progress::{Seen, SeenTable},
-        records::{Address, Record, State},
-        settings::Sabotage,
+        records::{Address, Record, Sabotage, State},
         stripe::{ScanPosition, Stretch, Stripe},
     },
 };

@@ -32,8 +32,7 @@ use crate::{
     store::{
         memory::{Entry, Item, LogPosition, Subject},
         progress::SeenTable,
-        records::bit,
-        settings::Sabotage,
+        records::{Sabotage, bit},
         stripe::{News, Stripe},
     },
 };

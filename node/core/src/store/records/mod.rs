@@ -7,6 +7,7 @@ mod flush;
 mod prefixes;
 mod record;
 mod regions;
+mod sabotage;
 
 pub(super) use self::regions::bit;
 pub use self::{
@@ -19,4 +20,5 @@ pub use self::{
         Change, Expiry, Kind, Life, Outcome, Part, PartOutcome, Record, State, Version, merge, merge_part,
         merge_where_partial,
     },
+    sabotage::Sabotage,
 };

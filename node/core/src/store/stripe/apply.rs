@@ -16,10 +16,9 @@ use crate::{
         memory::{End, Entry, Handle, HeapFull, Item, entry},
         progress::Seen,
         records::{
-            Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, State, merge, merge_part,
-            merge_where_partial,
+            Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, Sabotage, State, merge,
+            merge_part, merge_where_partial,
         },
-        settings::Sabotage,
     },
 };
 

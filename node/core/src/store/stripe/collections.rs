@@ -16,8 +16,7 @@ use crate::{
         collection::{Collection, Edit, Head, Shape, Sharing, Stored, View},
         eviction::access,
         memory::{Entry, Handle, HeapFull, Item, entry},
-        records::{Address, Expiry, Kind, Reach, Record, State},
-        settings::Sabotage,
+        records::{Address, Expiry, Kind, Reach, Record, Sabotage, State},
     },
 };
 

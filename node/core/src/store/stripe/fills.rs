@@ -10,8 +10,7 @@ use crate::{
     store::{
         eviction::access,
         memory::{Entry, Handle, HeapFull, Item, entry},
-        records::{Address, Expiry, Fill, Outcome, Prefixes, Reach},
-        settings::Sabotage,
+        records::{Address, Expiry, Fill, Outcome, Prefixes, Reach, Sabotage},
     },
 };
 

@@ -11,8 +11,7 @@ use crate::{
         collection::Collection,
         graveyard::Grave,
         memory::{Entry, Handle},
-        records::{Address, Kind, Record, State},
-        settings::Sabotage,
+        records::{Address, Kind, Record, Sabotage, State},
     },
 };
 

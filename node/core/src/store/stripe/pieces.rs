@@ -10,8 +10,7 @@ use crate::{
         collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness},
         memory::{Entry, HeapFull, Item},
         progress::Seen,
-        records::{Address, Clash, Kind, Outcome, Record, bit},
-        settings::Sabotage,
+        records::{Address, Clash, Kind, Outcome, Record, Sabotage, bit},
     },
 };
 

@@ -9,8 +9,7 @@ use crate::{
     store::{
         collection::Collection,
         memory::{Entry, Handle, Item},
-        records::{Address, Kind},
-        settings::Sabotage,
+        records::{Address, Kind, Sabotage},
     },
 };
 

@@ -8,8 +8,7 @@ use super::{EditError, Stripe, collections::shape_of, shelf::Shelf};
 use crate::store::{
     collection::Shape,
     memory::{End, Entry, Handle, HeapFull, entry},
-    records::{Address, Expiry, Kind, Record, State},
-    settings::Sabotage,
+    records::{Address, Expiry, Kind, Record, Sabotage, State},
 };
 
 /// A value that is present and has not expired.

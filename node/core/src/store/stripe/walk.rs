@@ -12,8 +12,7 @@ use crate::{
         collection::{Stored, Wanted},
         memory::{Bucket, Entry, Item, LogPosition, SlotTable, Subject},
         progress::Seen,
-        records::{Address, KeyHash, Kind, Record, State},
-        settings::Sabotage,
+        records::{Address, KeyHash, Kind, Record, Sabotage, State},
     },
 };
 

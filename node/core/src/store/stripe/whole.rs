@@ -22,8 +22,7 @@ use crate::{
     store::{
         memory::{Entry, Handle, Item},
         progress::{Forgotten, Matrix, Seen},
-        records::{Address, Kind, Part, Reach, bit},
-        settings::Sabotage,
+        records::{Address, Kind, Part, Reach, Sabotage, bit},
     },
 };
 
