@@ -1,15 +1,13 @@
-//! A real Redis or Valkey, which the test starts on a free loopback port.
+//! A real Redis or Valkey, which the test starts on a socket in the temporary folder.
 
-#![expect(
-    clippy::disallowed_types,
-    clippy::disallowed_methods,
-    reason = "the core has no sockets and no clock, but its oracle has"
-)]
+#![expect(clippy::disallowed_methods, reason = "the core has no clock, but its oracle has")]
 
 use std::{
     io::{self, Read as _, Write as _},
-    net::{Ipv4Addr, TcpListener, TcpStream},
-    process::{Child, Command, Stdio},
+    os::unix::net::UnixStream,
+    path::Path,
+    process::{self, Child, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
@@ -23,6 +21,9 @@ pub(crate) type Peer = (&'static str, &'static str);
 
 pub(crate) const REDIS: Peer = ("redis-server", "redis_version:7.0.");
 pub(crate) const VALKEY: Peer = ("valkey-server", "valkey_version:9.");
+
+/// How many servers this process has started.
+static STARTS: AtomicU32 = AtomicU32::new(0);
 
 /// How long the server may take to start.
 const START_MAX: Duration = Duration::from_secs(20);
@@ -39,17 +40,18 @@ pub(crate) struct Timed {
 /// The test's own server, and a connection to it.
 pub(crate) struct Redis {
     server: Child,
-    connection: TcpStream,
+    connection: UnixStream,
     received: Vec<u8>,
 }
 
 impl Redis {
     /// Starts a server. Returns `None`, with a note on standard error, if this machine lacks it or has another version.
     pub(crate) fn start((program, version): Peer) -> Option<Self> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-        let port = port.expect("the loopback has a free port").port();
+        let name = format!("meridian-oracle-{}-{}", process::id(), STARTS.fetch_add(1, Relaxed));
+        let socket = std::env::temp_dir().join(name);
         let server = Command::new(program)
-            .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
+            .args(["--port", "0", "--save", "", "--appendonly", "no", "--unixsocket"])
+            .arg(&socket)
             .args(["--enable-debug-command", "local"])
             .current_dir(std::env::temp_dir())
             .stdin(Stdio::null())
@@ -63,7 +65,7 @@ impl Redis {
             }
             Err(error) => panic!("{program} does not start: {error}"),
         };
-        let mut redis = Unconnected(Some(server)).connect(port);
+        let mut redis = Unconnected(Some(server)).connect(&socket);
         let info = redis.send(&[words("INFO server")]).remove(0).bytes;
         let info = String::from_utf8_lossy(&info);
         if !info.contains(version) {
@@ -132,15 +134,15 @@ impl Drop for Redis {
 struct Unconnected(Option<Child>);
 
 impl Unconnected {
-    fn connect(mut self, port: u16) -> Redis {
+    fn connect(mut self, socket: &Path) -> Redis {
         let start = Instant::now();
         loop {
             let server = self.0.as_mut().expect("the server is kept until it is connected");
             let ended = server.try_wait().expect("the state of the server is available");
             assert!(ended.is_none(), "the server ended at once: {ended:?}");
-            match TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
+            match UnixStream::connect(socket) {
                 Ok(connection) => {
-                    connection.set_nodelay(true).expect("a connection on the loopback takes options");
+                    std::fs::remove_file(socket).expect("the socket is a file");
                     let server = self.0.take().expect("the server is kept until it is connected");
                     return Redis { server, connection, received: Vec::new() };
                 }

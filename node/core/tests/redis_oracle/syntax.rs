@@ -213,7 +213,8 @@ pub(crate) const FURTHER_COMMANDS: [&[&str]; 5] = [
         "RPUSH of name name*",
         "RPUSH of many",
         "SADD of small small*",
-        "ZADD of score name scored*",
+        // After a score that overflows, Redis 7.0 fails to sort any numbers.
+        "ZADD of scored scored*",
         "MSET W:M 3 W:N -1.5 W:1 70 W:7 3",
         "HSET W:2 F weight",
         "SORT of by sort-option*",
