@@ -4,7 +4,7 @@
 //! cache. But the members of the cluster, the owners of the slots and the primary of each replica are on their disks,
 //! so no operator has to repair the region. Its functions are on the disks too.
 
-use std::fs;
+use std::{fs, ops::RangeInclusive};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
@@ -19,12 +19,13 @@ const EPOCH: &str = "meridian_cluster_epoch";
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn region_that_was_terminated_recovers_its_cluster_map() {
-    comes_back(terminate_all);
+    // A primary may still hand over while the others end.
+    comes_back(terminate_all, false);
 }
 
 #[test]
 fn region_that_was_killed_recovers_its_cluster_map() {
-    comes_back(|region| region.nodes.iter_mut().try_for_each(|node| node.kill()));
+    comes_back(|region| region.nodes.iter_mut().try_for_each(|node| node.kill()), true);
 }
 
 #[test]
@@ -57,7 +58,7 @@ fn terminate_all(region: &mut Region) -> Result<()> {
     region.nodes.iter().try_for_each(|node| until_gone(node.pid))
 }
 
-fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
+fn comes_back(end: impl Fn(&mut Region) -> Result<()>, keeps_roles: bool) {
     with_lab(CLUSTER, |lab| {
         let seed = Seed::choose()?;
         seed.announce("region_restart");
@@ -74,25 +75,23 @@ fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
         for node in &region.nodes {
             until(&format!("{} knows the former members and slots", node.name), || {
                 let after = members(node)?;
-                ensure!(layout(&after) == layout(&before), "it knows {after:?} instead of {before:?}");
+                let is_same = shards(&after) == shards(&before) && (!keeps_roles || layout(&after) == layout(&before));
+                ensure!(is_same, "it knows {after:?} instead of {before:?}");
                 ensure!(!after.iter().any(|member| member.has_failed), "it knows {after:?}");
                 Ok(Some(()))
             })?;
         }
-        for member in &before {
-            let node = &region.nodes[region.place(&member.addr)];
-            if !member.is_primary {
-                until_follows(node)?;
-                continue;
-            }
-            let key = key_of(region, member, "key")?;
-            let mut client = Client::new(region.addresses());
-            until(&format!("{} accepts writes", node.name), || {
+        for former in before.iter().filter(|member| member.is_primary) {
+            let (key, mut client) = (key_of(region, former, "key")?, Client::new(region.addresses()));
+            until(&format!("the shard of {} accepts writes", former.addr), || {
                 client.run::<()>(&key, redis::cmd("SET").arg(&key).arg("again"))?;
-                ensure!(client.last_node() == member.addr, "{} accepted it instead", client.last_node());
+                ensure!(!keeps_roles || client.last_node() == former.addr, "{} accepted it", client.last_node());
                 Ok(Some(()))
             })?;
         }
+        let after = members(region)?;
+        let mut replicas = after.iter().filter(|member| !member.is_primary);
+        replicas.try_for_each(|replica| until_follows(&region.nodes[region.place(&replica.addr)]))?;
         until("the map has a later epoch", || Ok((region.metric(EPOCH)? > epoch).then_some(())))
     });
 }
@@ -100,4 +99,10 @@ fn comes_back(end: impl Fn(&mut Region) -> Result<()>) {
 /// Returns the members without their health.
 fn layout(members: &[ListedNode]) -> Vec<ListedNode> {
     members.iter().map(|member| ListedNode { has_failed: false, ..member.clone() }).collect()
+}
+
+/// Returns the id of each member, with the slots of its shard.
+fn shards(members: &[ListedNode]) -> Vec<(&str, &[RangeInclusive<u16>])> {
+    let primary = |of: &ListedNode| members.iter().find(|member| member.id == *of.follows.as_ref().unwrap_or(&of.id));
+    members.iter().map(|member| (&*member.id, primary(member).map_or(&[][..], |primary| &primary.slots))).collect()
 }
