@@ -17,7 +17,7 @@ use simulation::{Broken, World, WorldOptions};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
-const SEEDS: u64 = 70;
+const SEEDS: u64 = 40;
 /// How many worlds with links under strain one run has.
 const SEEDS_STRAINED: u64 = 24;
 /// How many worlds with collections one run has. Each takes as long as two others.

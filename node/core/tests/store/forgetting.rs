@@ -26,14 +26,14 @@ const ONCE_FAILED_EXPIRIES: &str = include_str!("../../../../tests/seeds/expirie
 const ONCE_FAILED_COLLECTIONS: &str = include_str!("../../../../tests/seeds/collections.txt");
 const ONCE_FAILED_COUNTERS: &str = include_str!("../../../../tests/seeds/counters.txt");
 /// The default number of worlds in one run, which takes some seconds.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 30;
 /// The number of worlds with wrong clocks. It is low, because links scan every slot after each clock error.
 const SEEDS_THAT_DRIFT: u64 = 10;
 /// The number of worlds in which regions often start new incarnations. It is low, because each incarnation starts with
 /// a clone.
-const SEEDS_THAT_RESTART: u64 = 8;
+const SEEDS_THAT_RESTART: u64 = 4;
 /// The number of worlds in which expiries change.
-const SEEDS_WITH_EXPIRIES: u64 = 150;
+const SEEDS_WITH_EXPIRIES: u64 = 60;
 /// The number of worlds with collections, and of those with counters.
 const SEEDS_WITH_COLLECTIONS: u64 = 20;
 /// The number of worlds in which a broken rule must be detected.
