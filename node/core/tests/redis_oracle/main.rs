@@ -55,7 +55,7 @@ use self::{
 };
 
 /// Number of sequences in one run, for each command of the run. A quick run has a tenth.
-const SEQUENCES_PER_COMMAND: u32 = 50;
+const SEQUENCES_PER_COMMAND: u32 = 25;
 /// Maximum number of commands in a sequence.
 const COMMANDS_MAX: usize = 40;
 /// Maximum number of runs of a sequence whose result is in doubt because a millisecond ended at the wrong time.

@@ -215,6 +215,8 @@ pub(crate) const FURTHER_COMMANDS: [&[&str]; 5] = [
         "SADD of small small*",
         // After a score that overflows, Redis 7.0 fails to sort any numbers.
         "ZADD of scored scored*",
+        // A negative offset selects nothing in Redis. In Valkey 9.1 it can select members.
+        "ZRANGEBYSCORE of bound bound LIMIT -1 2",
         "MSET W:M 3 W:N -1.5 W:1 70 W:7 3",
         "HSET W:2 F weight",
         "SORT of by sort-option*",
@@ -279,7 +281,7 @@ pub(crate) const LISTS: &[(&str, &str)] = &[
     ("bound", "-inf|-inf|+inf|+inf|0|1|(1|2|(2|-1|70|(70|(inf|x|nan"),
     ("lex", "-|-|+|+|[m|(m|[o|(o|[|(|[7|(1|m|+x"),
     ("add-option", "NX|XX|GT|LT|CH|ch|INCR"),
-    ("range-option", "WITHSCORES|REV|LIMIT 0 2|LIMIT 1 -1|LIMIT 2 0|LIMIT -1 2|LIMIT 60 5|LIMIT x 1|LIMIT 1|foo"),
+    ("range-option", "WITHSCORES|REV|LIMIT 0 2|LIMIT 1 -1|LIMIT 2 0|LIMIT 60 5|LIMIT x 1|LIMIT 1|foo"),
     (
         "combine-option",
         "WITHSCORES|WEIGHTS 2 0.5|WEIGHTS -1 0|WEIGHTS 3|WEIGHTS x 1|AGGREGATE MIN|aggregate max|AGGREGATE x",
