@@ -138,6 +138,11 @@ macro_rules! dispatch {
 
 implementations!(dispatch);
 
+/// Parses a double that is a number. It may be infinite.
+fn double(text: &[u8]) -> Option<f64> {
+    number::parse_double(text).filter(|number| !number.is_nan())
+}
+
 fn integer(text: &[u8]) -> Result<i64, CommandError> {
     number::parse_i64(text).ok_or(CommandError::NotAnInteger)
 }

@@ -5,11 +5,10 @@
 
 use std::cmp::Ordering;
 
-use super::{Call, CommandError, Done, integer, members::is};
+use super::{Call, CommandError, Done, double, integer, members::is};
 use crate::{
     database::Database,
     keyspace::{Key, Keyspace, Type, WrongType},
-    number,
     resp::Args,
     slot::{Slot, SlotSet},
     store::Shape,
@@ -132,7 +131,7 @@ impl<'a> Options<'a> {
         }
         let parse = |text: Option<&[u8]>| match text {
             None | Some([]) => Some(0.0),
-            Some(text) => number::parse_double(text.trim_ascii_start()).filter(|number| !number.is_nan()),
+            Some(text) => double(text.trim_ascii_start()),
         };
         let weighted = elements.map(|element| Some((self.by.look_up(&element, keyspace, parse)?, element)));
         let weighted = weighted.collect::<Option<_>>();

@@ -4,12 +4,11 @@
 pub(super) mod search;
 
 use super::{
-    Call, CommandError, Done,
+    Call, CommandError, Done, double,
     members::{is, read},
     sorted_sets,
 };
 use crate::{
-    number,
     resp::{ArgsBuf, Protocol, Reply},
     store::{Shape::SortedSet, View},
     types::{geo::Point, score::Score},
@@ -69,12 +68,8 @@ fn point_of(set: &View<'_>, name: &[u8]) -> Option<Point> {
     set.value(name).map(|value| Point::of_score(Score::read(value) as u64))
 }
 
-fn parse_number(text: &[u8]) -> Option<f64> {
-    number::parse_double(text).filter(|number| !number.is_nan())
-}
-
 fn parse_point(longitude: &[u8], latitude: &[u8]) -> Result<Point, CommandError> {
-    let (longitude, latitude) = parse_number(longitude).zip(parse_number(latitude)).ok_or(CommandError::NotAFloat)?;
+    let (longitude, latitude) = double(longitude).zip(double(latitude)).ok_or(CommandError::NotAFloat)?;
     let invalid = || CommandError::Composed(format!("invalid longitude,latitude pair {longitude:.6},{latitude:.6}"));
     Some(Point { longitude, latitude }).filter(|point| point.is_valid()).ok_or_else(invalid)
 }

@@ -2,9 +2,9 @@
 //!
 //! Unless the client asks for an order, members come in that of their scores.
 
-use super::{parse_number, parse_point, parse_unit, point_of, write_distance, write_point};
+use super::{parse_point, parse_unit, point_of, write_distance, write_point};
 use crate::{
-    command::{Call, CommandError, Done, integer},
+    command::{Call, CommandError, Done, double, integer},
     resp::{Args, Reply},
     store::{Shape::SortedSet, View},
     types::{
@@ -179,7 +179,7 @@ impl<'a> Query<'a> {
     }
 
     fn take_circle(&mut self, words: Args<'_>) -> Result<usize, CommandError> {
-        let radius = parse_number(&words[0]).ok_or(CommandError::Other("need numeric radius"))?;
+        let radius = double(&words[0]).ok_or(CommandError::Other("need numeric radius"))?;
         if radius < 0.0 {
             return Err(CommandError::Other("radius cannot be negative"));
         }
@@ -188,8 +188,8 @@ impl<'a> Query<'a> {
     }
 
     fn take_rectangle(&mut self, words: Args<'_>) -> Result<usize, CommandError> {
-        let width = parse_number(&words[0]).ok_or(CommandError::Other("need numeric width"))?;
-        let height = parse_number(&words[1]).ok_or(CommandError::Other("need numeric height"))?;
+        let width = double(&words[0]).ok_or(CommandError::Other("need numeric width"))?;
+        let height = double(&words[1]).ok_or(CommandError::Other("need numeric height"))?;
         if width.min(height) < 0.0 {
             return Err(CommandError::Other("height or width cannot be negative"));
         }

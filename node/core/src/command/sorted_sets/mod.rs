@@ -6,11 +6,10 @@ pub(super) mod pop;
 pub(super) mod range;
 
 use super::{
-    Call, CommandError, Done,
+    Call, CommandError, Done, double,
     members::{self, edit, is, read},
 };
 use crate::{
-    number,
     resp::{Args, Reply},
     store::{Edit, Shape::SortedSet, View, number_of},
     types::score::Score,
@@ -68,11 +67,7 @@ impl Options {
 
 /// Digits that are too many for a double are refused, and not taken for infinity.
 fn parse_score(text: &[u8]) -> Option<f64> {
-    parse_bound(text).filter(|score| score.is_finite() || !text.iter().any(u8::is_ascii_digit))
-}
-
-fn parse_bound(text: &[u8]) -> Option<f64> {
-    number::parse_double(text).filter(|score| !score.is_nan())
+    double(text).filter(|score| score.is_finite() || !text.iter().any(u8::is_ascii_digit))
 }
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member …]`

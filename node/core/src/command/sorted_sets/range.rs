@@ -4,10 +4,9 @@
 
 use std::ops::Range;
 
-use super::parse_bound;
 use crate::{
     command::{
-        Call, CommandError, Done, integer,
+        Call, CommandError, Done, double, integer,
         members::{begin_members, edit_counting, is, ranks, read, remove_ranks, write_member},
     },
     resp::{Args, ArgsBuf},
@@ -49,7 +48,7 @@ impl<'a> Bound<'a> {
     /// Parses the lower or the upper end. It lies on the `outer` side of its members, unless it excludes them.
     fn parse(by: By, text: &'a [u8], outer: Side) -> Result<Self, CommandError> {
         let inner = if outer == Side::Before { Side::After } else { Side::Before };
-        let score = |text, side| parse_bound(text).map(|score| Self::Score(Score::number(score), side));
+        let score = |text, side| double(text).map(|score| Self::Score(Score::number(score), side));
         match (by, text) {
             (By::Name, b"-") => Ok(Self::Outside(Side::Before)),
             (By::Name, b"+") => Ok(Self::Outside(Side::After)),
