@@ -4,8 +4,8 @@
 //! origin has reported nothing yet, or no origin speaks, the previous speakers count
 //! ([`Store::seen_of`](node_core::store::Store::seen_of)). Watermarks advance `seen` even without writes, so the lag of
 //! an idle link is one heartbeat plus its latency. The lag of a link that is down or held grows by one second per
-//! second. A relay does not tell who speaks for a region, so while one is not heard, the latest origin of each slot
-//! counts.
+//! second. A relay does not tell which origins speak for a region, so while one is not heard, the latest origin of each
+//! slot counts.
 //!
 //! # Clocks
 //! The age of a stamp depends on its region's clock. If that clock is ahead of the local one, writes look younger than

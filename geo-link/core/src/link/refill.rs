@@ -25,8 +25,8 @@
 //! stays complete. A region serves clients from the start; while it is incomplete, some reads miss. Its status shows
 //! this.
 //!
-//! A promoted replica clones nobody, so a single link vouches for nothing. It also waits for the streams that have not
-//! connected yet, for some patience after the first greeting.
+//! A promoted replica clones no region, so a single link vouches for nothing. It also waits for the streams that have
+//! not connected yet, for some patience after the first greeting.
 //!
 //! # Clusters
 //! Each primary refills its own slots. A link from a cluster consists of several streams, one from each primary, and
