@@ -26,6 +26,7 @@
 //! settings    what an operator may change, and totals of all stripes
 //! eviction    which value gives way
 //! tracking    which clients are told of a change
+//! events      what has happened to a key, for keyspace notifications
 //! waiters     which clients wait for members
 //! graveyard   which tombstones and markers wait to be forgotten
 //! fills       holds and tokens
@@ -38,6 +39,7 @@
 mod collection;
 mod compare;
 mod cpu;
+mod events;
 mod eviction;
 mod feed;
 mod fills;
@@ -55,6 +57,7 @@ pub(crate) use self::node::{HeldStripes, prefetch_in};
 pub use self::{
     collection::{Edit, Name, Pair, Piece, Push, Shape, View, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
+    events::{Class, Classes, Event, Events, UnknownClass},
     eviction::{Access, Eviction},
     feed::{
         Feed, FeedItem, Polled, Scope, Vocabulary,

@@ -19,7 +19,7 @@ use crate::{
         node::Store,
         progress::Seen,
         records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
-        stripe::{Kept, Restamping, Sender, Source, Stripe, Whole, WholeEnd},
+        stripe::{Glance, Kept, Restamping, Sender, Source, Stripe, Whole, WholeEnd},
     },
 };
 
@@ -141,7 +141,10 @@ impl Intake {
             }
             if item.stamp().is_some() {
                 self.give_way(&mut stripe, item);
+                let is_reported = self.source == Source::Region && stripe.is_observed();
+                let before = is_reported.then(|| glance(&stripe, item, now.wall)).flatten();
                 self.take_change_of_key(&mut stripe, item, sender_seen, now, has_room)?;
+                before.inspect(|(at, key, before)| stripe.report_arrival(*at, key, before, now.wall));
             } else {
                 self.take_of_slot(store, &mut stripe, item, now);
             }
@@ -481,6 +484,20 @@ impl Intake {
             Outcome::Refused => self.tally.refused += 1,
         }
     }
+}
+
+/// Looks at the key that an item is about to change.
+#[cold]
+fn glance<'i>(stripe: &Stripe, item: &FeedItem<'i>, now: Time) -> Option<(Address, &'i [u8], Glance)> {
+    let key = match item {
+        FeedItem::Record { record, .. } => record.key,
+        FeedItem::Part { part, .. } => part.key,
+        FeedItem::Piece { piece, .. } => piece.key,
+        FeedItem::Fill { fill, .. } => fill.key,
+        _ => return None,
+    };
+    let at = stripe.address(item.slot()?, key);
+    Some((at, key, stripe.before_change(at, key, now)?))
 }
 
 /// Does a step toward an item that ends a part of a large collection. Returns whether more are needed.

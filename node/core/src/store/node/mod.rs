@@ -37,6 +37,7 @@ pub use self::{
 };
 pub(crate) use self::{held::HeldStripes, prefetch::prefetch_in};
 use super::{
+    events::Events,
     eviction::Order,
     memory::{Census, Counters, LogPosition},
     progress::{Claim, Matrix},
@@ -79,6 +80,7 @@ pub struct Store {
     ledger: Arc<Ledger>,
     order: Arc<Order>,
     listening: Arc<Listening>,
+    events: Arc<Events>,
     waiters: Arc<Waiters>,
     matrix: Mutex<Arc<Matrix>>,
     /// The bits of the origin that stamps local writes.
@@ -154,9 +156,16 @@ impl Store {
     /// If `options.stripes` is not a power of two up to [`STRIPES_MAX`].
     pub fn new(options: &StoreOptions) -> Self {
         assert!(options.stripes.is_power_of_two() && options.stripes <= STRIPES_MAX, "stripes must be 1, 2, 4 .. 64");
-        let (settings, ledger, order, listening, waiters) = Default::default();
-        let shared =
-            Shared { hasher: FixedState::with_seed(options.hash_seed), settings, ledger, order, listening, waiters };
+        let (settings, ledger, order, listening, events, waiters) = Default::default();
+        let shared = Shared {
+            hasher: FixedState::with_seed(options.hash_seed),
+            settings,
+            ledger,
+            order,
+            listening,
+            events,
+            waiters,
+        };
         let width = SLOTS / options.stripes as u16;
         let stripe = |index: u16| {
             let slots =
@@ -168,7 +177,7 @@ impl Store {
             .map(|index| StripeLock(Mutex::new(stripe(index)), Default::default()))
             .collect();
         let matrix = Matrix::new(options.origin, options.start, options.peers.iter().copied());
-        let Shared { hasher, settings, ledger, order, listening, waiters } = shared;
+        let Shared { hasher, settings, ledger, order, listening, events, waiters } = shared;
         settings.set_peers(matrix.peers());
         Self {
             stripes,
@@ -178,6 +187,7 @@ impl Store {
             ledger,
             order,
             listening,
+            events,
             waiters,
             matrix: Mutex::new(Arc::new(matrix)),
             origin: AtomicU16::new(options.origin.bits()),
@@ -345,6 +355,7 @@ impl Store {
 
     fn replace_owned(&self, mut owned: MutexGuard<'_, Owned>, slots: SlotSet) {
         owned.slots = Some(Arc::new(slots));
+        self.events.set_owned(owned.slots.clone());
         self.owned_changes.fetch_add(1, Relaxed);
         drop(owned);
         self.wake_all();
@@ -502,6 +513,11 @@ impl Store {
     /// Returns how many keys have readers.
     pub fn tracked_keys(&self) -> usize {
         self.listening.noted()
+    }
+
+    /// Returns which events are wanted, and who gets them.
+    pub fn events(&self) -> &Events {
+        &self.events
     }
 
     /// Returns the clients that wait for members.

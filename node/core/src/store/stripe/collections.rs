@@ -58,7 +58,9 @@ impl Stripe {
         now: Time,
     ) -> Result<Option<View<'_>>, EditError> {
         let Some(handle) = self.find_value(at, key, now) else {
-            self.counters.misses += u64::from(is_read);
+            if is_read {
+                self.note_miss(key);
+            }
             return Ok(None);
         };
         if is_read {

@@ -4,6 +4,7 @@ use clock::Time;
 
 use super::Stripe;
 use crate::store::{
+    events::Class,
     eviction::{Eviction, Evictor, Values},
     memory::Handle,
     records::Address,
@@ -21,6 +22,7 @@ impl Stripe {
         if let Ok((at, handle)) = choice {
             self.counters.evicted += 1;
             self.table_mut(at.slot).has_early_drops = true;
+            self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));
             self.drop_value(at, handle);
         }
         self.publish();

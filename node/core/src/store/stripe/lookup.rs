@@ -65,7 +65,7 @@ impl Stripe {
     /// Looks up a key for a reader that can fill it.
     pub fn look_up(&mut self, at: Address, key: &[u8], asking: Asking, now: Time) -> Lookup<'_> {
         let Some(handle) = self.find_cached(at, key, now) else {
-            self.counters.misses += 1;
+            self.note_miss(key);
             let token = self.busy_until(at, key, now, now).is_none().then(|| self.grant(at, key, asking, now));
             return Lookup { freshness: Freshness::Miss, value: None, token };
         };

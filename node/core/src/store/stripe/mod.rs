@@ -17,6 +17,7 @@ mod compact;
 mod compress;
 mod counters;
 mod doubt;
+mod events;
 mod evict;
 mod expire;
 mod fills;
@@ -54,6 +55,7 @@ pub use self::{
     walk::ScanPosition,
 };
 pub(super) use self::{
+    events::Glance,
     expire::LATE_EXTENSION_MAX,
     lacks::LackKey,
     pieces::Sender,
@@ -63,6 +65,7 @@ pub(super) use self::{
 };
 use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf};
 use super::{
+    events::Events,
     eviction::{Access, Evictor, Order, access},
     fills::Fills,
     graveyard::Graveyard,
@@ -95,6 +98,7 @@ pub(super) struct Shared {
     pub(super) ledger: Arc<Ledger>,
     pub(super) order: Arc<Order>,
     pub(super) listening: Arc<Listening>,
+    pub(super) events: Arc<Events>,
     pub(super) waiters: Arc<Waiters>,
 }
 
@@ -141,6 +145,9 @@ pub struct Stripe {
     readers: Readers,
     /// Whether an entry is being rewritten without a change that a reader could see.
     is_quiet: bool,
+    events: Arc<Events>,
+    /// Whether a key that gets a value is not reported as new.
+    hides_new_keys: bool,
     collections: Shelf,
     waiters: Arc<Waiters>,
     pub(super) fills: Fills,
@@ -159,7 +166,7 @@ pub struct Stripe {
 
 impl Stripe {
     pub(super) fn new(slots: SlotRange, hlc: Hlc, log_records: usize, shared: Shared) -> Self {
-        let Shared { hasher, settings, ledger, order, listening, waiters } = shared;
+        let Shared { hasher, settings, ledger, order, listening, events, waiters } = shared;
         Self {
             tables: slots.iter().map(|_| SlotTable::new()).collect(),
             heap: Heap::new(),
@@ -179,6 +186,8 @@ impl Stripe {
             settings,
             readers: Readers::new(listening, hasher.clone()),
             is_quiet: false,
+            events,
+            hides_new_keys: false,
             collections: Shelf::default(),
             waiters,
             fills: Fills::default(),

@@ -8,6 +8,7 @@ use crate::{
     slot::Slot,
     store::{
         collection::Collection,
+        events::Class,
         memory::{Entry, Handle, Item},
         records::{Address, Kind, Sabotage},
     },
@@ -93,6 +94,7 @@ impl Stripe {
     pub(super) fn expire_value(&mut self, at: Address, handle: Handle) {
         let held = Entry::at(&self.heap, handle);
         let (end, expiry) = (self.stored(held).and_then(|stored| stored.head().end()), held.expiry());
+        let reported = self.key_to_report(at.slot, handle);
         match end.filter(|end| self.is_alone() || self.is_behind_frontier(at.slot, end.time)) {
             Some(end) if self.prepare_expiry(handle, end) => return self.note_due(at.slot, expiry),
             Some(end) => {
@@ -102,6 +104,7 @@ impl Stripe {
             None => self.drop_value(at, handle),
         }
         self.counters.expired += 1;
+        reported.inspect(|key| self.notify(Class::Expired, "expired", key));
     }
 
     /// Returns whether a flush has ended a part of an entry's collection, which it still has.

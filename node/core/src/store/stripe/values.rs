@@ -43,7 +43,7 @@ impl Stripe {
     #[inline(always)]
     pub fn read(&mut self, at: Address, key: &[u8], now: Time) -> Option<Found<'_>> {
         let Some(handle) = self.find_value(at, key, now) else {
-            self.counters.misses += 1;
+            self.note_miss(key);
             return None;
         };
         self.counters.hits += 1;
