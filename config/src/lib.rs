@@ -47,7 +47,8 @@ pub use process::Process;
 pub use report::{Problem, Problems, Report};
 use serde::de::DeserializeOwned;
 pub use values::{
-    Allowance, Announced, GatewayName, Listen, Offset, PeerAddress, PeerAddresses, RegionName, Secret, Size, Threshold,
+    Allowance, Announced, EventClasses, GatewayName, Listen, Offset, PeerAddress, PeerAddresses, RegionName, Secret,
+    Size, Threshold,
 };
 
 /// Every key of a node's file with its default, its unit and the reason for it.

@@ -162,6 +162,8 @@ pub struct Node {
     pub disk_delay: Duration,
     /// Refuses writes of clients, for a region that only follows the others.
     pub read_only: bool,
+    /// Which changes of keys are published, and on which channels.
+    pub notify_keyspace_events: crate::EventClasses,
     /// Whether workers use io_uring where the system allows it.
     pub io_uring: bool,
     /// The number of worker threads. `None` means one per core. See [`Node::worker_count`].
@@ -193,6 +195,7 @@ impl Default for Node {
             dir: None,
             disk_delay: Duration::ZERO,
             read_only: false,
+            notify_keyspace_events: crate::EventClasses::default(),
             io_uring: true,
             workers: None,
         }

@@ -7,7 +7,7 @@
 //! subscription outlasts slot moves and failovers.
 //!
 //! ```text
-//! frame on the bus = 1 for a sharded channel or else 0, length of the channel (u32, big-endian), channel, payload
+//! frame on the bus = audience (u8), length of the channel (u32, big-endian), channel, payload
 //! ```
 
 use std::{
@@ -49,10 +49,21 @@ pub(crate) struct Subscriptions {
     bytes: usize,
 }
 
+/// The subscribers that a message is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Those of its channel, and of the patterns that match it.
+    All,
+    /// Those of its sharded channel.
+    Sharded,
+    /// As `All`, at the proxy port only.
+    Proxied,
+}
+
 /// A published message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Message<'a> {
-    pub(crate) is_sharded: bool,
+    pub(crate) audience: Audience,
     pub(crate) channel: &'a [u8],
     pub(crate) payload: &'a [u8],
 }
@@ -64,13 +75,14 @@ impl Channels {
     }
 
     /// Posts a message to the subscribers of this node. Returns how many subscriptions it has matched.
-    pub(crate) fn deliver(&self, Message { is_sharded, channel, payload }: Message<'_>, now: Duration) -> usize {
-        let [channels, patterns, sharded] = &*self.read();
+    pub(crate) fn deliver(&self, Message { audience, channel, payload }: Message<'_>, now: Duration) -> usize {
+        let ([channels, patterns, sharded], is_sharded) = (&*self.read(), audience == Audience::Sharded);
+        let post = |clients, words: &[&[u8]]| post(clients, audience, words, now);
         let (names, word): (_, &[u8]) = if is_sharded { (sharded, b"smessage") } else { (channels, b"message") };
-        let mut count = names.get(channel).map_or(0, |clients| post(clients, &[word, channel, payload], now));
+        let mut count = names.get(channel).map_or(0, |clients| post(clients, &[word, channel, payload]));
         for (pattern, clients) in patterns.iter().filter(|_| !is_sharded) {
             if glob::matches(pattern, channel, Case::Sensitive) {
-                count += post(clients, &[b"pmessage", pattern, channel, payload], now);
+                count += post(clients, &[b"pmessage", pattern, channel, payload]);
             }
         }
         count
@@ -103,12 +115,12 @@ impl Channels {
 }
 
 /// Returns the number of clients.
-fn post(clients: &BTreeMap<u64, Arc<Client>>, words: &[&[u8]], now: Duration) -> usize {
+fn post(clients: &BTreeMap<u64, Arc<Client>>, audience: Audience, words: &[&[u8]], now: Duration) -> usize {
     let mut message = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
     let mut push = Reply::new(&mut message, Protocol::Resp3);
     push.push(words.len());
     words.iter().for_each(|word| push.bulk(word));
-    for client in clients.values() {
+    for client in clients.values().filter(|client| audience != Audience::Proxied || client.is_proxied.load(Relaxed)) {
         // The protocols differ only in this byte.
         message[0] = if client.protocol.load(Relaxed) == Protocol::Resp3.version() { b'>' } else { b'*' };
         client.post(&message, now);
@@ -183,12 +195,13 @@ const fn bytes_of(name: &[u8]) -> usize {
 impl<'a> Message<'a> {
     pub(crate) fn frame(self) -> Bytes {
         let length = (self.channel.len() as u32).to_be_bytes();
-        [&[self.is_sharded.into()][..], &length, self.channel, self.payload].concat().into()
+        [&[self.audience as u8][..], &length, self.channel, self.payload].concat().into()
     }
 
     fn from_frame(frame: &'a [u8]) -> Option<Self> {
         let (&[kind, length @ ..], rest) = frame.split_first_chunk::<5>()?;
         let (channel, payload) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
-        (kind <= 1).then_some(Self { is_sharded: kind == 1, channel, payload })
+        let audience = *[Audience::All, Audience::Sharded, Audience::Proxied].get(usize::from(kind))?;
+        Some(Self { audience, channel, payload })
     }
 }

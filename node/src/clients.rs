@@ -236,6 +236,8 @@ pub(crate) struct Client {
     /// Whether it has any subscription, and how many of each [kind](crate::channels::Kind).
     pub(crate) is_subscribed: AtomicBool,
     pub(crate) subscriptions: [AtomicUsize; 3],
+    /// Whether it has subscribed at the proxy port.
+    pub(crate) is_proxied: AtomicBool,
     /// Whether this is the proxy of another node.
     pub(crate) is_node: AtomicBool,
     /// Commands queued in a transaction; -1 outside of one.
@@ -297,6 +299,7 @@ impl Client {
             protocol: AtomicU8::new(2),
             is_subscribed: AtomicBool::new(false),
             subscriptions: Default::default(),
+            is_proxied: AtomicBool::new(false),
             is_node: AtomicBool::new(false),
             database: AtomicU8::new(0),
             queued: AtomicI64::new(-1),

@@ -19,6 +19,7 @@ pub mod links;
 pub mod mark;
 pub mod memory;
 pub mod names;
+pub mod notifications;
 mod outbox;
 pub mod parameters;
 pub mod pause;

@@ -1,17 +1,17 @@
 //! Reloading: applies changes of the configuration to a running process after SIGHUP.
 //!
 //! The configuration is read again, from the same file, flags and environment. These settings are applied:
-//! certificates, the password, protected mode, whether clients may write, the log level, the other regions, the
-//! rules for key prefixes, and a first gateway. The log names all other changed settings, which wait for a restart. If
-//! the configuration has errors, nothing changes.
+//! certificates, the password, protected mode, whether clients may write, keyspace notifications, the log level, the
+//! other regions, the rules for key prefixes, and a first gateway. The log names all other changed settings, which wait
+//! for a restart. If the configuration has errors, nothing changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use config::{NodeConfig, Report, Secret};
-use meridian_node::{links, server::Server};
+use config::{EventClasses, NodeConfig, Report, Secret};
+use meridian_node::{links, notifications, server::Server};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -23,6 +23,7 @@ const TAKEN_BY_NODE: &[&str] = &[
     "auth.requirepass",
     "auth.requirepass_file",
     "log.level",
+    "node.notify_keyspace_events",
     "node.read_only",
     "peer",
     "prefix",
@@ -34,13 +35,15 @@ pub(crate) struct Reloading {
     /// The last configured password. If clients have set another one since, it stays in use until the configured one
     /// changes.
     password: Option<Secret>,
+    /// The last configured classes of events, likewise.
+    events: EventClasses,
 }
 
 impl Reloading {
     /// Creates the state for a node that has just started.
     pub(crate) fn new(server: Arc<Server>) -> Self {
         let password = server.parameters.password();
-        Self { server, password }
+        Self { events: server.config.node.notify_keyspace_events.clone(), server, password }
     }
 
     /// Applies a configuration that was read again, as far as a running node can.
@@ -54,6 +57,10 @@ impl Reloading {
             }
             Ok(_) => {}
             Err(error) => tracing::error!(%error, "cannot read the password file: the password stays as it is"),
+        }
+        if config.node.notify_keyspace_events != self.events {
+            self.events = config.node.notify_keyspace_events.clone();
+            notifications::configure(&self.server.store, &self.events);
         }
         let parameters = &self.server.parameters;
         parameters.protected_mode.store(config.auth.protected_mode, Relaxed);

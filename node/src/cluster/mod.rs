@@ -14,7 +14,7 @@ pub mod replication;
 pub(crate) mod testing;
 
 use std::{
-    cell::LazyCell,
+    cell::OnceCell,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{
@@ -368,11 +368,15 @@ impl Cluster {
         }
     }
 
-    /// Sends a published message to all other nodes that are up, if there are any. Never waits.
-    pub(crate) fn broadcast(&self, frame: impl FnOnce() -> Bytes) {
+    /// Sends a published message to all other nodes that are up, if there are any. Never waits. `frame` is told
+    /// whether it is for the nodes of this shard.
+    pub(crate) fn broadcast(&self, frame: impl Fn(bool) -> Bytes) {
         let Some(running) = self.running.get().filter(|_| self.is_enabled) else { return };
-        let (map, frame) = (self.map.load(), LazyCell::new(frame));
+        let (map, frames) = (self.map.load(), [OnceCell::new(), OnceCell::new()]);
+        let shard = map.node(self.me).map(|node| node.shard);
         for (_, node) in map.nodes().filter(|(id, node)| *id != self.me && node.health == Health::Up) {
+            let is_of_shard = Some(node.shard) == shard;
+            let frame = frames[usize::from(is_of_shard)].get_or_init(|| frame(is_of_shard));
             running.replication.bus.peer(node.addresses.bus()).publish(frame.clone());
         }
     }

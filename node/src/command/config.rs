@@ -14,7 +14,7 @@ use node_core::{
     cluster::Addresses,
     glob::{self, Case},
     number,
-    store::{Counters, EvictionPolicy},
+    store::{Classes, Counters, EvictionPolicy},
 };
 
 use super::{
@@ -234,8 +234,13 @@ const PARAMETERS: &[Parameter] = &[
     Parameter { name: "stop-writes-on-bgsave-error", read: |_| "no".to_owned(), change: Only(false) },
     Parameter {
         name: "notify-keyspace-events",
-        read: |_| String::new(),
-        change: Text(|text| if text.is_empty() { Ok(()) } else { Err("there are no keyspace events") }, |_, _| {}),
+        read: |server| server.store.events().classes().to_string(),
+        change: Text(
+            |text| {
+                text.parse::<Classes>().map(drop).map_err(|_| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
+            },
+            |server, text| server.store.events().set_classes(text.parse().unwrap_or_default()),
+        ),
     },
     Parameter { name: "activerehashing", read: |_| "yes".to_owned(), change: Only(true) },
     encoding::<0>("hash-max-listpack-entries"),

@@ -45,7 +45,7 @@ pub(crate) use self::{
     words::utf8,
 };
 use crate::{
-    channels::Kind,
+    channels::{Audience, Kind},
     server::{Server, session::Session, worker::Worker},
     transaction,
 };
@@ -172,8 +172,8 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::Reset => connection::reset(call),
         C::Quit => connection::quit(call),
 
-        C::Publish => channels::publish(call, false),
-        C::Spublish => channels::publish(call, true),
+        C::Publish => channels::publish(call, Audience::All),
+        C::Spublish => channels::publish(call, Audience::Sharded),
         C::Subscribe => channels::subscribe(call, Kind::Channel, command),
         C::Psubscribe => channels::subscribe(call, Kind::Pattern, command),
         C::Ssubscribe => channels::subscribe(call, Kind::Sharded, command),

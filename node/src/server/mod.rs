@@ -57,6 +57,7 @@ use crate::{
     limits::{MARK_OVERDUE, TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
     links::Links,
     mark::{Failure, Mark},
+    notifications,
     parameters::Parameters,
     pause::Pause,
     process,
@@ -171,6 +172,9 @@ impl Server {
         let tracking = Arc::<Tracking>::default();
         tracking.listen(&parts.store, &clients);
         let ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address } = parts;
+        let channels = Arc::default();
+        notifications::configure(&store, &config.node.notify_keyspace_events);
+        notifications::listen(&store, &channels, &cluster, &clock);
         Self {
             // The last two are those of the spare worker, and of the worker for long scripts.
             stats: Stats::new(config.node.worker_count() + 2),
@@ -183,7 +187,7 @@ impl Server {
             admission: Secret::new(random_digits()),
             clients,
             tracking,
-            channels: Arc::default(),
+            channels,
             slowlog: Slowlog::default(),
             latency: LatencyMonitor::default(),
             pause: Pause::default(),

@@ -121,7 +121,7 @@ pub fn mset(call: &mut Call<'_, '_, '_>) -> Done {
     let fills = fills.collect::<Result<Vec<_>, CommandError>>()?;
     call.keyspace.hold(keys.iter());
     let kept = keys.iter().zip(fills).map(|(key, (token, value))| {
-        call.keyspace.on(key, |stripe, at| stripe.fill(at, key, token, Computed { value: Some(value), ..terms }, now))
+        call.keyspace.with(key, |mut key| key.fill(token, Computed { value: Some(value), ..terms }))
     });
     let kept = kept.collect::<Result<Vec<_>, _>>()?;
     call.reply.array(kept.len());
@@ -156,7 +156,7 @@ pub fn counted_keys(args: Args<'_>, width: usize) -> Result<(Args<'_>, Args<'_>)
 fn fill_one(call: &mut Call<'_, '_, '_>, value: Option<&[u8]>, options: Args<'_>) -> Done {
     let (key, token, now) = (&call.args[2], token(&call.args[3])?, call.keyspace.now().wall);
     let computed = Computed { value, ..parse_terms(options, now)? };
-    let is_kept = call.keyspace.on(key, |stripe, at| stripe.fill(at, key, token, computed, now))?;
+    let is_kept = call.keyspace.with(key, |mut key| key.fill(token, computed))?;
     call.reply.integer(is_kept.into());
     Ok(())
 }

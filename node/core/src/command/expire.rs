@@ -17,7 +17,10 @@
 //! key: the other regions get a tombstone, not a value that each of them would have to expire by its own clock.
 
 use super::{Call, CommandError, Done, integer};
-use crate::{resp::Args, store::Expiry};
+use crate::{
+    resp::Args,
+    store::{Class, Expiry},
+};
 
 /// The four forms in which a client specifies an expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,9 +116,10 @@ fn change_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static s
             return Ok(false);
         }
         if expiry.is_in_the_past(now.unix_ms()) {
-            key.delete()?;
+            key.del()?;
         } else {
             key.set_expiry(Some(expiry))?;
+            key.notify(Class::Generic, "expire");
         }
         Ok::<_, CommandError>(true)
     })?;

@@ -15,7 +15,10 @@
 //! error.
 
 use super::{Call, CommandError, Done, expire::ExpiryForm};
-use crate::{keyspace::WrongType, store::Expiry};
+use crate::{
+    keyspace::WrongType,
+    store::{Class, Expiry},
+};
 
 /// `GET key`
 ///
@@ -55,7 +58,7 @@ pub fn getdel(call: &mut Call<'_, '_, '_>) -> Done {
     let value = call.keyspace.with(&call.args[1], |mut key| {
         let value = key.read_string()?.map(|found| found.value.to_vec());
         if value.is_some() {
-            key.delete()?;
+            key.del()?;
         }
         Ok::<_, CommandError>(value)
     })?;
@@ -76,9 +79,10 @@ pub fn getex(call: &mut Call<'_, '_, '_>) -> Done {
         let expiry = change.resolve(now.unix_ms())?;
         let (unchanged, value) = (found.expiry == expiry, found.value.to_vec());
         if expiry.is_some_and(|expiry| expiry.is_in_the_past(now.unix_ms())) {
-            key.delete()?;
+            key.del()?;
         } else if !(unchanged && expiry.is_none()) {
             key.set_expiry(expiry)?;
+            key.notify(Class::Generic, if expiry.is_some() { "expire" } else { "persist" });
         }
         Ok::<_, CommandError>(Some(value))
     })?;

@@ -1,7 +1,10 @@
 //! PFADD, PFCOUNT and PFMERGE, on [sketches](crate::types::hyperloglog). A change replicates the whole value.
 
 use super::{Call, CommandError, Done};
-use crate::types::hyperloglog::{Sketch, Union};
+use crate::{
+    store::Class,
+    types::hyperloglog::{Sketch, Union},
+};
 
 /// `PFADD key [element …]`
 pub(super) fn pfadd(call: &mut Call<'_, '_, '_>) -> Done {
@@ -11,7 +14,7 @@ pub(super) fn pfadd(call: &mut Call<'_, '_, '_>) -> Done {
         let changed = sketch.with(call.args.from(2).iter())?;
         let changed = changed.or_else(|| found.is_none().then(|| sketch.bytes().to_vec()));
         match (&changed, found.and_then(|found| found.expiry)) {
-            (Some(bytes), expiry) => key.set_string(bytes, expiry)?,
+            (Some(bytes), expiry) => key.set_string(bytes, expiry).map(|()| key.notify(Class::String, "pfadd"))?,
             (None, _) => _ = key.touch(),
         }
         call.reply.integer(changed.is_some().into());
@@ -37,7 +40,7 @@ pub(super) fn pfmerge(call: &mut Call<'_, '_, '_>) -> Done {
     let bytes = unite(call)?.bytes();
     call.keyspace.with(&call.args[1], |mut key| {
         let expiry = key.probe().and_then(|present| present.expiry);
-        key.set_string(&bytes, expiry)
+        key.set_string(&bytes, expiry).map(|()| key.notify(Class::String, "pfadd"))
     })?;
     call.reply.ok();
     Ok(())

@@ -12,7 +12,7 @@
 use super::{Call, CommandError, Done, integer};
 use crate::{
     number::{self, Float},
-    store::Found,
+    store::{Class, Found},
 };
 
 /// `INCR key`
@@ -65,6 +65,7 @@ pub fn incrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
         let amount = float(&args[2])?;
         let sum = value.checked_add(amount).ok_or(CommandError::NotFinite)?.to_string();
         let stored = key.add_to_string(amount.to_string().as_bytes(), sum.as_bytes(), expiry)?;
+        key.notify(Class::String, "incrbyfloat");
         Ok::<_, CommandError>(stored.unwrap_or_else(|| sum.into_bytes().into()))
     })?;
     call.reply.bulk(&sum);
@@ -78,6 +79,7 @@ fn add(call: &mut Call<'_, '_, '_>, increment: i64) -> Done {
         let sum = value(found)?.checked_add(increment).ok_or(CommandError::Overflow)?;
         let [amount, text] = &mut [itoa::Buffer::new(); 2];
         let stored = key.add_to_string(amount.format(increment).as_bytes(), text.format(sum).as_bytes(), expiry)?;
+        key.notify(Class::String, "incrby");
         Ok::<_, CommandError>(stored.and_then(|stored| number::parse_i64(&stored)).unwrap_or(sum))
     })?;
     call.reply.integer(sum);

@@ -19,7 +19,7 @@ use crate::keyspace::{Key, Type};
 /// # Errors
 /// [`CommandError::HeapFull`]; the keys before it are deleted.
 pub fn del(call: &mut Call<'_, '_, '_>) -> Done {
-    count(call, |mut key| Ok(key.delete()?))
+    count(call, |mut key| Ok(key.del()?))
 }
 
 /// `EXISTS key [key …]`
@@ -27,7 +27,7 @@ pub fn del(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn exists(call: &mut Call<'_, '_, '_>) -> Done {
-    count(call, |mut key| Ok(key.probe().is_some()))
+    count(call, |mut key| Ok(key.inspect().is_some()))
 }
 
 /// `TOUCH key [key …]`
@@ -35,7 +35,7 @@ pub fn exists(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn touch(call: &mut Call<'_, '_, '_>) -> Done {
-    count(call, |mut key| Ok(key.touch()))
+    count(call, |mut key| Ok(key.touch() || key.inspect().is_some()))
 }
 
 /// `TYPE key`
@@ -43,7 +43,7 @@ pub fn touch(call: &mut Call<'_, '_, '_>) -> Done {
 /// # Errors
 /// None.
 pub fn type_of(call: &mut Call<'_, '_, '_>) -> Done {
-    let held = call.keyspace.with(&call.args[1], |mut key| key.value_type());
+    let held = call.keyspace.with(&call.args[1], |mut key| key.inspect().map(Type::of));
     call.reply.simple(held.map_or("none", Type::name));
     Ok(())
 }

@@ -43,6 +43,30 @@ pub(super) fn edit_counting(
     Ok(())
 }
 
+/// Changes the collection of the first key. `change` returns how many members it has concerned. Unless that is zero,
+/// the event is reported, and `del` if no member is left.
+#[inline]
+pub(super) fn change(
+    call: &mut Call<'_, '_, '_>,
+    shape: Shape,
+    event: &'static str,
+    change: impl FnOnce(&mut Edit<'_>, &mut Reply<'_>) -> usize,
+) -> Result<usize, CommandError> {
+    let reply = &mut *call.reply;
+    call.keyspace.with(&call.args[1], |mut key| key.change_collection(shape, event, |edit| change(edit, reply)))
+}
+
+/// As [`change`], and replies with that number.
+#[inline]
+pub(super) fn change_counting(
+    call: &mut Call<'_, '_, '_>,
+    shape: Shape,
+    event: &'static str,
+    count: impl FnOnce(&mut Edit<'_>) -> usize,
+) -> Done {
+    change(call, shape, event, |edit, _| count(edit)).map(|count| call.reply.count(count))
+}
+
 /// Replies with the number of members: HLEN, SCARD, ZCARD, LLEN.
 pub(super) fn length(call: &mut Call<'_, '_, '_>, shape: Shape) -> Done {
     read(call, shape, |view, reply| reply.count(view.len()))
@@ -51,7 +75,12 @@ pub(super) fn length(call: &mut Call<'_, '_, '_>, shape: Shape) -> Done {
 /// Removes the members that follow the key, and replies how many were there: HDEL, SREM, ZREM.
 pub(super) fn remove(call: &mut Call<'_, '_, '_>, shape: Shape) -> Done {
     let names = call.args.from(2);
-    edit_counting(call, shape, |edit| names.iter().filter(|name| edit.remove(name)).count())
+    let event = match shape {
+        Shape::Set => "srem",
+        Shape::SortedSet => "zrem",
+        _ => "hdel",
+    };
+    change_counting(call, shape, event, |edit| names.iter().filter(|name| edit.remove(name)).count())
 }
 
 /// Removes the members of these ranks. Returns their number.

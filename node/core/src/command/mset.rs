@@ -84,7 +84,7 @@ impl<'a> Pairs<'a> {
     /// Writes all pairs. A key that is given twice gets its last value.
     fn write(&self, keyspace: &mut Keyspace<'_>) -> Result<(), CommandError> {
         for ((key, value), at) in self.keys().zip(self.values()).zip(keyspace.hold(self.keys())) {
-            keyspace.with_at(key, at, |mut key| key.set_string(value, None))?;
+            keyspace.with_at(key, at, |mut key| key.set(value, None))?;
         }
         Ok(())
     }

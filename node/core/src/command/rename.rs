@@ -15,6 +15,7 @@ use crate::{
     database::Database,
     keyspace::{Copied, Keyspace},
     resp::Args,
+    store::Class,
 };
 
 const SAME_OBJECT: CommandError = CommandError::Other("source and destination objects are the same");
@@ -58,7 +59,8 @@ pub fn copy(call: &mut Call<'_, '_, '_>) -> Done {
     call.keyspace.hold([source, destination].into_iter());
     let copied = match take_copy(call.keyspace, source) {
         Some(taken) if replace || !is_present(call.keyspace, destination) => {
-            call.keyspace.with(destination, |mut key| key.put(&taken))?;
+            call.keyspace.with(destination, |mut key| key.unannounced(|key| key.put(&taken)))?;
+            notify(call.keyspace, None, (destination, "copy_to"));
             true
         }
         _ => false,
@@ -82,6 +84,7 @@ pub fn move_to(call: &mut Call<'_, '_, '_>) -> Done {
     let moved = is_present(call.keyspace, from) && !is_present(call.keyspace, &to);
     if moved {
         move_present(call.keyspace, from, &to)?;
+        notify(call.keyspace, Some((from, "move_from")), (&to, "move_to"));
     }
     call.reply.integer(i64::from(moved));
     Ok(())
@@ -98,6 +101,7 @@ fn move_value(call: &mut Call<'_, '_, '_>, only_if_absent: bool) -> Result<bool,
     let is_moved = from != to && !(only_if_absent && is_present(call.keyspace, to));
     if is_moved {
         move_present(call.keyspace, from, to)?;
+        notify(call.keyspace, Some((from, "rename_from")), (to, "rename_to"));
     }
     Ok(is_moved)
 }
@@ -106,10 +110,10 @@ fn move_value(call: &mut Call<'_, '_, '_>, only_if_absent: bool) -> Result<bool,
 fn move_present(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8]) -> Done {
     let Some(large) = keyspace.with(from, |mut key| key.probe_large()) else {
         let taken = take_copy(keyspace, from).ok_or(CommandError::NoSuchKey)?;
-        keyspace.with(to, |mut key| key.put(&taken))?;
+        keyspace.with(to, |mut key| key.unannounced(|key| key.put(&taken)))?;
         return Ok(keyspace.with(from, |mut key| key.delete()).map(drop)?);
     };
-    keyspace.with(to, |mut key| key.make_way_for(large))?;
+    keyspace.with(to, |mut key| key.unannounced(|key| key.make_way_for(large)))?;
     let taken = keyspace.with(from, |mut key| key.take_members());
     keyspace.with(to, |mut key| match taken {
         Ok(members) => {
@@ -121,8 +125,16 @@ fn move_present(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8]) -> Done {
     Ok(())
 }
 
+/// Reports the events of both keys. As in Redis, the destination is new even if it had a value.
+fn notify(keyspace: &mut Keyspace<'_>, from: Option<(&[u8], &'static str)>, to: (&[u8], &'static str)) {
+    keyspace.with(to.0, |key| key.notify(Class::New, "new"));
+    for (key, event) in from.into_iter().chain([to]) {
+        keyspace.with(key, |key| key.notify(Class::Generic, event));
+    }
+}
+
 fn take_copy(keyspace: &mut Keyspace<'_>, key: &[u8]) -> Option<Copied> {
-    keyspace.with(key, |mut key| key.copy())
+    keyspace.with(key, |mut key| key.inspect().and_then(|_| key.copy()))
 }
 
 fn is_present(keyspace: &mut Keyspace<'_>, key: &[u8]) -> bool {

@@ -15,7 +15,11 @@
 use clock::Now;
 
 use super::{Call, CommandError, Done, condition::Condition, expire::ExpiryForm};
-use crate::{keyspace::Key, resp::Args, store::Expiry};
+use crate::{
+    keyspace::Key,
+    resp::Args,
+    store::{Class, Expiry},
+};
 
 /// `SET key value [options]`
 ///
@@ -27,7 +31,7 @@ pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
     if args.len() == 3 {
         // The most common form.
         let (key, value) = (&args[1], &args[2]);
-        call.keyspace.with(key, |mut key| key.set_string(value, None))?;
+        call.keyspace.with(key, |mut key| key.set(value, None))?;
         call.reply.ok();
         return Ok(());
     }
@@ -82,7 +86,7 @@ pub fn psetex(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn getset(call: &mut Call<'_, '_, '_>) -> Done {
     let old = call.keyspace.with(&call.args[1], |mut key| {
         let old = key.read_string()?.map(|found| found.value.to_vec());
-        key.set_string(&call.args[2], None)?;
+        key.set(&call.args[2], None)?;
         Ok::<_, CommandError>(old)
     })?;
     call.reply.bulk_or_null(old.as_deref());
@@ -93,7 +97,7 @@ fn set_with_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static
     let (args, now) = (call.args, call.keyspace.now());
     let expiry = form.positive(&args[2], command, now.unix_ms())?;
     let (key, value) = (&args[1], &args[3]);
-    call.keyspace.with(key, |mut key| key.set_string(value, Some(expiry)))?;
+    call.keyspace.with(key, |mut key| key.set(value, Some(expiry)))?;
     call.reply.ok();
     Ok(())
 }
@@ -117,9 +121,12 @@ pub(super) fn store(
         Ending::At(expiry) => Some(expiry),
     };
     if expiry.is_some_and(|expiry| expiry.is_in_the_past(now.unix_ms())) {
-        key.delete()?;
-    } else {
+        key.del()?;
+    } else if ending == Ending::Kept {
         key.set_string(value, expiry)?;
+        key.notify(Class::String, "set");
+    } else {
+        key.set(value, expiry)?;
     }
     Ok(true)
 }

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 
 use super::{
     Call, CommandError, Done,
-    members::{self, Random, at_least, edit, edit_counting, is, read},
+    members::{self, Random, at_least, change, change_counting, is, read},
 };
 use crate::{
     keyspace::Keyspace,
     number,
     resp::{Args, Reply},
-    store::{Shape::Set, View},
+    store::{Class, Edit, Shape::Set, View},
 };
 
 /// The most integers that Redis keeps in order.
@@ -21,7 +21,7 @@ const ORDERED_INTEGERS_MAX: usize = 512;
 /// `SADD key member [member …]`
 pub(super) fn sadd(call: &mut Call<'_, '_, '_>) -> Done {
     let names = call.args.from(2);
-    edit_counting(call, Set, |set| names.iter().filter(|name| set.ensure(name, &[])).count())
+    change_counting(call, Set, "sadd", |set| names.iter().filter(|name| set.ensure(name, &[])).count())
 }
 
 /// `SREM key member [member …]`
@@ -39,8 +39,13 @@ pub(super) fn smove(call: &mut Call<'_, '_, '_>) -> Done {
         keyspace.with(&args[2], |mut key| key.peek_collection(Set).map(drop))?;
     }
     if is_member && args[1] != args[2] {
-        keyspace.with(&args[2], |mut key| key.edit_collection(Set, |set| set.ensure(&args[3], &[])))?;
-        keyspace.with(&args[1], |mut key| key.edit_collection(Set, |set| set.remove(&args[3])))?;
+        // The addition comes first, since it may fail. Its events come last, as in Redis.
+        let add = |set: &mut Edit<'_>| (set.view().is_empty(), set.ensure(&args[3], &[]));
+        let (is_new, is_added) =
+            keyspace.with(&args[2], |mut key| key.unannounced(|key| key.edit_collection(Set, add)))?;
+        keyspace.with(&args[1], |mut key| key.change_collection(Set, "srem", |set| set.remove(&args[3]).into()))?;
+        let events = [is_new.then_some((Class::New, "new")), is_added.then_some((Class::Set, "sadd"))];
+        keyspace.with(&args[2], |key| events.into_iter().flatten().for_each(|(class, name)| key.notify(class, name)));
     }
     call.reply.integer(is_member.into());
     Ok(())
@@ -52,7 +57,7 @@ pub(super) fn spop(call: &mut Call<'_, '_, '_>) -> Done {
         return Err(CommandError::Syntax);
     }
     let (count, mut random) = (call.args.get(2).map(members::count).transpose()?, Random(call.random));
-    edit(call, Set, |set, reply| {
+    let popped = change(call, Set, "spop", |set, reply| {
         let taken = count.unwrap_or(1).min(set.view().len());
         match count {
             Some(_) => reply.set(taken),
@@ -62,7 +67,9 @@ pub(super) fn spop(call: &mut Call<'_, '_, '_>) -> Done {
         for _ in 0..taken {
             set.pop(random.below(set.view().len()), |name, _| reply.bulk(name));
         }
-    })
+        taken
+    });
+    popped.map(drop)
 }
 
 /// `SCARD key`
@@ -138,17 +145,17 @@ pub(super) fn sdiff(call: &mut Call<'_, '_, '_>) -> Done {
 
 /// `SUNIONSTORE destination key [key …]`
 pub(super) fn sunionstore(call: &mut Call<'_, '_, '_>) -> Done {
-    store_combined(call, Operation::Union)
+    store_combined(call, Operation::Union, "sunionstore")
 }
 
 /// `SINTERSTORE destination key [key …]`
 pub(super) fn sinterstore(call: &mut Call<'_, '_, '_>) -> Done {
-    store_combined(call, Operation::Intersection)
+    store_combined(call, Operation::Intersection, "sinterstore")
 }
 
 /// `SDIFFSTORE destination key [key …]`
 pub(super) fn sdiffstore(call: &mut Call<'_, '_, '_>) -> Done {
-    store_combined(call, Operation::Difference)
+    store_combined(call, Operation::Difference, "sdiffstore")
 }
 
 /// `SINTERCARD numkeys key [key …] [LIMIT limit]`
@@ -179,11 +186,11 @@ fn reply_combined(call: &mut Call<'_, '_, '_>, operation: Operation) -> Done {
     Ok(())
 }
 
-fn store_combined(call: &mut Call<'_, '_, '_>, operation: Operation) -> Done {
+fn store_combined(call: &mut Call<'_, '_, '_>, operation: Operation, event: &'static str) -> Done {
     call.keyspace.hold(call.args.from(1).iter());
     let names = combine(call.keyspace, call.args.from(2), operation)?;
     call.keyspace.with(&call.args[1], |mut key| {
-        key.replace_collection(Set, |set| names.iter().for_each(|name| _ = set.put(name, &[])))
+        key.store_collection(Set, event, |set| names.iter().for_each(|name| _ = set.put(name, &[])))
     })?;
     call.reply.count(names.len());
     Ok(())

@@ -207,8 +207,9 @@ fn run(call: &mut Call<'_, '_, '_>, options: &Options<'_>) -> Done {
         room = room.checked_sub(value.len() + size_of::<Vec<u8>>()).ok_or(too_large)?;
     }
     let values = values.iter().map(Vec::as_slice);
-    keyspace
-        .with(destination, |mut key| key.replace_collection(Shape::List, |it| list::push(it, End::Right, values)))?;
+    keyspace.with(destination, |mut key| {
+        key.store_collection(Shape::List, "sortstore", |it| list::push(it, End::Right, values))
+    })?;
     reply.count(count);
     Ok(())
 }

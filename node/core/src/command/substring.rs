@@ -16,7 +16,7 @@
 //! the offset.
 
 use super::{Call, CommandError, Done, integer};
-use crate::limits::VALUE_BYTES_MAX;
+use crate::{limits::VALUE_BYTES_MAX, store::Class};
 
 /// `STRLEN key`
 ///
@@ -61,7 +61,7 @@ pub fn setrange(call: &mut Call<'_, '_, '_>) -> Done {
         if offset.saturating_add(part.len()) > bytes_max {
             return Err(CommandError::TooLong);
         }
-        Ok(key.overwrite_string(offset, part)?)
+        Ok(key.overwrite_string(offset, part).inspect(|_| key.notify(Class::String, "setrange"))?)
     })?;
     call.reply.count(length);
     Ok(())
@@ -79,7 +79,7 @@ pub fn append(call: &mut Call<'_, '_, '_>) -> Done {
         if end + part.len() > bytes_max {
             return Err(CommandError::TooLong);
         }
-        Ok(key.overwrite_string(end, part)?)
+        Ok(key.overwrite_string(end, part).inspect(|_| key.notify(Class::String, "append"))?)
     })?;
     call.reply.count(length);
     Ok(())

@@ -125,7 +125,7 @@ impl Swap {
                 for (key, taken) in keys.iter().zip(taken) {
                     let mut key = Key::new(stripe, store.address_in(slot, key), key, now);
                     match taken {
-                        Some(taken) => key.put(&taken),
+                        Some(taken) => key.unannounced(|key| key.put(&taken)),
                         None => key.delete().map(drop).map_err(CommandError::from),
                     }?;
                 }

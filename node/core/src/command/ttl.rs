@@ -13,7 +13,7 @@
 //! access stays.
 
 use super::{Call, Done};
-use crate::store::Expiry;
+use crate::store::{Class, Expiry};
 
 /// The reply for a value without an expiry.
 const NEVER_ENDS: i64 = -1;
@@ -59,7 +59,7 @@ pub fn pexpiretime(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn persist(call: &mut Call<'_, '_, '_>) -> Done {
     let persisted = call.keyspace.with(&call.args[1], |mut key| {
         let ends = key.probe().is_some_and(|found| found.expiry.is_some());
-        if ends { key.set_expiry(None) } else { Ok(false) }
+        if ends { key.set_expiry(None).inspect(|_| key.notify(Class::Generic, "persist")) } else { Ok(false) }
     })?;
     call.reply.integer(i64::from(persisted));
     Ok(())
@@ -67,7 +67,7 @@ pub fn persist(call: &mut Call<'_, '_, '_>) -> Done {
 
 fn reply_end(call: &mut Call<'_, '_, '_>, measure: impl Fn(Expiry, u64) -> u64) -> Done {
     let (key, now) = (&call.args[1], call.keyspace.now());
-    let reply = call.keyspace.with(key, |mut key| match key.probe() {
+    let reply = call.keyspace.with(key, |mut key| match key.inspect() {
         None => ABSENT,
         Some(found) => found.expiry.map_or(NEVER_ENDS, |expiry| {
             // Another region may have sent an expiry that does not fit into the protocol's integers.

@@ -3,13 +3,19 @@
 //! Commands read values only through [`Key`]. A method for one type fails with [`WrongType`] if the key holds another,
 //! and an absent key fits every type. Commands that take any type match on [`Value`], so a new type does not compile
 //! until they handle it.
+//!
+//! A command reports its [events](crate::store::Events) while it has the key. `new`, `expired` and the `keymiss` of a
+//! read are reported without its help.
 
-use clock::Time;
+use clock::{Stamp, Time};
 
 use crate::{
     command::CommandError,
     resp::ArgsBuf,
-    store::{Access, Address, Asking, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, Taken, View},
+    store::{
+        Access, Address, Asking, Class, Computed, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, Taken,
+        View,
+    },
     types::{
         list::{self, End},
         sum::Amount,
@@ -68,6 +74,50 @@ impl<'k> Key<'k> {
     #[inline]
     pub fn probe(&mut self) -> Option<Present> {
         self.stripe.probe(self.at, self.stored, self.now)
+    }
+
+    /// As [`probe`](Self::probe), for a client that asks about the key: reports a miss.
+    #[inline]
+    pub fn inspect(&mut self) -> Option<Present> {
+        let present = self.probe();
+        if present.is_none() {
+            self.notify(Class::Miss, "keymiss");
+        }
+        present
+    }
+
+    /// Reports what a command has done to the key, if such events are wanted. Call it after the change.
+    #[inline(always)]
+    pub fn notify(&self, class: Class, event: &'static str) {
+        self.stripe.notify(class, event, self.stored);
+    }
+
+    /// As [`notify`](Self::notify), and then `del` if the change has left no value.
+    #[inline]
+    pub fn notify_removal(&mut self, class: Class, event: &'static str) {
+        self.notify(class, event);
+        if self.stripe.is_observed() && self.probe().is_none() {
+            self.notify(Class::Generic, "del");
+        }
+    }
+
+    /// Makes a change that does not report the key as new.
+    pub fn unannounced<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+        self.stripe.hide_new_keys(true);
+        let result = change(self);
+        self.stripe.hide_new_keys(false);
+        result
+    }
+
+    /// Makes a change that may begin or end a value.
+    #[inline(always)]
+    fn change<T>(&mut self, change: impl FnOnce(&mut Stripe, Address, &[u8], Time) -> T) -> T {
+        let before = self.stripe.before_change(self.at, self.stored, self.now);
+        let result = change(self.stripe, self.at, self.stored, self.now);
+        if let Some(before) = &before {
+            self.stripe.report_change(self.at, self.stored, before, self.now);
+        }
+        result
     }
 
     /// Returns the type of the value. Records no access.
@@ -147,7 +197,20 @@ impl<'k> Key<'k> {
     /// [`HeapFull`]; nothing changed.
     #[inline]
     pub fn delete(&mut self) -> Result<bool, HeapFull> {
-        self.stripe.delete(self.at, self.stored, self.now)
+        self.change(Stripe::delete)
+    }
+
+    /// As [`delete`](Self::delete), and reports `del` if there was a value.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline]
+    pub fn del(&mut self) -> Result<bool, HeapFull> {
+        let existed = self.delete()?;
+        if existed {
+            self.notify(Class::Generic, "del");
+        }
+        Ok(existed)
     }
 }
 
@@ -196,7 +259,43 @@ impl Key<'_> {
     /// [`HeapFull`]; nothing changed.
     #[inline(always)]
     pub fn set_string(&mut self, string: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
+        self.change(|stripe, at, key, now| stripe.write(at, key, string, expiry, now).map(drop))
+    }
+
+    /// As [`set_string`](Self::set_string), and reports `set`, and `expire` if there is an expiry.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline(always)]
+    pub fn set(&mut self, string: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
+        if self.stripe.is_observed() {
+            return Key::new(self.stripe, self.at, self.stored, self.now).set_observed(string, expiry);
+        }
         self.stripe.write(self.at, self.stored, string, expiry, self.now).map(drop)
+    }
+
+    // Takes a key of its own, so that the caller keeps its fields in registers.
+    #[cold]
+    #[inline(never)]
+    fn set_observed(mut self, string: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
+        self.set_string(string, expiry)?;
+        self.notify(Class::String, "set");
+        if expiry.is_some() {
+            self.notify(Class::Generic, "expire");
+        }
+        Ok(())
+    }
+
+    /// Stores a fill if its token is valid, and reports `set`. Returns whether it is kept.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub fn fill(&mut self, token: Stamp, computed: Computed<'_>) -> Result<bool, HeapFull> {
+        let is_kept = self.change(|stripe, at, key, now| stripe.fill(at, key, token, computed, now))?;
+        if is_kept && computed.value.is_some() {
+            self.notify(Class::String, "set");
+        }
+        Ok(is_kept)
     }
 
     /// Adds an amount to the number in a string, which has this expiry. `sum` is the result by the value that was
@@ -210,7 +309,7 @@ impl Key<'_> {
         sum: &[u8],
         expiry: Option<Expiry>,
     ) -> Result<Option<Amount>, CommandError> {
-        Ok(self.stripe.increment(self.at, self.stored, (amount, sum), expiry, self.now)?)
+        Ok(self.change(|stripe, at, key, now| stripe.increment(at, key, (amount, sum), expiry, now))?)
     }
 
     /// Overwrites a string from `offset` on, and fills a gap with zeros. Returns the new length in bytes. The caller
@@ -220,7 +319,7 @@ impl Key<'_> {
     /// [`HeapFull`]; nothing changed.
     #[inline]
     pub fn overwrite_string(&mut self, offset: usize, bytes: &[u8]) -> Result<usize, HeapFull> {
-        self.stripe.overwrite(self.at, self.stored, offset, bytes, self.now)
+        self.change(|stripe, at, key, now| stripe.overwrite(at, key, offset, bytes, now))
     }
 }
 
@@ -255,7 +354,26 @@ impl Key<'_> {
         shape: Shape,
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, CommandError> {
-        Ok(self.stripe.edit(self.at, self.stored, (shape, false), self.now, change)?)
+        Ok(self.change(|stripe, at, key, now| stripe.edit(at, key, (shape, false), now, change))?)
+    }
+
+    /// As [`edit_collection`](Self::edit_collection), for a change that returns how many members it has concerned.
+    /// Unless that is zero, reports the event, and `del` if no member is left.
+    ///
+    /// # Errors
+    /// As for [`edit_collection`](Self::edit_collection).
+    #[inline]
+    pub fn change_collection(
+        &mut self,
+        shape: Shape,
+        event: &'static str,
+        change: impl FnOnce(&mut Edit<'_>) -> usize,
+    ) -> Result<usize, CommandError> {
+        let count = self.edit_collection(shape, change)?;
+        if count > 0 {
+            self.notify_removal(Class::of(shape), event);
+        }
+        Ok(count)
     }
 
     /// Replaces the value, whatever its type, by the members that `fill` puts. Without any, the key is deleted.
@@ -267,7 +385,27 @@ impl Key<'_> {
         shape: Shape,
         fill: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, CommandError> {
-        Ok(self.stripe.edit(self.at, self.stored, (shape, true), self.now, fill)?)
+        Ok(self.change(|stripe, at, key, now| stripe.edit(at, key, (shape, true), now, fill))?)
+    }
+
+    /// As [`replace_collection`](Self::replace_collection). Reports the event, or `del` if that has ended a value.
+    ///
+    /// # Errors
+    /// As for [`replace_collection`](Self::replace_collection).
+    pub fn store_collection(
+        &mut self,
+        shape: Shape,
+        event: &'static str,
+        fill: impl FnOnce(&mut Edit<'_>),
+    ) -> Result<(), CommandError> {
+        let existed = self.stripe.is_observed() && self.probe().is_some();
+        let has_members = self.replace_collection(shape, |edit| (fill(edit), !edit.view().is_empty()).1)?;
+        if has_members {
+            self.notify(Class::of(shape), event);
+        } else if existed {
+            self.notify(Class::Generic, "del");
+        }
+        Ok(())
     }
 
     /// Returns what is known of the value, if it is a collection that is better moved than copied.
@@ -282,7 +420,9 @@ impl Key<'_> {
     /// # Errors
     /// As for [`replace_collection`](Self::replace_collection).
     pub fn make_way_for(&mut self, (shape, large): (Shape, Present)) -> Result<(), CommandError> {
-        Ok(self.stripe.make_way_for_members(self.at, self.stored, (shape, large.expiry), large.stamp, self.now)?)
+        Ok(self.change(|stripe, at, key, now| {
+            stripe.make_way_for_members(at, key, (shape, large.expiry), large.stamp, now)
+        })?)
     }
 
     /// Deletes such a collection, and returns its members.

@@ -12,16 +12,16 @@ use node_core::{
 
 use super::{Context, Done, Failure};
 use crate::{
-    channels::{Kind, Message, Subscriptions},
+    channels::{Audience, Kind, Message, Subscriptions},
     server::session::{Replies, Session},
     transaction,
 };
 
 /// `PUBLISH channel message`, and SPUBLISH.
-pub(super) fn publish(call: Context<'_, '_, '_>, is_sharded: bool) -> Done {
-    let (server, message) = (call.server(), Message { is_sharded, channel: &call.args[1], payload: &call.args[2] });
+pub(super) fn publish(call: Context<'_, '_, '_>, audience: Audience) -> Done {
+    let (server, message) = (call.server(), Message { audience, channel: &call.args[1], payload: &call.args[2] });
     let count = server.channels.deliver(message, call.keyspace.now().monotonic);
-    server.cluster.broadcast(|| message.frame());
+    server.cluster.broadcast(|_| message.frame());
     call.reply.count(count);
     Ok(())
 }
@@ -97,7 +97,8 @@ pub(super) fn flush_mail(session: &Session, reply: &mut Reply<'_>) {
 }
 
 fn subscriptions<'c>(call: &'c mut Context<'_, '_, '_>) -> &'c mut Subscriptions {
-    let Session { subscriptions, client, .. } = call.session;
+    let Session { subscriptions, client, proxied, .. } = call.session;
+    client.is_proxied.store(proxied.is_some(), Relaxed);
     subscriptions
         .get_or_insert_with(|| Box::new(Subscriptions::new(call.worker.server.channels.clone(), client.clone())))
 }

@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use crate::{
-    channels::Message,
+    channels::{Audience, Message},
     limits::{MESSAGE_BYTES_MAX, MESSAGE_BYTES_SOFT, MESSAGE_SOFT_PATIENCE},
     server::testing::{Client, lone_worker},
 };
@@ -68,7 +68,7 @@ fn slow_subscriber_is_closed_at_either_limit_and_others_go_on() {
         let [slow, quick] = [(); 2].map(|()| Client::of(&worker)).map(|mut it| (it.raw("SUBSCRIBE a"), it).1);
         for count in 1..=bytes / payload.len() {
             assert!(!slow.session.client.is_closing(), "{count}");
-            let message = Message { is_sharded: false, channel: b"a", payload };
+            let message = Message { audience: Audience::All, channel: b"a", payload };
             worker.server.channels.receive(&message.frame(), pause * count as u32);
             assert!(mail(&quick).len() > payload.len());
         }

@@ -19,6 +19,8 @@ use crate::{
     server::{session::Session, worker::Worker},
 };
 
+const EVENTS: &[u8] = b"notify-keyspace-events";
+
 impl Worker {
     /// Returns the request for such a command. Returns `None` if it is another one, or concerns the asking client.
     pub(super) fn ask_everyone(&self, session: &Session, command: &Command, args: Args<'_>) -> Option<Request> {
@@ -30,6 +32,8 @@ impl Worker {
             C::ClientKill if kills_asker(args, &session.client, self.server.clock.now().monotonic) => return None,
             C::ClientKill if args.len() == 3 => Join::AnyDone,
             C::ClientKill => Join::Sum,
+            // A subscriber here gets the events of all nodes.
+            C::ConfigSet if args.from(2).iter().step_by(2).any(|name| name.eq_ignore_ascii_case(EVENTS)) => Join::Same,
             _ => return None,
         };
         let subrequest = |(node, _)| {

@@ -6,6 +6,7 @@ use super::{mask_of, offset};
 use crate::{
     command::{Call, CommandError, Done, integer, members::is},
     number,
+    store::Class,
 };
 
 const BAD_TYPE: &str = "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
@@ -104,6 +105,9 @@ fn run(call: &mut Call<'_, '_, '_>, operations: &[Operation]) -> Done {
         // The last bytes first, so that the value grows once.
         for run in changes.chunk_by(|one, next| one.0 + 1 == next.0).rev() {
             key.overwrite_string(run[0].0, &run.iter().map(|(_, byte)| *byte).collect::<Vec<_>>())?;
+        }
+        if !changes.is_empty() {
+            key.notify(Class::String, "setbit");
         }
         call.reply.array(results.len());
         for result in results {

@@ -7,7 +7,7 @@ pub(super) mod field;
 use std::ops::Range;
 
 use super::{Call, CommandError, Done, integer, members::is};
-use crate::{limits::VALUE_BYTES_MAX, number, resp::Args};
+use crate::{limits::VALUE_BYTES_MAX, number, resp::Args, store::Class};
 
 /// `GETBIT key offset`
 pub(super) fn getbit(call: &mut Call<'_, '_, '_>) -> Done {
@@ -28,7 +28,8 @@ pub(super) fn setbit(call: &mut Call<'_, '_, '_>) -> Done {
         if held == Some(byte) {
             _ = key.touch()
         } else {
-            _ = key.overwrite_string(offset / 8, &[byte])?
+            key.overwrite_string(offset / 8, &[byte])?;
+            key.notify(Class::String, "setbit");
         }
         call.reply.integer((held.unwrap_or(0) & mask != 0).into());
         Ok(())
@@ -90,8 +91,7 @@ pub(super) fn bitop(call: &mut Call<'_, '_, '_>) -> Done {
         })?;
     }
     result.resize(length, 0);
-    keyspace
-        .with(&args[2], |mut key| if length == 0 { key.delete().map(drop) } else { key.set_string(&result, None) })?;
+    keyspace.with(&args[2], |mut key| if length == 0 { key.del().map(drop) } else { key.set(&result, None) })?;
     call.reply.count(length);
     Ok(())
 }

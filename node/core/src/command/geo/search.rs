@@ -97,7 +97,7 @@ fn search(call: &mut Call<'_, '_, '_>, form: Form, may_store: bool) -> Done {
         Ok::<_, CommandError>(query.find(&key.read_collection(SortedSet)?)?.into_iter().map(copy).collect())
     })?;
     keyspace.with(destination, |mut key| {
-        key.replace_collection(SortedSet, |set| {
+        key.store_collection(SortedSet, if form == Form::Named { "geosearchstore" } else { "georadiusstore" }, |set| {
             members.iter().for_each(|(name, score)| _ = set.put(name, score.bytes()))
         })
     })?;

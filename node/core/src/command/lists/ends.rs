@@ -5,11 +5,11 @@ use crate::{
     command::{
         Call, CommandError, Done,
         blocking::Awaited,
-        members::{self, MultiPop, edit, edit_counting, first_with_members, is, name_of},
+        members::{self, MultiPop, change, change_counting, first_with_members, is, name_of},
     },
     command_table::CommandId,
     resp::{Args, Reply},
-    store::{Edit, Name, Shape::List},
+    store::{Class, Edit, Name, Shape::List},
     types::list::{self, End},
 };
 
@@ -35,7 +35,7 @@ pub(crate) fn rpushx(call: &mut Call<'_, '_, '_>) -> Done {
 
 fn push(call: &mut Call<'_, '_, '_>, end: End, may_create: bool) -> Done {
     let elements = call.args.from(2);
-    edit_counting(call, List, |list| {
+    change_counting(call, List, push_event(end), |list| {
         if may_create || !list.view().is_empty() {
             list::push(list, end, elements.iter());
         }
@@ -58,18 +58,28 @@ fn pop(call: &mut Call<'_, '_, '_>, end: End, command: &'static str) -> Done {
         return Err(CommandError::WrongArity(command));
     }
     let count = call.args.get(2).map(members::count).transpose()?;
-    edit(call, List, |list, reply| match (count, list.view().is_empty()) {
-        (None, true) => reply.null(),
-        (Some(_), true) => reply.null_array(),
-        (None, false) => _ = list::pop(list, end, |element| reply.bulk(element)),
-        (Some(count), false) => pop_several(list, end, count, reply),
-    })
+    let take = |list: &mut Edit<'_>, reply: &mut Reply<'_>| match (count, list.view().is_empty()) {
+        (None, true) => (reply.null(), 0).1,
+        (Some(_), true) => (reply.null_array(), 0).1,
+        (_, false) => take(list, end, count, reply),
+    };
+    change(call, List, pop_event(end), take).map(drop)
 }
 
-fn pop_several(list: &mut Edit<'_>, end: End, count: usize, reply: &mut Reply<'_>) {
-    let count = count.min(list.view().len());
-    reply.array(count);
-    (0..count).for_each(|_| _ = list::pop(list, end, |element| reply.bulk(element)));
+const fn push_event(end: End) -> &'static str {
+    if matches!(end, End::Left) { "lpush" } else { "rpush" }
+}
+
+const fn pop_event(end: End) -> &'static str {
+    if matches!(end, End::Left) { "lpop" } else { "rpop" }
+}
+
+/// Pops one element, or with a count an array of them. Returns their number.
+#[inline]
+fn take(list: &mut Edit<'_>, end: End, count: Option<usize>, reply: &mut Reply<'_>) -> usize {
+    let taken = count.map(|count| count.min(list.view().len())).inspect(|taken| reply.array(*taken)).unwrap_or(1);
+    (0..taken).for_each(|_| _ = list::pop(list, end, |element| reply.bulk(element)));
+    taken
 }
 
 /// `BLPOP key [key …] timeout`
@@ -107,12 +117,9 @@ fn pop_first(call: &mut Call<'_, '_, '_>, keys: Args<'_>, end: End, count: Optio
     let take = |list: &mut Edit<'_>| {
         call.reply.array(2);
         call.reply.bulk(name_of(first));
-        match count {
-            Some(count) => pop_several(list, end, count, call.reply),
-            None => _ = list::pop(list, end, |element| call.reply.bulk(element)),
-        }
+        take(list, end, count, call.reply)
     };
-    call.keyspace.with(first, |mut key| key.edit_collection(List, take))
+    call.keyspace.with(first, |mut key| key.change_collection(List, pop_event(end), take)).map(drop)
 }
 
 /// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`
@@ -145,8 +152,13 @@ fn move_one(call: &mut Call<'_, '_, '_>, from: End, to: End) -> Done {
     let taken = keyspace.with(&args[1], |mut key| key.peek_collection(List).map(|list| from.of(&list).map(copy)))?;
     if let Some((position, element)) = &taken {
         // The push comes first: it may fail, and a list that is rotated must keep its expiry.
-        keyspace.with(&args[2], |mut key| key.edit_collection(List, |list| list::push(list, to, [&element[..]])))?;
-        keyspace.with(&args[1], |mut key| key.edit_collection(List, |list| list.remove(position)))?;
+        keyspace.with(&args[2], |mut key| {
+            key.edit_collection(List, |list| list::push(list, to, [&element[..]]))
+                .map(|()| key.notify(Class::List, push_event(to)))
+        })?;
+        keyspace.with(&args[1], |mut key| {
+            key.change_collection(List, pop_event(from), |list| list.remove(position).into())
+        })?;
     }
     call.reply.bulk_or_null(taken.as_ref().map(|(_, element)| &element[..]));
     Ok(())

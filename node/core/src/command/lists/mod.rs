@@ -4,10 +4,10 @@ pub(super) mod ends;
 
 use super::{
     Call, CommandError, Done, integer,
-    members::{self, at_least, edit, edit_counting, is, ranks, read, remove_ranks},
+    members::{self, at_least, change, change_counting, is, ranks, read, remove_ranks},
 };
 use crate::{
-    store::{Pair, Shape::List, View},
+    store::{Class, Edit, Pair, Shape::List, View},
     types::list,
 };
 
@@ -46,29 +46,34 @@ fn rank(list: &View<'_>, index: i64) -> Option<usize> {
 /// `LSET key index element`
 pub(super) fn lset(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
-    let done = edit(call, List, |list, _| {
+    let set = |list: &mut Edit<'_>| {
         if list.view().is_empty() {
             return Err(CommandError::NoSuchKey);
         }
         let position = rank(&list.view(), integer(&args[2])?).and_then(|rank| list::position(&list.view(), rank));
         list.put(&position.ok_or(CommandError::Other("index out of range"))?, &args[3]);
         Ok(())
-    })?;
-    done.map(|()| call.reply.ok())
+    };
+    call.keyspace
+        .with(&args[1], |mut key| key.edit_collection(List, set)?.map(|()| key.notify(Class::List, "lset")))?;
+    call.reply.ok();
+    Ok(())
 }
 
 /// `LINSERT key BEFORE|AFTER pivot element`
 pub(super) fn linsert(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
     let offset = ["before", "after"].iter().position(|word| is(&args[2], word)).ok_or(CommandError::Syntax)?;
-    let length = edit(call, List, |list, _| {
+    let mut is_empty = false;
+    let length = change(call, List, "linsert", |list, _| {
         let Some(pivot) = list.view().iter().position(|(_, element)| *element == args[3]) else {
-            return -i64::from(!list.view().is_empty());
+            is_empty = list.view().is_empty();
+            return 0;
         };
         list::insert(list, pivot + offset, &args[4]);
-        list.view().len() as i64
+        list.view().len()
     })?;
-    call.reply.integer(length);
+    call.reply.integer(if length == 0 && !is_empty { -1 } else { length as i64 });
     Ok(())
 }
 
@@ -76,7 +81,7 @@ pub(super) fn linsert(call: &mut Call<'_, '_, '_>) -> Done {
 pub(super) fn lrem(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, count) = (call.args, integer(&call.args[2])?);
     let most = if count == 0 { usize::MAX } else { count.unsigned_abs() as usize };
-    edit_counting(call, List, |list| {
+    change_counting(call, List, "lrem", |list| {
         let view = list.view();
         let found = from_end(&view, count < 0).enumerate().filter(|(_, (_, element))| **element == args[3]).take(most);
         let indexes = found.map(|(step, _)| if count < 0 { view.len() - 1 - step } else { step });
@@ -94,10 +99,13 @@ fn from_end<'a>(list: &View<'a>, is_right: bool) -> impl Iterator<Item = Pair<'a
 /// `LTRIM key start stop`
 pub(super) fn ltrim(call: &mut Call<'_, '_, '_>) -> Done {
     let (start, stop) = (integer(&call.args[2])?, integer(&call.args[3])?);
-    let trimmed = edit(call, List, |list, _| {
+    let trimmed = change(call, List, "ltrim", |list, _| {
         let length = list.view().len();
         let kept = ranks(start, stop, length);
-        remove_ranks(list, kept.end..length) + remove_ranks(list, 0..kept.start)
+        remove_ranks(list, kept.end..length);
+        remove_ranks(list, 0..kept.start);
+        // As in Redis, there is an event even if all elements stay.
+        length
     });
     trimmed.map(|_| call.reply.ok())
 }

@@ -169,7 +169,7 @@ fn store_combined(call: &mut Call<'_, '_, '_>, operation: Operation, command: &'
     combination.parse_options(options, true)?;
     let scores = combination.compute(call.keyspace)?;
     call.keyspace.with(&args[1], |mut key| {
-        key.replace_collection(SortedSet, |set| {
+        key.store_collection(SortedSet, command, |set| {
             scores.iter().for_each(|(name, score)| _ = set.put(name, Score::new(*score).bytes()));
         })
     })?;

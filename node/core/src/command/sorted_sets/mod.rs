@@ -7,11 +7,11 @@ pub(super) mod range;
 
 use super::{
     Call, CommandError, Done, double,
-    members::{self, edit, is, read},
+    members::{self, is, read},
 };
 use crate::{
     resp::{Args, Reply},
-    store::{Edit, Shape::SortedSet, View, number_of},
+    store::{Class, Edit, Shape::SortedSet, View, number_of},
     types::score::Score,
 };
 
@@ -84,7 +84,8 @@ pub(super) fn zincrby(call: &mut Call<'_, '_, '_>) -> Done {
 fn add(call: &mut Call<'_, '_, '_>, options: Options, pairs: Args<'_>) -> Done {
     let scores = pairs.iter().step_by(2).map(parse_score).collect::<Option<smallvec::SmallVec<[f64; 4]>>>();
     let (scores, mut counted, mut last) = (scores.ok_or(CommandError::NotAFloat)?, 0, None);
-    let add_all = |set: &mut Edit<'_>, _: &mut Reply<'_>| {
+    let add_all = |set: &mut Edit<'_>| {
+        let mut has_changed = false;
         for (given, name) in scores.into_iter().zip(pairs.from(1).iter().step_by(2)) {
             let held = set.view().value(name).map(Score::read);
             last = options.decide(held, given)?;
@@ -96,11 +97,17 @@ fn add(call: &mut Call<'_, '_, '_>, options: Options, pairs: Args<'_>) -> Done {
             } else {
                 set.put(name, Score::new(score).bytes());
             }
+            has_changed |= held != Some(score);
             counted += usize::from(held.is_none() || options.counts_changes && held != Some(score));
         }
-        Ok::<_, CommandError>(())
+        Ok::<_, CommandError>(has_changed)
     };
-    edit(call, SortedSet, add_all)??;
+    call.keyspace.with(&call.args[1], |mut key| {
+        if key.edit_collection(SortedSet, add_all)?? {
+            key.notify(Class::SortedSet, if options.increments { "zincr" } else { "zadd" });
+        }
+        Ok::<_, CommandError>(())
+    })?;
     if options.increments {
         write_score(call.reply, last)
     } else {

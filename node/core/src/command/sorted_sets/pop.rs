@@ -5,7 +5,7 @@ use crate::{
     command::{
         Call, CommandError, Done,
         blocking::Awaited,
-        members::{self, MultiPop, begin_members, edit, first_with_members, is, name_of},
+        members::{self, MultiPop, begin_members, change, first_with_members, is, name_of},
     },
     command_table::CommandId,
     resp::{Args, Protocol, Reply},
@@ -17,6 +17,12 @@ use crate::{
 enum End {
     Min,
     Max,
+}
+
+impl End {
+    const fn event(self) -> &'static str {
+        if matches!(self, Self::Min) { "zpopmin" } else { "zpopmax" }
+    }
 }
 
 /// `ZPOPMIN key [count]`
@@ -34,7 +40,7 @@ fn pop(call: &mut Call<'_, '_, '_>, end: End) -> Done {
         return Err(CommandError::Syntax);
     }
     let count = call.args.get(2).map(members::count).transpose()?;
-    edit(call, SortedSet, |set, reply| {
+    let popped = change(call, SortedSet, end.event(), |set, reply| {
         let taken = count.unwrap_or(1).min(set.view().len());
         if count.is_some() {
             begin_members(reply, taken, true)
@@ -43,7 +49,9 @@ fn pop(call: &mut Call<'_, '_, '_>, end: End) -> Done {
         }
         let is_nested = count.is_some() && reply.protocol() == Protocol::Resp3;
         (0..taken).for_each(|_| take(set, end, is_nested, reply));
-    })
+        taken
+    });
+    popped.map(drop)
 }
 
 /// Removes the member at an end, and writes it and its score, with or without an array around them.
@@ -97,6 +105,7 @@ fn pop_first(call: &mut Call<'_, '_, '_>, keys: Args<'_>, end: End, count: Optio
             call.reply.array(taken);
         }
         (0..taken).for_each(|_| take(set, end, count.is_some(), call.reply));
+        taken
     };
-    call.keyspace.with(first, |mut key| key.edit_collection(SortedSet, take_all))
+    call.keyspace.with(first, |mut key| key.change_collection(SortedSet, end.event(), take_all)).map(drop)
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use crate::{
     command::{
         Call, CommandError, Done, double, integer,
-        members::{begin_members, edit_counting, is, ranks, read, remove_ranks, write_member},
+        members::{begin_members, change_counting, is, ranks, read, remove_ranks, write_member},
     },
     resp::{Args, ArgsBuf},
     store::{Pair, Shape::SortedSet, View, number_of},
@@ -231,7 +231,9 @@ pub(crate) fn zrangestore(call: &mut Call<'_, '_, '_>) -> Done {
     };
     let copied = call.keyspace.with(&args[2], |mut key| key.read_collection(SortedSet).map(copy))?;
     let pairs = copied.as_args();
-    call.keyspace.with(&args[1], |mut key| key.replace_collection(SortedSet, |set| set.put_all(pairs.iter())))?;
+    call.keyspace.with(&args[1], |mut key| {
+        key.store_collection(SortedSet, "zrangestore", |set| _ = set.put_all(pairs.iter()))
+    })?;
     call.reply.count(pairs.len() / 2);
     Ok(())
 }
@@ -253,20 +255,20 @@ fn count(call: &mut Call<'_, '_, '_>, by: By) -> Done {
 
 /// `ZREMRANGEBYRANK key start stop`
 pub(crate) fn zremrangebyrank(call: &mut Call<'_, '_, '_>) -> Done {
-    remove(call, By::Rank)
+    remove(call, By::Rank, "zremrangebyrank")
 }
 
 /// `ZREMRANGEBYSCORE key min max`
 pub(crate) fn zremrangebyscore(call: &mut Call<'_, '_, '_>) -> Done {
-    remove(call, By::Score)
+    remove(call, By::Score, "zremrangebyscore")
 }
 
 /// `ZREMRANGEBYLEX key min max`
 pub(crate) fn zremrangebylex(call: &mut Call<'_, '_, '_>) -> Done {
-    remove(call, By::Name)
+    remove(call, By::Name, "zremrangebylex")
 }
 
-fn remove(call: &mut Call<'_, '_, '_>, by: By) -> Done {
+fn remove(call: &mut Call<'_, '_, '_>, by: By, event: &'static str) -> Done {
     let bounds = Bounds::of(by, call.args)?;
-    edit_counting(call, SortedSet, |set| remove_ranks(set, bounds.ranks(&set.view())))
+    change_counting(call, SortedSet, event, |set| remove_ranks(set, bounds.ranks(&set.view())))
 }
