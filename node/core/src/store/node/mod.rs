@@ -82,6 +82,8 @@ pub struct Store {
     listening: Arc<Listening>,
     events: Arc<Events>,
     waiters: Arc<Waiters>,
+    /// As in the stripes, for callers that may hold some.
+    prefixes: RwLock<Arc<Prefixes>>,
     matrix: Mutex<Arc<Matrix>>,
     /// The bits of the origin that stamps local writes.
     origin: AtomicU16,
@@ -189,6 +191,7 @@ impl Store {
             listening,
             events,
             waiters,
+            prefixes: RwLock::default(),
             matrix: Mutex::new(Arc::new(matrix)),
             origin: AtomicU16::new(options.origin.bits()),
             owned: Mutex::default(),
@@ -276,6 +279,12 @@ impl Store {
         let prefixes = Arc::new(prefixes);
         (0..self.stripes()).for_each(|index| self.lock(index).set_prefixes(prefixes.clone()));
         self.settings.prefixes_checksum.store(prefixes.checksum, Relaxed);
+        *self.prefixes.write().unwrap_or_else(PoisonError::into_inner) = prefixes;
+    }
+
+    /// Returns whether the messages of a channel may reach a region: they go where the value of such a key would.
+    pub fn shares_channel(&self, channel: &[u8], region: clock::RegionId) -> bool {
+        self.prefixes.read().unwrap_or_else(PoisonError::into_inner).rule(channel).shares_values_with(region)
     }
 
     /// Returns the regions that may not have all values that this one may have, with one bit for each id.
