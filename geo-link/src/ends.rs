@@ -190,6 +190,11 @@ pub trait Listener: Sink {
     /// If the stream has to end.
     fn woken(&mut self) -> impl Future<Output = Result<(), StreamEnd>> + Send;
 
+    /// Takes what is left in the receiver of a connection that has ended.
+    fn clear(&mut self, receiver: &mut Receiver) {
+        let _ = receiver;
+    }
+
     /// Handles the end of the connection, before the peer can notice it.
     fn lost(&mut self, lost: &Disconnect);
 }
@@ -234,6 +239,7 @@ pub async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
             }
         }
     };
+    sink.clear(&mut end.receiver);
     sink.lost(&lost);
     end.close(lost.end(), at.now(), pipe.out());
     pipe.end(lost.is_in_order(), at.farewell).await;

@@ -16,6 +16,7 @@ use std::{
 };
 
 use clock::{Origin, OsClock, Time};
+use geo_link_core::stream::Message;
 use node_core::store::Store;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -56,6 +57,11 @@ pub trait Host: Send + Sync + 'static {
     fn covers(&self, time: Time) -> bool {
         let _ = time;
         true
+    }
+
+    /// Delivers a message of another region to the subscribers of this one.
+    fn deliver(&self, message: Message<'_>) {
+        let _ = message;
     }
 }
 

@@ -11,14 +11,18 @@ use geo_link_core::{
     limits::ANSWER_DELAY,
     link::{CloneProgress, Incoming, LinkId, Wish},
     stream::{
-        Applied, BodyError, Hello, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Sink, StreamEnd,
+        Applied, BodyError, Hello, Interest, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Sink,
+        StreamEnd,
     },
 };
 use node_core::{
     slot::SlotSet,
     store::{Changes, FeedItem},
 };
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::watch,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -48,7 +52,16 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
         answer_delay: ANSWER_DELAY,
         ..ReceiverOptions::new(origin, birth)
     };
-    let mut link = Link { region, names, addr, turned_away, stream: Incoming::new(slots), admitted: None, shown: None };
+    let mut link = Link {
+        region,
+        names,
+        addr,
+        turned_away,
+        stream: Incoming::new(slots),
+        admitted: None,
+        shown: None,
+        interest: region.interest.subscribe(),
+    };
     let receiver = Receiver::new(options, region.now());
     ends::receive(&mut link, receiver, stream, region.local(), shutdown).await;
 }
@@ -64,6 +77,7 @@ struct Link<'a> {
     /// The sender, once it was admitted.
     admitted: Option<Accepted>,
     shown: Option<(InState, Option<CloneProgress>, bool)>,
+    interest: watch::Receiver<Arc<Interest>>,
 }
 
 struct Accepted {
@@ -82,7 +96,14 @@ impl Listener for Link<'_> {
             biased;
             () = ending.ended() => Err(StreamEnd::Closed(ending.why(&peer.peer))),
             () = wishes, if self.stream.waits() => Ok(()),
+            Ok(()) = self.interest.changed() => Ok(()),
         }
+    }
+
+    fn clear(&mut self, receiver: &mut Receiver) {
+        self.deliver(receiver, self.region.now());
+        receiver.drop_parcels();
+        self.deliver(receiver, self.region.now());
     }
 
     fn lost(&mut self, lost: &Disconnect) {
@@ -181,6 +202,8 @@ impl Sink for Link<'_> {
         if let Some((wish, link)) = wish.zip(self.admitted.as_ref()) {
             link.span.in_scope(|| tracing::info!(?wish, "requesting missing records"));
         }
+        receiver.set_interest(self.interest.borrow_and_update().clone());
+        self.deliver(receiver, now);
         self.show(receiver);
         Ok(())
     }
@@ -197,6 +220,22 @@ impl Link<'_> {
             self.region.links(|links| links.claimed(&self.region.store, id, &claim));
         }
         Ok(())
+    }
+
+    /// Delivers the messages whose turn has come, and counts those that were dropped.
+    fn deliver(&self, receiver: &mut Receiver, now: Now) {
+        let Some(Accepted { peer, .. }) = &self.admitted else { return };
+        let (Region { store, host, .. }, metrics) = (self.region, &peer.metrics.r#in);
+        let mut dropped = 0;
+        while let Some(parcel) = receiver.poll_parcel(now) {
+            let shared =
+                parcel.messages().filter(|message| store.shares_channel(message.channel, store.origin().region()));
+            let delivered = shared.map(|message| host.deliver(message)).count();
+            dropped += parcel.count() - delivered;
+            metrics.delivered_messages.increment(delivered as u64);
+            metrics.bytes.count(parcel.bytes(), parcel.bytes());
+        }
+        metrics.dropped_messages.increment((dropped + receiver.take_dropped_messages()) as u64);
     }
 
     /// Admits or refuses a sender that has identified itself.

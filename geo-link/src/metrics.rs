@@ -23,12 +23,16 @@ pub(crate) struct PeerMetrics {
 pub(crate) struct OutMetrics {
     pub(crate) bytes: BytesMetrics,
     pub(crate) connects: Counter,
+    pub(crate) sent_messages: Counter,
+    pub(crate) dropped_messages: Counter,
 }
 
 /// The metrics of the receiving end of a link.
 pub(crate) struct InMetrics {
     pub(crate) bytes: BytesMetrics,
     pub(crate) delay: Histogram,
+    pub(crate) delivered_messages: Counter,
+    pub(crate) dropped_messages: Counter,
     slots_compared: Counter,
     applied: Counter,
     stale: Counter,
@@ -74,6 +78,11 @@ pub(crate) fn publish(own: &str, links: &LinksStatus) {
     }
 }
 
+/// Returns the counter of the published messages of a link that have this outcome.
+pub(crate) fn messages(from: &str, to: &str, outcome: &'static str) -> Counter {
+    counter!(names::LINK_MESSAGES_TOTAL, "from" => from.to_owned(), "to" => to.to_owned(), "outcome" => outcome)
+}
+
 impl PeerMetrics {
     pub(crate) fn new(own: &str, peer: &str) -> Self {
         Self { out: OutMetrics::new(own, peer), r#in: InMetrics::new(peer, own) }
@@ -84,6 +93,8 @@ impl OutMetrics {
     fn new(from: &str, to: &str) -> Self {
         Self {
             bytes: BytesMetrics::new(from, to),
+            sent_messages: messages(from, to, "sent"),
+            dropped_messages: messages(from, to, "dropped"),
             connects: counter!(names::LINK_CONNECTS_TOTAL, "from" => from.to_owned(), "to" => to.to_owned()),
         }
     }
@@ -100,6 +111,8 @@ impl InMetrics {
             bytes: BytesMetrics::new(&from, &to),
             delay: histogram!(names::REPLICATION_DELAY_SECONDS, "from" => from.clone(), "to" => to.clone()),
             slots_compared: counter!(names::SLOTS_COMPARED_TOTAL, "from" => from.clone(), "to" => to.clone()),
+            delivered_messages: messages(&from, &to, "delivered"),
+            dropped_messages: messages(&from, &to, "dropped"),
             applied: records("applied"),
             stale: records("stale"),
             refused: records("refused"),

@@ -13,6 +13,8 @@ pub const LINK_UP: &str = "meridian_link_up";
 pub const LINK_BYTES_TOTAL: &str = "meridian_link_bytes_total";
 /// Counter, at the receiver, by `outcome`: `applied`, `stale`, `refused`.
 pub const LINK_RECORDS_TOTAL: &str = "meridian_link_records_total";
+/// Counter of published messages, by `outcome`: `sent` at the sender, `delivered` at the receiver, `dropped` at either.
+pub const LINK_MESSAGES_TOTAL: &str = "meridian_link_messages_total";
 /// Gauge, at the sender, by `peer`: the peer's clock minus the local clock.
 pub const CLOCK_OFFSET_SECONDS: &str = "meridian_clock_offset_seconds";
 /// Counter, at the sender: connections that were established, including the greeting.

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use clock::{Now, Origin};
 use geo_link_core::{
-    link::{fill, handle_sender_event},
+    link::{Departures, fill, handle_sender_event},
     stream::{Audit, Packed, Phase, Refusal, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
 };
 use node_core::store::Feed;
@@ -143,7 +143,12 @@ impl<C: Connect + Sync> Dialler for Link<'_, C> {
         Ok(stream)
     }
 
+    async fn woken(&mut self) {
+        self.peer.published.notified().await;
+    }
+
     fn lost(&mut self, lost: &Disconnect) {
+        self.peer.departures(Departures::handle_lost);
         if matches!(lost, Disconnect::End(StreamEnd::Shutdown)) {
             return;
         }
@@ -194,6 +199,11 @@ impl<C> Source for Link<'_, C> {
         }
     }
 
+    fn prepare(&mut self, sender: &mut Sender, now: Now) -> Result<(), StreamEnd> {
+        self.peer.departures(|departures| departures.follow(sender, now));
+        Ok(())
+    }
+
     fn report(&mut self, sender: &mut Sender, now: Now) -> Duration {
         let region = self.region;
         sender.set_rate(region.rate_to(&self.peer.peer));
@@ -211,7 +221,13 @@ impl<C> Source for Link<'_, C> {
 
     fn fill(&mut self, feed: &mut Feed, sender: &mut Sender, now: Now) {
         let relayed = feed.relayed().clone();
+        let waiting = self.peer.departures(|departures| departures.waiting());
         fill(feed, sender, &self.region.store, now);
+        let (count, bytes) = self.peer.departures(|departures| departures.send(waiting, sender, now));
+        if count > 0 {
+            self.peer.metrics.out.sent_messages.increment(count as u64);
+            self.peer.metrics.out.bytes.count(bytes, bytes);
+        }
         if *feed.relayed() != relayed {
             let regions: Vec<_> = feed.relayed().iter().map(|region| region.number()).collect();
             tracing::info!(parent: &self.span, ?regions, "relaying the writes of regions that do not reach the peer");

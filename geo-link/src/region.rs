@@ -18,15 +18,15 @@ use std::{
 
 use clock::{Now, Origin, OsClock, RegionId, Time};
 use geo_link_core::{
-    link::{CloneProgress, LinkId, Links, LinksEvent, Welcomed, Wish},
-    stream::{Hello, Refusal},
+    link::{CloneProgress, Departures, LinkId, Links, LinksEvent, Welcomed, Wish},
+    stream::{Hello, Interest, Message, Refusal},
 };
 use node_core::{
     cluster::Paused,
     slot::SLOTS,
     store::{Matrix, Seen, Store},
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -57,6 +57,8 @@ pub struct Region {
     links: Mutex<Links<Ending>>,
     pub(crate) host: Box<dyn Host>,
     pub(crate) audits: Audits,
+    /// The messages that the subscribers of this region want.
+    pub(crate) interest: watch::Sender<Arc<Interest>>,
 }
 
 /// Ends an incoming stream.
@@ -70,6 +72,9 @@ pub(crate) struct Ending {
 pub(crate) struct PeerState {
     pub(crate) peer: Peer,
     pub(crate) metrics: PeerMetrics,
+    departures: Mutex<Departures>,
+    /// Notified when messages begin to wait for the peer.
+    pub(crate) published: Notify,
     out: Mutex<OutStatus>,
     r#in: Mutex<InStatus>,
     /// The incoming streams, by the origin of their records.
@@ -113,6 +118,7 @@ impl Region {
             clock,
             host,
             audits: Audits::new(),
+            interest: watch::Sender::default(),
         }
     }
 
@@ -164,6 +170,22 @@ impl Region {
             }
         }
         done
+    }
+
+    /// Sends a message to the regions that want it and that its reach includes. Never waits, and locks no stripe.
+    pub fn publish(&self, message: Message<'_>, now: Now) {
+        for peer in self.peers.all().iter().filter(|peer| self.store.shares_channel(message.channel, peer.peer.id)) {
+            if peer.departures(|departures| departures.push(message, now)) {
+                peer.published.notify_one();
+            }
+        }
+    }
+
+    /// Sets the messages that this region wants of the others.
+    pub fn set_interest(&self, interest: Interest) {
+        if **self.interest.borrow() != interest {
+            self.interest.send_replace(Arc::new(interest));
+        }
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -304,12 +326,24 @@ impl Entry for PeerState {
 }
 
 impl PeerState {
+    /// Calls `act` with the messages for the peer, and counts those that are dropped.
+    pub(crate) fn departures<T>(&self, act: impl FnOnce(&mut Departures) -> T) -> T {
+        let mut departures = lock(&self.departures);
+        let (done, dropped) = (act(&mut departures), departures.take_dropped());
+        if dropped > 0 {
+            self.metrics.out.dropped_messages.increment(dropped as u64);
+        }
+        done
+    }
+
     fn new(own: &str, peer: &Peer) -> Self {
         Self {
             metrics: PeerMetrics::new(own, &peer.name),
             out: Mutex::new(OutStatus { to: peer.name.clone(), addr: peer.addrs.join(", "), ..OutStatus::default() }),
             r#in: Mutex::new(InStatus { from: peer.name.clone(), ..InStatus::default() }),
             streams: Mutex::default(),
+            departures: Mutex::default(),
+            published: Notify::new(),
             gone: CancellationToken::new(),
             peer: peer.clone(),
         }

@@ -1,13 +1,14 @@
 //! Channels: which clients of this node listen to what, and how a message reaches them.
 //!
-//! A message goes into the outbox of each subscriber here, and over the bus to every other node of the region, which
-//! does the same. It is sent at most once and never stored. The messages of one node keep their order.
+//! A message goes into the outbox of each subscriber here. [`messages`](crate::messages) takes it to other nodes and
+//! regions.
 //!
 //! Sharded channels have names of their own, and otherwise work alike. So any node serves any of them, and a
 //! subscription outlasts slot moves and failovers.
 //!
 //! ```text
-//! frame on the bus = audience (u8), length of the channel (u32, big-endian), channel, payload
+//! frame on the bus = audience (u8, plus 128 if it goes on to other regions), length of the channel (u32, big-endian),
+//!                    channel, payload
 //! ```
 
 use std::{
@@ -17,10 +18,12 @@ use std::{
 };
 
 use bytes::Bytes;
+use geo_link_core::{limits::INTEREST_PATTERNS_MAX, stream::Interest};
 use node_core::{
     glob::{self, Case},
     resp::{Protocol, Reply},
 };
+use tokio::sync::Notify;
 
 use crate::{clients::Client, limits::SUBSCRIPTION_BYTES};
 
@@ -37,7 +40,11 @@ type Names = HashMap<Box<[u8]>, BTreeMap<u64, Arc<Client>>>;
 
 /// The subscriptions of all clients of a node.
 #[derive(Debug, Default)]
-pub struct Channels(RwLock<[Names; 3]>);
+pub struct Channels {
+    names: RwLock<[Names; 3]>,
+    /// Notified when what the clients of this node or another listen to has changed.
+    pub(crate) changed: Notify,
+}
 
 /// The subscriptions of one client. They end when this is dropped.
 #[derive(Debug)]
@@ -69,11 +76,6 @@ pub(crate) struct Message<'a> {
 }
 
 impl Channels {
-    /// Posts a message that another node has sent. One that cannot be read is ignored.
-    pub fn receive(&self, frame: &[u8], now: Duration) {
-        Message::from_frame(frame).into_iter().for_each(|message| _ = self.deliver(message, now));
-    }
-
     /// Posts a message to the subscribers of this node. Returns how many subscriptions it has matched.
     pub(crate) fn deliver(&self, Message { audience, channel, payload }: Message<'_>, now: Duration) -> usize {
         let ([channels, patterns, sharded], is_sharded) = (&*self.read(), audience == Audience::Sharded);
@@ -105,12 +107,32 @@ impl Channels {
         self.read()[kind as usize].get(name).map_or(0, BTreeMap::len)
     }
 
+    /// Returns the messages that the subscribers of this node want.
+    pub(crate) fn interest(&self) -> Interest {
+        let ([channels, patterns, sharded], mut interest) = (&*self.read(), Interest::default());
+        for (names, is_sharded) in [(channels, false), (sharded, true)] {
+            for name in names.keys() {
+                if interest.is_all() {
+                    break;
+                }
+                interest.add_channel(name, is_sharded);
+            }
+        }
+        patterns.keys().take(INTEREST_PATTERNS_MAX + 1).for_each(|pattern| interest.add_pattern(pattern));
+        interest
+    }
+
     fn read(&self) -> RwLockReadGuard<'_, [Names; 3]> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.names.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn change(&self, kind: Kind, change: impl FnOnce(&mut Names)) {
-        change(&mut self.0.write().unwrap_or_else(PoisonError::into_inner)[kind as usize]);
+        let names = &mut self.names.write().unwrap_or_else(PoisonError::into_inner)[kind as usize];
+        let before = names.len();
+        change(names);
+        if names.len() != before {
+            self.changed.notify_one();
+        }
     }
 }
 
@@ -193,15 +215,16 @@ const fn bytes_of(name: &[u8]) -> usize {
 }
 
 impl<'a> Message<'a> {
-    pub(crate) fn frame(self) -> Bytes {
+    /// Returns the frame for another node, and says in it whether that node `carries` the message to other regions.
+    pub(crate) fn frame(self, carries: bool) -> Bytes {
         let length = (self.channel.len() as u32).to_be_bytes();
-        [&[self.audience as u8][..], &length, self.channel, self.payload].concat().into()
+        [&[self.audience as u8 | u8::from(carries) << 7][..], &length, self.channel, self.payload].concat().into()
     }
 
-    fn from_frame(frame: &'a [u8]) -> Option<Self> {
+    pub(crate) fn from_frame(frame: &'a [u8]) -> Option<(Self, bool)> {
         let (&[kind, length @ ..], rest) = frame.split_first_chunk::<5>()?;
         let (channel, payload) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
-        let audience = *[Audience::All, Audience::Sharded, Audience::Proxied].get(usize::from(kind))?;
-        Some(Self { audience, channel, payload })
+        let audience = *[Audience::All, Audience::Sharded, Audience::Proxied].get(usize::from(kind & 0x7f))?;
+        Some((Self { audience, channel, payload }, kind >> 7 == 1))
     }
 }

@@ -320,3 +320,15 @@ pub const COPY_PAUSE: Duration = Duration::from_millis(3);
 
 /// How often the proxy checks which keys are hot, and the pause after it has failed to copy one.
 pub const COPY_RETRY: Duration = Duration::from_millis(250);
+
+/// How often a node repeats what its clients listen to.
+pub(crate) const INTEREST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long that holds without a repetition.
+pub(crate) const INTEREST_MEMORY: Duration = Duration::from_secs(5);
+
+/// The least time between two changes of it that are passed on. Changes in between are passed on together.
+pub(crate) const INTEREST_PAUSE: Duration = Duration::from_millis(2);
+
+/// What each channel or pattern adds to that time. All are sent each time, so this allows about 100 kB/s per stream.
+pub(crate) const INTEREST_PAUSE_PER_NAME: Duration = Duration::from_micros(50);

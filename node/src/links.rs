@@ -21,6 +21,7 @@ use geo_link::{
     Gateway, GatewayEvent, GatewayOptions, Host, InState, LinkOptions, LinksStatus, Peer, Region, Streams, TlsError,
     TlsMaterial,
 };
+use geo_link_core::stream::Message;
 use node_core::cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
 use tokio::sync::Notify;
 
@@ -217,7 +218,7 @@ impl Links {
     }
 
     /// Calls `act` with the region of the links, if there are any.
-    fn with<T>(&self, act: impl FnOnce(&Region) -> T) -> Option<T> {
+    pub(crate) fn with<T>(&self, act: impl FnOnce(&Region) -> T) -> Option<T> {
         self.ends().as_ref().map(|ends| act(ends.streams.region()))
     }
 }
@@ -234,6 +235,10 @@ impl Host for Process {
 
     fn covers(&self, time: Time) -> bool {
         self.0.upgrade().is_some_and(|server| server.mark.covers_or_moves(time))
+    }
+
+    fn deliver(&self, message: Message<'_>) {
+        self.0.upgrade().inspect(|server| server.receive_from_abroad(message));
     }
 }
 

@@ -3,7 +3,7 @@
 //! A subscriber at the port of a node gets the events of that node's shard, as in Redis Cluster. One at a proxy port
 //! gets those of the whole region. They never leave the region: the others report a change when it arrives there.
 
-use std::sync::Arc;
+use std::{cell::LazyCell, sync::Arc};
 
 use clock::OsClock;
 use config::EventClasses;
@@ -26,14 +26,14 @@ pub(crate) fn listen(store: &Store, channels: &Arc<Channels>, cluster: &Arc<Clus
     store.events().listen(move |event| {
         let Some(cluster) = cluster.upgrade() else { return };
         let now = clock.now().monotonic;
+        // A miss concerns one node alone.
+        let shard = cluster.shard().filter(|_| event.class != Class::Miss);
         event.announce(|channel, payload| {
             let message = Message { audience: Audience::All, channel, payload };
             channels.deliver(message, now);
-            // A miss concerns one node alone.
-            let of_shard = if event.class == Class::Miss { Audience::Proxied } else { Audience::All };
-            cluster.broadcast(|is_of_shard| {
-                Message { audience: if is_of_shard { of_shard } else { Audience::Proxied }, ..message }.frame()
-            });
+            let frames = [Audience::Proxied, Audience::All]
+                .map(|audience| LazyCell::new(move || Message { audience, ..message }.frame(false)));
+            cluster.broadcast(|_, node| Some(frames[usize::from(Some(node.shard) == shard)].clone()));
         });
     });
 }

@@ -21,6 +21,39 @@ pub const PARTS_SINCE: u16 = 4;
 /// requests for values.
 pub const DATABASES_SINCE: u16 = 5;
 
+/// The first version that carries published messages.
+pub const MESSAGES_SINCE: u16 = 5;
+
+/// The most bytes of a message with its channel. A longer one is dropped: no subscriber would take it.
+pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// The size in bytes at which a parcel is full. The next one follows after `batch_delay`.
+pub const PARCEL_BYTES: usize = 256 << 10;
+
+/// The most bytes of messages that wait at one end of a stream. Further ones are dropped.
+pub const WAITING_MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+/// What a waiting parcel counts for beside its bytes.
+pub const PARCEL_OVERHEAD_BYTES: usize = 96;
+
+/// How long a message waits at one end of a stream for the writes before it; then it is dropped. Longer than a failover.
+pub const MESSAGE_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The most channels that an interest names. Beyond it, all messages are wanted.
+pub const INTEREST_CHANNELS_MAX: usize = 4_096;
+
+/// The same for patterns. The sender matches each message against all of them.
+pub const INTEREST_PATTERNS_MAX: usize = 128;
+
+/// The same for the length of a pattern, in bytes.
+pub const PATTERN_BYTES_MAX: usize = 256;
+
+/// The longest payload of an interest, in bytes. A longer one ends the connection.
+pub const INTEREST_FRAME_BYTES_MAX: usize = 64 << 10;
+const _: () = assert!(
+    16 + 5 * INTEREST_CHANNELS_MAX + (3 + PATTERN_BYTES_MAX) * INTEREST_PATTERNS_MAX <= INTEREST_FRAME_BYTES_MAX
+);
+
 /// The longest request for values, in bytes: above what a node asks for at a time. Longer ones end the connection. A
 /// receiver also drops requests while this many bytes wait to be sent; the node asks again.
 pub const LACK_FRAME_BYTES_MAX: usize = 256 * 1024;

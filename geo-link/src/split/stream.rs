@@ -30,8 +30,8 @@ use tracing::Span;
 
 use super::{Nodes, SplitStatus, Splitter};
 use crate::{
-    ends::Disconnect, fairness::Fairness, limits::FAREWELL, options::Peer, peers::Entry, pipe::Pipe, region::entropy,
-    turned_away::RejectedConnections,
+    ends::Disconnect, fairness::Fairness, limits::FAREWELL, metrics, options::Peer, peers::Entry, pipe::Pipe,
+    region::entropy, turned_away::RejectedConnections,
 };
 
 /// Serves one connection until it ends. `names` are the regions in the peer's certificate.
@@ -121,6 +121,10 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
             let Some((kind, payload)) = self.pipe.inbox.next_frame()? else { break };
             self.split.handle_frame(now, kind, payload)?;
         }
+        while self.split.forward_parcel(now) {
+            self.work_branches(now)?;
+        }
+        self.count_dropped();
         self.split.handle_timeout(now);
         self.handle_events(now)?;
         self.answer();
@@ -175,6 +179,13 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
             self.connected(now, branch, attempt);
         }
         Ok(())
+    }
+
+    fn count_dropped(&mut self) {
+        let dropped = self.split.take_dropped_messages();
+        if let Some(stream) = self.admitted.as_ref().filter(|_| dropped > 0) {
+            metrics::messages(&stream.name, &self.splitter.region, "dropped").increment(dropped as u64);
+        }
     }
 
     fn handle_events(&mut self, now: Now) -> Result<(), Disconnect> {
@@ -319,6 +330,7 @@ impl<'a, N: Nodes, S: AsyncRead + AsyncWrite + Unpin> LinkStream<'a, N, S> {
                 farewell(pipe, last_words).await;
             }
         }
+        self.count_dropped();
         let Some(stream) = &self.admitted else {
             return turned_away.note(lost.reason(), &addr.to_string(), &lost);
         };

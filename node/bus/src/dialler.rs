@@ -197,6 +197,11 @@ impl Peer {
         self.post_on(Channel::Messages, &self.bus.0.messages, message);
     }
 
+    /// As [`post`](Self::post), for what the clients of this node subscribe to.
+    pub fn announce(&self, interest: Bytes) {
+        self.post_on(Channel::Interests, &self.bus.0.posts, interest);
+    }
+
     fn post_on(&self, channel: Channel, lines: &Lines<Bytes>, message: Bytes) {
         let line = || Line { address: self.address.clone(), channel };
         if message.len() > frame_bytes_max(channel)

@@ -15,7 +15,8 @@
 //! # Posts
 //! On [`Channel::Gossip`] messages go one way ([`Peer::post`]). A message that cannot be sent is lost: gossip tolerates
 //! that, and nothing waits for it. The same holds for what clients publish, on [`Channel::Messages`]
-//! ([`Peer::publish`]).
+//! ([`Peer::publish`]), and for what they subscribe to, on [`Channel::Interests`] ([`Peer::announce`]). The listener
+//! confirms published messages by their number (u32, big-endian), so that the lost ones can be counted.
 //!
 //! # Feeds
 //! On [`Channel::Feed`] the dialler sends one frame that says what it wants. From then on the handler owns the stream
@@ -99,10 +100,12 @@ pub enum Channel {
     Control = 4,
     /// Messages that clients publish. Nodes before 0.3.0 refuse it.
     Messages = 5,
+    /// What the clients of a node subscribe to. Nodes before 0.3.0 refuse it.
+    Interests = 6,
 }
 
 impl Channel {
-    const ALL: [Self; 5] = [Self::Raft, Self::Gossip, Self::Feed, Self::Control, Self::Messages];
+    const ALL: [Self; 6] = [Self::Raft, Self::Gossip, Self::Feed, Self::Control, Self::Messages, Self::Interests];
 }
 
 /// A connection between nodes, plain or under TLS. Boxed, since the state of TLS is a kilobyte.
@@ -113,9 +116,9 @@ pub const PROTOCOL: &[u8] = b"meridian-bus/1";
 
 /// The names of the metrics.
 pub mod names {
-    /// Gossip messages that could not be sent.
+    /// Gossip messages and announcements of subscriptions that could not be sent.
     pub const BUS_POSTS_LOST_TOTAL: &str = "meridian_bus_posts_lost_total";
-    /// Published messages that could not be sent to a node.
+    /// Published messages that may not have reached a node.
     pub const MESSAGES_DROPPED_TOTAL: &str = "meridian_messages_dropped_total";
     /// Refused connections, by `reason`: `tls`, `region`, `version`, `malformed`, `timeout`, `full`.
     pub const BUS_REFUSED_TOTAL: &str = "meridian_bus_refused_total";

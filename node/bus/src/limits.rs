@@ -14,8 +14,8 @@ pub const GREETING_MAX: Duration = Duration::from_secs(5);
 pub const HALF_OPEN_MAX: usize = 64;
 
 /// Maximum connections that are served at once, without feeds, which their handler limits. A further connection is told
-/// that the limit is reached, and closed. A node has at most four connections to each other node.
-pub const CONNECTIONS_MAX: usize = 5 * NODES_MAX;
+/// that the limit is reached, and closed. A node has at most five connections to each other node.
+pub const CONNECTIONS_MAX: usize = 6 * NODES_MAX;
 
 /// Maximum addresses that are dialled for calls, and as many for posts. Calls and posts to further addresses are
 /// refused.
@@ -44,6 +44,9 @@ pub const POSTS_QUEUED: usize = 64;
 
 /// Maximum bytes of published messages that wait to be sent to one peer; further messages are dropped.
 pub const MESSAGE_BYTES_QUEUED: usize = 64 << 20;
+
+/// How long a listener collects published messages before it confirms them.
+pub const CONFIRM_DELAY: Duration = Duration::from_millis(20);
 
 /// What a message counts for beside its bytes.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 128;
@@ -76,7 +79,7 @@ pub const ACCEPT_REST: Duration = Duration::from_millis(50);
 pub const fn frame_bytes_max(channel: Channel) -> usize {
     match channel {
         Channel::Raft => 8 * 1024 * 1024,
-        Channel::Gossip => 64 * 1024,
+        Channel::Gossip | Channel::Interests => 64 * 1024,
         Channel::Feed => 4 * 1024 * 1024,
         Channel::Control => 1024 * 1024,
         // No subscriber takes more.

@@ -39,7 +39,7 @@ use super::{
         ACCEPT_REST, CALLS_IN_FLIGHT, CONNECTIONS_MAX, GREETING_MAX, HALF_OPEN_MAX, REFUSED_LOG_INTERVAL,
         frame_bytes_max,
     },
-    prepare,
+    posts, prepare,
 };
 use crate::names;
 
@@ -56,6 +56,9 @@ pub trait Handlers: Send + Sync + 'static {
 
     /// Takes a message that a client of another node has published.
     fn published(&self, _message: &[u8]) {}
+
+    /// Takes what the clients of another node subscribe to.
+    fn announced(&self, _interest: &[u8]) {}
 
     /// Takes a connection for a feed. From then on the handler owns it: the handler limits the number of feeds, and
     /// ends them.
@@ -268,12 +271,11 @@ impl<H: Handlers> Shared<H> {
                 }
                 Ok(())
             }
-            Channel::Messages => {
-                let mut messages = FramedRead::new(stream, codec(channel));
-                while let Some(message) = messages.next().await {
-                    self.handlers.published(&message?);
-                    // This thread also renews the lease.
-                    tokio::task::consume_budget().await;
+            Channel::Messages => Ok(posts::receive(stream, |message| self.handlers.published(message)).await?),
+            Channel::Interests => {
+                let mut interests = FramedRead::new(stream, codec(channel));
+                while let Some(interest) = interests.next().await {
+                    self.handlers.announced(&interest?);
                 }
                 Ok(())
             }

@@ -1,18 +1,30 @@
-//! Posts: the sending end of a connection that carries messages one way.
+//! Posts: connections that carry messages one way.
 //!
-//! The other end never sends anything, so any read that completes means that the connection has ended. The task watches
-//! for that; otherwise the first message to a node that has restarted would go to its former process.
+//! The other end only confirms published messages, so any other read that completes means that the connection has ended.
+//! The task watches for that; otherwise the first message to a node that has restarted would go to its former process.
 
-use std::io;
+use std::{
+    io,
+    pin::pin,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
 
-use futures_util::SinkExt;
+use futures_util::{SinkExt, StreamExt};
 use metrics::counter;
-use tokio::{io::AsyncReadExt, time::sleep};
-use tokio_util::{bytes::Bytes, codec::FramedWrite};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    task::consume_budget,
+    time::{Instant, sleep},
+};
+use tokio_util::{
+    bytes::Bytes,
+    codec::{FramedRead, FramedWrite},
+};
 
 use super::{
     BusStream, Channel, calls, codec,
     dialler::Bus,
+    limits::CONFIRM_DELAY,
     lines::{Line, Queue},
 };
 use crate::names;
@@ -42,9 +54,11 @@ pub(super) async fn run(bus: Bus, line: Line, mut queue: Queue<Bytes>) {
 /// Sends messages until the line is idle. Returns an error if the connection ends earlier.
 async fn send(stream: BusStream, line: &Line, first: Bytes, queue: &mut Queue<Bytes>) -> io::Result<()> {
     let (mut reader, writer) = tokio::io::split(stream);
+    let (is_confirmed, unconfirmed) = (line.channel == Channel::Messages, AtomicU64::new(0));
     let write = async {
         let (mut writer, mut next) = (FramedWrite::new(writer, codec(line.channel)), Some(first));
         while let Some(message) = next {
+            unconfirmed.fetch_add(is_confirmed.into(), Relaxed);
             writer.feed(message).await?;
             next = queue.try_next();
             if next.is_none() {
@@ -54,9 +68,45 @@ async fn send(stream: BusStream, line: &Line, first: Bytes, queue: &mut Queue<By
         }
         Ok(())
     };
-    tokio::select! {
+    let read = async {
+        if !is_confirmed {
+            return reader.read_u8().await.and(Err(io::ErrorKind::InvalidData.into()));
+        }
+        loop {
+            let count = reader.read_u32().await?;
+            unconfirmed.store(unconfirmed.load(Relaxed).saturating_sub(count.into()), Relaxed);
+        }
+    };
+    let ended = tokio::select! {
         written = write => written,
-        read = reader.read_u8() => Err(read.map_or_else(|error| error, |_| io::ErrorKind::InvalidData.into())),
+        read = read => read,
+    };
+    count_lost(line.channel, unconfirmed.into_inner());
+    ended
+}
+
+/// Passes published messages to `take` until the connection ends, and confirms them.
+pub(super) async fn receive(stream: BusStream, take: impl Fn(&[u8])) -> io::Result<()> {
+    let (mut messages, mut taken) = (FramedRead::new(stream, codec(Channel::Messages)), 0);
+    let mut due = pin!(sleep(CONFIRM_DELAY));
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut due, if taken > 0 => {
+                messages.get_mut().write_u32(std::mem::take(&mut taken)).await?;
+                messages.get_mut().flush().await?;
+            }
+            message = messages.next() => {
+                let Some(message) = message else { return Ok(()) };
+                take(&message?);
+                if taken == 0 {
+                    due.as_mut().reset(Instant::now() + CONFIRM_DELAY);
+                }
+                taken += 1;
+                // This thread also renews the lease.
+                consume_budget().await;
+            }
+        }
     }
 }
 

@@ -520,11 +520,12 @@ fn start_acceptor(
     let server = server.clone();
     spawn("acceptor", move || {
         let run = || {
-            Builder::new_current_thread().enable_all().build()?.block_on(acceptor::run(
-                server.clone(),
-                listening,
-                queues,
-            ))
+            Builder::new_current_thread().enable_all().build()?.block_on(async {
+                tokio::select! {
+                    ended = acceptor::run(server.clone(), listening, queues) => ended,
+                    () = server.spread_interests() => Ok(()),
+                }
+            })
         };
         or_stop(&server, "acceptor", run());
     })

@@ -14,7 +14,6 @@ pub mod replication;
 pub(crate) mod testing;
 
 use std::{
-    cell::OnceCell,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{
@@ -26,14 +25,15 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use bus::{CallError, Channel, Version};
+use bus::{Bus, CallError, Channel, Version};
 use bytes::Bytes;
 use clock::{RegionId, Time};
 use config::Secret;
+use metrics::counter;
 use node_core::{
     cluster::{
-        Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, NodeId, Role, Routing, Run, Sequencer,
-        SequencerOptions,
+        Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Role, Routing, Run,
+        Sequencer, SequencerOptions, ShardId,
         control::{Request, Response},
     },
     slot::SlotSet,
@@ -368,17 +368,39 @@ impl Cluster {
         }
     }
 
-    /// Sends a published message to all other nodes that are up, if there are any. Never waits. `frame` is told
-    /// whether it is for the nodes of this shard.
-    pub(crate) fn broadcast(&self, frame: impl Fn(bool) -> Bytes) {
+    /// Sends each other node the published message that `frame` returns for it, if any. Never waits. A message for a
+    /// node that has failed counts as dropped.
+    pub(crate) fn broadcast(&self, frame: impl Fn(NodeId, &Node) -> Option<Bytes>) {
+        self.for_each_other(|id, node, bus| match frame(id, node) {
+            Some(frame) if node.health == Health::Up => bus.peer(node.addresses.bus()).publish(frame),
+            Some(_) => counter!(bus::names::MESSAGES_DROPPED_TOTAL).increment(1),
+            None => {}
+        });
+    }
+
+    /// Tells the other nodes that are up what the clients of this one listen to. Never waits.
+    pub(crate) fn announce(&self, frame: &Bytes) {
+        self.for_each_other(|_, node, bus| {
+            if node.health == Health::Up {
+                bus.peer(node.addresses.bus()).announce(frame.clone());
+            }
+        });
+    }
+
+    fn for_each_other(&self, act: impl Fn(NodeId, &Node, &Bus)) {
         let Some(running) = self.running.get().filter(|_| self.is_enabled) else { return };
-        let (map, frames) = (self.map.load(), [OnceCell::new(), OnceCell::new()]);
-        let shard = map.node(self.me).map(|node| node.shard);
-        for (_, node) in map.nodes().filter(|(id, node)| *id != self.me && node.health == Health::Up) {
-            let is_of_shard = Some(node.shard) == shard;
-            let frame = frames[usize::from(is_of_shard)].get_or_init(|| frame(is_of_shard));
-            running.replication.bus.peer(node.addresses.bus()).publish(frame.clone());
-        }
+        let map = self.map.load();
+        map.nodes().filter(|(id, _)| *id != self.me).for_each(|(id, node)| act(id, node, &running.replication.bus));
+    }
+
+    /// Returns the other node that takes the messages of this one to other regions, unless it does so itself.
+    pub(crate) fn carrier(&self) -> Option<NodeId> {
+        self.is_enabled.then(|| self.map.load().carrier(self.me)).flatten().filter(|carrier| *carrier != self.me)
+    }
+
+    /// Returns the shard of this node.
+    pub(crate) fn shard(&self) -> Option<ShardId> {
+        self.map.load().node(self.me).map(|node| node.shard)
     }
 
     /// Stores the running parts. Only the first call has an effect.

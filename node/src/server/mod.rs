@@ -53,6 +53,7 @@ use crate::{
     cluster::Cluster,
     functions::Functions,
     hot_keys::HotKeys,
+    interests::Interests,
     latency::LatencyMonitor,
     limits::{MARK_OVERDUE, TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
     links::Links,
@@ -103,6 +104,8 @@ pub struct Server {
     pub tracking: Arc<Tracking>,
     /// The subscriptions of the clients.
     pub channels: Arc<Channels>,
+    /// What the clients of the other nodes listen to.
+    pub(crate) interests: Interests,
     /// The links to other regions.
     pub links: Links,
     /// The other regions.
@@ -188,6 +191,7 @@ impl Server {
             clients,
             tracking,
             channels,
+            interests: Interests::default(),
             slowlog: Slowlog::default(),
             latency: LatencyMonitor::default(),
             pause: Pause::default(),

@@ -24,6 +24,7 @@ mod linked_clusters;
 mod losses;
 mod manual;
 mod membership;
+mod messages;
 mod notifications;
 mod package;
 mod pressure;

@@ -5,9 +5,11 @@
 //! left out), `relay` (which regions must be relayed) and `lag`. `outgoing` and `incoming` connect the two ends of a
 //! stream to a store, and `entitlement` checks what a peer says.
 //! [`Split`] distributes a stream among several slot owners. [`Auditor`] compares the data of two regions.
+//! [`Departures`] holds published messages until their stream may carry them.
 
 mod admission;
 mod audit;
+mod departures;
 mod entitlement;
 mod incoming;
 mod lag;
@@ -20,6 +22,7 @@ mod split;
 
 pub use admission::{LinkId, check_version};
 pub use audit::{Auditor, audit_is_conclusive, next_audit};
+pub use departures::Departures;
 pub use entitlement::check_own;
 pub use incoming::{CloneProgress, Incoming};
 pub use links::{Displaced, Links, LinksEvent, Welcomed};

@@ -120,6 +120,10 @@ pub enum FrameKind {
     Audit = 8,
     /// Receiver: keys whose values it lacks.
     Lack = 9,
+    /// Published messages.
+    Parcel = 10,
+    /// The messages that the receiver wants.
+    Interest = 11,
 }
 
 impl FrameKind {
@@ -134,6 +138,8 @@ impl FrameKind {
             Self::Ask,
             Self::Audit,
             Self::Lack,
+            Self::Parcel,
+            Self::Interest,
         ]
         .into_iter()
         .find(|kind| *kind as u8 == byte)

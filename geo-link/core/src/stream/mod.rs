@@ -3,26 +3,32 @@
 //! The state machines [`Sender`] and [`Receiver`] exchange messages (`frame`) that carry records (`batch`, `body`),
 //! `seen` (`row`), `checksums` and requests (`lack`); `schedule` decides when a sender sends, and `pace` limits how
 //! fast. `ends` drives them: it decides in which order an end takes in frames, handles events, moves records and
-//! answers.
+//! answers. Published messages travel in a `parcel`, according to the receiver's `interest`, and wait in a `backlog`.
 
+mod backlog;
 mod batch;
 mod body;
 mod checksums;
 mod codec;
 mod ends;
 mod frame;
+mod interest;
 mod lack;
 mod pace;
+mod parcel;
 mod receiver;
 mod row;
 mod schedule;
 mod sender;
 
+pub(crate) use backlog::Backlog;
 pub use batch::{Batch, Envelope, Packed, Packer, Unpacker};
 pub use body::{BodyError, BodyWriter, Items, Layout, TimeRange};
 pub use checksums::Audit;
 pub use ends::{Next, ReceivingEnd, SendingEnd, Sink, Source, StreamEnd};
 pub use frame::{Ack, Echo, FrameKind, Hello, Inbox, Malformed, Refusal, Want, Welcome, put_bye};
+pub use interest::Interest;
 pub use lack::Lack;
+pub use parcel::{Message, Parcel};
 pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions};
 pub use sender::{Phase, Sender, SenderEvent, SenderOptions};

@@ -18,9 +18,14 @@
 //! # Answers
 //! A batch is acknowledged after all of it was applied; `seen` has moved before the answer is sent. One answer covers
 //! all batches since the last one. Without batches, an answer is sent each [`KEEPALIVE`].
+//!
+//! # Messages
+//! A parcel is handed out when the batches before it are applied. Batches of an earlier welcome may have been ignored,
+//! so it also waits for the first watermark of the current round: the new feed has sent those writes by then.
 
 use std::{
     collections::{BTreeSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -33,11 +38,11 @@ use node_core::{
 use crate::{
     limits::{
         DATABASES_SINCE, FRAME_BYTES_MAX, GREETING_TIMEOUT, HOLD_NOTICE, HOLD_QUIET, HOLD_RECHECK, KEEPALIVE,
-        LACK_FRAME_BYTES_MAX, UNANSWERED_BYTES_MAX,
+        LACK_FRAME_BYTES_MAX, MESSAGES_SINCE, UNANSWERED_BYTES_MAX,
     },
     stream::{
-        Ack, Audit, Batch, Echo, FrameKind, Hello, Lack, Malformed, Refusal, StreamEnd, Unpacker, Want, Welcome,
-        put_bye, row::reads_base,
+        Ack, Audit, Backlog, Batch, Echo, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Refusal, StreamEnd,
+        Unpacker, Want, Welcome, put_bye, row::reads_base,
     },
 };
 
@@ -166,6 +171,13 @@ pub struct Receiver {
     unanswered_bytes: usize,
     events: VecDeque<ReceiverEvent>,
     greetings: Vec<u8>,
+    /// Each with the number of the batch before it.
+    parcels: Backlog<u64>,
+    /// The first batch of this round that had a watermark.
+    caught_up: Option<u64>,
+    /// The messages that are wanted here, and what the sender was told of that.
+    interest: Arc<Interest>,
+    told_interest: Arc<Interest>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,6 +233,10 @@ impl Receiver {
             unanswered_bytes: 0,
             events: VecDeque::new(),
             greetings: Vec::new(),
+            parcels: Backlog::default(),
+            caught_up: None,
+            interest: Arc::default(),
+            told_interest: Arc::default(),
         }
     }
 
@@ -297,6 +313,7 @@ impl Receiver {
     pub fn welcome(&mut self, now: Now, want: Want) {
         self.round += 1;
         self.scanning.clear();
+        self.caught_up = None;
         if let Some(batch) = self.pending.take() {
             self.acknowledge(batch.envelope.sequence);
             self.unpacker.recycle(batch);
@@ -335,6 +352,42 @@ impl Receiver {
         if self.takes_lacks() {
             lack.put(&mut self.greetings);
         }
+    }
+
+    /// Returns which messages are wanted.
+    pub fn interest(&self) -> &Interest {
+        &self.interest
+    }
+
+    /// Sets which messages are wanted. At first there are none.
+    pub fn set_interest(&mut self, interest: Arc<Interest>) {
+        self.interest = interest;
+    }
+
+    /// Returns the next parcel whose messages may be delivered.
+    pub fn poll_parcel(&mut self, now: Now) -> Option<Parcel> {
+        self.awaited_by_parcel(now).filter(|batch| *batch <= self.applied).and_then(|_| self.take_parcel())
+    }
+
+    /// Returns the batch up to which all have to be applied before the oldest parcel, if that is known. Drops the
+    /// parcels that have waited for too long.
+    pub(crate) fn awaited_by_parcel(&mut self, now: Now) -> Option<u64> {
+        self.parcels.expire(now.monotonic);
+        Some(self.caught_up?.max(*self.parcels.oldest()?))
+    }
+
+    pub(crate) fn take_parcel(&mut self) -> Option<Parcel> {
+        self.parcels.pop()
+    }
+
+    /// Drops all parcels, because the connection has ended.
+    pub fn drop_parcels(&mut self) {
+        self.parcels.clear();
+    }
+
+    /// Returns the number of messages that were dropped since the last call.
+    pub fn take_dropped_messages(&mut self) -> usize {
+        std::mem::take(&mut self.parcels.dropped)
     }
 
     /// Checks an item before it is applied.
@@ -391,6 +444,7 @@ impl Receiver {
 
     /// Notes that all items of the batch were forwarded to other nodes, which have not applied them yet.
     pub fn note_forwarded(&mut self, now: Now, batch: Batch) -> Applied {
+        self.caught_up = self.caught_up.or(self.has_watermark.then_some(batch.envelope.sequence));
         let applied = Applied {
             raw_bytes: batch.packed.raw_bytes,
             wire_bytes: batch.packed.wire_bytes,
@@ -438,6 +492,9 @@ impl Receiver {
             }
             // The sender sent this before it learned that it has to wait.
             FrameKind::Audit if self.phase == Phase::Waiting => {}
+            FrameKind::Parcel if self.is_admitted() && self.version() >= Some(MESSAGES_SINCE) => {
+                self.parcels.push(Parcel::read(payload)?, self.sequence, now.monotonic);
+            }
             FrameKind::Refuse => {
                 let refusal = Refusal::read(payload)?;
                 self.events.push_back(ReceiverEvent::Refused(refusal.clone()));
@@ -498,6 +555,13 @@ impl Receiver {
     /// Appends the data to send to `out`.
     pub fn poll_transmit(&mut self, now: Now, out: &mut Vec<u8>) {
         out.append(&mut self.greetings);
+        if self.is_admitted() && self.version() >= Some(MESSAGES_SINCE) {
+            // The comparison of the same allocation takes no time.
+            if self.interest != self.told_interest {
+                self.interest.put(out);
+            }
+            self.told_interest.clone_from(&self.interest);
+        }
         let is_due = self.owes_answer || now.monotonic >= self.answer_at();
         if !is_due || !self.is_admitted() {
             return;

@@ -47,12 +47,12 @@ use node_core::store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{
-        BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT,
+        BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, MESSAGES_SINCE,
         ORPHANS_INTERVAL, PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
     },
     stream::{
-        Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Lack, Malformed, Packed, Packer, Refusal, StreamEnd,
-        TimeRange, Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base, schedule::Schedule,
+        Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel, Refusal,
+        StreamEnd, TimeRange, Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base, schedule::Schedule,
     },
 };
 
@@ -209,6 +209,12 @@ pub struct Sender {
     events: VecDeque<SenderEvent>,
     /// Frames other than batches.
     greetings: Vec<u8>,
+    /// Messages that follow the pushed items.
+    parcel: Option<Parcel>,
+    /// The numbers of messages that were sent after each batch. The acknowledgement of a later one confirms them.
+    unconfirmed: VecDeque<(u64, usize)>,
+    /// The messages that the peer wants, if that has changed.
+    interest: Option<Interest>,
 }
 
 /// A batch that was sent and is not acknowledged yet.
@@ -252,6 +258,9 @@ impl Sender {
             skew: Skew::new(),
             events: VecDeque::new(),
             greetings: Vec::new(),
+            parcel: None,
+            unconfirmed: VecDeque::new(),
+            interest: None,
         }
     }
 
@@ -381,6 +390,26 @@ impl Sender {
         }
     }
 
+    /// Returns which messages the peer wants, if that has changed since the last call.
+    pub const fn take_interest(&mut self) -> Option<Interest> {
+        self.interest.take()
+    }
+
+    /// Returns whether a parcel may be [posted](Self::post).
+    pub fn takes_parcel(&self) -> bool {
+        self.phase == Phase::Streaming && self.version >= MESSAGES_SINCE && self.parcel.is_none() && self.has_window()
+    }
+
+    /// Sends messages after the batch that is ready, if there is one.
+    pub fn post(&mut self, parcel: Parcel) {
+        self.parcel = Some(parcel);
+    }
+
+    /// Returns how many messages were posted on this connection that the peer may not have.
+    pub fn unconfirmed_messages(&self) -> usize {
+        self.unconfirmed.iter().map(|(_, count)| count).sum::<usize>() + self.parcel.as_ref().map_or(0, Parcel::count)
+    }
+
     /// Sets the row that the next batch carries: what this region has seen in all its slots.
     pub fn set_row(&mut self, row: Seen) {
         self.row = Some(row);
@@ -504,6 +533,9 @@ impl Sender {
             }
             FrameKind::Ack if self.is_up() => self.handle_ack(now, Ack::read(payload)?)?,
             FrameKind::Lack if self.is_up() => self.events.push_back(SenderEvent::Lacks(Lack::read(payload)?)),
+            FrameKind::Interest if self.is_up() && self.version >= MESSAGES_SINCE => {
+                self.interest = Some(Interest::read(payload)?);
+            }
             FrameKind::Refuse => {
                 let refusal = Refusal::read(payload)?;
                 match refusal {
@@ -562,20 +594,34 @@ impl Sender {
     pub fn poll_transmit(&mut self, now: Now, out: &mut Vec<u8>) -> Option<Packed> {
         out.append(&mut self.greetings);
         if !std::mem::take(&mut self.is_sealed) || !self.is_up() {
+            self.put_parcel(now, out);
             return None;
         }
         let size = self.body.bytes() + FRAME_OVERHEAD_MAX / 2;
         if size > self.peer_frame_bytes_max {
+            // Its messages would arrive without the writes before them.
+            self.unconfirmed.extend(self.parcel.take().map(|parcel| (u64::MAX, parcel.count())));
             self.end(StreamEnd::TooLarge(size));
             return None;
         }
         let packed = self.pack(now, out);
+        self.put_parcel(now, out);
         if self.is_hurried && !self.schedule.has_news() {
             self.is_hurried = false;
             // A batch without a watermark is answered at once.
             self.pack(now, out);
         }
         Some(packed)
+    }
+
+    fn put_parcel(&mut self, now: Now, out: &mut Vec<u8>) {
+        let Some(parcel) = self.parcel.take() else { return };
+        parcel.put(out);
+        self.pace.note_sent(now.monotonic, parcel.bytes());
+        match self.unconfirmed.back_mut() {
+            Some((after, count)) if *after == self.sequence => *count += parcel.count(),
+            _ => self.unconfirmed.push_back((self.sequence, parcel.count())),
+        }
     }
 
     /// Appends the pushed items to `out`, as the next batch.
@@ -620,6 +666,7 @@ impl Sender {
         (self.round, self.has_asked) = (round, false);
         if self.phase == Phase::Greeting {
             self.peer = Some(origin);
+            self.interest = Some(Interest::default());
             self.peer_frame_bytes_max = frame_bytes_max;
             self.events.push_back(SenderEvent::Greeted { origin, birth });
         }
@@ -639,6 +686,7 @@ impl Sender {
             self.in_flight_bytes -= batch.bytes;
             self.attempts = 0;
         }
+        while self.unconfirmed.pop_front_if(|(after, _)| *after < ack.sequence).is_some() {}
         if ack.held != self.is_held {
             self.is_held = ack.held;
             self.events.push_back(SenderEvent::Held(ack.held));
@@ -688,6 +736,8 @@ impl Sender {
         self.has_asked = false;
         self.deaf.clear();
         self.greetings.clear();
+        self.parcel = None;
+        self.unconfirmed.clear();
     }
 
     /// Returns the pause before the next attempt. It doubles with each failed attempt; the result lies between half of

@@ -256,6 +256,13 @@ impl ClusterMap {
         self.owners.runs()
     }
 
+    /// Returns the primary whose streams carry the messages of a node to other regions: that of its shard, so that they
+    /// follow the writes there. A shard without slots has no streams, and uses the owner of the first slot.
+    pub fn carrier(&self, node: NodeId) -> Option<NodeId> {
+        let (own, owners) = (self.node(node)?.shard, || self.owners().filter_map(|(_, owner)| owner));
+        Some(self.shard(owners().find(|owner| *owner == own).or_else(|| owners().next())?)?.primary)
+    }
+
     /// Returns the slots of a shard.
     pub fn slots(&self, shard: ShardId) -> SlotSet {
         self.owners.slots(Some(shard))

@@ -163,8 +163,11 @@ fn describe() {
         "how often new certificate files could not be used, so that the previous certificates stayed in use"
     );
     describe_gauge!(names::CERTIFICATE_REFUSED, "1 while the certificate files cannot be read or used");
-    describe_counter!(bus::names::BUS_POSTS_LOST_TOTAL, "gossip messages that could not be sent");
-    describe_counter!(bus::names::MESSAGES_DROPPED_TOTAL, "published messages that could not be sent to another node");
+    describe_counter!(
+        bus::names::BUS_POSTS_LOST_TOTAL,
+        "gossip messages and announcements of subscriptions that could not be sent"
+    );
+    describe_counter!(bus::names::MESSAGES_DROPPED_TOTAL, "published messages that may not have reached another node");
     describe_counter!(
         bus::names::BUS_REFUSED_TOTAL,
         "connections of other nodes that were refused, or closed because of invalid messages"

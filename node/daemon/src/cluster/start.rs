@@ -293,8 +293,11 @@ impl Handlers for Node {
     }
 
     fn published(&self, message: &[u8]) {
-        let server = &self.agent.parts.server;
-        server.channels.receive(message, server.clock.now().monotonic);
+        self.agent.parts.server.receive_message(message);
+    }
+
+    fn announced(&self, interest: &[u8]) {
+        self.agent.parts.server.receive_announcement(interest);
     }
 
     fn feed(&self, arrival: Arrival) {

@@ -20,8 +20,7 @@ use crate::{
 /// `PUBLISH channel message`, and SPUBLISH.
 pub(super) fn publish(call: Context<'_, '_, '_>, audience: Audience) -> Done {
     let (server, message) = (call.server(), Message { audience, channel: &call.args[1], payload: &call.args[2] });
-    let count = server.channels.deliver(message, call.keyspace.now().monotonic);
-    server.cluster.broadcast(|_| message.frame());
+    let count = server.publish(message, call.keyspace.now());
     call.reply.count(count);
     Ok(())
 }

@@ -69,7 +69,7 @@ fn slow_subscriber_is_closed_at_either_limit_and_others_go_on() {
         for count in 1..=bytes / payload.len() {
             assert!(!slow.session.client.is_closing(), "{count}");
             let message = Message { audience: Audience::All, channel: b"a", payload };
-            worker.server.channels.receive(&message.frame(), pause * count as u32);
+            worker.server.channels.deliver(message, pause * count as u32);
             assert!(mail(&quick).len() > payload.len());
         }
         assert!(slow.session.client.is_closing() && !quick.session.client.is_closing());

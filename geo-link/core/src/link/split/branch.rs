@@ -17,7 +17,10 @@ use node_core::{
 use super::Owner;
 use crate::{
     limits::WATERMARKS_INTERVAL,
-    stream::{Audit, FrameKind, Lack, Malformed, Phase, Refusal, Sender, SenderEvent, SenderOptions, StreamEnd, Want},
+    stream::{
+        Audit, FrameKind, Interest, Lack, Malformed, Parcel, Phase, Refusal, Sender, SenderEvent, SenderOptions,
+        StreamEnd, Want,
+    },
 };
 
 /// Identifies a branch among all that a stream ever had.
@@ -43,6 +46,10 @@ pub struct Branch {
     watermarks_at: Duration,
     /// The batches of the stream of which this owner received a part: the number of the batch, and that of the part.
     parts: VecDeque<(u64, u64)>,
+    /// The last batch of the stream whose part the owner was asked to acknowledge at once.
+    hurried: u64,
+    /// The messages that the owner has last wanted.
+    pub(super) interest: Interest,
 }
 
 /// Why a branch ended.
@@ -85,6 +92,8 @@ impl Branch {
             is_urgent: false,
             watermarks_at: Duration::ZERO,
             parts,
+            hurried: 0,
+            interest: Interest::default(),
         }
     }
 
@@ -217,6 +226,29 @@ impl Branch {
         let acknowledged = self.sender.acknowledged();
         while self.parts.pop_front_if(|(_, part)| *part <= acknowledged).is_some() {}
         self.parts.front().map(|(batch, _)| *batch)
+    }
+
+    /// Asks the owner to acknowledge its parts up to the stream's batch `batch` at once, unless that was asked before.
+    /// Returns whether there is something to send.
+    pub(super) fn hurry(&mut self, now: Now, batch: u64) -> bool {
+        let is_due = self.hurried < batch && self.sender.takes_items();
+        if is_due {
+            self.sender.hurry(now);
+            self.sender.fed(now, Polled::Drained);
+            (self.has_items, self.is_urgent) = (false, false);
+            self.hurried = self.parts.back().map_or(batch, |(last, _)| batch.max(*last));
+        }
+        is_due
+    }
+
+    /// Forwards messages, after all parts so far.
+    pub(super) fn post(&mut self, parcel: Parcel) {
+        self.sender.post(parcel);
+    }
+
+    /// Notes which messages the owner wants. Returns whether it has said so since the last call.
+    pub(super) fn follow_interest(&mut self) -> bool {
+        self.sender.take_interest().map(|interest| self.interest = interest).is_some()
     }
 
     pub(super) fn handle_frame(&mut self, now: Now, kind: FrameKind, payload: &[u8]) -> Result<(), Malformed> {

@@ -18,6 +18,8 @@
 //!   round then transfers only what is missing, not what arrived since the previous round.
 //! - **Unavailable owners delay no other.** Their slots count as seen in the meantime, so that the sender does not scan
 //!   them unnecessarily.
+//! - **A message overtakes no write.** One owner gets it, and passes it to all nodes, when every owner has applied its
+//!   parts of the batches before it. So messages do wait for an unavailable owner, for a bounded time.
 //!
 //! The sender may speak only for the region in its certificate. The owners check its statements about origins, since
 //! they hold this region's knowledge.
@@ -33,10 +35,11 @@
 //! 3. Call [`poll_event`](Split::poll_event) and [`poll_batch`](Split::poll_batch), with step 2 again after each batch.
 //!    Pass the sender's next frame to [`handle_frame`](Split::handle_frame) as long as
 //!    [`wants_frames`](Split::wants_frames) returns true.
-//! 4. Call [`handle_timeout`](Split::handle_timeout), poll events again, and call
+//! 4. Call [`forward_parcel`](Split::forward_parcel), with step 2 again while it returns true.
+//! 5. Call [`handle_timeout`](Split::handle_timeout), poll events again, and call
 //!    [`poll_transmit`](Split::poll_transmit) and, for each branch,
 //!    [`poll_branch_transmit`](Split::poll_branch_transmit).
-//! 5. Sleep until [`poll_timeout`](Split::poll_timeout).
+//! 6. Sleep until [`poll_timeout`](Split::poll_timeout).
 
 mod branch;
 mod owners;

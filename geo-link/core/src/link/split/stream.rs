@@ -16,8 +16,8 @@ use crate::{
     limits::{FRAME_BYTES_MAX, OWNERS_PATIENCE, ROUND_INTERVAL},
     link::LinkId,
     stream::{
-        Applied, Batch, FrameKind, Hello, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, SenderOptions,
-        StreamEnd, Want,
+        Applied, Batch, FrameKind, Hello, Interest, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal,
+        SenderOptions, StreamEnd, Want,
     },
 };
 
@@ -80,6 +80,8 @@ pub struct Split {
     welcomed: Option<Duration>,
     /// When all owners were asked what they want, because one of them said so again.
     asked: Option<Duration>,
+    /// The number of messages that branches have lost, and that are not reported yet.
+    dropped_messages: usize,
 }
 
 #[derive(Debug)]
@@ -112,6 +114,7 @@ impl Split {
             split: 0,
             welcomed: None,
             asked: None,
+            dropped_messages: 0,
         }
     }
 
@@ -182,7 +185,9 @@ impl Split {
     /// taken from `entropy`.
     pub fn handle_branch_lost(&mut self, now: Now, id: BranchId, entropy: u64) {
         if let Some(branch) = self.find(id) {
+            let unconfirmed = branch.sender().unconfirmed_messages();
             branch.lost(now, entropy);
+            self.dropped_messages += unconfirmed;
         }
     }
 
@@ -206,8 +211,34 @@ impl Split {
     /// [`BranchEnd`]; the shell closes that connection and calls [`handle_branch_lost`](Self::handle_branch_lost). If
     /// the error contains a refusal [for the sender](BranchEnd::for_sender), the stream ends with that refusal.
     pub fn work_branch(&mut self, now: Now, id: BranchId) -> Result<(), BranchEnd> {
-        let branch = self.branches.iter_mut().find(|branch| branch.id() == id);
-        branch.map_or(Ok(()), |branch| branch.work(now, |lack| self.receiver.ask_for(lack)))
+        let Some(branch) = self.branches.iter_mut().find(|branch| branch.id() == id) else { return Ok(()) };
+        branch.work(now, |lack| self.receiver.ask_for(lack))?;
+        if branch.follow_interest() {
+            self.join_interests();
+        }
+        Ok(())
+    }
+
+    /// Forwards the oldest parcel to the first owner, once the others have applied what came before it. Returns whether
+    /// a branch has something to send; then call this again afterwards.
+    pub fn forward_parcel(&mut self, now: Now) -> bool {
+        let awaited = self.receiver.awaited_by_parcel(now).filter(|_| self.branches.iter().all(Branch::is_in));
+        let (Some(awaited), [first, others @ ..]) = (awaited, &mut self.branches[..]) else { return false };
+        let (mut is_ready, mut has_hurried) = (first.sender().takes_parcel(), false);
+        for branch in others {
+            if branch.first_open().is_some_and(|open| open <= awaited) {
+                (is_ready, has_hurried) = (false, branch.hurry(now, awaited) | has_hurried);
+            }
+        }
+        if is_ready && let Some(parcel) = self.receiver.take_parcel() {
+            first.post(parcel);
+        }
+        is_ready || has_hurried
+    }
+
+    /// Returns the number of messages that were dropped, or may have been, since the last call.
+    pub fn take_dropped_messages(&mut self) -> usize {
+        std::mem::take(&mut self.dropped_messages) + self.receiver.take_dropped_messages()
     }
 
     /// Admits the sender with this greeting, and creates the branches to `owners`.
@@ -229,7 +260,9 @@ impl Split {
 
     /// Ends all branches. Returns them with the remaining bytes to send.
     pub fn end_branches(&mut self, now: Now) -> Vec<(BranchId, Vec<u8>)> {
-        std::mem::take(&mut self.branches).into_iter().map(|branch| branch.end(now)).collect()
+        self.receiver.drop_parcels();
+        let all = std::mem::take(&mut self.branches);
+        self.end(all, now)
     }
 
     /// Arranges one branch per owner. Branches whose owners are unchanged stay. Returns the others, with the remaining
@@ -245,13 +278,18 @@ impl Split {
                 None => {
                     self.branches_made += 1;
                     let options = branch_options(&self.options, stream);
-                    Branch::new(BranchId(self.branches_made), owner.clone(), options, stream.hello.complete)
+                    let mut new =
+                        Branch::new(BranchId(self.branches_made), owner.clone(), options, stream.hello.complete);
+                    // Until the owner speaks, so that messages wait during a failover.
+                    new.interest.clone_from(self.receiver.interest());
+                    new
                 }
             };
             self.branches.push(branch);
         }
         self.arranged = owners;
-        former.into_iter().map(|branch| branch.end(now)).collect()
+        self.join_interests();
+        self.end(former, now)
     }
 
     /// Returns the next event.
@@ -414,6 +452,19 @@ impl Split {
         let row = batch.envelope.seen.as_ref();
         self.branches.iter_mut().for_each(|branch| branch.seal(now, self.split, row));
         Ok(self.receiver.note_forwarded(now, batch))
+    }
+
+    fn end(&mut self, branches: Vec<Branch>, now: Now) -> Vec<(BranchId, Vec<u8>)> {
+        self.dropped_messages += branches.iter().map(|branch| branch.sender().unconfirmed_messages()).sum::<usize>();
+        branches.into_iter().map(|branch| branch.end(now)).collect()
+    }
+
+    fn join_interests(&mut self) {
+        let mut all = Interest::default();
+        self.branches.iter().for_each(|branch| all.join(&branch.interest));
+        if !self.branches.is_empty() {
+            self.receiver.set_interest(Arc::new(all));
+        }
     }
 
     fn takes_items(&self) -> bool {

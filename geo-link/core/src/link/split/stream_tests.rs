@@ -10,8 +10,8 @@ use node_core::{
 
 use super::{Owner, Owners, Split, SplitEvent, SplitOptions};
 use crate::{
-    limits::{OWNERS_PATIENCE, PROTOCOL_VERSION, ROUND_INTERVAL},
-    stream::{BodyWriter, Envelope, FrameKind, Hello, Inbox, Packer, TimeRange, Want, Welcome},
+    limits::{MESSAGE_WAIT_MAX, OWNERS_PATIENCE, PROTOCOL_VERSION, ROUND_INTERVAL},
+    stream::{Ack, BodyWriter, Envelope, FrameKind, Hello, Inbox, Message, Packer, Parcel, TimeRange, Want, Welcome},
 };
 
 const START: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(100) };
@@ -92,6 +92,36 @@ fn told(split: &mut Split, now: Now) -> [Time; 2] {
     PARTS.map(|part| seen.at(part.first, origin(1)))
 }
 
+/// Passes in a batch with an item of a slot and a watermark, `sequence` milliseconds after the start.
+fn batch(split: &mut Split, sequence: u64, slot: Slot) {
+    let (now, mut body) = (after(sequence), BodyWriter::new());
+    body.push(&FeedItem::SlotBegin { slot, whole: false });
+    body.push(&FeedItem::Watermark { origin: origin(1), time: now.wall });
+    let envelope = Envelope {
+        version: PROTOCOL_VERSION,
+        origin: origin(1),
+        epoch: 1,
+        sequence,
+        round: 1,
+        sent: now.wall,
+        range: TimeRange::EMPTY,
+        seen: None,
+    };
+    let (kind, payload) = &frames(|out| _ = Packer::new().pack(&envelope, &mut body, out))[0];
+    split.handle_frame(now, *kind, payload).unwrap();
+    split.poll_batch(now).unwrap().unwrap();
+}
+
+/// Returns a stream with a message that follows an item for the second owner.
+fn with_message() -> Split {
+    let mut split = welcomed();
+    batch(&mut split, 1, PARTS[1].first);
+    let parcel = Parcel::of(Message { is_sharded: false, channel: b"news", payload: b"changed" });
+    split.handle_frame(after(1), FrameKind::Parcel, &frames(|out| parcel.put(out))[0].1).unwrap();
+    (0..2).for_each(|owner| assert_eq!(sent(&mut split, after(1), owner), [FrameKind::Batch]));
+    split
+}
+
 /// Returns a stream whose owners have both said what they want, and whose sender was told.
 fn welcomed() -> Split {
     let mut split = stream();
@@ -162,22 +192,8 @@ fn owner_without_records_gets_watermarks_at_intervals() {
     split.begin_round(START).unwrap();
     let mut batches = [0; 2];
     for sequence in 1..=25 {
-        let (now, mut body) = (after(sequence), BodyWriter::new());
-        body.push(&FeedItem::SlotBegin { slot: slot(0), whole: false });
-        body.push(&FeedItem::Watermark { origin: origin(1), time: now.wall });
-        let envelope = Envelope {
-            version: PROTOCOL_VERSION,
-            origin: origin(1),
-            epoch: 1,
-            sequence,
-            round: 1,
-            sent: now.wall,
-            range: TimeRange::EMPTY,
-            seen: None,
-        };
-        let (kind, payload) = &frames(|out| _ = Packer::new().pack(&envelope, &mut body, out))[0];
-        split.handle_frame(now, *kind, payload).unwrap();
-        split.poll_batch(now).unwrap().unwrap();
+        let now = after(sequence);
+        batch(&mut split, sequence, slot(0));
         (0..2).for_each(|owner| batches[owner] += sent(&mut split, now, owner).len());
     }
     assert_eq!(batches, [25, 2]);
@@ -185,4 +201,26 @@ fn owner_without_records_gets_watermarks_at_intervals() {
     assert_eq!(split.poll_timeout(after(25), |_| true), after(41).monotonic);
     split.work_branch(after(41), split.branches[1].id()).unwrap();
     assert_eq!(sent(&mut split, after(41), 1), [FrameKind::Batch]);
+}
+
+#[test]
+fn message_goes_to_one_owner_after_the_others_have_applied_the_writes_before_it() {
+    let (mut split, now) = (with_message(), after(2));
+    assert!(split.forward_parcel(now) && !split.forward_parcel(now));
+    assert_eq!((sent(&mut split, now, 0), sent(&mut split, now, 1)), (vec![], vec![FrameKind::Batch; 2]));
+    let (kind, payload) = &frames(|out| Ack { sequence: 1, ..Ack::default() }.put(out))[0];
+    split.handle_branch_frame(now, split.branches[1].id(), *kind, payload).unwrap();
+    assert!(split.forward_parcel(now));
+    assert_eq!((sent(&mut split, now, 0), sent(&mut split, now, 1)), (vec![FrameKind::Parcel], vec![]));
+    split.handle_branch_lost(now, split.branches[0].id(), 0);
+    assert_eq!(split.take_dropped_messages(), 1, "the owner has not confirmed it");
+}
+
+#[test]
+fn message_waits_for_an_unavailable_owner_for_a_limited_time() {
+    let mut split = with_message();
+    split.handle_branch_lost(after(2), split.branches[1].id(), 0);
+    assert!(!split.forward_parcel(after(2)) && split.take_dropped_messages() == 0);
+    assert!(!split.forward_parcel(after(2 + MESSAGE_WAIT_MAX.as_millis() as u64)));
+    assert_eq!(split.take_dropped_messages(), 1);
 }
