@@ -65,6 +65,8 @@ pub(crate) enum Audience {
     Sharded,
     /// As `All`, at the proxy port only.
     Proxied,
+    /// The [monitors](crate::monitor) at the proxy port. The payload is a line for them.
+    Monitors,
 }
 
 /// A published message.
@@ -224,7 +226,8 @@ impl<'a> Message<'a> {
     pub(crate) fn from_frame(frame: &'a [u8]) -> Option<(Self, bool)> {
         let (&[kind, length @ ..], rest) = frame.split_first_chunk::<5>()?;
         let (channel, payload) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
-        let audience = *[Audience::All, Audience::Sharded, Audience::Proxied].get(usize::from(kind & 0x7f))?;
+        let audience =
+            *[Audience::All, Audience::Sharded, Audience::Proxied, Audience::Monitors].get(usize::from(kind & 0x7f))?;
         Some((Self { audience, channel, payload }, kind >> 7 == 1))
     }
 }

@@ -181,7 +181,9 @@ impl Clients {
 
     /// Closes clients that have sent nothing for `timeout`.
     pub fn close_idle(&self, now: Duration, timeout: Duration) {
-        let waits = |client: &Client| client.blocked.load(Relaxed) || client.is_subscribed.load(Relaxed);
+        let waits = |client: &Client| {
+            [&client.blocked, &client.is_subscribed, &client.is_monitor].iter().any(|it| it.load(Relaxed))
+        };
         let idle = |client: &&Arc<Client>| !waits(client) && now.saturating_sub(client.active()) > timeout;
         self.all().iter().filter(idle).for_each(|client| _ = client.close());
     }
@@ -236,7 +238,8 @@ pub(crate) struct Client {
     /// Whether it has any subscription, and how many of each [kind](crate::channels::Kind).
     pub(crate) is_subscribed: AtomicBool,
     pub(crate) subscriptions: [AtomicUsize; 3],
-    /// Whether it has subscribed at the proxy port.
+    pub(crate) is_monitor: AtomicBool,
+    /// Whether it listens at the proxy port, as a subscriber or a monitor.
     pub(crate) is_proxied: AtomicBool,
     /// Whether this is the proxy of another node.
     pub(crate) is_node: AtomicBool,
@@ -299,6 +302,7 @@ impl Client {
             protocol: AtomicU8::new(2),
             is_subscribed: AtomicBool::new(false),
             subscriptions: Default::default(),
+            is_monitor: AtomicBool::new(false),
             is_proxied: AtomicBool::new(false),
             is_node: AtomicBool::new(false),
             database: AtomicU8::new(0),

@@ -28,6 +28,8 @@ pub(crate) struct Interests(Mutex<BTreeMap<NodeId, (Announcement, Duration)>>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Announcement {
     interest: Interest,
+    /// Whether one of them is a monitor at the proxy port.
+    has_monitor: bool,
 }
 
 impl Interests {
@@ -54,7 +56,7 @@ impl Server {
         loop {
             let now = self.clock.now().monotonic;
             let interest = if self.regions.all().is_empty() { Interest::default() } else { self.channels.interest() };
-            let own = Announcement { interest };
+            let own = Announcement { interest, has_monitor: self.monitors.has_proxied() };
             if own != told || own != Announcement::default() && now >= told_at + INTEREST_INTERVAL {
                 let frame = rmp_serde::to_vec_named(&(self.cluster.me, &own)).expect("writing to memory cannot fail");
                 self.cluster.announce(&frame.into());
@@ -66,11 +68,13 @@ impl Server {
         }
     }
 
-    /// Passes the interest of the region to the links. Returns the number of its names.
+    /// Passes the interest of the region to the links, and notes where monitors are. Returns the number of its names.
     fn join_interests(&self, own: &Announcement, now: Duration) -> usize {
         let (mut all, mut others) = (own.interest.clone(), self.interests.lock());
         others.retain(|_, (_, at)| now < *at + INTEREST_MEMORY);
         others.values().for_each(|(heard, _)| all.join(&heard.interest));
+        self.monitors
+            .set_nodes(others.iter().filter(|(_, (heard, _))| heard.has_monitor).map(|(node, _)| *node).collect());
         drop(others);
         // Finding out that there are too many takes as long as naming them.
         let names = if all.is_all() { INTEREST_CHANNELS_MAX } else { all.names() };

@@ -20,6 +20,7 @@ pub mod links;
 pub mod mark;
 pub mod memory;
 mod messages;
+mod monitor;
 pub mod names;
 pub mod notifications;
 mod outbox;

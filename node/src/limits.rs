@@ -332,3 +332,6 @@ pub(crate) const INTEREST_PAUSE: Duration = Duration::from_millis(2);
 
 /// What each channel or pattern adds to that time. All are sent each time, so this allows about 100 kB/s per stream.
 pub(crate) const INTEREST_PAUSE_PER_NAME: Duration = Duration::from_micros(50);
+
+/// How much of a command MONITOR shows, in bytes. Policy: the line says how much is left out.
+pub(crate) const MONITOR_LINE_BYTES: usize = 32 * 1024;

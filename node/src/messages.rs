@@ -34,6 +34,9 @@ impl Server {
     pub fn receive_message(&self, frame: &[u8]) {
         let Some((message, carries)) = Message::from_frame(frame) else { return };
         let now = self.clock.now();
+        if message.audience == Audience::Monitors {
+            return self.monitors.deliver(message.payload, |is_proxied| is_proxied, now.monotonic);
+        }
         if carries {
             self.send_abroad(message, now);
         }

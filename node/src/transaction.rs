@@ -24,6 +24,7 @@ use node_core::{
 
 use crate::{
     command::{self, Context, Done, Failure},
+    monitor::Source,
     server::{call, session::Session, worker::Worker},
 };
 
@@ -258,7 +259,16 @@ pub(crate) fn unwatch(call: Context<'_, '_, '_>) -> Done {
 }
 
 /// `EXEC`
-pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
+pub(crate) fn exec(call: Context<'_, '_, '_>, command: &Command) -> Done {
+    let Context { worker, session, args, keyspace, reply } = call;
+    let done = run(Context { worker, session, args, keyspace, reply });
+    if done != Err(Failure::Waits) {
+        worker.server.show(session, command, args, Source::Client);
+    }
+    done
+}
+
+fn run(call: Context<'_, '_, '_>) -> Done {
     let has_scripts = queued_flags(call.session).contains(Flags::NO_MANDATORY_KEYS) && can_execute(call.session);
     if has_scripts && call.worker.has_aside() {
         // A script that turns out to be long could not begin again there, as it does outside a transaction.
@@ -286,6 +296,7 @@ pub(crate) fn exec(call: Context<'_, '_, '_>) -> Done {
     call.reply.array(transaction.queue.len());
     let Context { worker, session, keyspace, reply, .. } = call;
     for (command, args) in &transaction.queue {
+        worker.server.show(session, command, args.as_args(), Source::Client);
         call::inner(command, Context { worker, session, args: args.as_args(), keyspace, reply });
         reply.drop_excess();
     }

@@ -146,6 +146,7 @@ fn describe(server: &Server, client: &Client, now: Duration) -> String {
     let queued = client.queued.load(Relaxed);
     let mut flags = String::new();
     for (set, flag) in [
+        (client.is_monitor.load(Relaxed), 'O'),
         (client.is_subscribed.load(Relaxed), 'P'),
         (queued >= 0, 'x'),
         (client.blocked.load(Relaxed), 'b'),

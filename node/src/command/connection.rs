@@ -75,6 +75,7 @@ pub(super) fn reset(call: Context<'_, '_, '_>) -> Done {
     session.select(Database::FIRST);
     session.tracking = None;
     session.subscriptions = None;
+    session.monitoring = None;
     super::channels::flush_mail(session, call.reply);
     call.worker.server.tracking.forget(session.client.id, &call.worker.server.store);
     set_protocol(session, Protocol::Resp2);

@@ -14,6 +14,7 @@ mod connection;
 mod info;
 mod latency;
 mod memory;
+mod modules;
 mod region;
 mod replication;
 mod script;
@@ -40,6 +41,7 @@ pub(crate) use self::{
     client::kills_asker,
     confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},
+    modules::reject,
     region::stamp,
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},
     words::utf8,
@@ -188,7 +190,7 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
 
         C::CacheGet | C::CacheMget => cache::get(call),
         C::Multi => transaction::multi(call),
-        C::Exec => transaction::exec(call),
+        C::Exec => transaction::exec(call, command),
         C::Discard => transaction::discard(call),
         C::Watch => transaction::watch(call),
         C::Unwatch => transaction::unwatch(call),
@@ -248,6 +250,8 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::Time => server::time(call),
         C::Role => replication::role(call),
         C::Wait => replication::wait(call),
+        C::Waitaof => replication::waitaof(call),
+        C::Monitor => server::monitor(call),
         C::Lolwut => server::lolwut(call),
         C::Shutdown => server::shutdown(call),
         C::DebugSleep => server::debug_sleep(call),

@@ -31,6 +31,24 @@ pub(super) fn wait(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
+/// `WAITAOF numlocal numreplicas timeout`. No node has an append-only file, so there is nothing to wait for.
+pub(super) fn waitaof(call: Context<'_, '_, '_>) -> Done {
+    let [local, replicas, timeout] = [1, 2, 3].map(|index| node_core::number::parse_i64(&call.args[index]));
+    let (local, _) = local.zip(replicas).ok_or(Failure::NOT_AN_INTEGER)?;
+    let refusal = match timeout {
+        _ if !(0..=1).contains(&local) => "ERR value is out of range, value must between 0 and 1",
+        None => "ERR timeout is not an integer or out of range",
+        Some(..0) => "ERR timeout is negative",
+        _ if local == 1 => "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
+        _ => {
+            call.reply.array(2);
+            (0..2).for_each(|_| call.reply.integer(0));
+            return Ok(());
+        }
+    };
+    Err(Failure::text(refusal))
+}
+
 /// A replica with the fields that INFO and ROLE show.
 struct Shown {
     host: String,

@@ -27,6 +27,16 @@ pub(super) fn hotkeys_reset(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
+/// `MONITOR`
+pub(super) fn monitor(call: Context<'_, '_, '_>) -> Done {
+    let (server, session) = (&call.worker.server, call.session);
+    session.client.is_proxied.store(session.proxied.is_some(), Relaxed);
+    session.monitoring.get_or_insert_with(|| server.monitors.add(&session.client));
+    server.channels.changed.notify_one();
+    call.reply.ok();
+    Ok(())
+}
+
 /// `TIME`
 pub(super) fn time(call: Context<'_, '_, '_>) -> Done {
     let now = call.keyspace.now().wall.unix();

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     command::{self, Context, Failure},
+    monitor::Source,
     slowlog, tracking, transaction,
 };
 
@@ -46,6 +47,9 @@ pub(super) fn from_connection(
     session.client.note_command(command.id);
     // Before the call, since the command may be one that reports the statistics.
     turn.run.begin(command.id);
+    if turn.is_monitored {
+        worker.server.show_request(session, command, args, Source::Client);
+    }
     let keyspace = &mut Keyspace::of_request(&worker.server.store, turn.now, session.client.id, known);
     let reply = &mut Reply::new(output, session.protocol).up_to(worker.server.parameters.output_bytes_max());
     call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn))
@@ -75,6 +79,7 @@ fn call(command: &'static Command, context: Context<'_, '_, '_>, caller: Caller<
         if is_inner {
             worker.note_inner_error(command, &failure);
         } else if matches!(failure, Failure::Waits) {
+            session.wait.shown_in = worker.server.monitors.period();
             return Flow::Wait;
         }
         has_failed = true;

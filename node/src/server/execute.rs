@@ -82,6 +82,7 @@ pub(crate) struct Turn<'w> {
     covered: bool,
     /// From how many nanoseconds on a command is recorded by name.
     pub(super) note_from_nanos: u64,
+    pub(super) is_monitored: bool,
     key_bytes_max: usize,
     /// The bytes of replies after which the turn ends.
     pub(super) flush_bytes: usize,
@@ -122,6 +123,7 @@ impl Worker {
             ticks: self.ticks.raw(),
             covered: self.server.mark.covers(now.wall),
             note_from_nanos,
+            is_monitored: self.server.monitors.are_any(),
             key_bytes_max: self.server.parameters.key_bytes_max(),
             flush_bytes: self.flush_bytes,
             spent_nanos: 0,
@@ -146,7 +148,7 @@ impl Worker {
             Err(_) if session.has_run() => return Flow::Forward,
             Err(_) if is_http(args) => return Flow::Close,
             Err(rejection) => {
-                rejection.write(args, &mut Reply::new(output, session.protocol));
+                command::reject(rejection, args, &mut Reply::new(output, session.protocol));
                 return self.finish_refused(session, None, output, start);
             }
         };
@@ -395,7 +397,7 @@ impl Worker {
         }
         self.server.stats.note_error(&output[start..]);
         transaction::spoil(session);
-        session.wait.asked = None;
+        (session.wait.asked, session.wait.shown_in) = (None, None);
         self.finish(session, output, start)
     }
 

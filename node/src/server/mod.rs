@@ -58,6 +58,7 @@ use crate::{
     limits::{MARK_OVERDUE, TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
     links::Links,
     mark::{Failure, Mark},
+    monitor::Monitors,
     notifications,
     parameters::Parameters,
     pause::Pause,
@@ -106,6 +107,7 @@ pub struct Server {
     pub channels: Arc<Channels>,
     /// What the clients of the other nodes listen to.
     pub(crate) interests: Interests,
+    pub(crate) monitors: Arc<Monitors>,
     /// The links to other regions.
     pub links: Links,
     /// The other regions.
@@ -191,6 +193,7 @@ impl Server {
             clients,
             tracking,
             channels,
+            monitors: Arc::default(),
             interests: Interests::default(),
             slowlog: Slowlog::default(),
             latency: LatencyMonitor::default(),

@@ -9,7 +9,7 @@ use node_core::{database::Database, resp::Protocol};
 
 use super::{proxy::Proxied, wait::Wait};
 use crate::{
-    channels::Subscriptions, clients::Client, cluster::Cluster, command::Failure, tracking::Mode,
+    channels::Subscriptions, clients::Client, cluster::Cluster, command::Failure, monitor::Monitoring, tracking::Mode,
     transaction::Transaction,
 };
 
@@ -66,6 +66,8 @@ pub(crate) struct Session {
     pub(crate) tracking: Option<Box<Mode>>,
     /// What the client listens to. Boxed, since few clients ever subscribe.
     pub(crate) subscriptions: Option<Box<Subscriptions>>,
+    /// Present if the client is a monitor.
+    pub(crate) monitoring: Option<Monitoring>,
     /// What CLIENT CACHING has said about the next command.
     pub(crate) caching: Option<bool>,
     /// Why the node refuses writes of the script that is about to run.
@@ -92,6 +94,7 @@ impl Session {
             database: Database::FIRST,
             tracking: None,
             subscriptions: None,
+            monitoring: None,
             caching: None,
             refusal: None,
             wait: Wait::default(),

@@ -21,6 +21,8 @@ pub(crate) struct Wait {
     pub(crate) reason: Reason,
     /// What the client has asked to wait for, from the first try until the reply.
     pub(crate) asked: Option<Asked>,
+    /// The [period](crate::monitor::Monitors::period) in which monitors have seen the request, if they have.
+    pub(crate) shown_in: Option<u64>,
 }
 
 /// Why a request is not answered yet.

@@ -1,4 +1,4 @@
-//! Messages reach the subscribers at every node of a region, and the proxy port shows all clients.
+//! Messages reach the subscribers at every node of a region, and the proxy port shows all clients and commands.
 
 use anyhow::{Result, ensure};
 use meridian_tests::{fail_over, until, until_feeds, with_lab};
@@ -64,5 +64,39 @@ fn subscribers_at_all_nodes_get_messages_in_order_through_a_failover_and_are_lis
             "the failed node is left out",
             || Ok((writer.ask("PUBSUB NUMSUB news")? == "*2 $4 news :0").then_some(())),
         )
+    });
+}
+
+#[test]
+fn monitor_at_a_proxy_port_shows_each_command_of_the_region_once() {
+    with_lab(&["--regions=us-east", "--primaries=2", "--replicas=1", REGION[3]], |lab| {
+        let nodes = &lab.regions[0].nodes;
+        let mut monitor = named(&lab.proxy_of(&nodes[0])?, "monitor", "MONITOR")?;
+        let mut next =
+            || Ok::<_, anyhow::Error>(monitor.receive()?.1.split_once(' ').unwrap_or_default().1.replace('"', ""));
+        let mut client = Wire::connect(&lab.proxy_of(&nodes[3])?)?;
+        let mut clients = nodes.iter().map(|node| Wire::connect(&node.addr)).collect::<Result<Vec<_>>>()?;
+        for (place, client) in clients.iter_mut().enumerate() {
+            let mut near = Wire::connect(&nodes[0].addr)?;
+            until("the node shows its commands", || {
+                client.ask(&format!("ECHO {place}"))?;
+                near.ask("ECHO end")?;
+                let mut has_shown = false;
+                loop {
+                    match next()? {
+                        line if line.ends_with("ECHO end") => return Ok(has_shown.then_some(())),
+                        line => has_shown |= line.ends_with(&format!("ECHO {place}")),
+                    }
+                }
+            })?;
+        }
+        let script = "EVAL redis.call('get',KEYS[1]) 1 a";
+        let requests = ["SELECT 3", "MSET a 1 b 2", "GET b", "MULTI", "INCR a", "EXEC", "DBSIZE", script, "PING"];
+        requests.iter().try_for_each(|request| client.ask(request).map(drop))?;
+        let lines = std::iter::repeat_with(next).filter(|line| !line.as_ref().is_ok_and(|line| line.contains("ECHO")));
+        let mut lines = lines.take(requests.len() + 1).collect::<Result<Vec<_>>>()?;
+        lines.retain(|line| line != "[3 lua] get a");
+        ensure!(lines.iter().map(|line| line.split_once("] ").unwrap_or_default().1).eq(requests), "{lines:?}");
+        Ok(())
     });
 }

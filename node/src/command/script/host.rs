@@ -28,6 +28,7 @@ use super::Given;
 use crate::{
     command::{self, Context, Failure},
     limits::{SCRIPT_ARGUMENTS_MANY, SCRIPT_LONG, SCRIPT_MEMORY_MAX, SCRIPT_STRIPE_MAX, TURN_PAUSE},
+    monitor::Source,
     scripts::{LongRun, Reach},
     server::{call, session::Session, worker::Worker},
     transaction,
@@ -101,7 +102,9 @@ impl Rights {
 
     fn check(&self, command: &Command) -> Result<(), Failure> {
         // WAIT answers at once, as in a transaction.
-        if command.is(Flags::NOSCRIPT) && command.id != CommandId::Wait || transaction::locks_by_itself(command) {
+        if command.is(Flags::NOSCRIPT) && !matches!(command.id, CommandId::Wait | CommandId::Waitaof)
+            || transaction::locks_by_itself(command)
+        {
             return Err(Failure::text("ERR This Redis command is not allowed from script"));
         }
         if self.reads_only && command.has_effect() {
@@ -246,6 +249,7 @@ impl<'h, 's> Host<'h, 's> {
             self.has_written = true;
         }
         let (worker, reply) = (self.worker, &mut Reply::new(reply, protocol).up_to(SCRIPT_MEMORY_MAX));
+        worker.server.show(self.session, command, args, Source::Script);
         call::inner(command, Context { worker, session: self.session, args, keyspace: self.keyspace, reply });
         if reply.is_too_large() {
             reply.truncate(0);

@@ -91,6 +91,7 @@ use super::{
 use crate::{
     command::Failure,
     limits::{RUN_BYTES_MAX, RUN_REPLY_BYTES, RUN_REQUESTS_FIRST, RUN_REQUESTS_MAX},
+    monitor::Source,
     transaction,
 };
 
@@ -200,8 +201,12 @@ impl Worker {
             Plan::Forward { request, alone } if proxied.has_room(&request, alone) => {
                 proxied.push(request.answering(session.replies == Replies::On));
                 if command.id == CommandId::Exec {
+                    for (command, args) in transaction::queued(session).chain([(command, args)]) {
+                        self.server.show(session, command, args, Source::Forwarded);
+                    }
                     transaction::forget(session);
                 }
+                self.server.show_request(session, command, args, Source::Forwarded);
                 session.client.note_command(command.id);
                 session.wait.asked = None;
                 session.replies = session.replies.after_command();

@@ -90,6 +90,8 @@ rows! { $ server:
     MemoryUsage "memory|usage" -3 [READONLY] [] Server LOOK_SECOND NO_TIPS
         "4.0.0" "O(1)" "key:key [SAMPLES count:integer]" "Returns the bytes that a key and its value take"
         => object::memory_usage;
+    Monitor "monitor" 1 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
+        "1.0.0" "O(1), and a line for each later command" "" "Shows all commands as they are executed" in shell;
     Role "role" 1 [NOSCRIPT LOADING STALE FAST] [ADMIN DANGEROUS] Server NO_KEYS NO_TIPS
         "2.8.12" "O(1)" "" "Returns whether the node is a primary or a replica, and its replicas or primary" in shell;
     Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Server NO_KEYS NO_TIPS
@@ -109,6 +111,9 @@ rows! { $ server:
         "Exchanges the keys of two databases" in shell;
     Time "time" 1 [LOADING STALE FAST] [] Server NO_KEYS VARIES
         "2.6.0" "O(1)" "" "Returns the time of the server" in shell;
+    Waitaof "waitaof" 4 [NOSCRIPT] [CONNECTION] Generic NO_KEYS SHARDS_MIN
+        "7.2.0" "O(1)" "numlocal:integer numreplicas:integer timeout:integer"
+        "Replies that no node has written an append-only file" in shell;
 
     // Transactions.
     Discard "discard" 1 [NOSCRIPT LOADING STALE FAST ALLOW_BUSY] [TRANSACTION] Transactions NO_KEYS NO_TIPS
