@@ -1,7 +1,7 @@
 //! Messages reach the subscribers at every node of a region, and the proxy port shows all clients and commands.
 
 use anyhow::{Result, ensure};
-use meridian_tests::{fail_over, until, until_feeds, with_lab};
+use meridian_tests::{Release, fail_over, until, until_feeds, with_lab, with_released_lab};
 
 use crate::wire::Wire;
 
@@ -97,6 +97,31 @@ fn monitor_at_a_proxy_port_shows_each_command_of_the_region_once() {
         let mut lines = lines.take(requests.len() + 1).collect::<Result<Vec<_>>>()?;
         lines.retain(|line| line != "[3 lua] get a");
         ensure!(lines.iter().map(|line| line.split_once("] ").unwrap_or_default().1).eq(requests), "{lines:?}");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn proxy_beside_the_previous_release_lists_subscriptions_and_spares_its_own_connections() {
+    with_released_lab(Release::Previous, &["--regions=us-east", "--primaries=1", REGION[3]], |lab, builds| {
+        builds.new.roll(lab, 0, 1)?;
+        let [old, new] = &lab.regions[0].nodes[..] else { panic!("two nodes") };
+        let mut subscriber = named(&new.addr, "subscriber", "SUBSCRIBE news")?;
+        let (mut bystander, mut client) =
+            (named(&old.addr, "old", "PING")?, named(&lab.proxy_of(new)?, "new", "GET k")?);
+        ensure!(client.ask("PUBSUB NUMSUB news")? == "*2 $4 news :1" && client.ask("PUBSUB NUMPAT")? == ":0");
+        let accepted = |wire: &mut Wire| {
+            let info = wire.ask("INFO stats")?;
+            Ok::<_, anyhow::Error>(
+                info.split(' ').find(|it| it.starts_with("total_connections_received")).map(str::to_owned),
+            )
+        };
+        let before = accepted(&mut bystander)?;
+        ensure!(client.ask("CLIENT KILL USER default")?.starts_with(':') && subscriber.receive().is_err());
+        ensure!(client.ask("GET k")? == "$-1" && before.is_some() && accepted(&mut bystander)? == before);
+        let id = bystander.ask("CLIENT ID")?.replace(':', "");
+        ensure!(client.ask(&format!("CLIENT KILL ID {id}"))? == ":1" && bystander.receive().is_err());
         Ok(())
     });
 }

@@ -1,5 +1,8 @@
 //! Commands about clients and their subscriptions. At the proxy port they cover every node of the region, since the
 //! clients of an application may be connected to any. A node that has failed is left out.
+//!
+//! So is a node before 0.3.0, where it refuses the command: it has no channels. It also takes the connections of proxies
+//! for clients, so CLIENT KILL closes only those of its clients that are named by id or address.
 
 use std::collections::BTreeSet;
 
@@ -36,10 +39,12 @@ impl Worker {
             C::ConfigSet if args.from(2).iter().step_by(2).any(|name| name.eq_ignore_ascii_case(EVENTS)) => Join::Same,
             _ => return None,
         };
+        let is_name = |word: &[u8]| word.eq_ignore_ascii_case(b"id") || word.eq_ignore_ascii_case(b"addr");
+        let names_client = args.from(2).iter().step_by(2).any(is_name);
         let subrequest = |(node, _)| {
             let mut words = ArgsBuf::from(args);
-            // The request comes back to this node as that of another client.
-            if node == self.server.cluster.me && command.id == C::ClientKill && args.len() > 3 {
+            // The request comes back to this node as that of another client. Older nodes refuse this filter.
+            if command.id == C::ClientKill && args.len() > 3 && (node == self.server.cluster.me || !names_client) {
                 words.push(b"NOT-ID");
                 words.push(session.client.id.to_string().as_bytes());
             }
@@ -51,6 +56,17 @@ impl Worker {
 }
 
 impl Request {
+    /// Removes the answers of nodes that do not know the command, unless all are like that.
+    pub(super) fn leave_out_older(&self, answers: &mut Vec<&UpstreamReply>) {
+        let is_unknown = |answer: &&UpstreamReply| {
+            answer.bytes.starts_with(b"-ERR unknown command") || answer.bytes.starts_with(b"-ERR syntax error")
+        };
+        let is_of_nodes = self.subrequests.first().is_some_and(|first| matches!(first.target, Target::Node(_)));
+        if is_of_nodes && !answers.iter().all(is_unknown) {
+            answers.retain(|answer| !is_unknown(answer));
+        }
+    }
+
     /// Stops asking nodes that have failed or left.
     pub(super) fn leave_out_failed(&mut self, map: &ClusterMap, me: NodeId) {
         let is_up = |node| node == me || map.node(node).is_some_and(|node| node.health == Health::Up);

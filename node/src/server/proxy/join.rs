@@ -23,8 +23,9 @@ impl Request {
         if !self.answers {
             return;
         }
-        let answers: Vec<&UpstreamReply> =
+        let mut answers: Vec<&UpstreamReply> =
             self.subrequests.iter().filter_map(|subrequest| subrequest.answer.as_ref()).collect();
+        self.leave_out_older(&mut answers);
         let is_error = |answer: &&&UpstreamReply| matches!(answer.value, Value::Error(_));
         match &self.join {
             Join::Transaction(joins) if !answers.iter().all(|answer| is_error(&answer)) => {
