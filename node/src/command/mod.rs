@@ -14,7 +14,6 @@ mod connection;
 mod info;
 mod latency;
 mod memory;
-mod modules;
 mod region;
 mod replication;
 mod script;
@@ -41,7 +40,6 @@ pub(crate) use self::{
     client::kills_asker,
     confirmation::{Confirmation, Question},
     connection::{NODE, not_authenticated},
-    modules::reject,
     region::stamp,
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},
     words::utf8,

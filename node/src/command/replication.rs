@@ -160,3 +160,17 @@ impl Lines {
         self.0.push((name.to_owned(), value.to_string()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::server::testing::{Client, lone_worker};
+
+    #[test]
+    fn waitaof_says_at_once_that_no_node_has_an_append_only_file() {
+        Client::of(&lone_worker()).gives(&[
+            ("WAITAOF 0 1 0", "*2 :0 :0"),
+            ("WAITAOF 1 0 0", "-ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."),
+            ("WAITAOF 0 0 -1", "-ERR timeout is negative"),
+        ]);
+    }
+}

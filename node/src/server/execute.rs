@@ -148,7 +148,7 @@ impl Worker {
             Err(_) if session.has_run() => return Flow::Forward,
             Err(_) if is_http(args) => return Flow::Close,
             Err(rejection) => {
-                command::reject(rejection, args, &mut Reply::new(output, session.protocol));
+                rejection.write(args, &mut Reply::new(output, session.protocol));
                 return self.finish_refused(session, None, output, start);
             }
         };
