@@ -86,8 +86,12 @@ impl Stripe {
         change: impl FnOnce(&mut Edit<'_>) -> T,
     ) -> Result<T, EditError> {
         let (mut open, stamp, is_served) = self.open_for_client(at, key, (shape, replaces), now)?;
-        let settled =
-            if self.settings.is_sabotaged(Sabotage::EarlyFold) { Time::MAX } else { self.settings.frontier() };
+        let settled = match shape {
+            // A consumer group would skip entries if this were too high, which the frontier may be.
+            Shape::Stream => self.arrived(at.slot),
+            _ if self.settings.is_sabotaged(Sabotage::EarlyFold) => Time::MAX,
+            _ => self.settings.frontier(),
+        };
         let times = (stamp, now, settled);
         let mut edit = Edit::new(&mut open.collection, shape, times, self.sharing(key), is_served);
         if replaces {
