@@ -267,6 +267,19 @@ pub const PACKED_MEMBERS_MAX: usize = 128;
 /// The most bytes of those members. With a head and a short key, the entry still fits into a page of the heap.
 pub const PACKED_BYTES_MAX: usize = 1_900;
 
+/// A trim with `~` removes whole blocks, as in Redis. A block has at most this many entries of a stream.
+pub const STREAM_BLOCK_ENTRIES: usize = 100;
+
+/// The most bytes of such a block, unless it has only one entry.
+pub const STREAM_BLOCK_BYTES: usize = 4_096;
+
+/// The most entries that such a trim removes without LIMIT, as in Redis. Policy: the next one continues.
+pub const STREAM_TRIM_DEFAULT_MAX: usize = 10_000;
+
+/// The most separate runs of delivered entries that a consumer group remembers while it waits for those between them.
+/// Policy: the narrowest gap counts as delivered. Nearly all gaps are entries that were deleted.
+pub const GROUP_SPANS_MAX: usize = 128;
+
 /// The most members that HRANDFIELD, SRANDMEMBER or ZRANDMEMBER picks with repetitions. Policy: an error.
 pub const RANDOM_MEMBERS_MAX: i64 = 10_000_000;
 

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::{command::blocking::Awaited, command_table::Command, keyspace::Type, store::Ticket};
+use node_core::{command::blocking::Awaited, command_table::Command, resp::ArgsBuf, store::Ticket};
 use tokio::{sync::Notify, time::timeout};
 
 use super::{Context, Done, Failure, execute_now};
@@ -34,6 +34,8 @@ pub(crate) struct Blocked {
     yields_since: Option<Duration>,
     /// The longest time until the next try.
     pause: Duration,
+    /// The ids of XREAD, with what `$` has meant at the first try.
+    ids: Option<ArgsBuf>,
 }
 
 /// Wakes a blocked client.
@@ -81,14 +83,21 @@ impl Blocked {
 pub(super) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
     let Context { worker, session, args, keyspace, reply } = call;
     let (blocked, now) = (session.wait.take_blocked(), keyspace.now().monotonic);
-    let Ok(Awaited { keys, shape, timeout, .. }) = Awaited::parse(command.id, args) else {
+    let fixed: Option<ArgsBuf> = blocked.as_ref().and_then(|blocked| {
+        let ids = blocked.ids.as_ref()?.as_args();
+        Some(args.until(args.len() - ids.len()).iter().chain(ids.iter()).collect())
+    });
+    let args = fixed.as_ref().map_or(args, ArgsBuf::as_args);
+    let Some(awaited @ Awaited { keys, queue, timeout, .. }) = Awaited::of(command.id, args) else {
         return execute_now(command, Context { worker, session, args, keyspace, reply });
     };
     keyspace.hold(command.keys_of(args));
     let waiters = worker.server.store.waiters();
-    let ready = keys.iter().find(|key| keyspace.with(key, |mut key| key.value_type()) == Some(Type::Collection(shape)));
-    let is_behind = ready.is_some_and(|key| waiters.has_earlier(key, shape, blocked.as_ref().map(|it| &it.ticket)));
-    let deadline = blocked.as_ref().map_or_else(|| timeout.map_or(Duration::MAX, |time| now + time), |it| it.deadline);
+    let ready = awaited.first_ready(keyspace);
+    let is_behind = ready.is_some_and(|key| waiters.has_earlier(key, queue, blocked.as_ref().map(|it| &it.ticket)));
+    let deadline = blocked
+        .as_ref()
+        .map_or_else(|| timeout.map_or(Duration::MAX, |time| now.saturating_add(time)), |it| it.deadline);
     let yields_since = is_behind.then(|| blocked.as_ref().and_then(|blocked| blocked.yields_since).unwrap_or(now));
     let yields = yields_since.is_some_and(|since| now < deadline.min(since + PRECEDENCE_MAX));
     let unblocked = blocked.as_ref().and_then(|blocked| blocked.signal.unblocked());
@@ -102,8 +111,8 @@ pub(super) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
     if ready.is_some() && !yields {
         return execute_now(command, Context { worker, session, args, keyspace, reply });
     }
-    let (ticket, signal) = match blocked {
-        Some(blocked) => (blocked.ticket, blocked.signal),
+    let (ticket, signal, ids) = match blocked {
+        Some(blocked) => (blocked.ticket, blocked.signal, blocked.ids),
         None => {
             if ready.is_none() {
                 // It takes nothing, and finds the errors of its arguments and keys.
@@ -113,10 +122,10 @@ pub(super) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
             }
             let signal = Arc::<Signal>::default();
             session.client.note_signal(&signal);
-            (waiters.join(keys.iter(), shape, &Waker::from(signal.clone())), signal)
+            (waiters.join(keys.iter(), queue, &Waker::from(signal.clone())), signal, awaited.fixed_ids(keyspace))
         }
     };
     let pause = if yields { TURN_PAUSE } else { BLOCKED_CHECK_INTERVAL }.min(deadline - now);
-    session.wait.ask(Asked::Members(Box::new(Blocked { ticket, signal, deadline, yields_since, pause })));
+    session.wait.ask(Asked::Members(Box::new(Blocked { ticket, signal, deadline, yields_since, pause, ids })));
     Err(Failure::Waits)
 }

@@ -5,28 +5,44 @@
 
 use std::time::Duration;
 
-use super::{CommandError, members::MultiPop};
-use crate::{command_table::CommandId, number, resp::Args, store::Shape};
+use super::{CommandError, members::MultiPop, streams::read::Reading};
+use crate::{
+    command_table::CommandId,
+    keyspace::{Keyspace, Type},
+    number,
+    resp::{Args, ArgsBuf},
+    store::{Line, Shape},
+};
 
-/// The keys of a blocking command, of which one has to have a member.
+/// The keys of a blocking command, of which one has to have something for it.
 #[derive(Clone, Copy, Debug)]
 pub struct Awaited<'a> {
     /// The keys.
     pub keys: Args<'a>,
-    /// The shape of their collections.
-    pub shape: Shape,
+    /// The shape of their collections, and with whom the client competes for them.
+    pub queue: (Shape, Line),
     /// How long the client waits; `None` without a limit.
     pub timeout: Option<Duration>,
     /// The index of the argument with the timeout.
     pub timeout_at: usize,
+    reading: Option<Reading<'a>>,
 }
 
 impl<'a> Awaited<'a> {
-    /// Parses the request of a blocking command.
-    ///
-    /// # Errors
-    /// A malformed timeout, or malformed keys.
-    pub fn parse(command: CommandId, args: Args<'a>) -> Result<Self, CommandError> {
+    /// Returns what the request of a blocking command waits for; `None` if it is malformed, or does not ask to wait.
+    pub fn of(command: CommandId, args: Args<'a>) -> Option<Self> {
+        if !matches!(command, CommandId::Xread | CommandId::Xreadgroup) {
+            return Self::parse(command, args).ok();
+        }
+        let reading = Reading::parse(args, command == CommandId::Xreadgroup).ok()?;
+        let (timeout, timeout_at) = reading.block.filter(|_| reading.may_wait())?;
+        let queue = (Shape::Stream, reading.reader.map_or(Line::Readers, |(group, _)| Line::of_group(group.0)));
+        let timeout = Some(timeout).filter(|timeout| !timeout.is_zero());
+        Some(Self { keys: reading.keys(), queue, timeout, timeout_at, reading: Some(reading) })
+    }
+
+    /// Parses the request of a blocking command on lists or sorted sets.
+    pub(super) fn parse(command: CommandId, args: Args<'a>) -> Result<Self, CommandError> {
         use CommandId as C;
         let last = args.len() - 1;
         let (keys, timeout_at) = match command {
@@ -36,8 +52,27 @@ impl<'a> Awaited<'a> {
             _ => (args.until(last).from(1), last),
         };
         let is_sorted = matches!(command, C::Bzmpop | C::Bzpopmin | C::Bzpopmax);
-        let shape = if is_sorted { Shape::SortedSet } else { Shape::List };
-        Ok(Self { keys, shape, timeout: parse_timeout(&args[timeout_at])?, timeout_at })
+        let queue = (if is_sorted { Shape::SortedSet } else { Shape::List }, Line::Takers);
+        Ok(Self { keys, queue, timeout: parse_timeout(&args[timeout_at])?, timeout_at, reading: None })
+    }
+
+    /// Returns the first key that has something for the command.
+    pub fn first_ready(&self, keyspace: &mut Keyspace<'_>) -> Option<&'a [u8]> {
+        let wanted = Some(Type::Collection(self.queue.0));
+        match self.reading {
+            Some(reading) => reading.first_ready(keyspace),
+            None => self.keys.iter().find(|key| keyspace.with(key, |mut key| key.value_type()) == wanted),
+        }
+    }
+
+    /// Returns what later tries have to use as their last arguments, if those mean something else by then.
+    pub fn fixed_ids(&self, keyspace: &mut Keyspace<'_>) -> Option<ArgsBuf> {
+        self.reading?.fixed_ids(keyspace)
+    }
+
+    /// Returns the argument for a timeout of this many milliseconds.
+    pub fn timeout_argument(&self, ms: u128) -> String {
+        if self.reading.is_some() { ms.to_string() } else { format!("{}.{:03}", ms / 1_000, ms % 1_000) }
     }
 }
 

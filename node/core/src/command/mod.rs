@@ -52,6 +52,7 @@ pub mod set;
 mod sets;
 mod sort;
 mod sorted_sets;
+mod streams;
 pub mod substring;
 pub mod swap;
 #[cfg(test)]

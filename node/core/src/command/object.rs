@@ -104,6 +104,7 @@ pub fn encoding_of(key: &mut Key<'_>) -> Option<&'static str> {
     };
     Some(match (view.shape(), view.is_packed()) {
         (Shape::Set, true) if view.iter().all(|(name, _)| number::parse_i64(name).is_some()) => "intset",
+        (Shape::Stream, _) => "stream",
         (Shape::Counter, _) | (_, true) => "listpack",
         (Shape::Hash | Shape::Set, false) => "hashtable",
         (Shape::SortedSet, false) => "skiplist",

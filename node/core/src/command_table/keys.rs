@@ -24,7 +24,7 @@ pub struct KeySpec {
 pub(super) enum Begin {
     /// At this index.
     Index(u8),
-    /// After the first argument from the index `from` on that is `word`, in any case.
+    /// After the option `word`, in any case. Clients search it from the index `from` on.
     Keyword { word: &'static str, from: u8 },
     /// After the last option from the index `from` on that names a destination, if that is `word`. Clients are shown a
     /// keyword.
@@ -82,10 +82,7 @@ impl KeySpec {
     fn span(&self, args: Args<'_>) -> Option<Range<usize>> {
         let begin = match self.begin {
             Begin::Index(index) => usize::from(index),
-            Begin::Keyword { word, from } => {
-                let is_word = |argument: &[u8]| argument.eq_ignore_ascii_case(word.as_bytes());
-                usize::from(from) + args.from(from.into()).iter().position(is_word)? + 1
-            }
+            Begin::Keyword { word, .. } => keyword(args, word)? + 1,
             Begin::Destination { word, from } => {
                 last_destination(args, from.into()).filter(|at| args[*at].eq_ignore_ascii_case(word.as_bytes()))? + 1
             }
@@ -107,6 +104,15 @@ impl KeySpec {
             }
         }
     }
+}
+
+/// Returns the index of an option of XREAD or XREADGROUP. The names of a group and a consumer do not count.
+fn keyword(args: Args<'_>, word: &str) -> Option<usize> {
+    let mut index = 1;
+    while !args.get(index)?.eq_ignore_ascii_case(word.as_bytes()) {
+        index += if args[index].eq_ignore_ascii_case(b"group") { 3 } else { 1 };
+    }
+    Some(index)
 }
 
 /// Returns the index of the last STORE or STOREDIST among the options from an index on. Their operands do not count.

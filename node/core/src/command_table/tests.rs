@@ -3,7 +3,7 @@
 use proptest::prelude::{any, proptest};
 
 use super::{
-    Categories, Command, CommandId, Flags, KeySpec, Rejection, TABLE, answer, answers, find,
+    Command, CommandId, KeySpec, Rejection, TABLE, answer, answers, find,
     keys::{self, Begin, Find},
     lookup, resolve, write_help,
 };
@@ -79,22 +79,10 @@ fn rows_agree_with_redis() {
     }
 }
 
-/// Returns a row for XREAD, whose keys follow a keyword.
-fn xread() -> Command {
-    const KEYS: &[KeySpec] = &[KeySpec::half_after("STREAMS", 1, &["RO", "access"])];
-    let (flags, rest) =
-        (Flags::READONLY.with(Flags::BLOCKING).with(Flags::MOVABLEKEYS), Command::of(CommandId::Rename));
-    Command { name: "xread", arity: -4, flags, extra_categories: Categories::STREAM, keys: KEYS, ..*rest }
-}
-
 #[test]
 fn row_can_describe_keys_after_a_keyword_as_redis_does() {
-    let expected =
-        "xread -4 readonly,blocking,movablekeys 0:0:0 read,stream,slow,blocking - STREAMS@1:-1/2:1:RO+access";
-    assert_eq!(row_as_redis_shows_it(&xread()), expected);
-
     let mut info = Vec::new();
-    answers::info(&xread(), &mut Reply::new(&mut info, Protocol::Resp3));
+    answers::info(Command::of(CommandId::Xread), &mut Reply::new(&mut info, Protocol::Resp3));
     let info = String::from_utf8(info).unwrap().replace("\r\n", " ");
     let spec = "$12 begin_search %2 $4 type $7 keyword $4 spec %2 $7 keyword $7 STREAMS $9 startfrom :1 \
                 $9 find_keys %2 $4 type $5 range $4 spec %3 $7 lastkey :-1 $7 keystep :1 $5 limit :2 ";
@@ -103,7 +91,8 @@ fn row_can_describe_keys_after_a_keyword_as_redis_does() {
 
 #[test]
 fn keys_are_found_before_a_timeout_after_a_count_and_after_a_keyword() {
-    let (blpop, zunionstore, xread) = (Command::of(CommandId::Blpop), Command::of(CommandId::Zunionstore), &xread());
+    let (blpop, zunionstore, xread) =
+        [CommandId::Blpop, CommandId::Zunionstore, CommandId::Xread].map(Command::of).into();
     for (command, line, keys) in [
         (blpop, "blpop a 0", &["a"][..]),
         (blpop, "blpop a b c 1.5", &["a", "b", "c"]),
@@ -115,6 +104,7 @@ fn keys_are_found_before_a_timeout_after_a_count_and_after_a_keyword() {
         (xread, "xread count 1 block 0 STREAMS a streams 0 $", &["a", "streams"]),
         (xread, "xread count 1 streams", &[]),
         (xread, "xread count 1 a 0", &[]),
+        (Command::of(CommandId::Xreadgroup), "xreadgroup count 1 group streams streams streams a >", &["a"]),
     ] {
         let args = request(line);
         let found: Vec<&[u8]> = command.keys_of(args.as_args()).collect();

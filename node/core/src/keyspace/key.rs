@@ -465,6 +465,7 @@ impl Type {
             Self::Collection(Shape::Set) => "set",
             Self::Collection(Shape::SortedSet) => "zset",
             Self::Collection(Shape::List) => "list",
+            Self::Collection(Shape::Stream) => "stream",
         }
     }
 }

@@ -257,8 +257,16 @@ impl<'a> Reply<'a> {
 
     /// Ends an array of `len` replies. Moves them by the length of the header, so [`array`](Self::array) is faster.
     pub fn end_array(&mut self, open: OpenArray, len: usize) {
-        let mut digits = itoa::Buffer::new();
-        let header = [b"*", digits.format(len).as_bytes(), b"\r\n"].concat();
+        self.insert_header(open, b"*", len);
+    }
+
+    /// As [`end_array`](Self::end_array), but RESP3 gets a map of `len` pairs. For RESP2, each has to be an array.
+    pub fn end_pairs(&mut self, open: OpenArray, len: usize) {
+        self.insert_header(open, if self.protocol == Protocol::Resp2 { b"*" } else { b"%" }, len);
+    }
+
+    fn insert_header(&mut self, open: OpenArray, kind: &[u8], len: usize) {
+        let header = [kind, itoa::Buffer::new().format(len).as_bytes(), b"\r\n"].concat();
         self.out.splice(open.start..open.start, header);
     }
 

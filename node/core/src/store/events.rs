@@ -156,6 +156,7 @@ impl Class {
             Shape::SortedSet => Self::SortedSet,
             Shape::List => Self::List,
             Shape::Counter => Self::String,
+            Shape::Stream => Self::Stream,
         }
     }
 }
@@ -168,6 +169,7 @@ pub(super) const fn name_of_arrival(shape: Shape, has_shrunk: bool) -> &'static 
         Shape::SortedSet => ("zadd", "zrem"),
         Shape::List => ("rpush", "lrem"),
         Shape::Counter => ("incrby", "incrby"),
+        Shape::Stream => ("xadd", "xdel"),
     };
     if has_shrunk { removed } else { added }
 }

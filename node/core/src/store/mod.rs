@@ -55,7 +55,7 @@ mod waiters;
 
 pub(crate) use self::node::{HeldStripes, prefetch_in};
 pub use self::{
-    collection::{Edit, Name, Pair, Piece, Push, Shape, View, number_of},
+    collection::{Edit, Name, Pair, Piece, Push, Shape, TRIM, TRIMMABLE, View, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
     events::{Class, Classes, Event, Events, UnknownClass},
     eviction::{Access, Eviction},
@@ -78,5 +78,5 @@ pub use self::{
         Taken,
     },
     tracking::{Invalidation, Listener, NotedKey},
-    waiters::{Ticket, Waiters},
+    waiters::{Line, Ticket, Waiters},
 };

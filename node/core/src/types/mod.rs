@@ -6,6 +6,7 @@
 //! | set | the element | empty |
 //! | sorted set | the element | its [score](score::Score) |
 //! | list | its [position](list) | the element |
+//! | stream | [several kinds](stream) | |
 //! | counter | empty | the string |
 //!
 //! [Places](geo) are scores, and a [HyperLogLog](hyperloglog) is a string.
@@ -14,4 +15,5 @@ pub mod geo;
 pub mod hyperloglog;
 pub mod list;
 pub mod score;
+pub mod stream;
 pub mod sum;

@@ -22,6 +22,7 @@
 //! - RANDOMKEY is random, so only null or not is compared. Of random members, only the number is.
 //! - OBJECT ENCODING, REFCOUNT, IDLETIME and MEMORY USAGE depend on the internals of Redis, so only the kind of the
 //!   reply is compared. Also, Redis's MEMORY USAGE still finds an expired key.
+//! - XINFO STREAM counts the nodes of a tree that does not exist here. Trims with `~` depend on them, and are not sent.
 //! - DBSIZE counts expired keys until they are read, so the test reads all keys first.
 //! - INCRBYFLOAT gets numbers that the 80-bit floats of Redis print without rounding noise (see `number.rs`).
 
@@ -51,7 +52,7 @@ use proptest::{
 use self::{
     requests::{KEYS, Step, command, words},
     server::{REDIS, Redis, VALKEY},
-    syntax::{COLLECTION_COMMANDS, COMMANDS, FURTHER_COMMANDS, ON_ANY_TYPE},
+    syntax::{COLLECTION_COMMANDS, COMMANDS, FURTHER_COMMANDS, ON_ANY_TYPE, STREAM_COMMANDS},
 };
 
 /// Number of sequences in one run, for each command of the run. A quick run has a tenth.
@@ -82,6 +83,13 @@ fn replies_about_bits_sketches_conditions_orders_and_places_are_those_of_valkey(
         // Valkey 9 no longer sorts an empty text as zero.
         let peer = if commands.iter().any(|syntax| syntax.starts_with("SORT")) { REDIS } else { VALKEY };
         compare_sequences(Redis::start(peer), &[commands, ON_ANY_TYPE].concat());
+    }
+}
+
+#[test]
+fn replies_about_streams_are_those_of_valkey() {
+    for commands in STREAM_COMMANDS {
+        compare_sequences(Redis::start(VALKEY), &[commands, commands, ON_ANY_TYPE].concat());
     }
 }
 
@@ -117,7 +125,7 @@ fn compare(redis: &mut Redis, ours: &Ours, protocol: Protocol, commands: &[Step]
         requests.push(vec![b"PEXPIRETIME".to_vec(), key.to_vec()]);
     }
     for key in ["a", "b", "c"] {
-        let reads = ["HGETALL @", "SMEMBERS @", "ZRANGE @ 0 -1 WITHSCORES", "LRANGE @ 0 -1"];
+        let reads = ["HGETALL @", "SMEMBERS @", "ZRANGE @ 0 -1 WITHSCORES", "LRANGE @ 0 -1", "XRANGE @ - +"];
         requests.extend(reads.map(|read| words(&read.replace('@', key))));
     }
     let mut difference = Ok(());
@@ -156,6 +164,7 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
         }
         b"ZRANGE" if theirs.windows(2).any(|pair| matches!(pair, b"e+" | b"e-")) => numbers(theirs) == numbers(mine),
         [b'Z', ..] if theirs != mine => with_one_zero(theirs) == with_one_zero(mine),
+        b"XINFO" => without_tree(theirs) == without_tree(mine),
         b"MEMORY" if is_null(mine) => theirs[0] != b'-',
         b"RANDOMKEY" | b"MEMORY" | b"OBJECT" if mine[0] != b'-' => kind(theirs) == kind(mine),
         _ => theirs == mine,
@@ -170,6 +179,13 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
 
 fn first_line(reply: &[u8]) -> Option<&[u8]> {
     reply.split(|byte| *byte == b'\n').next()
+}
+
+/// Returns the lines of a reply without the figures of the radix tree.
+fn without_tree(reply: &[u8]) -> Vec<&[u8]> {
+    let lines: Vec<_> = reply.split(|byte| *byte == b'\n').collect();
+    let later = lines.windows(2).filter(|pair| !pair[0].starts_with(b"radix-tree-")).map(|pair| pair[1]);
+    [lines[0]].into_iter().chain(later).collect()
 }
 
 fn with_one_zero(reply: &[u8]) -> String {

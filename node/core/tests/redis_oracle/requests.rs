@@ -91,6 +91,8 @@ fn kind(name: &str) -> BoxedStrategy<Words> {
         "many-pairs" => {
             Just((0..150).flat_map(|number| words(&format!("{number} {}", 149 - number))).collect()).boxed()
         }
+        // Two of them outgrow a small collection.
+        "long-field" => Just(vec![b"long".to_vec(), vec![b'x'; 1_000]]).boxed(),
         // Enough for a dense HyperLogLog.
         "thousands" => Just((0..3_000).flat_map(|number| words(&number.to_string())).collect()).boxed(),
         "field-action" => {

@@ -242,6 +242,51 @@ pub(crate) const FURTHER_COMMANDS: [&[&str]; 5] = [
     ],
 ];
 
+/// The commands on streams, and those on their groups. Ids are given, since the clock may pass a millisecond.
+pub(crate) const STREAM_COMMANDS: [&[&str]; 2] = [
+    &[
+        "XADD of new-id field field*",
+        "XADD of next-id field",
+        "XADD of trim-option* new-id field",
+        "XADD a next-id long-field",
+        "XTRIM of trim-option trim-option*",
+        "XDEL of id id*",
+        "XLEN of",
+        "XRANGE of id-bound id-bound pop-option*",
+        "XREVRANGE of id-bound id-bound pop-option*",
+        "XSETID of id setid-option*",
+        "XREAD read-option* STREAMS of read-id",
+        "XREAD read-option* STREAMS of of read-id read-id",
+        "XINFO STREAM of info-option*",
+    ],
+    &[
+        "XADD a next-id field",
+        "XADD a next-id long-field",
+        "XADD of new-id field",
+        "XGROUP CREATE a G 0 MKSTREAM",
+        "XGROUP CREATE a G 0 MKSTREAM",
+        "XGROUP CREATE of group read-id group-option*",
+        "XGROUP SETID of group read-id group-option*",
+        "XGROUP DESTROY of group",
+        "XGROUP CREATECONSUMER of group name",
+        "XGROUP DELCONSUMER of group consumer",
+        "XREADGROUP GROUP G consumer COUNT small STREAMS a >",
+        "XREADGROUP GROUP G consumer COUNT small STREAMS a >",
+        "XREADGROUP GROUP group consumer read-option* STREAMS of read-id",
+        "XREADGROUP GROUP G consumer STREAMS a of > read-id",
+        "XACK of group id id*",
+        "XDEL a id",
+        "XTRIM a MAXLEN small",
+        "XPENDING of group",
+        "XPENDING of group idle-option* id-bound id-bound count consumer*",
+        "XCLAIM of group consumer idle id id* claim-option*",
+        "XAUTOCLAIM of group consumer idle id-bound autoclaim-option*",
+        "XINFO STREAM of info-option*",
+        "XINFO GROUPS of",
+        "XINFO CONSUMERS of group",
+    ],
+];
+
 /// The commands that are mixed with those.
 pub(crate) const ON_ANY_TYPE: &[&str] =
     &["SET of 1", "GET of", "DEL of", "TYPE of", "RENAME of of", "COPY of of REPLACE", "PEXPIREAT of millisecond"];
@@ -322,5 +367,21 @@ pub(crate) const LISTS: &[(&str, &str)] = &[
     ("unit", "km|km|KM|m|mi|ft|yd"),
     ("search-option", "WITHDIST|WITHCOORD|withhash|COUNT 2|COUNT 0|STOREDIST|foo"),
     ("place-store", "STORE b|STOREDIST b|STORE c STOREDIST b|STOREDIST b STORE c|STORE b WITHDIST|COUNT 1 STORE a"),
+    ("id", "5-0|5-0|5-1|5-1|5-2|5-3|5|1|7-7|300-300|0|x|-|5-|18446744073709551615-18446744073709551615"),
+    ("next-id", "5-*"),
+    ("new-id", "1|5-1|7-7|7-*|300-300|0-*|0-0|x|5-1-*|+|18446744073709551615-18446744073709551615"),
+    ("id-bound", "-|-|-|+|+|+|5|5-1|(5-0|(5|7|(0-0|(-|(|x|(18446744073709551615-18446744073709551615"),
+    ("read-id", "0|0|0|5-0|5-1|7|$|$|>|>|x|-"),
+    ("trim-option", "MAXLEN 2|maxlen = 1|MAXLEN 0|MINID 5-2|MINID = 7|MAXLEN -1|MINID x|LIMIT 0|LIMIT 5|NOMKSTREAM"),
+    ("setid-option", "ENTRIESADDED 1|entriesadded 50|ENTRIESADDED -1|MAXDELETEDID 5-1|MAXDELETEDID 0|foo"),
+    ("read-option", "COUNT 1|COUNT 2|count 0|COUNT -1|COUNT x|NOACK|BLOCK -1|BLOCK x|foo"),
+    ("info-option", "FULL|FULL|full COUNT 1|FULL COUNT 0|FULL COUNT -1|FULL COUNT x"),
+    ("group", "G|G|G|G|FF|"),
+    ("consumer", "m|m|n|"),
+    ("group-option", "MKSTREAM|ENTRIESREAD 1|ENTRIESREAD -1|ENTRIESREAD -2"),
+    ("idle", "0|0|0|-1|100000|x"),
+    ("idle-option", "IDLE 0|IDLE 100000|IDLE x"),
+    ("claim-option", "FORCE|FORCE|JUSTID|IDLE 200000|TIME 5|TIME -5|RETRYCOUNT 7|RETRYCOUNT x|LASTID 5-2|LASTID|foo"),
+    ("autoclaim-option", "COUNT 1|COUNT 2|COUNT 0|JUSTID|foo"),
     ("memory-option", "SAMPLES 0|samples 5|SAMPLES -1|SAMPLES x|SAMPLES|foo"),
 ];

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use node_core::{
     command::blocking::Awaited,
-    command_table::Command,
+    command_table::{Command, CommandId, Flags},
     resp::{Args, ArgsBuf, Protocol, Reply, Value},
     slot::Slot,
 };
@@ -32,9 +32,8 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// The wait of a client for members.
 pub(super) struct Blocking {
     pub(super) until: Instant,
-    command: ArgsBuf,
-    /// The index of the argument with the timeout.
-    timeout_at: usize,
+    command: CommandId,
+    args: ArgsBuf,
 }
 
 impl Request {
@@ -46,11 +45,11 @@ impl Request {
         left: Option<Duration>,
         client: &Client,
     ) -> Self {
-        let mut request = Self::on_slot(slot, args, true);
+        let mut request = Self::on_slot(slot, args, command.is(Flags::WRITE));
         // The owner replies with the error of a malformed command.
-        if let Ok(Awaited { timeout, timeout_at, .. }) = Awaited::parse(command.id, args) {
+        if let Some(Awaited { timeout, .. }) = Awaited::of(command.id, args) {
             let until = Instant::now() + left.or(timeout).map_or(FOREVER, |time| time.min(FOREVER));
-            request.blocking = Some(Blocking { until, command: args.iter().collect(), timeout_at });
+            request.blocking = Some(Blocking { until, command: command.id, args: args.iter().collect() });
             let signal = Arc::<Signal>::default();
             client.note_signal(&signal);
             (request.subrequests[0].blocks, request.subrequests[0].silence_max) = (Some(signal), None);
@@ -62,11 +61,11 @@ impl Request {
     /// Gives a blocking command the time that its client has left.
     pub(super) fn keep_blocking(&mut self) {
         let (Some(blocking), [subrequest]) = (&self.blocking, &mut self.subrequests[..]) else { return };
+        let Some(awaited) = Awaited::of(blocking.command, blocking.args.as_args()) else { return };
         let ms = blocking.until.saturating_duration_since(Instant::now()).as_millis() + 1;
-        let left = format!("{}.{:03}", ms / 1_000, ms % 1_000);
-        let words = blocking.command.as_args().iter().enumerate();
+        let (left, words) = (awaited.timeout_argument(ms), blocking.args.as_args().iter().enumerate());
         let again: ArgsBuf =
-            words.map(|(at, word)| if at == blocking.timeout_at { left.as_bytes() } else { word }).collect();
+            words.map(|(at, word)| if at == awaited.timeout_at { left.as_bytes() } else { word }).collect();
         subrequest.bytes.clear();
         encode(again.as_args(), &mut subrequest.bytes);
     }

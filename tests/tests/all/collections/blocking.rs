@@ -145,7 +145,7 @@ fn while_elements_move(proxy: &str, fault: impl FnOnce() -> Result<()>) -> Resul
     Ok(())
 }
 
-fn until_blocked(node: &Node, count: usize) -> Result<()> {
+pub(super) fn until_blocked(node: &Node, count: usize) -> Result<()> {
     let has = |info: String| info.contains(&format!("blocked_clients:{count}\r")).then_some(());
     until(&format!("{count} clients wait at {}", node.name), || Ok(has(node.run(&["INFO", "clients"])?)))
 }

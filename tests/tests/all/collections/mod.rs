@@ -2,4 +2,5 @@
 
 mod blocking;
 mod merging;
+mod streams;
 mod surprises;

@@ -53,3 +53,8 @@ pub(super) const AROUND_POINT: &[KeySpec] =
     &[READ[0], KeySpec::destination("STORE", 6), KeySpec::destination("STOREDIST", 6)];
 pub(super) const AROUND_MEMBER: &[KeySpec] =
     &[READ[0], KeySpec::destination("STORE", 5), KeySpec::destination("STOREDIST", 5)];
+pub(super) const READ_SECOND: &[KeySpec] = &[KeySpec::one(2, &["RO", "access"])];
+pub(super) const EXTEND_SECOND: &[KeySpec] = &[KeySpec::one(2, &["RW", "insert"])];
+pub(super) const SHRINK_SECOND: &[KeySpec] = &[KeySpec::one(2, &["RW", "delete"])];
+pub(super) const READ_STREAMS: &[KeySpec] = &[KeySpec::half_after("STREAMS", 1, &["RO", "access"])];
+pub(super) const CONSUME_STREAMS: &[KeySpec] = &[KeySpec::half_after("STREAMS", 4, &["RO", "access"])];

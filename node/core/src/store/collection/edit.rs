@@ -10,6 +10,7 @@ use super::{
     name::Name,
     order::Shape,
     tally::Tally,
+    trim::TRIMMABLE,
     view::View,
 };
 use crate::{store::records::Expiry, types::sum::Amount};
@@ -34,7 +35,7 @@ pub struct Edit<'e> {
     shape: Shape,
     stamp: Stamp,
     now: Time,
-    /// Every region has seen all writes up to this time.
+    /// See [`settled`](Self::settled).
     settled: Time,
     sharing: Sharing,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
@@ -63,6 +64,21 @@ impl<'e> Edit<'e> {
     /// Returns the stamp of the write. Earlier writes of the same script or transaction may have it, too.
     pub const fn stamp(&self) -> Stamp {
         self.stamp
+    }
+
+    /// Returns whether other regions write to the key, too.
+    pub fn is_shared(&self) -> bool {
+        self.sharing >= Sharing::Notices
+    }
+
+    /// Returns the time of the write. Where another node may take over, it is that of the stamp, which never goes back.
+    pub fn time(&self) -> Time {
+        if self.sharing == Sharing::Alone { self.now } else { self.stamp.time }
+    }
+
+    /// Returns a time up to which the writes of all regions have arrived. Except in a stream, they have everywhere.
+    pub const fn settled(&self) -> Time {
+        self.settled
     }
 
     /// Sets the value of a member. Returns whether the member is new.
@@ -110,6 +126,18 @@ impl<'e> Edit<'e> {
         let (seen, name) = (look(&name, value), SmallVec::<[u8; 32]>::from_slice(&name));
         self.take(&name);
         Some(seen)
+    }
+
+    /// Removes the members of a stream that the trim with this name ends, even those that only another region has.
+    pub fn trim(&mut self, trim: &[u8]) {
+        if self.sharing != Sharing::Alone {
+            self.put(trim, b"");
+        }
+        // A trim leaves the members with its own stamp.
+        let rank = self.view().rank_of(&[TRIMMABLE]);
+        while self.view().at(rank).is_some_and(|(name, _)| name[1..] <= trim[1..]) {
+            self.pop(rank, |_, _| ());
+        }
     }
 
     #[inline]

@@ -158,7 +158,7 @@ impl Members {
     /// Replaces what is known of a member. Returns whether it was live.
     #[inline]
     pub(super) fn set(&mut self, member: Member<'_>) -> bool {
-        self.replace(&member.name, Some(&member)).is_some()
+        (self.shape != Shape::Stream || self.make_way(&member)) && self.replace(&member.name, Some(&member)).is_some()
     }
 
     /// Removes a member without a trace. Returns whether it was live.
@@ -235,6 +235,9 @@ impl Members {
         let large = self.large.as_mut().expect("only large collections are lifted");
         (large.lifted, large.oldest) = (Some(stamp), stamp.time);
         self.garbage.add_sifted(large.sifted.take());
+        if self.shape == Shape::Stream {
+            self.forget_trims();
+        }
     }
 
     /// Sets what a member has after a stamp, if anything.

@@ -24,6 +24,7 @@
 //! tree      pages of a large collection
 //! view      reading members
 //! members   changing them
+//! trim      one member that removes many
 //! head      all that is known beside them
 //! edit      a client's write
 //! piece     what a feed sends
@@ -44,6 +45,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod trim;
 mod view;
 
 use std::borrow::Cow;
@@ -60,6 +62,7 @@ pub use self::{
     name::{Name, Push},
     order::{Shape, number_of},
     piece::Piece,
+    trim::{TRIM, TRIMMABLE},
     view::{Pair, View},
 };
 pub(in crate::store) use self::{

@@ -17,19 +17,23 @@ pub enum Shape {
     List,
     /// A string, as one value with an empty name. Clients do not see it as a collection.
     Counter,
+    /// Values, ranked by their names. Some members are trims, which end others.
+    Stream,
 }
 
 impl Shape {
     /// The shapes that clients see.
-    pub const ALL: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
+    pub const ALL: [Self; 5] = [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Stream];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
-        [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Counter].get(usize::from(number)).copied()
+        [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Counter, Self::Stream]
+            .get(usize::from(number))
+            .copied()
     }
 
     /// Returns the order in which a member is found by its name.
     pub(super) const fn order(self) -> Order {
-        if matches!(self, Self::List) { Order::ByName } else { Order::Hashed }
+        if matches!(self, Self::List | Self::Stream) { Order::ByName } else { Order::Hashed }
     }
 }
 

@@ -124,6 +124,15 @@ impl<'a> Marked<'a> {
         (low, Err(offset))
     }
 
+    /// Returns the number of live members before the one with this index.
+    #[inline]
+    pub(super) fn live_before(self, index: usize) -> usize {
+        match self.marks {
+            Some(marks) => (marks.live & ((1 << index) - 1)).count_ones() as usize,
+            None => self.leaf.packed().take(index).filter(|packed| packed.value.is_some()).count(),
+        }
+    }
+
     /// Returns the members from the live one of this rank on.
     #[inline]
     pub(super) fn packed_from(self, rank: usize) -> Packing<'a> {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 use proptest::{
-    collection::vec,
-    prelude::{ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, proptest},
+    collection::{btree_map, vec},
+    prelude::{Just, ProptestConfig, Strategy, any, prop_assert, prop_assert_eq, proptest},
     sample::select,
 };
 
 use super::{
-    Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, Wanted, coding::Reader, leaf::Member,
-    members::Members, number_of,
+    Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, TRIM, TRIMMABLE, Wanted, coding::Reader,
+    leaf::Member, members::Members, number_of,
 };
 use crate::store::Expiry;
 
@@ -92,7 +92,7 @@ proptest! {
         prop_assert!(expected.iter().all(|(name, value)| view.value(name) == Some(value)));
         prop_assert!(view.descending(view.len()).eq(ranked.iter().rev().copied()));
         prop_assert!(ranked.iter().enumerate().step_by(7).all(|(rank, pair)| view.at(rank) == Some(*pair)));
-        if shape != Shape::List {
+        if !matches!(shape, Shape::List | Shape::Stream) {
             while { cursor = view.scan(cursor, 50, |pair| scanned.push(pair)); cursor != 0 } {}
             scanned.sort_unstable();
             prop_assert_eq!(&scanned, &expected);
@@ -101,6 +101,9 @@ proptest! {
             Shape::SortedSet => expected.sort_by_key(|(_, value)| number_of(value)),
             Shape::Hash | Shape::Set => ranked.sort_unstable(),
             Shape::List | Shape::Counter => {}
+            Shape::Stream => {
+                prop_assert!(expected.iter().enumerate().all(|(rank, (name, _))| view.rank_of(name) == rank));
+            }
         }
         let digests = expected.iter().map(|pair| super::members::digest_of(*pair));
         prop_assert_eq!(view.digest(), digests.fold(0, u64::wrapping_add));
@@ -138,6 +141,27 @@ proptest! {
         }
     }
 
+    #[test]
+    fn trims_leave_the_same_members_in_any_order(
+        writes in btree_map((any::<bool>(), any::<u8>()), 0..20_u64, 1..400)
+            .prop_flat_map(|writes| Just(Vec::from_iter(writes)).prop_shuffle()),
+    ) {
+        let is_trim = |(may_trim, name): (bool, u8)| may_trim && name % 32 == 0;
+        let name_of = |write: (bool, u8)| [if is_trim(write) { TRIM } else { TRIMMABLE }, write.1];
+        let writes: Vec<_> = writes.into_iter().filter(|(write, _)| is_trim(*write) || !write.0).collect();
+        let mut members = Members::new(Shape::Stream);
+        for (write, time) in &writes {
+            members.set(Member::plain(&name_of(*write), Some(&[7; 30]), stamp(*time, 1)));
+        }
+        let stays = |(write, time): &&((bool, u8), u64)| {
+            let is_later = |trim: u64| trim > *time || trim == *time && write.0;
+            !writes.iter().any(|(trim, at)| is_trim(*trim) && trim != write && trim.1 >= write.1 && is_later(*at))
+        };
+        let mut expected: Vec<_> = writes.iter().filter(stays).map(|(write, _)| name_of(*write)).collect();
+        expected.sort_unstable();
+        prop_assert_eq!(members.view().iter().map(|(name, _)| name).collect::<Vec<_>>(), expected);
+    }
+
     /// Changes arrive between the steps.
     #[test]
     fn sifting_keeps_the_later_members(
@@ -148,7 +172,8 @@ proptest! {
         let (mut members, mut map) = (Members::new(shape), BTreeMap::new());
         let all = (0..1_000).map(|name| (name, u64::from(name) * 7 % 1_000, true));
         for (step, (name, time, is_live)) in all.chain(changes).enumerate() {
-            let name = name.to_be_bytes();
+            // In a stream, a name that begins with zero is a trim.
+            let name = (name + 256).to_be_bytes();
             members.set(Member::plain(&name, is_live.then_some(b"v"), stamp(time, 1)));
             map.insert(name, (time, is_live));
             if step >= 1_000 {

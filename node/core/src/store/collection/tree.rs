@@ -361,13 +361,13 @@ impl<'a> Branching<'a> {
         }
     }
 
-    /// Returns the leaf in which the spots end that `is_before` holds for, and the number of live members before it.
+    /// Returns the page in which the spots end that `is_before` holds for, and the number of live members before it.
     #[inline]
-    pub(super) fn leaf_after(mut self, is_before: impl Fn(Spot<'_>) -> bool) -> (Leaf<'a>, usize) {
+    pub(super) fn page_after(mut self, is_before: impl Fn(Spot<'_>) -> bool) -> (Marked<'a>, usize) {
         let mut rank = 0;
         loop {
             match self {
-                Self::Leaf(page) => return (page.leaf, rank),
+                Self::Leaf(page) => return (page, rank),
                 Self::Branch(children) => {
                     let index = child_at(children, &is_before);
                     rank += children[..index].iter().map(|child| child.summary.live as usize).sum::<usize>();

@@ -126,8 +126,15 @@ impl<'a> View<'a> {
     /// [number](super::number_of) and their name. It has to hold up to some place in their order, and not after that.
     pub fn count_before(&self, is_before: impl Fn(u64, &[u8]) -> bool) -> usize {
         let is_before = |spot: Spot<'_>| is_before(spot.number, spot.name);
-        let (leaf, rank) = self.ranked().leaf_after(is_before);
+        let (Marked { leaf, .. }, rank) = self.ranked().page_after(is_before);
         rank + leaf.packed().live().take_while(|(name, value)| is_before(Order::ByValue.spot(name, value))).count()
+    }
+
+    /// Returns the number of members of a stream whose names come before this one.
+    pub fn rank_of(&self, name: &[u8]) -> usize {
+        let spot = Order::ByName.spot(name, &[]);
+        let (page, rank) = self.named().page_after(|first| first <= spot);
+        rank + page.live_before(page.seek(Order::ByName, name, spot.number).0)
     }
 
     /// Visits about `count` members of a hash, a set or a sorted set. Returns the cursor of the next call. Zero begins

@@ -77,7 +77,7 @@ impl World {
     pub(super) fn write_members(&mut self, id: u8, key: usize) {
         // Fewer keys meet more often.
         let (key, random) = (if key == 4 { 0 } else { key }, &mut self.random);
-        let shape = Shape::ALL[(key + usize::from(random.random_ratio(1, 20))) % Shape::ALL.len()];
+        let shape = Shape::ALL[(key + usize::from(random.random_ratio(1, 20))) % 4];
         let first = random.random_range(0..NAMES);
         let names = first..first + if random.random_ratio(1, 40) { BULK } else { random.random_range(1..3) };
         let (what, names) = match random.random_range(0..30) {

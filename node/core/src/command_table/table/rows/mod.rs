@@ -35,4 +35,6 @@ mod sets;
 #[macro_use]
 mod sorted_sets;
 #[macro_use]
+mod streams;
+#[macro_use]
 mod strings;

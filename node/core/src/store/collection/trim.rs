@@ -1,0 +1,64 @@
+//! Trims: members of a stream that stand for the removal of many others, which then need no tombstones.
+//!
+//! The trim `TRIM, x` ends each member `TRIMMABLE, y` with `y <= x` and an earlier stamp, whether that has arrived or
+//! not. It also replaces the trims that end no more than it does, so a stream seldom has more than one. Trims come first
+//! in the order of names. Whatever clears a trim also clears all that it has ended.
+
+use clock::Stamp;
+use smallvec::SmallVec;
+
+use super::{leaf::Member, members::Members, view::View};
+
+/// The first byte of the name of a trim.
+pub const TRIM: u8 = 0;
+/// The first byte of the names that a trim can end.
+pub const TRIMMABLE: u8 = u8::MAX;
+
+impl Members {
+    /// Removes what a member of a stream ends. Returns `false` if a trim has ended the member itself.
+    pub(super) fn make_way(&mut self, member: &Member<'_>) -> bool {
+        let (Some((&space @ (TRIM | TRIMMABLE), own)), Some(_)) = (member.name.split_first(), member.value) else {
+            return true;
+        };
+        let view = self.view();
+        let ends_it = |(trim, _): (&[u8], _)| {
+            trim[1..] >= *own && view.member(trim).is_some_and(|trim| ends(trim.stamp, space, member.stamp))
+        };
+        if trims(view).any(ends_it) {
+            return false;
+        }
+        if space == TRIM {
+            [TRIM, TRIMMABLE].into_iter().for_each(|space| self.forget_through(space, own, member.stamp));
+        }
+        true
+    }
+
+    /// Forgets all trims. They mean nothing under another key.
+    pub(super) fn forget_trims(&mut self) {
+        let names: Vec<_> = trims(self.view()).map(|(name, _)| name.to_vec()).collect();
+        names.iter().for_each(|name| _ = self.forget(name));
+    }
+
+    fn forget_through(&mut self, space: u8, last: &[u8], trim: Stamp) {
+        let mut rank = self.view().rank_of(&[space]);
+        while let Some((name @ [first, rest @ ..], _)) = self.view().at(rank)
+            && (*first == space && rest <= last)
+        {
+            if self.view().member(name).is_some_and(|member| ends(trim, space, member.stamp)) {
+                let name = SmallVec::<[u8; 32]>::from_slice(name);
+                self.forget(&name);
+            } else {
+                rank += 1;
+            }
+        }
+    }
+}
+
+fn trims(view: View<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
+    view.ascending(view.rank_of(&[TRIM])).take_while(|(name, _)| name.first() == Some(&TRIM))
+}
+
+/// Returns whether a trim ends a member in its range. A script has one stamp, and may add a member after its trim.
+fn ends(trim: Stamp, space: u8, member: Stamp) -> bool {
+    member < trim || space == TRIM && member == trim
+}

@@ -1,0 +1,188 @@
+//! Consumer groups: their positions, their consumers and their pending entries.
+//!
+//! Each consumer and each pending entry is one member, so the later delivery, claim or acknowledgement wins. The pending
+//! entries of one consumer have no index of their own: they are found among those of the group.
+
+use std::{collections::BTreeMap, ops::RangeInclusive};
+
+use super::{
+    CONSUMER, GROUP, Id, PENDING, Position, Stream,
+    coding::{Bytes, Reader},
+    region_of, write_past,
+};
+use crate::store::Edit;
+
+/// The name of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group<'n>(pub &'n [u8]);
+
+/// The times of a consumer, in milliseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Consumer {
+    /// When it last asked for entries.
+    pub seen_ms: u64,
+    /// When it last got one.
+    pub active_ms: Option<u64>,
+}
+
+/// An entry that was delivered, and not acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub struct Pending<'a> {
+    /// The id of the entry.
+    pub id: Id,
+    /// Who has got it last.
+    pub consumer: &'a [u8],
+    /// When that was, in milliseconds since the Unix epoch.
+    pub delivered_ms: u64,
+    /// How often it was delivered.
+    pub deliveries: u64,
+}
+
+/// Reading.
+impl<'n> Group<'n> {
+    /// Returns the groups of a stream, in the order of their names.
+    pub fn all(stream: Stream<'n>) -> Vec<Self> {
+        let names = stream.within(Bytes::within(GROUP), &[]).map(|(name, _)| Self(Reader(name).counted()));
+        let mut groups: Vec<_> = names.collect();
+        groups.sort_unstable();
+        groups.dedup();
+        groups
+    }
+
+    /// Returns the position of the group, if it exists.
+    pub fn position(self, stream: Stream<'_>) -> Option<Position> {
+        stream.within(self.prefix(GROUP), &[]).map(|(_, value)| Position::read(value)).reduce(Position::join)
+    }
+
+    /// Returns whether the group exists.
+    pub fn exists(self, stream: Stream<'_>) -> bool {
+        stream.within(self.prefix(GROUP), &[]).next().is_some()
+    }
+
+    /// Returns the times of a consumer, if it exists.
+    pub fn consumer(self, stream: Stream<'_>, name: &[u8]) -> Option<Consumer> {
+        stream.0.value(&self.prefix(CONSUMER).raw(name)).map(Consumer::read)
+    }
+
+    /// Returns the consumers, in the order of their names.
+    pub fn consumers<'a>(self, stream: Stream<'a>) -> impl Iterator<Item = (&'a [u8], Consumer)> + use<'a> {
+        stream.within(self.prefix(CONSUMER), &[]).map(|(name, value)| (name, Consumer::read(value)))
+    }
+
+    /// Returns the pending entry with this id.
+    pub fn pending(self, stream: Stream<'_>, id: Id) -> Option<Pending<'_>> {
+        stream.0.value(&self.prefix(PENDING).id(id)).map(|value| Pending::read(id, value))
+    }
+
+    /// Returns the pending entries with these ids, in their order.
+    pub fn pending_in<'a>(
+        self,
+        stream: Stream<'a>,
+        ids: RangeInclusive<Id>,
+    ) -> impl Iterator<Item = Pending<'a>> + use<'a> {
+        let members = stream.within(self.prefix(PENDING), &Bytes::default().id(*ids.start()));
+        members.map(|(id, value)| Pending::read(Reader(id).id(), value)).take_while(move |it| it.id <= *ids.end())
+    }
+
+    /// Returns the number of pending entries.
+    pub fn pending_count(self, stream: Stream<'_>) -> usize {
+        let prefix = self.prefix(PENDING);
+        stream.0.rank_of(&prefix.clone().id(Id::MAX).raw(&[0])) - stream.0.rank_of(&prefix)
+    }
+
+    /// Returns the number of pending entries of each consumer that has any.
+    pub fn pending_counts(self, stream: Stream<'_>) -> BTreeMap<&[u8], usize> {
+        let mut counts = BTreeMap::new();
+        self.pending_in(stream, Id::MIN..=Id::MAX).for_each(|it| *counts.entry(it.consumer).or_default() += 1);
+        counts
+    }
+
+    fn prefix(self, space: u8) -> Bytes {
+        Bytes::within(space).counted(self.0)
+    }
+}
+
+/// Writing.
+impl Group<'_> {
+    /// Creates the group. Drops what a former one has left, because another region used it while it was destroyed.
+    pub fn create(self, edit: &mut Edit<'_>, position: &Position) {
+        [CONSUMER, PENDING].into_iter().for_each(|space| self.remove_all(edit, space));
+        self.advance(edit, position);
+    }
+
+    /// Removes the group with all that belongs to it. The stream stays.
+    pub fn destroy(self, edit: &mut Edit<'_>) {
+        let past = Stream(edit.view()).past();
+        [GROUP, CONSUMER, PENDING].into_iter().for_each(|space| self.remove_all(edit, space));
+        if edit.view().is_empty() {
+            write_past(edit, past);
+        }
+    }
+
+    /// Stores a position that covers the present one.
+    pub fn advance(self, edit: &mut Edit<'_>, position: &Position) {
+        edit.put(&*self.prefix(GROUP).number(region_of(edit)), &position.write());
+    }
+
+    /// Stores any position, in the place of those of all regions.
+    pub fn reset(self, edit: &mut Edit<'_>, position: &Position) {
+        self.remove_all(edit, GROUP);
+        self.advance(edit, position);
+    }
+
+    /// Notes that a consumer has asked for entries, and whether it `has_got` any. Returns whether it is new.
+    pub fn note_consumer(self, edit: &mut Edit<'_>, name: &[u8], now_ms: u64, has_got: bool) -> bool {
+        let before = self.consumer(Stream(edit.view()), name);
+        let active_ms = if has_got { Some(now_ms) } else { before.and_then(|before| before.active_ms) };
+        if before != Some(Consumer { seen_ms: now_ms, active_ms }) {
+            edit.put(&*self.prefix(CONSUMER).raw(name), &Bytes::default().number(now_ms).optional(active_ms));
+        }
+        before.is_none()
+    }
+
+    /// Removes a consumer and its pending entries. Returns their number, if it existed.
+    pub fn remove_consumer(self, edit: &mut Edit<'_>, name: &[u8]) -> Option<usize> {
+        let own = self.pending_in(Stream(edit.view()), Id::MIN..=Id::MAX).filter(|pending| pending.consumer == name);
+        let ids: Vec<_> = own.map(|pending| pending.id).collect();
+        let count = ids.into_iter().filter(|id| self.acknowledge(edit, *id)).count();
+        (edit.remove(&self.prefix(CONSUMER).raw(name)) || count > 0).then_some(count)
+    }
+
+    /// Makes an entry pending, or changes it.
+    pub fn put_pending(self, edit: &mut Edit<'_>, pending: Pending<'_>) {
+        let value = Bytes::default().number(pending.delivered_ms).number(pending.deliveries).raw(pending.consumer);
+        edit.put(&*self.prefix(PENDING).id(pending.id), &value);
+    }
+
+    /// Ends a pending entry, even if only another region knows it. Returns whether it was pending here.
+    pub fn acknowledge(self, edit: &mut Edit<'_>, id: Id) -> bool {
+        edit.remove(&self.prefix(PENDING).id(id))
+    }
+
+    fn remove_all(self, edit: &mut Edit<'_>, space: u8) {
+        let prefix = self.prefix(space);
+        let rank = edit.view().rank_of(&prefix);
+        while edit.view().at(rank).is_some_and(|(name, _)| name.starts_with(&prefix)) {
+            edit.pop(rank, |_, _| ());
+        }
+    }
+}
+
+impl Consumer {
+    fn read(value: &[u8]) -> Self {
+        let value = &mut Reader(value);
+        Self { seen_ms: value.number(), active_ms: value.optional() }
+    }
+}
+
+impl<'a> Pending<'a> {
+    /// Returns the milliseconds since the delivery. The clock of another region may be ahead.
+    pub const fn idle_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.delivered_ms)
+    }
+
+    fn read(id: Id, value: &'a [u8]) -> Self {
+        let mut value = Reader(value);
+        Self { id, delivered_ms: value.number(), deliveries: value.number(), consumer: value.0 }
+    }
+}

@@ -1,0 +1,238 @@
+//! Streams: entries, groups, consumers and pending entries are members, each kind in a name space of its own.
+//!
+//! | name | value |
+//! |---|---|
+//! | `TRIM`, id | empty; it ends the entries up to the id |
+//! | `PAST` | the last id, the greatest deleted id, and the number of removed entries |
+//! | `TOP`, region | the last id that this region has generated while it had peers |
+//! | `GROUP`, group, region | the [`Position`] to which this region has brought the group |
+//! | `CONSUMER`, group, consumer | when it was last seen, and when it last got an entry |
+//! | `PENDING`, group, id | when and how often the entry was delivered, and to whom |
+//! | `ENTRY`, id | the `TOP` of its region before it, if it has become that; then fields and values |
+//!
+//! Members are ordered by their names, so counts and ranges follow from ranks. An entry that is added changes nothing
+//! that another region writes. A stream without entries has `PAST` or a group, so its key stays.
+
+mod coding;
+mod group;
+mod id;
+mod position;
+
+use std::{iter, ops::RangeInclusive};
+
+use self::coding::{Bytes, Reader};
+pub use self::{
+    group::{Consumer, Group, Pending},
+    id::Id,
+    position::Position,
+};
+use crate::store::{Edit, Pair, TRIM, TRIMMABLE as ENTRY, View};
+
+const PAST: u8 = 1;
+const TOP: u8 = 2;
+const GROUP: u8 = 3;
+const CONSUMER: u8 = 4;
+const PENDING: u8 = 5;
+
+/// Reads a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Stream<'a>(pub View<'a>);
+
+/// An entry of a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    /// Its id.
+    pub id: Id,
+    /// The id that its region has generated before, if it has an id of a region with peers.
+    previous: Option<Id>,
+    fields: &'a [u8],
+}
+
+/// What a stream knows beyond the entries that it has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Past {
+    /// New entries get greater ids than this.
+    pub last: Id,
+    /// The greatest id that XDEL has removed.
+    pub deleted_max: Id,
+    /// The number of entries that were deleted or trimmed.
+    pub removed: u64,
+}
+
+/// The id that a client wants for a new entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NewId {
+    /// One that follows the clock.
+    Generated,
+    /// One within this millisecond.
+    Within(u64),
+    /// This one.
+    Given(Id),
+}
+
+impl<'a> Stream<'a> {
+    /// Returns whether the key exists.
+    pub const fn exists(self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Returns the number of entries.
+    pub fn length(self) -> usize {
+        self.0.len() - self.0.rank_of(&[ENTRY])
+    }
+
+    /// Returns the number of entries with a smaller id.
+    pub fn count_before(self, id: Id) -> usize {
+        self.0.rank_of(&entry_name(id)) - self.0.rank_of(&[ENTRY])
+    }
+
+    /// Returns the entry with this id.
+    pub fn entry(self, id: Id) -> Option<Entry<'a>> {
+        self.0.value(&entry_name(id)).map(|value| Entry::read(id, value))
+    }
+
+    /// Returns the entry with this many before it.
+    pub fn nth(self, index: usize) -> Option<Entry<'a>> {
+        Entry::of(self.0.at(self.0.rank_of(&[ENTRY]) + index)?)
+    }
+
+    /// Returns the entry with the greatest id.
+    pub fn last(self) -> Option<Entry<'a>> {
+        Entry::of(self.0.at(self.0.len().checked_sub(1)?)?)
+    }
+
+    /// Returns the entries with these ids, in their order.
+    pub fn range(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        let entries = self.0.ascending(self.0.rank_of(&entry_name(*ids.start()))).map_while(Entry::of);
+        entries.take_while(move |entry| entry.id <= *ids.end())
+    }
+
+    /// As [`range`](Self::range), the last one first.
+    pub fn reversed(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        let end = ids.end().next().map_or(self.0.len(), |beyond| self.0.rank_of(&entry_name(beyond)));
+        self.0.descending(end).map_while(Entry::of).take_while(move |entry| entry.id >= *ids.start())
+    }
+
+    /// Returns the entries with a greater id.
+    pub fn after(self, id: Id) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        id.next().into_iter().flat_map(move |first| self.range(first..=Id::MAX))
+    }
+
+    /// Returns what is known beyond the entries.
+    pub fn past(self) -> Past {
+        let mut past = Past { last: self.last().map_or(Id::MIN, |entry| entry.id), ..Past::default() };
+        for (name, value) in self.0.iter().take_while(|(name, _)| name.first() <= Some(&TOP)) {
+            let value = &mut Reader(value);
+            past.last = past.last.max(value.id());
+            if name == [PAST] {
+                (past.deleted_max, past.removed) = (value.id(), value.number());
+            }
+        }
+        past
+    }
+
+    /// Returns the last id that each region has generated while it had peers.
+    fn tops(self) -> impl Iterator<Item = (u64, Id)> {
+        self.within(Bytes::within(TOP), &[]).map(|(region, id)| (Reader(region).number(), Reader(id).id()))
+    }
+
+    /// Returns the members whose names begin with a prefix, from a rest of the name on. The prefix is cut off.
+    fn within(self, prefix: Bytes, from: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
+        let members = self.0.ascending(self.0.rank_of(&prefix.clone().raw(from)));
+        members.map_while(move |(name, value)| Some((name.strip_prefix(&*prefix)?, value)))
+    }
+}
+
+impl<'a> Entry<'a> {
+    /// Returns the fields and their values, in turn.
+    pub fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut rest = Reader(self.fields);
+        iter::from_fn(move || (!rest.0.is_empty()).then(|| rest.counted()))
+    }
+
+    /// Returns the size of the fields and their values, in bytes.
+    pub const fn bytes(&self) -> usize {
+        self.fields.len()
+    }
+
+    fn of((name, value): Pair<'a>) -> Option<Self> {
+        name.strip_prefix(&[ENTRY]).map(|id| Self::read(Reader(id).id(), value))
+    }
+
+    fn read(id: Id, value: &'a [u8]) -> Self {
+        let mut value = Reader(value);
+        let previous = value.optional().map(|age| Id { ms: id.ms.saturating_sub(age), sequence: value.number() });
+        Self { id, previous, fields: value.0 }
+    }
+}
+
+/// Adds an entry with these fields and values. Returns its id; `None` if none is left that is greater than the last.
+pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &'w [u8]>) -> Option<Id> {
+    let (last, region) = (Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
+    let id = match wanted {
+        NewId::Generated => last.generate_after(edit.time().unix_ms(), region),
+        NewId::Within(ms) => last.generate_after(ms, region).filter(|id| id.ms == ms),
+        NewId::Given(id) => Some(id).filter(|id| *id > last),
+    }?;
+    let mut value = Bytes::default();
+    if let Some(region) = region.filter(|_| wanted == NewId::Generated) {
+        let top = Bytes::within(TOP).number(region);
+        let previous = Reader(edit.view().value(&top).unwrap_or_default()).id();
+        value = value.optional(Some(id.ms - previous.ms)).number(previous.sequence);
+        edit.put(&*top, &Bytes::default().id(id));
+    } else {
+        value = value.optional(None);
+    }
+    edit.put(&*entry_name(id), &words.fold(value, Bytes::counted));
+    Some(id)
+}
+
+/// Removes this many entries from the start.
+pub fn trim(edit: &mut Edit<'_>, count: usize) {
+    let stream = Stream(edit.view());
+    let Some(last) = count.checked_sub(1).and_then(|index| stream.nth(index)) else { return };
+    let (past, trim) = (stream.past(), Bytes::within(TRIM).id(last.id));
+    write_past(edit, Past { removed: past.removed.saturating_add(count as u64), ..past });
+    edit.trim(&trim);
+}
+
+/// Removes entries, even those that only another region has. Returns how many were here.
+pub fn delete(edit: &mut Edit<'_>, ids: &[Id]) -> usize {
+    let (mut past, mut count) = (Stream(edit.view()).past(), 0);
+    for id in ids.iter().filter(|id| edit.remove(&entry_name(**id))) {
+        (past.deleted_max, count) = (past.deleted_max.max(*id), count + 1);
+    }
+    if count > 0 {
+        write_past(edit, Past { removed: past.removed.saturating_add(count as u64), ..past });
+    }
+    count
+}
+
+/// Returns whether an entry that is not here may still be on its way from another region.
+pub fn may_arrive(edit: &Edit<'_>, id: Id) -> bool {
+    let stream = Stream(edit.view());
+    let is_trimmed = || stream.within(Bytes::within(TRIM), &[]).any(|(last, _)| id <= Reader(last).id());
+    let is_foreign = || id.region() != region_of(edit) && stream.tops().any(|(region, _)| region == id.region());
+    edit.is_shared() && id.ms >= edit.settled().unix_ms() && is_foreign() && !is_trimmed()
+}
+
+/// Replaces what is known beyond the entries. The last id may go down, as far as that of the last entry.
+pub fn set_past(edit: &mut Edit<'_>, past: Past) {
+    let beyond: Vec<_> = Stream(edit.view()).tops().filter(|(_, top)| *top > past.last).collect();
+    for (region, _) in beyond {
+        edit.put(&*Bytes::within(TOP).number(region), &Bytes::default().id(past.last));
+    }
+    write_past(edit, past);
+}
+
+fn write_past(edit: &mut Edit<'_>, past: Past) {
+    edit.put(&[PAST], &Bytes::default().id(past.last).id(past.deleted_max).number(past.removed));
+}
+
+fn entry_name(id: Id) -> Bytes {
+    Bytes::within(ENTRY).id(id)
+}
+
+fn region_of(edit: &Edit<'_>) -> u64 {
+    edit.stamp().origin.region().number().into()
+}
