@@ -1,4 +1,4 @@
-//! Libraries built on Redis work with Meridian, or name what is missing.
+//! Libraries built on Redis work with Meridian.
 //!
 //! [`FEATURES`] lists what was tried: caches, sessions, locks, rate limiters and queues in Python, Node.js and PHP. The
 //! programs in `tests/libraries` use each library as an application would, and check the values. They run as plain
@@ -20,15 +20,11 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, fail_over, is_missing, node_js, of_one_node, python, until, with_lab};
 
-use self::{Access::*, Expected::Lacks, Language::*};
+use self::{Access::*, Language::*};
 
-/// A server gives this answer when a script calls a command that does not exist. Redis does not name the command there
-/// either.
-const IN_SCRIPT: &str = "Unknown Redis command called from script";
-
-/// What was tried, and what is expected of it. The tables in `docs/clients.md` use the same names.
+/// What was tried, and how it works. The tables in `docs/clients.md` use the same names.
 #[rustfmt::skip]
-const FEATURES: &[(Language, &str, Expected)] = &[
+const FEATURES: &[(Language, &str, Ways)] = &[
     (Python, "Django cache", PLAIN),
     (Python, "Django cache in database 1", PLAIN),
     (Python, "Django sessions", PLAIN),
@@ -52,7 +48,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Python, "redis-py asyncio lock", ALL),
     (Python, "Celery", ONE_SHARD),
     (Python, "Celery results", PLAIN),
-    (Python, "RQ", Lacks("streams", "unknown command 'XREVRANGE'")),
+    (Python, "RQ", ONE_SHARD),
     (Python, "huey", PLAIN),
     (Python, "arq", ONE_SHARD),
 
@@ -67,7 +63,7 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (NodeJs, "rate-limiter-flexible", ALL),
     (NodeJs, "@fastify/rate-limit", ALL),
     (NodeJs, "rate-limit-redis", ALL),
-    (NodeJs, "BullMQ", Lacks("streams", IN_SCRIPT)),
+    (NodeJs, "BullMQ", ALL),
     (NodeJs, "bee-queue", ONE_SHARD),
     (NodeJs, "socket.io adapter", PLAIN),
 
@@ -86,49 +82,14 @@ const FEATURES: &[(Language, &str, Expected)] = &[
     (Php, "Laravel throttle", ALL),
 ];
 
-/// What is expected of a feature.
-enum Expected {
-    /// It works in these ways.
-    Works(&'static [Access]),
-    /// It needs values of this type. Its error contains these words.
-    Lacks(&'static str, &'static str),
-}
+/// The ways in which a feature works.
+type Ways = &'static [Access];
 
-const ALL: Expected = Expected::Works(&[Node, Proxy, Cluster]);
+const ALL: Ways = &[Node, Proxy, Cluster];
 /// For libraries that cannot be clients of a cluster, and for databases, which a cluster does not have.
-const PLAIN: Expected = Expected::Works(&[Node, Proxy]);
+const PLAIN: Ways = &[Node, Proxy];
 /// For libraries that need keys of several slots in one step.
-const ONE_SHARD: Expected = Expected::Works(&[Node, Shard]);
-
-impl Expected {
-    /// Returns whether the feature is tried in this way. A missing feature is missing in all of them.
-    fn is_tried(&self, way: Access) -> bool {
-        match self {
-            Self::Works(ways) => ways.contains(&way),
-            Lacks(..) => way == Node,
-        }
-    }
-
-    /// Returns the ways in which the feature works, or what it needs.
-    fn result(&self) -> String {
-        match self {
-            Self::Works(ways) => format!("{ways:?}"),
-            Lacks(what, _) => (*what).to_owned(),
-        }
-    }
-
-    /// Returns what is wrong with a result, if anything. A feature that works has no error.
-    fn judge(&self, error: Option<String>) -> Option<String> {
-        match (self, error) {
-            (Self::Works(_), error) => error,
-            (Lacks(what, _), None) => Some(format!("it works, although the table says that {what} are missing")),
-            (Lacks(_, words), Some(error)) if error.contains(words) => None,
-            (Lacks(what, words), Some(error)) => {
-                Some(format!("{what} are missing, so its error should contain {words:?}, but is {error}"))
-            }
-        }
-    }
-}
+const ONE_SHARD: Ways = &[Node, Shard];
 
 /// How a library connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,24 +116,21 @@ fn manual_lists_the_results_of_all_features_with_the_tested_versions() -> Result
     let page = include_str!("../../docs/clients.md");
     let (_, tables) = page.split_once("\n| use |").context("no table of libraries")?;
     let (tables, _) = tables.split_once("\n## ").context("no section after the libraries")?;
-    let (working, failing) = tables.split_once("do not work").context("no table of libraries that do not work")?;
-    let (working, unsharded) = working.split_once("need one shard").context("no table of libraries for one shard")?;
-    let mut cells: Vec<_> = rows(unsharded).map(|(language, names, _)| (language, names, ONE_SHARD.result())).collect();
+    let (working, unsharded) = tables.split_once("need one shard").context("no table of libraries for one shard")?;
+    let mut cells: Vec<_> = rows(unsharded).map(|(language, names, _)| (language, names, ONE_SHARD)).collect();
     for (language, all, plain) in rows(working) {
-        cells.extend([(language, all, ALL.result()), (language, plain, PLAIN.result())]);
+        cells.extend([(language, all, ALL), (language, plain, PLAIN)]);
     }
-    cells.extend(rows(failing).map(|(language, names, needs)| (language, names, needs.to_owned())));
 
     let mut documented = BTreeSet::new();
-    for (language, names, result) in cells {
+    for (language, names, ways) in cells {
         for item in names.split(", ").filter(|item| !item.is_empty()) {
             let (name, version) = item.trim_end_matches(')').split_once(" (").unwrap_or((item, ""));
             ensure!(version.is_empty() || is_pinned(name, version), "the tests do not use {item}");
-            documented.insert(format!("{name} ({language:?}): {result}"));
+            documented.insert(format!("{name} ({language:?}): {ways:?}"));
         }
     }
-    let tried =
-        FEATURES.iter().map(|(language, name, expected)| format!("{name} ({language:?}): {}", expected.result()));
+    let tried = FEATURES.iter().map(|(language, name, ways)| format!("{name} ({language:?}): {ways:?}"));
     let tried: BTreeSet<_> = tried.collect();
     let lacking: Vec<_> = tried.difference(&documented).collect();
     let surplus: Vec<_> = documented.difference(&tried).collect();
@@ -288,7 +246,7 @@ fn check(ways: &[(Access, &str)]) -> Result<()> {
 
 /// Runs the features of one language in one way, and returns what is not as expected.
 fn failures(language: Language, way: Access, address: &str) -> Vec<String> {
-    let tried = FEATURES.iter().filter(|(of, _, expected)| *of == language && expected.is_tried(way));
+    let tried = FEATURES.iter().filter(|(of, _, ways)| *of == language && ways.contains(&way));
     if tried.clone().next().is_none() {
         return Vec::new();
     }
@@ -302,8 +260,8 @@ fn failures(language: Language, way: Access, address: &str) -> Vec<String> {
         Err(error) => return vec![format!("{language:?}, {way}: {error:#}")],
     };
     let mut wrong = Vec::new();
-    for (_, name, expected) in tried {
-        let why = results.remove(*name).map_or(Some("it has no result".to_owned()), |error| expected.judge(error));
+    for (_, name, _) in tried {
+        let why = results.remove(*name).unwrap_or_else(|| Some("it has no result".to_owned()));
         // Errors repeat what the library has sent, which may be binary.
         let why = why.map(|why| why.replace(char::is_control, " "));
         wrong.extend(why.map(|why| format!("{name} ({language:?}, {way}): {why}")));

@@ -1,17 +1,21 @@
 /** Queues and messages: a worker carries out a job, and its result comes back; a message reaches another server. */
 const { deepEqual, equal } = require('node:assert/strict');
 const Bee = require('bee-queue');
-const { Queue, Worker } = require('bullmq');
+const { Queue, QueueEvents, Worker } = require('bullmq');
 const { createAdapter } = require('@socket.io/redis-adapter');
 const { Server: SocketServer } = require('socket.io');
 const { feature, until } = require('./features');
 
 feature('BullMQ', async (server) => {
-  const options = { connection: { host: server.host, port: server.port }, prefix: `{${server.prefix}}` };
+  const options = { connection: server.ioredis({ maxRetriesPerRequest: null }), prefix: `{${server.prefix}}` };
   const jobs = new Queue('sums', options);
+  // It reads a stream, from its start.
+  const events = new QueueEvents('sums', { ...options, lastEventId: '0' });
+  const result = new Promise((resolve) => events.on('completed', ({ returnvalue }) => resolve(returnvalue)));
   const job = await jobs.add('sum', [2, 3]);
   new Worker('sums', async ({ data: [one, other] }) => one + other, options);
-  await until('the job is done', async () => (await job.getState()) === 'completed');
+  equal(await result, 5);
+  equal(await job.getState(), 'completed');
   equal((await jobs.getJob(job.id)).returnvalue, 5);
 });
 
