@@ -23,7 +23,10 @@ use node_core::resp::Value;
 use serde::{Serialize, Serializer};
 
 pub use crate::key::{Key, Kind};
-use crate::members::{Members, Type};
+use crate::{
+    members::{Members, Type},
+    streams::Step,
+};
 
 /// A region, by its index in the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -123,6 +126,8 @@ pub enum Found {
     Number(i64),
     /// A collection that is not one whole value of a typed key.
     Members(Members),
+    /// A stream with these entries.
+    Entries(Vec<ValueId>),
     /// A value that no client writes.
     Unexpected(String),
 }
@@ -219,6 +224,9 @@ pub struct History {
     /// The batches that were added to collections, and that no client has chosen to remove yet.
     #[serde(skip)]
     pub batches: Vec<(Key, ValueId, Type)>,
+    /// All steps with streams.
+    #[serde(skip)]
+    pub streams: Vec<Step>,
     /// The stamps of writes, by their client and the time of their call. Only a simulation knows them.
     #[serde(skip)]
     pub stamps: BTreeMap<(ClientId, Duration), Stamp>,
@@ -320,7 +328,8 @@ impl Loss {
 impl History {
     /// Returns the keys that clients have used.
     pub fn keys(&self) -> BTreeSet<Key> {
-        let used: BTreeSet<Key> = self.operations.iter().map(|operation| operation.key).collect();
+        let streams = self.streams.iter().map(|step| step.key);
+        let used: BTreeSet<Key> = self.operations.iter().map(|operation| operation.key).chain(streams).collect();
         used.iter().flat_map(|key| key.set()).chain(used.iter().copied()).collect()
     }
 
@@ -492,6 +501,7 @@ impl fmt::Display for Found {
             Self::Value(value) => value.fmt(f),
             Self::Number(number) => number.fmt(f),
             Self::Members(members) => members.fmt(f),
+            Self::Entries(values) => values.iter().try_for_each(|value| write!(f, "[{value}]")),
             Self::Unexpected(text) => write!(f, "{text:?}"),
         }
     }

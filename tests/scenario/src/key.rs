@@ -49,6 +49,8 @@ pub enum Kind {
     Tracked(RegionIndex),
     /// A collection whose members all regions add and remove.
     Members(Fate),
+    /// A stream to which all regions add, and which they consume.
+    Stream,
 }
 
 /// What else happens to a key of the kind [`Kind::Members`].
@@ -156,6 +158,7 @@ impl fmt::Display for Kind {
             Self::Row => f.write_str("row"),
             Self::Tracked(region) => write!(f, "tracked:{}", region.0),
             Self::Members(fate) => write!(f, "members:{fate:?}"),
+            Self::Stream => f.write_str("stream"),
         }
     }
 }

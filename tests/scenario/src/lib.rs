@@ -8,7 +8,7 @@
 //!   sentences and [`settings`] for the configuration files that it names;
 //! - [`load`] is the workload of scenarios and simulated worlds, [`key`] names its keys, and [`members`]
 //!   turns its values into collections;
-//! - [`history`] records what the clients saw, and [`order`] derives the order of writes from it;
+//! - [`history`] and [`streams`] record what the clients saw, and [`order`] derives the order of writes from it;
 //! - [`oracles`] judge a history, one promise each, and [`verdict`] puts the result into words;
 //! - [`linearizable`] decides whether a key was linearizable; [`rules`] makes alert rules faster.
 //!
@@ -34,6 +34,7 @@ pub mod oracles;
 pub mod order;
 pub mod rules;
 pub mod settings;
+pub mod streams;
 pub mod target;
 pub mod timeline;
 pub mod verdict;

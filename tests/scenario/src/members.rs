@@ -17,6 +17,7 @@ use serde::Serialize;
 use crate::{
     history::{ClientId, Found, Key, Kind, ValueId},
     load::Failure,
+    streams,
 };
 
 /// The type of a collection.
@@ -173,6 +174,10 @@ pub async fn read(
             b"set" => (Some(Type::Set), &["SMEMBERS", name]),
             b"zset" => (Some(Type::SortedSet), &["ZRANGE", name, "0", "-1", "WITHSCORES"]),
             b"list" => (Some(Type::List), &["LRANGE", name, "0", "-1"]),
+            b"stream" => {
+                let entries = streams::entries(&ask(&["XRANGE", name, "-", "+"]).await?);
+                return Ok(Some(streams::found(entries.into_iter().map(|(_, value)| value))));
+            }
             _ => (None, &["GET", name]),
         };
         match (of, ask(words).await?) {
@@ -185,7 +190,13 @@ pub async fn read(
     Err(Failure::Refused("the type of the key keeps changing".to_owned()))
 }
 
-/// Returns whether a reply says that the key has another type. That is an answer, and no [`Failure`].
+/// Returns whether an error only says what a key holds. That is an answer, and no [`Failure`].
+pub fn is_answer(reply: &Value) -> bool {
+    let is_about_group = |error: &[u8]| error.starts_with(b"NOGROUP") || error.starts_with(b"BUSYGROUP");
+    is_wrong_type(reply) || matches!(reply, Value::Error(error) if is_about_group(error))
+}
+
+/// Returns whether a reply says that the key has another type.
 pub fn is_wrong_type(reply: &Value) -> bool {
     matches!(reply, Value::Error(error) if error.starts_with(b"WRONGTYPE"))
 }
@@ -193,7 +204,7 @@ pub fn is_wrong_type(reply: &Value) -> bool {
 impl Key {
     /// Returns whether the key may hold a collection.
     pub const fn may_have_members(self) -> bool {
-        self.is_typed || matches!(self.kind, Kind::Members(_))
+        self.is_typed || matches!(self.kind, Kind::Members(_) | Kind::Stream)
     }
 }
 

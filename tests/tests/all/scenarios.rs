@@ -57,7 +57,7 @@ fn regions_converge_after_one_loses_its_memory_while_all_write() -> Result<()> {
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
     let outcome = run("lone-region", &[])?;
     ensure!(outcome.code == Some(0), "{}", outcome.said);
-    for oracle in ["bystanders:", "members:", "flushes:", "whole:", "sessions:", "fills:", "tracking:"] {
+    for oracle in ["bystanders:", "members:", "streams:", "flushes:", "whole:", "sessions:", "fills:", "tracking:"] {
         let line = outcome.said.lines().find(|line| line.contains(&format!("ok     {oracle}")));
         ensure!(line.is_some_and(|line| line.contains("judged)")), "{oracle} has judged nothing:\n{}", outcome.said);
     }

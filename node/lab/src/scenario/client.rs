@@ -17,7 +17,7 @@ use node_core::resp::{
     Protocol, Reply, Value,
     value::{Decoder, REPLY_BYTES_MAX},
 };
-use scenario::{history::Key, load::Failure, members::is_wrong_type};
+use scenario::{history::Key, load::Failure, members::is_answer};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -234,10 +234,10 @@ impl Connection {
     }
 }
 
-/// Returns the last of the replies to a request, or the first error among them other than `WRONGTYPE`.
+/// Returns the last of the replies to a request, or the first error among them that is no [answer](is_answer).
 fn result(mut replies: Vec<Value>) -> Result<Value, Failure> {
     let error = |value: &Value| match value {
-        Value::Error(error) if !is_wrong_type(value) => Some(error.escape_ascii().to_string()),
+        Value::Error(error) if !is_answer(value) => Some(error.escape_ascii().to_string()),
         _ => None,
     };
     let within = if let Some(Value::Array(results)) = replies.last() { results.iter().find_map(error) } else { None };

@@ -51,18 +51,30 @@ pub struct Client<D> {
     /// How many regions there are.
     pub(super) regions: u8,
     pub(super) random: Pcg64Mcg,
-    /// How many values, bystanders, flushes and changes of members it has sent.
+    /// How many values, bystanders, flushes, changes of members and steps with streams it has sent.
     values: u32,
     pub(super) bystanders: u32,
     pub(super) flushes: u32,
     pub(super) changes: u32,
+    pub(super) stream_steps: u32,
 }
 
 impl<D: Door> Client<D> {
     /// Creates a client of one of this many regions.
     pub fn new(door: D, load: &Load, seed: u64, seat: Seat, regions: u8) -> Self {
         let random = Pcg64Mcg::seed_from_u64(seed.wrapping_mul(1 << 16).wrapping_add(seat.id.0.into()));
-        Self { door, load: load.clone(), seat, regions, random, values: 0, bystanders: 0, flushes: 0, changes: 0 }
+        Self {
+            door,
+            load: load.clone(),
+            seat,
+            regions,
+            random,
+            values: 0,
+            bystanders: 0,
+            flushes: 0,
+            changes: 0,
+            stream_steps: 0,
+        }
     }
 
     /// Runs until the load is over.

@@ -27,7 +27,7 @@ pub trait Door {
     fn pause(&mut self, time: Duration) -> impl Future<Output = ()>;
 
     /// Sends a request. Follows redirections, and repeats what was refused, unless the request names its node.
-    /// `WRONGTYPE` is a reply like any other.
+    /// An error that is an [answer](crate::members::is_answer) is a reply like any other.
     fn send(&mut self, request: Request) -> impl Future<Output = Result<Reply, Failure>>;
 
     /// Waits a while for an invalidation of a name that was read by [`Route::Tracking`]. Returns whether one has come

@@ -37,6 +37,7 @@ pub(super) enum Feature {
     Members,
     Flushdb,
     Flushall,
+    Streams,
 }
 
 /// How many bystanders each client writes before its first step.
@@ -71,6 +72,7 @@ impl<D: Door> Client<D> {
             Feature::Members => self.on_members().await,
             Feature::Flushdb => self.flush(Some(self.load.flushed)).await,
             Feature::Flushall => self.flush(None).await,
+            Feature::Streams => self.on_stream().await,
         }
     }
 

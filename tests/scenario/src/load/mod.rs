@@ -20,6 +20,7 @@
 //! | rows | CACHE GET, CACHE SET, SET, GET, DEL, with every reach | no old row, and no value beyond its reach |
 //! | tracked | GET with tracking, SET | each change is announced |
 //! | members | additions, removals and reads of each type, DEL, SET, EXPIRE | as on one server, and never in part |
+//! | streams | XADD, XTRIM, XREADGROUP, XACK | ids increase and differ; the group skips no entry |
 //!
 //! Some shared keys, own keys, bystanders and sessions are *typed*: their values are [collections](crate::members) too.
 
@@ -28,6 +29,7 @@ mod collections;
 mod door;
 mod features;
 mod roles;
+mod streams;
 
 use std::time::Duration;
 
@@ -149,6 +151,8 @@ pub struct Mix {
     pub flushdb: u16,
     /// `FLUSHALL` at one primary.
     pub flushall: u16,
+    /// An addition to a stream of all regions, a trim, or a read by its group.
+    pub streams: u16,
 }
 
 impl Default for Mix {
@@ -170,12 +174,13 @@ impl Default for Mix {
             members: 25,
             flushdb: 1,
             flushall: 0,
+            streams: 12,
         }
     }
 }
 
 impl Mix {
-    const fn weights(&self) -> [(u16, Feature); 16] {
+    const fn weights(&self) -> [(u16, Feature); 17] {
         [
             (self.set, Feature::Set),
             (self.setex, Feature::Setex),
@@ -193,6 +198,7 @@ impl Mix {
             (self.members, Feature::Members),
             (self.flushdb, Feature::Flushdb),
             (self.flushall, Feature::Flushall),
+            (self.streams, Feature::Streams),
         ]
     }
 
@@ -390,7 +396,7 @@ mod tests {
         let sent = run(&Load::default(), 7, 1).sent.take();
         let words: BTreeSet<_> = sent.iter().flat_map(|request| &request.commands).map(|words| &*words[0]).collect();
         let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HINCRBY HSET INCR INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET \
-                   SREM TYPE ZADD ZINCRBY ZREM";
+                   SREM TYPE XADD XRANGE XREADGROUP ZADD ZINCRBY ZREM";
         assert_eq!(words, all.split(' ').collect());
         assert_eq!(sent.iter().map(|request| request.key.database).collect::<BTreeSet<_>>().len(), 3);
         assert_eq!(sent.iter().map(|request| request.key.prefix).collect::<BTreeSet<_>>().len(), 7);

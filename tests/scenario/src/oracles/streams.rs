@@ -1,0 +1,148 @@
+//! The ids of a stream increase and never collide, its group skips no entry, and no entry is lost.
+//!
+//! - An id belongs to one value. In a region, a later entry has a greater id, also after a failover.
+//! - When a consumer gets fewer entries than it has asked for, each entry of the stream has gone to some consumer, in
+//!   any region. A read without a reply excuses as many entries as it may have taken.
+//! - A region delivers no entry twice, unless it may have lost the first delivery with a primary.
+//! - At the end every node has each acknowledged entry that no trim covers, unless that was lost with its primary.
+//!   `equality` checks that the regions have the same entries.
+//!
+//! A flush, an eviction or early forgetting lets a stream begin anew, so it is not judged then. Neither is one whose
+//! regions were not linked all the time.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use node_core::types::stream::Id;
+
+use super::Finding;
+use crate::{
+    history::{Action, Found, History, Key, Kind},
+    order::Order,
+    streams::{Step, TAKEN_MAX, What},
+};
+
+/// Reports every stream that has broken one of these promises.
+pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
+    let mut finding = Finding::default();
+    let are_linked = history.joined.is_none() && history.outsiders.is_empty();
+    for key in order.keys().filter(|key| key.kind == Kind::Stream && are_linked) {
+        let steps: Vec<_> = history.streams.iter().filter(|step| step.key == key).collect();
+        let is_flushed = order.operations(key).iter().any(|one| one.action == Action::Flush);
+        if !is_flushed && !steps.iter().any(|step| history.may_lack(step.region, key)) {
+            finding.judged += steps.len();
+            judge_ids(history, &steps, &mut finding);
+            judge_deliveries(history, &steps, &mut finding);
+            judge_copies(history, order, key, &steps, &mut finding);
+        }
+    }
+    finding
+}
+
+fn judge_ids(history: &History, steps: &[&Step], finding: &mut Finding) {
+    let (mut values, mut added) = (BTreeMap::new(), Vec::<(&Step, Id)>::new());
+    for step in steps {
+        let entries = match &step.what {
+            What::Add(value, Some(id)) => {
+                let is_earlier = |other: &Step| other.region == step.region && other.returned < step.called;
+                if let Some((_, other)) = added.iter().find(|(earlier, other)| other >= id && is_earlier(earlier)) {
+                    complain(history, step, format!("{id} was generated after {other}"), finding);
+                }
+                added.push((step, *id));
+                vec![(*id, Some(*value))]
+            }
+            What::Take { taken, shown } => [&taken[..], shown].concat(),
+            What::Add(_, None) | What::Trim(_) | What::MayTake => continue,
+        };
+        for (id, value) in entries {
+            if value.is_none() || *values.entry(id).or_insert(value) != value {
+                complain(history, step, format!("{id} has another value than it was given"), finding);
+            }
+        }
+    }
+}
+
+fn judge_deliveries(history: &History, steps: &[&Step], finding: &mut Finding) {
+    let mut deliveries = BTreeMap::<Id, Vec<&Step>>::new();
+    for step in steps {
+        let What::Take { taken, .. } = &step.what else { continue };
+        for (id, _) in taken {
+            let others = deliveries.entry(*id).or_default();
+            let is_kept = |other: &&Step| {
+                let (first, last) = (other.called.min(step.called), other.returned.max(step.returned));
+                other.region == step.region && !history.may_be_lost(step.region, first, last)
+            };
+            if others.iter().any(is_kept) {
+                complain(history, step, format!("{id} was delivered twice"), finding);
+            }
+            others.push(step);
+        }
+    }
+    for step in steps {
+        let What::Take { taken, shown } = &step.what else { continue };
+        let is_before = |other: &&Step| other.called <= step.returned;
+        let is_skipped = |id: &&Id| deliveries.get(id).is_none_or(|steps| !steps.iter().any(is_before));
+        let skipped: Vec<_> = shown.iter().map(|(id, _)| id).filter(is_skipped).collect();
+        let unanswered = steps.iter().filter(|other| other.what == What::MayTake && is_before(other)).count();
+        if taken.len() < TAKEN_MAX && skipped.len() > unanswered * TAKEN_MAX {
+            complain(
+                history,
+                step,
+                format!("the group has skipped {} entries from {}", skipped.len(), skipped[0]),
+                finding,
+            );
+        }
+    }
+}
+
+fn judge_copies(history: &History, order: &Order<'_>, key: Key, steps: &[&Step], finding: &mut Finding) {
+    let trimmed = steps.iter().filter_map(|step| if let What::Trim(id) = step.what { Some(id) } else { None }).max();
+    for step in steps.iter().filter(|step| history.judged.contains(&step.region)) {
+        let What::Add(value, id @ Some(_)) = step.what else { continue };
+        if id < trimmed || history.may_be_forgotten(step.region, step.returned, Duration::MAX) {
+            continue;
+        }
+        let has_it = |found: &Option<Found>| matches!(found, Some(Found::Entries(values)) if values.contains(&value));
+        for last in order.copies(key).iter().filter(|last| !history.may_lack(last.region, key) && !has_it(&last.found))
+        {
+            complain(history, step, format!("at the end {} lacks {value}", history.place(last)), finding);
+        }
+    }
+}
+
+fn complain(history: &History, step: &Step, what: String, finding: &mut Finding) {
+    let (region, seconds) = (history.name(step.region), step.called.as_secs_f64());
+    finding.complain(step.key, format!("{what}; see the request in {region} at {seconds:.3} s"), &[]);
+}
+
+#[cfg(test)]
+mod tests {
+    use node_core::types::stream::Id;
+
+    use super::judge;
+    use crate::{
+        oracles::testing::{HERE, HistoryBuilder, THERE, value},
+        streams::What,
+    };
+
+    #[test]
+    fn each_broken_promise_is_found() {
+        let id = |ms| Id { ms, sequence: 1 };
+        let entries = |all: &[u64]| all.iter().map(|ms| (id(*ms), Some(value(*ms as u32)))).collect();
+        let take = |taken, shown| What::Take { taken: entries(taken), shown: entries(shown) };
+        for (region, what, complaints) in [
+            (HERE, take(&[4], &[4, 5]), 0),
+            (THERE, take(&[5], &[5]), 0),
+            (HERE, take(&[], &[4, 5]), 1),
+            (HERE, take(&[5], &[5]), 1),
+            // These are missing at the end, too.
+            (THERE, What::Add(value(4), Some(id(4))), 2),
+            (HERE, What::Add(value(4), Some(id(4))), 3),
+            (THERE, What::Add(value(4), Some(id(5))), 3),
+        ] {
+            let mut scribe = HistoryBuilder::default();
+            scribe.adds_and_takes(id(5), 5);
+            scribe.step(region, 10, what.clone());
+            assert_eq!(scribe.complaints(judge), complaints, "{what:?}");
+        }
+    }
+}
