@@ -22,6 +22,8 @@ const SEEDS: u64 = 40;
 const SEEDS_STRAINED: u64 = 24;
 /// How many worlds with collections one run has. Each takes as long as two others.
 const SEEDS_WITH_COLLECTIONS: u64 = 32;
+/// How many worlds with streams one run has.
+const SEEDS_WITH_STREAMS: u64 = 12;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
@@ -60,6 +62,20 @@ fn regions_keep_their_promises_with_collections() {
     }
     println!("{readings} readings of collections were judged");
     assert!(readings > 0);
+}
+
+#[test]
+fn regions_keep_their_promises_with_streams() {
+    let mut steps = 0;
+    for options in Seeds::choose("", SEEDS_WITH_STREAMS).all().map(WorldOptions::with_streams) {
+        steps += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["streams"];
+    }
+    println!("{steps} steps with streams were judged");
+}
+
+#[test]
+fn streams_detects_lost_pieces() {
+    shows(Broken::LosesRecords, "streams", WorldOptions::with_streams, 2);
 }
 
 #[test]
@@ -126,6 +142,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_streams: true, .. } => (seed, "with_streams"),
         WorldOptions { seed, has_collections: true, .. } => (seed, "with_collections"),
         WorldOptions { seed, is_strained: true, .. } => (seed, "under_strain"),
         WorldOptions { seed, is_stormy: true, .. } => (seed, "whatever_goes_wrong"),

@@ -19,6 +19,7 @@
 //! | [`ledger`] | 2, 4 and 6: every acknowledged write is accounted for |
 //! | [`bystanders`] | a miss needs a reason |
 //! | [`members`] | collections are served whole, and hold what one server makes of all writes |
+//! | [`streams`] | ids increase and never collide, a group skips no entry, and none is lost |
 //! | [`sums`] | 10: the increments of all regions add up |
 //! | [`flushes`] | 5: a flush ends its database, and nothing else |
 //! | [`whole`] | a transaction or a script is seen whole |
@@ -40,6 +41,7 @@ mod reasons;
 pub mod register;
 pub mod sessions;
 pub mod stale;
+pub mod streams;
 pub mod sums;
 mod sweep;
 #[cfg(test)]
@@ -90,7 +92,7 @@ pub struct Oracle {
 }
 
 /// All oracles.
-pub const ALL: [Oracle; 20] = [
+pub const ALL: [Oracle; 21] = [
     Oracle::of_reads("written", "every value read was really written", written::judge),
     Oracle::of_reads("monotone", "in a region no key goes back", monotone::judge),
     Oracle::of_reads("stale", "no read is older than what its region had seen", stale::judge),
@@ -104,6 +106,7 @@ pub const ALL: [Oracle; 20] = [
     Oracle::of_reads("tracking", "each change of a tracked key is announced", told::judge_tracking),
     Oracle::of_writes("bystanders", "no key is gone without a reason", bystanders::judge),
     Oracle::of_writes("members", "collections are whole, and hold what one server would", members::judge),
+    Oracle::of_writes("streams", "ids increase and differ, and no entry is lost or skipped", streams::judge),
     Oracle::of_writes("sums", "the increments of all regions add up", sums::judge),
     Oracle::of_writes("flushes", "a flush ends its database and nothing else", flushes::judge),
     Oracle::of_writes("sessions", "a session that is extended lives in every region", sessions::judge),

@@ -3,6 +3,8 @@
 
 use std::{ops::Range, time::Duration};
 
+use node_core::types::stream::Id;
+
 use super::Finding;
 use crate::{
     history::{
@@ -11,6 +13,7 @@ use crate::{
     key::{Fate, Prefix},
     members::{Members, Type},
     order::Order,
+    streams::{Step, What},
 };
 
 pub(crate) const HERE: RegionIndex = RegionIndex(0);
@@ -18,6 +21,7 @@ pub(crate) const THERE: RegionIndex = RegionIndex(1);
 pub(crate) const KEY: Key = Key::new(Kind::Shared, 0);
 pub(crate) const OWN: Key = Key::new(Kind::Own(HERE), 0);
 pub(crate) const COUNTER: Key = Key::new(Kind::Counter, 0);
+const STREAM: Key = Key::new(Kind::Stream, 0);
 pub(crate) const MEMBERS: Key = Key::new(Kind::Members(Fate::Changes), 0);
 
 /// Builds a history.
@@ -127,6 +131,22 @@ impl HistoryBuilder {
         self.history.on_replicas.push(Last { region, replica, key: self.key, found, expires_ms: -1 });
     }
 
+    /// Records a step with the stream.
+    pub(crate) fn step(&mut self, region: RegionIndex, at: u64, what: What) {
+        self.history.streams.push(Step { region, key: STREAM, called: ms(at), returned: ms(at + 1), what });
+    }
+
+    /// Records an entry that is added and consumed here, and that both regions have at the end.
+    pub(crate) fn adds_and_takes(&mut self, id: Id, number: u32) {
+        let entries = vec![(id, Some(value(number)))];
+        self.step(HERE, 0, What::Add(value(number), Some(id)));
+        self.step(HERE, 2, What::Take { taken: entries.clone(), shown: entries });
+        for region in [HERE, THERE] {
+            let found = Some(Found::Entries(vec![value(number)]));
+            self.history.last.push(Last { region, replica: None, key: STREAM, found, expires_ms: -1 });
+        }
+    }
+
     /// Returns how many violations an oracle finds in the history.
     pub(crate) fn complaints(&self, oracle: for<'a> fn(&'a History, &Order<'a>) -> Finding) -> usize {
         judge(oracle, &self.history).violations.len()
@@ -176,6 +196,7 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.key = MEMBERS;
     scribe.add(HERE, 0, 24, Type::Hash);
     scribe.ends_with_members(Type::Hash, &[24]);
+    scribe.adds_and_takes(Id { ms: 1, sequence: 1 }, 25);
     scribe.key = OWN;
     scribe.set(HERE, 0..1, 11);
     scribe.read(HERE, 2..3, Some(11));

@@ -17,7 +17,7 @@ use scenario::{
     history::ClientId,
     linearizable::Action,
     load::{self, Failure, Node, Reply, Route},
-    members::is_wrong_type,
+    members::is_answer,
 };
 
 use super::{Event, Region, What, commands::Parsed, process::Turn, raft::ProcessId, waits::Waiting};
@@ -349,7 +349,7 @@ impl Region {
         let Some(under_way) = self.clients[client].under_way.take() else { return };
         if !self.load.is_of_registers() {
             let reply = match outcome {
-                Outcome::Replied(value @ Value::Error(_), _) if !is_wrong_type(&value) => {
+                Outcome::Replied(value @ Value::Error(_), _) if !is_answer(&value) => {
                     Err(Failure::Refused(brief(&value)))
                 }
                 Outcome::Replied(value, flushed) => {

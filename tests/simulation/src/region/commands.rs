@@ -14,12 +14,16 @@ use node_core::{
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotSet},
     store::{Address, FeedItem, Flush, Shape},
-    types::score::Score,
+    types::{
+        score::Score,
+        stream::{Entry, Id, Stream},
+    },
 };
 use scenario::{
     history::{ClientId, Found, Key, Kind, View},
     load::Request,
     members::{LAST, Type},
+    streams,
 };
 
 use super::{Load, Process};
@@ -194,6 +198,13 @@ impl Process {
             Shape::Counter => unreachable!("a counter is read as a string"),
             Shape::Set => Type::Set.found(key, names, None),
             Shape::SortedSet => Type::SortedSet.found(key, names, last.map(Score::read)),
+            Shape::Stream => {
+                let value = |entry: Entry<'_>| match Found::parse(&String::from_utf8_lossy(entry.words().last()?)) {
+                    Found::Value(value) => Some(value),
+                    _ => None,
+                };
+                Some(streams::found(Stream(view).after(Id::MIN).map(value)))
+            }
             Shape::List => Type::List.found(key, view.iter().map(|(_, element)| element), None),
         }
     }

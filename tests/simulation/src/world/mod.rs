@@ -129,6 +129,8 @@ pub struct WorldOptions {
     pub is_strained: bool,
     /// Whether the load has collections.
     pub has_collections: bool,
+    /// Whether it also has streams.
+    pub has_streams: bool,
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
     /// That must cost the other regions nothing.
     pub is_cramped: bool,
@@ -157,6 +159,7 @@ impl WorldOptions {
             is_stormy,
             is_strained: false,
             has_collections: false,
+            has_streams: false,
             is_cramped: false,
             time,
             pace: None,
@@ -172,6 +175,11 @@ impl WorldOptions {
     pub const fn with_collections(seed: u64) -> Self {
         let (is_stormy, is_strained, is_cramped) = (seed % 4 != 2, seed % 16 == 4, seed % 8 == 5);
         Self { is_strained, is_cramped, has_collections: true, ..Self::new(seed, is_stormy) }
+    }
+
+    /// As [`with_collections`](Self::with_collections), for a world that also has streams.
+    pub const fn with_streams(seed: u64) -> Self {
+        Self { has_streams: true, ..Self::with_collections(seed) }
     }
 
     fn pace(&self) -> u32 {
