@@ -4,24 +4,35 @@
 
 use super::{
     Call, CommandError, Done, integer,
-    members::{self, edit, edit_counting, read},
+    members::{self, change_counting, read},
 };
 use crate::{
     number::{self, Float},
     resp::Args,
-    store::Shape::Hash,
+    store::{Class, Edit, Shape::Hash},
 };
 
 /// `HSET key field value [field value …]`
 pub(super) fn hset(call: &mut Call<'_, '_, '_>) -> Done {
     let pairs = pairs(call.args, "hset")?;
-    edit_counting(call, Hash, |hash| hash.put_all(pairs.iter()))
+    write(call, "hset", |hash| Ok(hash.put_all(pairs.iter()))).map(|count| call.reply.count(count))
 }
 
 /// `HMSET key field value [field value …]`
 pub(super) fn hmset(call: &mut Call<'_, '_, '_>) -> Done {
     let pairs = pairs(call.args, "hmset")?;
-    edit(call, Hash, |hash, _| hash.put_all(pairs.iter())).map(|_| call.reply.ok())
+    write(call, "hset", |hash| Ok(hash.put_all(pairs.iter()))).map(|_| call.reply.ok())
+}
+
+/// Changes the hash of the first key, and reports the event unless that fails.
+#[inline]
+fn write<T>(
+    call: &mut Call<'_, '_, '_>,
+    event: &'static str,
+    change: impl FnOnce(&mut Edit<'_>) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    call.keyspace
+        .with(&call.args[1], |mut key| key.edit_collection(Hash, change)?.inspect(|_| key.notify(Class::Hash, event)))
 }
 
 fn pairs<'a>(args: Args<'a>, command: &'static str) -> Result<Args<'a>, CommandError> {
@@ -31,7 +42,9 @@ fn pairs<'a>(args: Args<'a>, command: &'static str) -> Result<Args<'a>, CommandE
 /// `HSETNX key field value`
 pub(super) fn hsetnx(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
-    edit_counting(call, Hash, |hash| (hash.view().value(&args[2]).is_none() && hash.put(&args[2], &args[3])).into())
+    change_counting(call, Hash, "hset", |hash| {
+        (hash.view().value(&args[2]).is_none() && hash.put(&args[2], &args[3])).into()
+    })
 }
 
 /// `HDEL key field [field …]`
@@ -42,14 +55,15 @@ pub(super) fn hdel(call: &mut Call<'_, '_, '_>) -> Done {
 /// `HINCRBY key field increment`
 pub(super) fn hincrby(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, increment) = (call.args, integer(&call.args[3])?);
-    let sum = edit(call, Hash, |hash, _| {
+    let sum = write(call, "hincrby", |hash| {
         let held = hash.view().value(&args[2]).map_or(Some(0), number::parse_i64);
         let held = held.ok_or(CommandError::Other("hash value is not an integer"))?;
         let sum = held.checked_add(increment).ok_or(CommandError::Overflow)?;
         let stored = hash.add(&args[2], &args[3], itoa::Buffer::new().format(sum).as_bytes());
         Ok(number::parse_i64(&stored).unwrap_or(sum))
     })?;
-    sum.map(|sum| call.reply.integer(sum))
+    call.reply.integer(sum);
+    Ok(())
 }
 
 /// `HINCRBYFLOAT key field increment`
@@ -58,13 +72,14 @@ pub(super) fn hincrbyfloat(call: &mut Call<'_, '_, '_>) -> Done {
     if Float::parse(b"0").and_then(|zero| zero.checked_add(increment)).is_none() {
         return Err(CommandError::Other("value is NaN or Infinity"));
     }
-    let sum = edit(call, Hash, |hash, _| {
+    let sum = write(call, "hincrbyfloat", |hash| {
         let held = Float::parse(hash.view().value(&args[2]).unwrap_or(b"0"));
         let held = held.ok_or(CommandError::Other("hash value is not a float"))?;
         let sum = held.checked_add(increment).ok_or(CommandError::NotFinite)?.to_string();
         Ok(hash.add(&args[2], increment.to_string().as_bytes(), sum.as_bytes()))
     })?;
-    sum.map(|sum| call.reply.bulk(&sum))
+    call.reply.bulk(&sum);
+    Ok(())
 }
 
 /// `HGET key field`

@@ -20,29 +20,6 @@ pub(super) fn read(call: &mut Call<'_, '_, '_>, shape: Shape, answer: impl FnOnc
     Ok(call.keyspace.with(&call.args[1], |mut key| key.read_collection(shape).map(|view| answer(view, reply)))?)
 }
 
-/// Changes the collection of the first key.
-#[inline]
-pub(super) fn edit<T>(
-    call: &mut Call<'_, '_, '_>,
-    shape: Shape,
-    change: impl FnOnce(&mut Edit<'_>, &mut Reply<'_>) -> T,
-) -> Result<T, CommandError> {
-    let reply = &mut *call.reply;
-    call.keyspace.with(&call.args[1], |mut key| key.edit_collection(shape, |edit| change(edit, reply)))
-}
-
-/// Changes the collection of the first key, and replies with the number that `change` returns.
-#[inline]
-pub(super) fn edit_counting(
-    call: &mut Call<'_, '_, '_>,
-    shape: Shape,
-    change: impl FnOnce(&mut Edit<'_>) -> usize,
-) -> Done {
-    let count = edit(call, shape, |edit, _| change(edit))?;
-    call.reply.count(count);
-    Ok(())
-}
-
 /// Changes the collection of the first key. `change` returns how many members it has concerned. Unless that is zero,
 /// the event is reported, and `del` if no member is left.
 #[inline]

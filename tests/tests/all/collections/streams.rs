@@ -58,6 +58,44 @@ fn entry_goes_to_every_reader_and_to_the_first_consumer_of_each_group() -> Resul
 }
 
 #[test]
+fn streams_and_hashes_have_the_events_of_redis() -> Result<()> {
+    let node = LoneNode::start(&[], "")?;
+    node.connect()?;
+    let [writer, listener] = [(); 2].map(|()| Wire::connect(&format!("127.0.0.1:{}", node.port)));
+    let (mut writer, mut listener) = (writer?, listener?);
+    writer.ask("CONFIG SET notify-keyspace-events Kth")?;
+    listener.ask("PSUBSCRIBE *")?;
+    for (request, events) in [
+        ("XADD s 1 a 1", "xadd"),
+        ("XADD s MAXLEN 1 2 a 1", "xadd xtrim"),
+        ("XTRIM s MAXLEN 1", ""),
+        ("XGROUP CREATE s g 0", "xgroup-create"),
+        ("XGROUP CREATE s g 0", ""),
+        ("XREADGROUP GROUP g ann STREAMS s >", "xgroup-createconsumer"),
+        ("XCLAIM s g bob 0 2", "xgroup-createconsumer"),
+        ("XACK s g 2", ""),
+        ("XGROUP DELCONSUMER s g ann", "xgroup-delconsumer"),
+        ("XGROUP SETID s g 0", "xgroup-setid"),
+        ("XGROUP DESTROY s g", "xgroup-destroy"),
+        ("XDEL s 2", "xdel"),
+        ("XSETID s 9", "xsetid"),
+        ("HSET h a x", "hset"),
+        ("HSET h a y", "hset"),
+        ("HSETNX h a z", ""),
+        ("HINCRBY h a 1", ""),
+        ("HINCRBY h b 1", "hincrby"),
+        ("HINCRBYFLOAT h b 1", "hincrbyfloat"),
+    ] {
+        writer.ask(request)?;
+        for event in events.split_whitespace() {
+            let message = listener.receive()?.1;
+            ensure!(message.ends_with(&format!(" {event}")), "{request} causes {message}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn group_gets_the_entries_from_behind_a_cut_and_continues_in_the_other_region() {
     /// Many pieces, so that new entries overtake them when the cut ends.
     const BACKLOG: usize = 10_000;

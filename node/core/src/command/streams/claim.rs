@@ -2,7 +2,7 @@
 //!
 //! Both drop a pending entry whose entry has gone. An entry that is still on its way from another region has not gone.
 
-use super::{change, no_key_or_group, now_ms, parse_id, parse_start, write_all, write_entry};
+use super::{NEW_CONSUMER, change, no_key_or_group, now_ms, parse_id, parse_start, write_all, write_entry};
 use crate::{
     command::{
         Call, CommandError, Done,
@@ -44,11 +44,11 @@ enum Outcome {
 /// `XCLAIM key group consumer min-idle id [id …] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]`
 pub(crate) fn xclaim(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now_ms) = (call.args, now_ms(call));
-    let _is_new = change(call, 1, |edit, reply| {
+    change(call, 1, |edit, reply, events| {
         let group = Group(&args[2]);
         let Some(position) = group.position(Stream(edit.view())) else {
             no_key_or_group(reply, &args[1], group, "");
-            return Ok(false);
+            return Ok(());
         };
         let mut claim = Claim::parse(args, now_ms, "XCLAIM")?;
         let mut ids: Vec<_> = args.from(5).iter().map_while(|id| Id::parse(id, 0)).collect();
@@ -57,9 +57,9 @@ pub(crate) fn xclaim(call: &mut Call<'_, '_, '_>) -> Done {
             group.advance(edit, &Position::after(last, position.read));
         }
         ids.retain(|id| claim.take(edit, *id) == Outcome::Claimed);
-        Ok(claim.finish(edit, &ids, reply))
-    })?;
-    Ok(())
+        events.extend(claim.finish(edit, &ids, reply).then_some(NEW_CONSUMER));
+        Ok(())
+    })
 }
 
 /// `XAUTOCLAIM key group consumer min-idle start [COUNT count] [JUSTID]`
@@ -78,11 +78,11 @@ pub(crate) fn xautoclaim(call: &mut Call<'_, '_, '_>) -> Done {
             return Err(CommandError::Other(error));
         }
     }
-    let _is_new = change(call, 1, |edit, reply| {
+    change(call, 1, |edit, reply, events| {
         let group = claim.group;
         if !group.exists(Stream(edit.view())) {
             no_key_or_group(reply, &args[1], group, "");
-            return Ok(false);
+            return Ok(());
         }
         let first_from = |edit: &Edit<'_>, id| Some(group.pending_in(Stream(edit.view()), id..=Id::MAX).next()?.id);
         let (mut next, mut claimed, mut dropped) = (first_from(edit, start), Vec::new(), Vec::new());
@@ -97,11 +97,10 @@ pub(crate) fn xautoclaim(call: &mut Call<'_, '_, '_>) -> Done {
         }
         reply.array(3);
         next.unwrap_or(Id::MIN).write(reply);
-        let is_new = claim.finish(edit, &claimed, reply);
+        events.extend(claim.finish(edit, &claimed, reply).then_some(NEW_CONSUMER));
         write_all(reply, dropped.into_iter(), |reply, id| id.write(reply));
-        Ok(is_new)
-    })?;
-    Ok(())
+        Ok(())
+    })
 }
 
 impl<'a> Claim<'a> {

@@ -1,6 +1,6 @@
 //! The entries of a stream: XADD, XTRIM, XDEL, XSETID, XLEN, XRANGE and XREVRANGE.
 
-use super::{INVALID_ID, change, look, parse_id, parse_ids, parse_range, write_all, write_entry};
+use super::{Events, INVALID_ID, change, look, parse_id, parse_ids, parse_range, write_all, write_entry};
 use crate::{
     command::{Call, CommandError, Done, integer, members::is},
     limits::{STREAM_BLOCK_BYTES, STREAM_BLOCK_ENTRIES, STREAM_TRIM_DEFAULT_MAX, VALUE_BYTES_MAX},
@@ -40,7 +40,7 @@ pub(crate) fn xadd(call: &mut Call<'_, '_, '_>) -> Done {
     if words.iter().map(<[u8]>::len).sum::<usize>() > VALUE_BYTES_MAX {
         return Err(CommandError::Other("Elements are too large to be stored"));
     }
-    let added = change(call, 1, |edit, _| {
+    let added = change(call, 1, |edit, _, events| {
         if options.needs_stream && !Stream(edit.view()).exists() {
             return Ok(None);
         }
@@ -48,10 +48,12 @@ pub(crate) fn xadd(call: &mut Call<'_, '_, '_>) -> Done {
             let is_exhausted = wanted == NewId::Generated || Stream(edit.view()).past().last == Id::MAX;
             return Err(CommandError::Other(if is_exhausted { EXHAUSTED } else { NOT_GREATER }));
         };
-        Ok(Some((id, options.trim(edit))))
+        events.push("xadd");
+        options.trim(edit, events);
+        Ok(Some(id))
     })?;
     match added {
-        Some((id, _trimmed)) => id.write(call.reply),
+        Some(id) => id.write(call.reply),
         None => call.reply.null(),
     }
     Ok(())
@@ -76,7 +78,7 @@ pub(crate) fn xtrim(call: &mut Call<'_, '_, '_>) -> Done {
         return Err(CommandError::Other("syntax error, XTRIM must be called with a trimming strategy"));
     }
     options.check()?;
-    let count = change(call, 1, |edit, _| Ok(options.trim(edit)))?;
+    let count = change(call, 1, |edit, _, events| Ok(options.trim(edit, events)))?;
     call.reply.count(count);
     Ok(())
 }
@@ -125,7 +127,7 @@ impl Options {
     }
 
     /// Trims the stream, and returns the number of removed entries.
-    fn trim(&self, edit: &mut Edit<'_>) -> usize {
+    fn trim(&self, edit: &mut Edit<'_>, events: &mut Events) -> usize {
         let stream = Stream(edit.view());
         let mut count = match self.keeps {
             None => return 0,
@@ -141,6 +143,7 @@ impl Options {
             count = if count == stream.length() { count } else { count.saturating_sub(in_last_block) };
         }
         stream::trim(edit, count);
+        events.extend((count > 0).then_some("xtrim"));
         count
     }
 }
@@ -148,8 +151,11 @@ impl Options {
 /// `XDEL key id [id …]`
 pub(crate) fn xdel(call: &mut Call<'_, '_, '_>) -> Done {
     let ids = parse_ids(call.args.from(2));
-    let count =
-        change(call, 1, |edit, _| Ok(if Stream(edit.view()).exists() { stream::delete(edit, &ids?) } else { 0 }))?;
+    let count = change(call, 1, |edit, _, events| {
+        let count = if Stream(edit.view()).exists() { stream::delete(edit, &ids?) } else { 0 };
+        events.extend((count > 0).then_some("xdel"));
+        Ok(count)
+    })?;
     call.reply.count(count);
     Ok(())
 }
@@ -174,7 +180,7 @@ pub(crate) fn xsetid(call: &mut Call<'_, '_, '_>) -> Done {
             return Err(CommandError::Syntax);
         }
     }
-    change(call, 1, |edit, _| {
+    change(call, 1, |edit, _, events| {
         let stream = Some(Stream(edit.view())).filter(|stream| stream.exists()).ok_or(CommandError::NoSuchKey)?;
         let past = stream.past();
         if last < past.deleted_max {
@@ -187,6 +193,7 @@ pub(crate) fn xsetid(call: &mut Call<'_, '_, '_>) -> Done {
         let removed = removed.ok_or(CommandError::Other(FEWER_ADDED))?;
         let deleted_max = if deleted_max == Id::MIN { past.deleted_max } else { deleted_max };
         stream::set_past(edit, Past { last, deleted_max, removed });
+        events.push("xsetid");
         Ok(())
     })?;
     call.reply.ok();

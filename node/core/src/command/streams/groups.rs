@@ -1,6 +1,6 @@
 //! XGROUP: creates, moves and removes groups and their consumers.
 
-use super::{change, no_group, now_ms, parse_bound, parse_id, unknown_options};
+use super::{NEW_CONSUMER, change, no_group, now_ms, parse_bound, parse_id, unknown_options};
 use crate::{
     command::{Call, CommandError, Done, integer, members::is},
     resp::{Args, Reply},
@@ -17,7 +17,7 @@ const NO_KEY: CommandError = CommandError::Other(
 pub(crate) fn create(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, group) = (call.args, Group(call.args.get(3).unwrap_or_default()));
     let (may_create, read) = parse_options(args, true)?;
-    let is_created = change(call, 2, |edit, _| {
+    let is_created = change(call, 2, |edit, _, events| {
         let stream = Stream(edit.view());
         if !stream.exists() && !may_create {
             return Err(NO_KEY);
@@ -27,7 +27,12 @@ pub(crate) fn create(call: &mut Call<'_, '_, '_>) -> Done {
         }
         let position =
             if &args[4] == b"$" { Position::at_end(edit, read) } else { Position::after(parse_id(&args[4])?, read) };
-        Ok((!group.exists(stream)).then(|| group.create(edit, &position)).is_some())
+        let is_new = !group.exists(stream);
+        if is_new {
+            group.create(edit, &position);
+            events.push("xgroup-create");
+        }
+        Ok(is_new)
     })?;
     if is_created {
         call.reply.ok()
@@ -40,7 +45,7 @@ pub(crate) fn create(call: &mut Call<'_, '_, '_>) -> Done {
 /// `XGROUP SETID key group id|$ [ENTRIESREAD count]`
 pub(crate) fn setid(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, (_, read)) = (call.args, parse_options(call.args, false)?);
-    change_group(call, |edit, group, reply| {
+    change_group(call, "xgroup-setid", |edit, group, reply| {
         let position = match &args[4] {
             _ if args.len() > 7 => return Err(unknown_options(args)),
             b"$" => Position::at_end(edit, read),
@@ -49,16 +54,20 @@ pub(crate) fn setid(call: &mut Call<'_, '_, '_>) -> Done {
         group.reset(edit, &position);
         reply.ok();
         Ok(true)
-    })?;
-    Ok(())
+    })
 }
 
 /// `XGROUP DESTROY key group`
 pub(crate) fn destroy(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
-    let is_destroyed = change(call, 2, |edit, _| {
+    let is_destroyed = change(call, 2, |edit, _, events| {
         let (stream, group) = (Some(Stream(edit.view())).filter(|it| it.exists()).ok_or(NO_KEY)?, Group(&args[3]));
-        Ok(group.exists(stream).then(|| group.destroy(edit)).is_some())
+        let exists = group.exists(stream);
+        if exists {
+            group.destroy(edit);
+            events.push("xgroup-destroy");
+        }
+        Ok(exists)
     })?;
     call.reply.integer(is_destroyed.into());
     Ok(())
@@ -67,38 +76,39 @@ pub(crate) fn destroy(call: &mut Call<'_, '_, '_>) -> Done {
 /// `XGROUP CREATECONSUMER key group consumer`
 pub(crate) fn createconsumer(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now_ms) = (call.args, now_ms(call));
-    change_group(call, |edit, group, reply| {
+    change_group(call, NEW_CONSUMER, |edit, group, reply| {
         let is_absent = group.consumer(Stream(edit.view()), &args[4]).is_none();
         let is_new = is_absent && group.note_consumer(edit, &args[4], now_ms, false);
         reply.integer(is_new.into());
         Ok(is_new)
-    })?;
-    Ok(())
+    })
 }
 
 /// `XGROUP DELCONSUMER key group consumer`
 pub(crate) fn delconsumer(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
-    change_group(call, |edit, group, reply| {
+    change_group(call, "xgroup-delconsumer", |edit, group, reply| {
         let pending = group.remove_consumer(edit, &args[4]);
         reply.count(pending.unwrap_or(0));
         Ok(pending.is_some())
-    })?;
-    Ok(())
+    })
 }
 
-/// Changes a group that has to exist. `act` replies, and returns whether it has changed anything.
+/// Changes a group that has to exist. `act` replies, and returns whether the event has happened.
 fn change_group(
     call: &mut Call<'_, '_, '_>,
+    event: &'static str,
     act: impl FnOnce(&mut Edit<'_>, Group<'_>, &mut Reply<'_>) -> Result<bool, CommandError>,
-) -> Result<bool, CommandError> {
+) -> Done {
     let args = call.args;
-    change(call, 2, |edit, reply| match (Stream(edit.view()), Group(&args[3])) {
+    change(call, 2, |edit, reply, events| match (Stream(edit.view()), Group(&args[3])) {
         (stream, _) if !stream.exists() => Err(NO_KEY),
-        (stream, group) if group.exists(stream) => act(edit, group, reply),
+        (stream, group) if group.exists(stream) => {
+            act(edit, group, reply).map(|has_happened| events.extend(has_happened.then_some(event)))
+        }
         (_, group) => {
             no_group(reply, &args[2], group);
-            Ok(false)
+            Ok(())
         }
     })
 }

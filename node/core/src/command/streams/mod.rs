@@ -14,13 +14,17 @@ mod tests;
 
 use std::ops::RangeInclusive;
 
+use smallvec::SmallVec;
+
 use super::{Call, CommandError, Done, members::name_of};
 use crate::{
     resp::{Args, Reply},
-    store::{Edit, Shape},
+    store::{Class, Edit, Shape},
     types::stream::{Entry, Group, Id, Stream},
 };
 
+/// The event of any command that creates a consumer.
+const NEW_CONSUMER: &str = "xgroup-createconsumer";
 const INVALID_ID: CommandError = CommandError::Other("Invalid stream ID specified as stream command argument");
 
 /// Replies from the stream of the key at this index.
@@ -29,14 +33,21 @@ fn look(call: &mut Call<'_, '_, '_>, at: usize, answer: impl FnOnce(Stream<'_>, 
     call.keyspace.with(&call.args[at], |mut key| answer(Stream(key.read_collection(Shape::Stream)?), reply))
 }
 
-/// Changes the stream of the key at this index.
+/// The events of a change.
+type Events = SmallVec<[&'static str; 2]>;
+
+/// Changes the stream of the key at this index, and reports the events that `act` adds.
 fn change<T>(
     call: &mut Call<'_, '_, '_>,
     at: usize,
-    act: impl FnOnce(&mut Edit<'_>, &mut Reply<'_>) -> Result<T, CommandError>,
+    act: impl FnOnce(&mut Edit<'_>, &mut Reply<'_>, &mut Events) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    let reply = &mut *call.reply;
-    call.keyspace.with(&call.args[at], |mut key| key.edit_collection(Shape::Stream, |edit| act(edit, reply)))?
+    let (reply, mut events) = (&mut *call.reply, Events::new());
+    call.keyspace.with(&call.args[at], |mut key| {
+        let result = key.edit_collection(Shape::Stream, |edit| act(edit, reply, &mut events))?;
+        events.iter().for_each(|event| key.notify(Class::Stream, event));
+        result
+    })
 }
 
 fn now_ms(call: &Call<'_, '_, '_>) -> u64 {

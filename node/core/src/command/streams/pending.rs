@@ -12,7 +12,7 @@ use crate::{
 /// `XACK key group id [id …]`
 pub(crate) fn xack(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
-    let count = change(call, 1, |edit, _| {
+    let count = change(call, 1, |edit, _, _| {
         let group = Group(&args[2]);
         let ids = if group.exists(Stream(edit.view())) { parse_ids(args.from(3))? } else { Vec::new() };
         Ok(ids.into_iter().filter(|id| group.acknowledge(edit, *id)).count())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{change, counts::Counts, look, no_key_or_group, now_ms, parse_id, write_all, write_entry};
+use super::{NEW_CONSUMER, change, counts::Counts, look, no_key_or_group, now_ms, parse_id, write_all, write_entry};
 use crate::{
     command::{
         Call, CommandError, Done, integer,
@@ -76,7 +76,7 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
         let mut is_served = false;
         match reading.reader {
             Some(reader) => {
-                let _is_new = change(call, at, |edit, reply| {
+                change(call, at, |edit, reply, events| {
                     let has_got = match start {
                         Start::After(id) => {
                             is_served = true;
@@ -86,7 +86,9 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
                         _ => reading.deliver(edit, reader, now_ms, reply),
                     };
                     is_served |= has_got;
-                    Ok(reader.0.note_consumer(edit, reader.1, now_ms, has_got && reading.needs_acknowledgement))
+                    let is_active = has_got && reading.needs_acknowledgement;
+                    events.extend(reader.0.note_consumer(edit, reader.1, now_ms, is_active).then_some(NEW_CONSUMER));
+                    Ok(())
                 })?;
             }
             None => look(call, at, |stream, reply| {
