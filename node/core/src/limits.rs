@@ -276,6 +276,11 @@ pub const STREAM_BLOCK_BYTES: usize = 4_096;
 /// The most entries that such a trim removes without LIMIT, as in Redis. Policy: the next one continues.
 pub const STREAM_TRIM_DEFAULT_MAX: usize = 10_000;
 
+/// How far below what was seen of a region its entries may still lie. After a hand-over, the stamps of the new primary
+/// may be behind the last watermark of the former one, by as much as clocks differ: this is four times the default of
+/// `max_drift`. Policy: a consumer group may skip an entry that is later still.
+pub const LATE_ENTRY_MARGIN: Duration = Duration::from_secs(2);
+
 /// The most separate runs of delivered entries that a consumer group remembers while it waits for those between them.
 /// Policy: the narrowest gap counts as delivered. Nearly all gaps are entries that were deleted.
 pub const GROUP_SPANS_MAX: usize = 128;

@@ -30,6 +30,7 @@ const SEEDS_TO_SHOW: u64 = 200;
 const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt");
+const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../seeds/streams.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -67,7 +68,7 @@ fn regions_keep_their_promises_with_collections() {
 #[test]
 fn regions_keep_their_promises_with_streams() {
     let mut steps = 0;
-    for options in Seeds::choose("", SEEDS_WITH_STREAMS).all().map(WorldOptions::with_streams) {
+    for options in Seeds::choose(ONCE_FAILED_WITH_STREAMS, SEEDS_WITH_STREAMS).all().map(WorldOptions::with_streams) {
         steps += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["streams"];
     }
     println!("{steps} steps with streams were judged");

@@ -157,7 +157,7 @@ fn consumer_at_the_proxy_gets_each_entry_once_through_a_failover_a_slot_move_and
             ensure!(before.run::<u8>(&["WAIT", "1", "25000"])? == 1);
             match fault {
                 "failover" => fail_over(lab, region, heir)?,
-                "move" => _ = operate(lab, "us-east", &["rebalance", "--weight", "1=1", "--yes"])?,
+                "move" => _ = operate(lab, &region.nodes[0].name, &["rebalance", "--weight", "1=1", "--yes"])?,
                 _ => lab.regions[0].nodes[place].kill()?,
             }
             until_blocked(owner(&lab.regions[0])?, 1)?;

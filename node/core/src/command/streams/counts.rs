@@ -26,7 +26,8 @@ impl Counts {
         if next <= position.last {
             return position.read.map(|read| read.saturating_add(1));
         }
-        self.trusted(position).map(|read| read.saturating_add(1)).or_else(|| self.added_through(next))
+        let read = self.trusted(position).filter(|_| position.last >= self.first);
+        read.map(|read| read.saturating_add(1)).or_else(|| self.added_through(next))
     }
 
     /// Returns how many entries a group has not read.
@@ -35,9 +36,9 @@ impl Counts {
         read.map(|read| self.added().wrapping_sub(read).cast_signed())
     }
 
-    /// Returns the count of a group, unless entries ahead of it were removed.
+    /// Returns the count of a group, unless entries ahead of it were deleted.
     fn trusted(&self, position: &Position) -> Option<u64> {
-        position.read.filter(|_| position.last >= self.first && !self.has_hole_from(position.last))
+        position.read.filter(|_| !self.has_hole_from(position.last))
     }
 
     fn has_hole_from(&self, id: Id) -> bool {

@@ -26,7 +26,10 @@ pub use self::{
     id::Id,
     position::Position,
 };
-use crate::store::{Edit, Pair, TRIM, TRIMMABLE as ENTRY, View};
+use crate::{
+    limits::LATE_ENTRY_MARGIN,
+    store::{Edit, Pair, TRIM, TRIMMABLE as ENTRY, View},
+};
 
 const PAST: u8 = 1;
 const TOP: u8 = 2;
@@ -213,7 +216,7 @@ pub fn may_arrive(edit: &Edit<'_>, id: Id) -> bool {
     let stream = Stream(edit.view());
     let is_trimmed = || stream.within(Bytes::within(TRIM), &[]).any(|(last, _)| id <= Reader(last).id());
     let is_foreign = || id.region() != region_of(edit) && stream.tops().any(|(region, _)| region == id.region());
-    edit.is_shared() && id.ms >= edit.settled().unix_ms() && is_foreign() && !is_trimmed()
+    edit.is_shared() && id > arrived(edit) && is_foreign() && !is_trimmed()
 }
 
 /// Replaces what is known beyond the entries. The last id may go down, as far as that of the last entry.
@@ -227,6 +230,11 @@ pub fn set_past(edit: &mut Edit<'_>, past: Past) {
 
 fn write_past(edit: &mut Edit<'_>, past: Past) {
     edit.put(&[PAST], &Bytes::default().id(past.last).id(past.deleted_max).number(past.removed));
+}
+
+/// Returns the id up to which the generated entries of all regions are here. No such id is earlier than its stamp.
+fn arrived(edit: &Edit<'_>) -> Id {
+    Id { ms: edit.settled().before(LATE_ENTRY_MARGIN).unix_ms(), sequence: 0 }
 }
 
 fn entry_name(id: Id) -> Bytes {

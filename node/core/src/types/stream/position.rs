@@ -13,7 +13,7 @@
 use smallvec::SmallVec;
 
 use super::{
-    Entry, Id, Stream,
+    Entry, Id, Stream, arrived,
     coding::{Bytes, Reader},
     region_of,
 };
@@ -78,9 +78,7 @@ impl Position {
 
     /// Raises the floor as far as everything has arrived. No entry below the last id may be due.
     pub fn raise_floor(&mut self, edit: &Edit<'_>) {
-        // A generated id is not earlier than its stamp.
-        let arrived = Id { ms: edit.settled().unix_ms(), sequence: 0 }.previous().unwrap_or(Id::MIN);
-        self.floor = self.floor.max(if edit.is_shared() { self.last.min(arrived) } else { self.last });
+        self.floor = self.floor.max(if edit.is_shared() { self.last.min(arrived(edit)) } else { self.last });
         let floor = self.floor;
         self.spans.retain(|span| span.through > floor);
     }
