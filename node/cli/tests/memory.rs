@@ -3,22 +3,22 @@
 
 #[path = "program/raw.rs"]
 mod raw;
+#[path = "program/up.rs"]
+mod up;
 
 use std::{
-    fs,
-    net::{SocketAddr, TcpListener, TcpStream},
-    process::{Child, Command, Stdio},
+    fs::{self, File},
+    net::SocketAddr,
+    process::{Child, Command},
     thread,
-    time::{Duration, Instant},
 };
 
 use raw::{Raw, field};
+use up::until;
 
 const MIB: usize = 1024 * 1024;
 /// The memory that the configuration reference allows a process in addition to its limit.
 const PROCESS_BYTES: usize = 64 * MIB;
-/// How long a test waits for a condition before it fails.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A node as a separate process, which ends when this is dropped.
 struct Process {
@@ -30,21 +30,15 @@ struct Process {
 impl Process {
     fn start(memory: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("node.toml");
+        let [file, log] = ["node.toml", "log"].map(|name| folder.path().join(name));
         fs::write(&file, format!("[memory]\n{memory}")).unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_meridian"))
-            .args(["node", "--admin", "off", "--workers", "2", "--listen", &address.to_string(), "--config"])
+        let mut child = Command::new(env!("CARGO_BIN_EXE_meridian"))
+            .args(["node", "--admin", "off", "--workers", "2", "--listen", "127.0.0.1:0", "--config"])
             .arg(file)
-            .stderr(Stdio::null())
+            .stderr(File::create(&log).unwrap())
             .spawn()
             .unwrap();
-        let mut process = Self { child, address, _folder: folder };
-        until("the node is up", || {
-            assert!(process.child.try_wait().unwrap().is_none(), "the node did not start");
-            TcpStream::connect(address).is_ok()
-        });
-        process
+        Self { address: up::address(&mut child, &log, "redis"), child, _folder: folder }
     }
 
     fn connect(&self) -> Raw {
@@ -68,14 +62,6 @@ impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "timed out: {what}");
-        thread::sleep(Duration::from_millis(20));
     }
 }
 

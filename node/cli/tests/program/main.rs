@@ -11,3 +11,4 @@ mod server_scripts;
 mod server_sessions;
 mod server_transactions;
 mod system_faults;
+mod up;

@@ -3,11 +3,10 @@
 use std::{
     fs,
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::{Child, Command, Stdio},
     sync::Arc,
-    thread,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,6 +15,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName}
 use crate::{
     raw::{Raw, field},
     server::{Server, options},
+    up,
 };
 
 #[test]
@@ -302,16 +302,13 @@ fn a_restart_is_a_new_incarnation_and_two_processes_do_not_share_a_directory() {
 
 /// Starts a node as a separate process, and connects a client.
 fn process() -> (Child, Raw) {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let log = tempfile::NamedTempFile::new().unwrap();
     let mut process = Command::new(env!("CARGO_BIN_EXE_meridian"))
-        .args(["node", "--admin", "off", "--workers", "1", "--listen", &address.to_string()])
-        .stderr(Stdio::null())
+        .args(["node", "--admin", "off", "--workers", "1", "--listen", "127.0.0.1:0"])
+        .stderr(log.reopen().unwrap())
         .spawn()
         .unwrap();
-    while TcpStream::connect(address).is_err() {
-        assert!(process.try_wait().unwrap().is_none(), "the node did not start");
-        thread::yield_now();
-    }
+    let address = up::address(&mut process, log.path(), "redis");
     (process, Raw::connect(address))
 }
 

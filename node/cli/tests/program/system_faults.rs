@@ -3,20 +3,20 @@
 use std::{
     fs::{self, File},
     io::Write,
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
-    thread,
     time::{Duration, Instant},
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{raw::Raw, server::admin_get};
-
-/// How long a test waits for a condition before it fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::{
+    raw::Raw,
+    server::admin_get,
+    up::{self, PATIENCE, until},
+};
 
 /// A node as a separate process, which ends with the test.
 struct Node {
@@ -30,15 +30,14 @@ impl Node {
     /// Starts a node with a shell script, in which `$NODE` is the command and `$DIR` a folder for the node.
     fn start(script: &str, config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let [redis, admin] = free_addresses();
-        let text = format!("[node]\nlisten = \"{redis}\"\nadmin = \"{admin}\"\nworkers = 1\n{config}");
+        let text = format!("[node]\nlisten = \"127.0.0.1:0\"\nadmin = \"127.0.0.1:0\"\nworkers = 1\n{config}");
         fs::write(dir.path().join("node.toml"), text).unwrap();
         let command = format!(
             "{} node --until-stdin-closes --config {}",
             env!("CARGO_BIN_EXE_meridian"),
             dir.path().join("node.toml").display()
         );
-        let process = Command::new("sh")
+        let mut process = Command::new("sh")
             .args(["-c", script])
             .env("NODE", command)
             .env("DIR", dir.path())
@@ -46,12 +45,8 @@ impl Node {
             .stderr(File::create(dir.path().join("log")).unwrap())
             .spawn()
             .unwrap();
-        let mut node = Self { process, redis, admin, dir };
-        until("the node is up", || {
-            assert!(node.process.try_wait().unwrap().is_none(), "the node has ended: {}", node.log());
-            node.log().contains("node is up")
-        });
-        node
+        let [redis, admin] = ["redis", "admin"].map(|name| up::address(&mut process, &dir.path().join("log"), name));
+        Self { process, redis, admin, dir }
     }
 
     fn connect(&self) -> Raw {
@@ -87,21 +82,6 @@ impl Drop for Node {
         // The process may have ended already.
         let _ = self.process.kill();
         let _ = self.process.wait();
-    }
-}
-
-/// Returns unused addresses of this machine.
-fn free_addresses() -> [SocketAddr; 2] {
-    let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-    listeners.each_ref().map(|listener| listener.local_addr().unwrap())
-}
-
-#[track_caller]
-fn until(what: &str, mut is_true: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_true() {
-        assert!(start.elapsed() < PATIENCE, "timed out before {what}");
-        thread::sleep(Duration::from_millis(10));
     }
 }
 
