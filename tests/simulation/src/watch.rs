@@ -49,9 +49,9 @@ impl Watch {
         if change.iter().any(|item| concerns(&item)) {
             self.signs.borrow_mut().clear();
         }
-        self.lines
-            .borrow_mut()
-            .extend(change.iter().filter(concerns).map(|item| format!("watch: {node} gets {item:?}")));
+        let items = (1..).zip(change).filter(|(_, item)| concerns(item));
+        let line = |(nth, item)| format!("watch: {node} gets {item:?}, item {nth} of {}", change.len());
+        self.lines.borrow_mut().extend(items.map(line));
     }
 
     /// Notes a change of any key that has made a node refuse or drop a value.

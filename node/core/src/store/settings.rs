@@ -125,6 +125,8 @@ pub struct Settings {
     peers: AtomicU64,
     /// Whether there are other regions, or ever were. One that was removed may return with what it has.
     pub(super) has_known_peers: AtomicBool,
+    /// The regions that were ever removed, with one bit for each id.
+    pub(super) former_peers: AtomicU64,
     pub(super) prefixes_checksum: AtomicU64,
     /// Whether a reader of the log waits for the next append.
     pub(super) news: News,
@@ -160,6 +162,7 @@ impl Default for Settings {
             older_node_until: AtomicU64::new(0),
             peers: AtomicU64::new(0),
             has_known_peers: AtomicBool::new(false),
+            former_peers: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
             news: News::new(),
             own_news: News::new(),
@@ -361,6 +364,11 @@ impl Settings {
 
     pub(super) fn has_known_peers(&self) -> bool {
         self.has_known_peers.load(Relaxed)
+    }
+
+    /// Returns whether a region is removed. The frontier does not wait for it, but it may return.
+    pub(super) fn has_absent_peers(&self) -> bool {
+        self.former_peers.load(Relaxed) & !self.peers() != 0
     }
 
     /// Returns the other regions, with one bit for each id.

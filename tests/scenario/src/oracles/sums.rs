@@ -3,7 +3,7 @@
 //! At the end a counter on every node has counted each acknowledged increment, unless that was lost with its primary.
 //! `written` checks that it has counted no more. A flush, an eviction or early forgetting lets a counter begin anew, so
 //! it is not judged then. Neither is one to which a region has added before it knew of any other: that is a plain
-//! write. Increments from before a region has joined may lie under a floor of the other side, and are not owed.
+//! write.
 
 use super::Finding;
 use crate::{
@@ -30,8 +30,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         let counts = |one: &&&Operation| {
             let is_sent = history.judged.contains(&one.region) && !history.outsiders.contains(&one.region);
             let is_kept = !history.may_be_lost(one.region, one.called, one.returned);
-            let is_linked = history.joined.is_none_or(|(_, joined)| joined <= one.called);
-            one.action == Action::Increment && one.is_done() && is_sent && is_kept && is_linked
+            one.action == Action::Increment && one.is_done() && is_sent && is_kept
         };
         let least = all.iter().filter(counts).count() as i64;
         for last in order.copies(key).iter().filter(|last| !history.may_lack(last.region, key)) {

@@ -27,6 +27,8 @@ pub(in crate::store) struct Head {
     /// In a counter, the latest [part](crate::store::Part) of the string whose stamp the expiry has. It ends with that
     /// string, so it cannot be the stamp of the expiry.
     pub(in crate::store) extended: Stamp,
+    /// A node that has not seen this stamp gets a whole copy: it may hold members that have ended here.
+    pub(in crate::store) resent: Stamp,
     pub(in crate::store) expiry: Option<Expiry>,
     /// Whether it was a write after an eviction or an expiry that has last cleared the key.
     pub(in crate::store) is_anew: bool,
@@ -75,13 +77,13 @@ impl Stamps {
 }
 
 /// The bits of the fields that are written, after those of the single stamps.
-const EXPIRY: u64 = 1 << 7;
-const ANEW: u64 = 1 << 8;
-const LACKS: u64 = 1 << 9;
-const LOST: u64 = 1 << 10;
-const COPIED: u64 = 1 << 11;
-const LATE: u64 = 1 << 12;
-const QUEUED: u64 = 1 << 13;
+const EXPIRY: u64 = 1 << 8;
+const ANEW: u64 = 1 << 9;
+const LACKS: u64 = 1 << 10;
+const LOST: u64 = 1 << 11;
+const COPIED: u64 = 1 << 12;
+const LATE: u64 = 1 << 13;
+const QUEUED: u64 = 1 << 14;
 
 impl Head {
     /// The head of a key of which nothing is known.
@@ -93,6 +95,7 @@ impl Head {
         named: Stamp::ZERO,
         expiry_stamp: Stamp::ZERO,
         extended: Stamp::ZERO,
+        resent: Stamp::ZERO,
         expiry: None,
         is_anew: false,
         latest: Stamps(SmallVec::new_const()),
@@ -112,7 +115,12 @@ impl Head {
     /// Returns a stamp that no other one of the collection exceeds. It is the stamp of its entry.
     #[inline]
     pub(in crate::store) fn greatest(&self) -> Stamp {
-        self.top.max(self.cleared).max(self.gone).max(self.latest.greatest()).max(self.lacks.greatest())
+        self.top
+            .max(self.cleared)
+            .max(self.gone)
+            .max(self.resent)
+            .max(self.latest.greatest())
+            .max(self.lacks.greatest())
     }
 
     /// Returns the stamp of the latest write or delete.
@@ -126,6 +134,11 @@ impl Head {
         // A write that replaces its key has the same time as what it clears.
         let is_replacement_lost = self.lost == self.named.time && self.named > self.cleared;
         !self.lacks.0.is_empty() || self.lost > self.cleared.time || is_replacement_lost
+    }
+
+    /// Returns the time before which a node cannot do with changes alone; zero if there is none.
+    pub(in crate::store) fn whole_under(&self) -> Time {
+        self.resent.time.max(if self.cleared < self.gone { self.gone.time } else { Time::ZERO })
     }
 
     /// Returns whether a creation has arrived, or none is to come.
@@ -164,8 +177,8 @@ impl Head {
     }
 
     /// Returns the single stamps. Each is written relative to the one before, since many are equal.
-    const fn stamps(&self) -> [Stamp; 7] {
-        [self.top, self.expiry_stamp, self.born, self.named, self.cleared, self.gone, self.extended]
+    const fn stamps(&self) -> [Stamp; 8] {
+        [self.top, self.expiry_stamp, self.born, self.named, self.cleared, self.gone, self.extended, self.resent]
     }
 
     /// Appends the head, relative to the stamp of its entry or its item.
@@ -202,12 +215,12 @@ impl Head {
 
     /// Reads what [`write`](Self::write) has appended. Returns `None` if it is malformed.
     pub(super) fn read(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let (fields, mut stamps, mut base) = (bytes.number()?, [Stamp::ZERO; 7], greatest);
+        let (fields, mut stamps, mut base) = (bytes.number()?, [Stamp::ZERO; 8], greatest);
         for (_, stamp) in stamps.iter_mut().enumerate().filter(|(bit, _)| fields >> bit & 1 == 1) {
             *stamp = bytes.stamp(base)?;
             base = *stamp;
         }
-        let [top, expiry_stamp, born, named, cleared, gone, extended] = stamps;
+        let [top, expiry_stamp, born, named, cleared, gone, extended, resent] = stamps;
         let (mut latest, mut lacks) = (Stamps::default(), Stamps::default());
         for list in [&mut latest, &mut lacks].into_iter().take(1 + usize::from(fields & LACKS != 0)) {
             for _ in 0..bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)? {
@@ -228,6 +241,7 @@ impl Head {
             named,
             expiry_stamp,
             extended,
+            resent,
             expiry,
             is_anew,
             latest,

@@ -25,6 +25,8 @@ pub(in crate::store) trait Witness {
     fn has_passed(&self, stamp: Stamp) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
+    /// As [`source_has_seen`](Self::source_has_seen), but certain enough to drop a write that the source has not sent.
+    fn source_has_had(&self, stamp: Stamp) -> bool;
     /// Returns whether the source has seen all that has arrived at the receiver, up to a time.
     fn source_knows(&self, until: Time) -> bool;
     /// Returns whether the source has seen some region further than the receiver, up to a time.
@@ -145,8 +147,8 @@ impl Collection {
         }
         if sent.born > self.head.born {
             if witness.is_copy() && piece.extent == Extent::Changes {
-                // A creation has all members of the original, whatever the slot has lost here.
-                self.head.lost = Time::ZERO;
+                // A creation has all members of the original, whatever was lost here.
+                (self.head.lacks, self.head.lost, self.head.copied) = Default::default();
             }
             self.head.born = sent.born;
             merged.note(sent.born);
@@ -162,6 +164,12 @@ impl Collection {
     pub(in crate::store) fn begin_anew(&mut self, lost: Time, stamp: Stamp) {
         self.clear(last_at(lost));
         self.head.latest.note(stamp);
+    }
+
+    /// Makes feeds send a whole copy to every node that has not seen `stamp`, even after a failover or a slot move.
+    pub(in crate::store) fn resend(&mut self, stamp: Stamp) {
+        self.head.resent = stamp;
+        self.head.note(stamp);
     }
 
     fn break_rules(&mut self, piece: &Content<'_>, witness: &impl Witness) {
@@ -185,6 +193,7 @@ impl Collection {
         self.clear(sent.cleared);
         let head = &mut self.head;
         (head.top, head.named) = (top.max(sent.top), head.named.max(sent.named));
+        head.resent = head.resent.max(sent.resent);
         head.is_anew |= sent.is_anew && sent.cleared == head.cleared;
     }
 
@@ -195,7 +204,7 @@ impl Collection {
         if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
             let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
             let is_forgotten = is_last && theirs == Stamp::ZERO && ours <= sent.gone;
-            if is_forgotten && (witness.is_copy() || witness.source_has_seen(ours)) {
+            if is_forgotten && (witness.is_copy() || witness.source_has_had(ours)) {
                 (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
                 merged.is_regained |= ours > Stamp::ZERO;
             }
@@ -208,6 +217,10 @@ impl Collection {
         // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
         if let Some(end) = sent.end().filter(|end| is_old && *end <= head.gone) {
             return self.clear(end);
+        }
+        if is_old && head.born > theirs {
+            // The key had no member when it was created again. The source drops the expiry when it learns of that.
+            return;
         }
         (head.expiry_stamp, head.extended, head.expiry) = (sent.expiry_stamp, sent.extended, sent.expiry);
         if head.note(theirs) {
@@ -301,7 +314,7 @@ impl Collection {
                 let there = sent.binary_search_by(|it| it.name.cmp(&member.name)).ok().map(|index| sent[index]);
                 let mut tally = Tally::of(Some(member));
                 let terms = tally.terms_in_doubt(&Tally::of(there), gone);
-                let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_seen(*term);
+                let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_had(*term);
                 let removed = terms.iter().copied().filter(is_known).max();
                 merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone.time);
                 if let Some(removed) = removed {
@@ -324,6 +337,7 @@ impl Collection {
 
     fn merge_members(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
         let (cleared, can_vouch) = (self.head.cleared, piece.can_vouch());
+        let is_resent = piece.head.resent > Stamp::ZERO && !witness.has_seen(piece.head.resent);
         let gone = if adopts || witness.is_copy() { Stamp::ZERO } else { self.head.gone };
         for member in piece.leaf.members() {
             if member.stamp <= cleared {
@@ -349,6 +363,8 @@ impl Collection {
                         || (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
                 }
                 None if member.stamp > gone => true,
+                // A stranger's older member may still be on its way.
+                None if member.value.is_none() && is_resent => true,
                 None if member.value.is_none() || witness.has_seen(member.stamp) => false,
                 None => judge_old(&mut self.head, member.stamp, can_vouch, witness, merged) == Verdict::Accepted,
             };

@@ -197,6 +197,7 @@ impl Collection {
         let (head, under) = (&mut self.head, head::just_under(stamp));
         head.lost = if head.is_lacking() { head.lost.min(stamp.time) } else { Time::ZERO };
         (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
+        head.resent = lowered(head.resent, stamp);
         if head.extended.time > horizon {
             (head.expiry_stamp, head.extended) = (stamp, Stamp::ZERO);
         }

@@ -257,6 +257,7 @@ impl Cut<'_> {
             named: head.named,
             expiry_stamp: head.expiry_stamp,
             extended: head.extended,
+            resent: if is_copy { head.resent } else { Stamp::ZERO },
             expiry: head.expiry,
             is_anew: head.is_anew,
             latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),

@@ -257,6 +257,7 @@ impl Intake {
                 if record.state != State::Evicted || !has_more() {
                     self.note_kept(slot, record.key);
                 }
+                let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
                 let is_old = record.stamp.time <= stripe.settings.frontier();
                 let held = if is_old { self.make_way_for_old(stripe, at, &record) } else { None };
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
@@ -346,8 +347,13 @@ impl Intake {
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
         }
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
-        let outcome =
-            stripe.apply_piece(at, piece, Sender { source: self.source, seen, row: sender_seen }, has_room, now)?;
+        let outcome = stripe.apply_piece(
+            at,
+            piece,
+            Sender { source: self.source, region: self.region, seen, row: sender_seen },
+            has_room,
+            now,
+        )?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
         // that lacks a collection cannot tell what it has lost of it.
         let is_kept = || self.source == Source::Original || !piece.is_unsure();

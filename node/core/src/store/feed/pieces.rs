@@ -123,8 +123,8 @@ impl Context<'_> {
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let is_forgotten = |stored: Stored<'_>| {
-            let head = stored.head();
-            from <= head.gone.time && head.cleared < head.gone && !stripe.settings.is_sabotaged(Sabotage::NoWhole)
+            let under = stored.head().whole_under();
+            from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole)
         };
         let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
         let has_expired = |stored| is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);

@@ -263,7 +263,9 @@ impl Scan {
 fn hold_back(claimed: &mut Seen, lacked: Stamp, since: &Seen, stripe: &Stripe, context: &Context<'_>) {
     let region = lacked.origin.region();
     let settled = if context.is_blank(since) { context.settled(stripe) } else { Time::ZERO };
-    let known = |origin| since.at(origin).max(settled);
+    // To claim a birth would make a region that has just joined look like one that the consumer has fallen behind.
+    let reached = |origin| Some(since.at(origin)).filter(|time| *time > context.matrix.birth(origin));
+    let known = |origin| reached(origin).unwrap_or_default().max(settled);
     if lacked.time > known(lacked.origin) {
         // What is seen of a successor includes the records of its predecessors.
         *claimed = claimed.with(|of, seen| Some(if of.region() == region { seen.min(known(of)) } else { seen }));

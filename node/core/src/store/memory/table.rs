@@ -66,7 +66,7 @@ pub(in crate::store) struct SlotTable {
     pub(in crate::store) withheld_floors: [Time; 2],
     /// The regions for whose records the floor counts, with one bit for each id.
     pub(in crate::store) floor_regions: u64,
-    /// The part of the floor that is due to collections which other nodes may still have. An absent key may lack what
+    /// The part of the floor that is due to values which other nodes may still have. An absent key may lack what
     /// was written up to this time.
     pub(in crate::store) lost: Time,
     /// The time of the latest fill that is gone here without a record in its place.

@@ -419,6 +419,8 @@ impl Store {
         let mut matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
         let matrix_now = Arc::make_mut(&mut matrix);
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
+        let removed = self.settings.peers() & !matrix_now.peers();
+        self.settings.former_peers.fetch_or(matrix_now.former_peers() | removed, Relaxed);
         let added = matrix_now.peers() & !self.settings.peers();
         self.settings.set_peers(matrix_now.peers() & !added);
         self.settings.has_known_peers.fetch_or(matrix_now.former_peers() != 0, Relaxed);

@@ -36,7 +36,7 @@ pub struct Forgotten {
     pub withheld_early: Time,
     /// The regions whose records may have been replaced by forgotten ones, with one bit for each id.
     pub regions: u64,
-    /// The latest write of a collection that was dropped, and not deleted.
+    /// The latest write of a value that was dropped, and not deleted.
     pub lost: Time,
 }
 

@@ -202,6 +202,7 @@ impl Stripe {
         let is_news = self.is_news(slot, stamp) && stamp.origin != self.hlc.origin();
         if is_news {
             self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
+            self.note_lost(slot, stamp.time);
         }
         if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
             self.log_reset(slot);

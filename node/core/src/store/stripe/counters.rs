@@ -55,14 +55,9 @@ impl Stripe {
     /// Makes a collection that was just opened a counter, unless its key holds a collection.
     pub(super) fn begin_counter(&self, open: &mut Open) {
         let (held, collection) = (open.found.map(|handle| Entry::at(&self.heap, handle)), &mut *open.collection);
-        match held {
-            Some(held) if held.is_collection() || held.kind() == Kind::Tombstone => {}
-            Some(held) => {
-                let part = held.end().map_or(Stamp::ZERO, |end| end.stamp);
-                collection.begin_with(&held.plain(&mut Vec::new()).record(), (part, held.expiry()));
-            }
-            // Whatever was forgotten here may have been the string that the counter has begun with.
-            None => collection.head.lost = collection.head.lost.max(collection.head.gone.time),
+        if let Some(string) = held.filter(|held| !held.is_collection() && held.kind() != Kind::Tombstone) {
+            let part = string.end().map_or(Stamp::ZERO, |end| end.stamp);
+            collection.begin_with(&string.plain(&mut Vec::new()).record(), (part, string.expiry()));
         }
     }
 
@@ -74,7 +69,7 @@ impl Stripe {
         row: &Seen,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let sender = Sender { source: Source::Region, seen: None, row };
+        let sender = Sender { source: Source::Region, region: None, seen: None, row };
         self.apply_content(at, record.key, &Content::of_string(record, &mut Vec::new()), sender, true, now)
     }
 
@@ -85,7 +80,7 @@ impl Stripe {
         part: &Part<'_>,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let sender = Sender { source: Source::Region, seen: None, row: &Seen::new() };
+        let sender = Sender { source: Source::Region, region: None, seen: None, row: &Seen::new() };
         self.apply_content(at, part.key, &Content::of_part(part), sender, true, now)
     }
 }

@@ -94,8 +94,12 @@ impl Stripe {
     pub(in crate::store) fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
-        let is_withheld = self.prefixes.rule(held.key()).is_withheld();
-        let is_lost = held.is_collection() && (early || held.kind() != Kind::Tombstone);
+        let rule = self.prefixes.rule(held.key());
+        let (is_withheld, is_shared) = (rule.is_withheld(), rule.shares_values_with(self.hlc.origin().region()));
+        // A string may be what a counter has begun with in other regions.
+        let has_expired = || held.expiry().is_some_and(|expiry| expiry.has_passed(self.settings.frontier().unix_ms()));
+        let may_live_on = held.is_collection() || is_shared && self.settings.has_known_peers() && !has_expired();
+        let is_lost = may_live_on && (early || held.kind() != Kind::Tombstone);
         let writes = self.writes_of(held);
         self.remove(slot, self.hash_of(handle), handle);
         if is_flushed {
@@ -144,7 +148,7 @@ impl Stripe {
         slots
     }
 
-    /// Notes that other nodes may have collections of a slot, written up to this time, of which nothing is left here.
+    /// Notes that other nodes may have values of a slot, written up to this time, of which nothing is left here.
     pub(super) fn note_lost(&mut self, slot: Slot, time: Time) {
         if !self.settings.is_sabotaged(Sabotage::NoLost) {
             let table = self.table_mut(slot);

@@ -1,6 +1,6 @@
 //! What arrives for a collection from other nodes: its pieces, records of its key, and the end of a whole slot.
 
-use clock::{Incarnation, Origin, Stamp, Time};
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
 use super::{Source, Stripe, WholeEnd, collections::shape_of};
 use crate::{
@@ -9,8 +9,8 @@ use crate::{
     store::{
         collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness},
         memory::{Entry, HeapFull, Item},
-        progress::Seen,
-        records::{Address, Clash, Kind, Outcome, Record, Sabotage, bit},
+        progress::{Seen, SeenTable},
+        records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State, bit},
     },
 };
 
@@ -18,6 +18,8 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(in crate::store) struct Sender<'a> {
     pub(in crate::store) source: Source,
+    /// Its region, if that is another one.
+    pub(in crate::store) region: Option<RegionId>,
     /// What it has seen of the slot, if it has said so.
     pub(in crate::store) seen: Option<&'a Seen>,
     /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
@@ -32,6 +34,8 @@ struct Knowledge<'a> {
     sender: Sender<'a>,
     /// The time up to which the sender has seen all regions.
     arrived: Time,
+    /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
+    is_absent: bool,
 }
 
 impl Stripe {
@@ -88,19 +92,26 @@ impl Stripe {
         }
         // The items of this piece come next in the log.
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
-        let before = collection.head.greatest();
-        let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived: content.arrived };
+        let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
+        let knowledge =
+            Knowledge { stripe: self, slot: at.slot, sender, arrived: content.arrived, is_absent: found.is_none() };
         let was_lacking = found.is_some() && collection.head.is_lacking();
         let mut merged = collection.merge(content, &knowledge);
         // Copies of this node have been told of the lack.
         merged.is_regained |= was_lacking && !collection.head.is_lacking();
+        // They may also have dropped it at its former expiry, and cannot ask for it.
+        let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        merged.is_regained |= was_value && has_passed(expiry) && !has_passed(collection.head.expiry);
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         let is_old = |(held, sent): (Stamp, Stamp)| {
             held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
         };
-        if sender.source == Source::Region && merged.ended.is_some_and(is_old) {
+        if sender.source == Source::Region && merged.ended.is_some_and(is_old) && self.may_stamp(at.slot) {
             // A stranger's member has lost against a removal that some regions have forgotten by now.
-            self.resend(at, now);
+            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
+            collection.resend(stamp);
+            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            merged.has_changed = true;
         }
         if merged.has_lost && was_value && self.has_begun_anew(at.slot, collection) {
             let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
@@ -206,6 +217,21 @@ impl Stripe {
         limit == 0 || self.settings.used_bytes() < limit - limit / REGAINING_SHARE
     }
 
+    /// Returns what another region's record means for the collection of its key.
+    ///
+    /// Collections arrive as pieces even if they were evicted, so a marker that is news stands for a string. A later
+    /// collection does not need its value, unless it is a counter: the string only ends the earlier members.
+    #[inline]
+    pub(in crate::store) fn interpret_marker<'r>(&self, at: Address, record: Record<'r>) -> Record<'r> {
+        let is_replaced = || {
+            let stored = self.find(at, record.key).and_then(|held| self.stored(Entry::at(&self.heap, held)));
+            stored.is_some_and(|stored| stored.shape() != Shape::Counter && stored.head().born > record.stamp)
+        };
+        let is_of_string = || !self.has_seen(at.slot, record.stamp) && self.prefixes.rule(record.key).is_everywhere();
+        let ends = record.state == State::Evicted && is_replaced() && is_of_string();
+        if ends { Record { state: State::Tombstone, ..record } } else { record }
+    }
+
     /// Merges the record of a string, or a delete, into a collection with later changes.
     pub(super) fn apply_under_collection(
         &mut self,
@@ -287,6 +313,13 @@ impl Stripe {
     }
 }
 
+/// Returns whether an origin is a later incarnation of the region of another.
+fn follows(origin: Origin, other: Origin) -> bool {
+    origin.region() == other.region()
+        && Knowledge::is_real(origin)
+        && origin.incarnation().is_after(other.incarnation())
+}
+
 impl Knowledge<'_> {
     fn is_real(origin: Origin) -> bool {
         origin.incarnation() != Incarnation::UNBORN
@@ -317,6 +350,17 @@ impl Witness for Knowledge<'_> {
         time <= self.arrived || self.sender.seen.is_some_and(|seen| time <= seen.at(origin).max(seen.at(whole_region)))
     }
 
+    fn source_has_had(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let (stripe, is_later) = (self.stripe, |other: Origin| follows(other, origin));
+        let has_had_later =
+            |table: &SeenTable| table.origins().any(|it| is_later(it) && table.at(self.slot, it) > time);
+        let names_it = |seen: &Seen| time <= seen.at(origin) || seen.iter().any(|(it, to)| is_later(it) && time <= to);
+        // The first stamps of an origin may lie under the last watermark of its predecessor.
+        let is_certain =
+            has_had_later(&stripe.seen) || self.sender.seen.is_some_and(names_it) || names_it(self.sender.row);
+        is_certain && self.source_has_seen(stamp)
+    }
+
     fn source_knows(&self, until: Time) -> bool {
         let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
         let reached = |origin| {
@@ -335,7 +379,9 @@ impl Witness for Knowledge<'_> {
             self.sender.seen.is_some_and(|seen| time <= seen.at(origin))
                 || !is_early(time) && self.source_has_seen(stamp)
         };
+        let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
         until <= self.arrived && !is_early(until)
+            || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
             || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
     }
 
@@ -346,8 +392,9 @@ impl Witness for Knowledge<'_> {
         let is_ahead = |(origin, time): (Origin, Time)| {
             let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
             let reached = reached.fold(here.at(origin), Time::max);
-            // Nothing of a region that has just joined is forgotten before it has arrived here.
-            origin.region() != own && reached < time.min(until) && (reached > Time::ZERO || !has_met)
+            // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
+            let may_be_forgotten = reached > Time::ZERO || !has_met || Some(origin.region()) == self.sender.region;
+            origin.region() != own && reached < time.min(until) && may_be_forgotten
         };
         match self.sender.seen {
             Some(seen) => seen.iter().any(is_ahead),

@@ -95,7 +95,9 @@ impl Stripe {
         let held = Entry::at(&self.heap, handle);
         let (end, expiry) = (self.stored(held).and_then(|stored| stored.head().end()), held.expiry());
         let reported = self.key_to_report(at.slot, handle);
-        match end.filter(|end| self.is_alone() || self.is_behind_frontier(at.slot, end.time)) {
+        // A removed region may have extended it, too. Later members are not given up for that.
+        let is_final = |end: &Stamp| !self.settings.has_absent_peers() || held.stamp() > *end;
+        match end.filter(is_final).filter(|end| self.is_alone() || self.is_behind_frontier(at.slot, end.time)) {
             Some(end) if self.prepare_expiry(handle, end) => return self.note_due(at.slot, expiry),
             Some(end) => {
                 let key = Entry::at(&self.heap, handle).key().to_vec();

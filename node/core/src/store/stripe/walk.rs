@@ -304,7 +304,7 @@ impl Stripe {
         low: Time,
     ) -> Option<Wanted> {
         let head = stored.head();
-        if whole || low < head.gone.time && head.cleared < head.gone && !self.settings.is_sabotaged(Sabotage::NoWhole) {
+        if whole || low < head.whole_under() && !self.settings.is_sabotaged(Sabotage::NoWhole) {
             return Some(Wanted::Whole);
         }
         let has_news = head.latest.iter().chain(head.lacks.iter()).any(|stamp| self.is_wanted(stamp, false, since));

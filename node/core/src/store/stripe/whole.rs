@@ -75,7 +75,7 @@ struct Doubts {
 
 /// Decides which entries of a slot are in doubt.
 struct Judge {
-    /// For the entries that this region has stamped.
+    /// For the entries that this region has stamped, and for tombstones and markers.
     own: Doubts,
     others: Doubts,
     /// The regions whose entries can be in doubt, with one bit for each id.
@@ -143,7 +143,9 @@ impl Stripe {
     /// Returns the time up to which an entry is in doubt.
     fn doubt_of(&self, entry: Entry<'_>, judge: &Judge) -> Time {
         let region = entry.stamp().origin.region();
-        let doubts = if region == self.hlc.origin().region() { judge.own } else { judge.others };
+        // Only a value can be wrong to keep. A stranger has forgotten nothing that replaces the others.
+        let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
+        let doubts = if is_own { judge.own } else { judge.others };
         match self.prefixes.rule(entry.key()) {
             _ if judge.regions & bit(region) == 0 => Time::ZERO,
             rule if rule.is_withheld() => doubts.withheld,
@@ -170,9 +172,7 @@ impl Stripe {
                 // A third region may lack this record, although it has seen all that the source has forgotten.
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
                 let writes = self.writes_of(entry);
-                if entry.is_collection() {
-                    self.note_lost(slot, stamp.time);
-                }
+                self.note_lost(slot, stamp.time);
                 writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, true));
             }
             let entry = Entry::at(&self.heap, *handle);
