@@ -61,7 +61,9 @@ pub enum CommandError {
     #[error("OOM {0}.")]
     HeapFull(#[from] HeapFull),
     /// An older node could not hold a collection.
-    #[error("ERR hashes, sets, sorted sets and lists need version 0.3.0 or later on all nodes, gateways and regions")]
+    #[error(
+        "ERR hashes, sets, sorted sets, lists and streams need version 0.3.0 or later on all nodes, gateways and regions"
+    )]
     NoCollections,
     /// Anything else, with Redis's text.
     #[error("ERR {0}")]
