@@ -25,8 +25,6 @@ pub(in crate::store) trait Witness {
     fn has_passed(&self, stamp: Stamp) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
-    /// As [`source_has_seen`](Self::source_has_seen), but certain enough to drop a write that the source has not sent.
-    fn source_has_had(&self, stamp: Stamp) -> bool;
     /// Returns whether the source has seen all that has arrived at the receiver, up to a time.
     fn source_knows(&self, until: Time) -> bool;
     /// Returns whether the source has seen some region further than the receiver, up to a time.
@@ -204,7 +202,7 @@ impl Collection {
         if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
             let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
             let is_forgotten = is_last && theirs == Stamp::ZERO && ours <= sent.gone;
-            if is_forgotten && (witness.is_copy() || witness.source_has_had(ours)) {
+            if is_forgotten && (witness.is_copy() || witness.source_has_seen(ours)) {
                 (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
                 merged.is_regained |= ours > Stamp::ZERO;
             }
@@ -314,7 +312,7 @@ impl Collection {
                 let there = sent.binary_search_by(|it| it.name.cmp(&member.name)).ok().map(|index| sent[index]);
                 let mut tally = Tally::of(Some(member));
                 let terms = tally.terms_in_doubt(&Tally::of(there), gone);
-                let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_had(*term);
+                let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_seen(*term);
                 let removed = terms.iter().copied().filter(is_known).max();
                 merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone.time);
                 if let Some(removed) = removed {

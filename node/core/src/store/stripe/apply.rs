@@ -259,6 +259,7 @@ impl Stripe {
         let reached = self.hlc.last();
         self.hlc.set_origin(origin);
         self.hlc.observe(start);
+        self.birth = self.hlc.last();
         if former != origin && former.incarnation() != Incarnation::UNBORN {
             let mut kept: SlotSet = [self.slots.clone()].into_iter().collect();
             kept.subtract(&self.dropped);

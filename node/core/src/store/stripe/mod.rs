@@ -132,6 +132,8 @@ pub struct Stripe {
     pub(super) heard: SeenTable,
     /// The slots that were dropped since the current origin began to stamp here.
     dropped: SlotSet,
+    /// A time under all stamps of the current origin.
+    birth: Time,
     /// The frontier up to which the region that was added last counts as new.
     pub(super) welcomes_until: Option<Time>,
     /// The slots that the node owned when the frontier was last computed; `None` means all.
@@ -176,6 +178,7 @@ impl Stripe {
             scans_arrived: 0,
             heard: SeenTable::new(slots.clone()),
             dropped: SlotSet::new(),
+            birth: Time::ZERO,
             welcomes_until: None,
             owned: None,
             graveyard: Graveyard::new(slots.clone()),

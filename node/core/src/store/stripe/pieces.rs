@@ -9,7 +9,7 @@ use crate::{
     store::{
         collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness},
         memory::{Entry, HeapFull, Item},
-        progress::{Seen, SeenTable},
+        progress::{Seen, all_of},
         records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State, bit},
     },
 };
@@ -313,16 +313,21 @@ impl Stripe {
     }
 }
 
-/// Returns whether an origin is a later incarnation of the region of another.
-fn follows(origin: Origin, other: Origin) -> bool {
-    origin.region() == other.region()
-        && Knowledge::is_real(origin)
-        && origin.incarnation().is_after(other.incarnation())
-}
-
 impl Knowledge<'_> {
     fn is_real(origin: Origin) -> bool {
         origin.incarnation() != Incarnation::UNBORN
+    }
+
+    /// Returns whether the source has passed a stamp only by the last watermark of its origin's predecessor. The first
+    /// stamps of an origin may lie under that.
+    fn is_overlapped(&self, Stamp { time, origin }: Stamp) -> bool {
+        let is_sibling = |other: Origin| other.region() == origin.region() && Self::is_real(other);
+        let is_later = |other: Origin| is_sibling(other) && other.incarnation().is_after(origin.incarnation());
+        let passes =
+            |seen: &Seen, is_one: &dyn Fn(Origin) -> bool| seen.iter().any(|(it, to)| is_one(it) && time <= to);
+        let has_had = |seen: &Seen| time <= seen.at(origin) || passes(seen, &is_later);
+        self.sender.seen.is_some_and(|seen| !has_had(seen) && passes(seen, &is_sibling))
+            && !passes(&self.stripe.seen.of(self.slot), &is_later)
     }
 }
 
@@ -345,24 +350,17 @@ impl Witness for Knowledge<'_> {
         is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
     }
 
-    fn source_has_seen(&self, Stamp { time, origin }: Stamp) -> bool {
-        let whole_region = Origin::new(origin.region(), Incarnation::UNBORN);
-        time <= self.arrived || self.sender.seen.is_some_and(|seen| time <= seen.at(origin).max(seen.at(whole_region)))
-    }
-
-    fn source_has_had(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
-        let (stripe, is_later) = (self.stripe, |other: Origin| follows(other, origin));
-        let has_had_later =
-            |table: &SeenTable| table.origins().any(|it| is_later(it) && table.at(self.slot, it) > time);
-        let names_it = |seen: &Seen| time <= seen.at(origin) || seen.iter().any(|(it, to)| is_later(it) && time <= to);
-        // The first stamps of an origin may lie under the last watermark of its predecessor.
-        let is_certain =
-            has_had_later(&stripe.seen) || self.sender.seen.is_some_and(names_it) || names_it(self.sender.row);
-        is_certain && self.source_has_seen(stamp)
+    fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
+        (time <= self.arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp)
     }
 
     fn source_knows(&self, until: Time) -> bool {
         let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
+        if self.sender.source == Source::Replica && until > stripe.birth {
+            // A former primary's watermark says nothing about the deletes of its successor.
+            return false;
+        }
         let reached = |origin| {
             let of_others = stripe.seen.at(slot, origin).max(stripe.heard.at(slot, origin));
             Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
