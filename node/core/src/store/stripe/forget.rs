@@ -100,11 +100,14 @@ impl Stripe {
         let has_expired = || held.expiry().is_some_and(|expiry| expiry.has_passed(self.settings.frontier().unix_ms()));
         let may_live_on = held.is_collection() || is_shared && self.settings.has_known_peers() && !has_expired();
         let is_lost = may_live_on && (early || held.kind() != Kind::Tombstone);
-        let writes = self.writes_of(held);
-        self.remove(slot, self.hash_of(handle), handle);
+        let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
+        self.remove(slot, hash, handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
             return;
+        }
+        if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
+            self.collided = self.collided.max(stamp);
         }
         if is_lost {
             self.note_lost(slot, stamp.time);

@@ -134,6 +134,8 @@ pub struct Stripe {
     dropped: SlotSet,
     /// A time under all stamps of the current origin.
     birth: Time,
+    /// The latest forgotten record whose key had the same hash as that of a collection.
+    collided: Stamp,
     /// The frontier up to which the region that was added last counts as new.
     pub(super) welcomes_until: Option<Time>,
     /// The slots that the node owned when the frontier was last computed; `None` means all.
@@ -179,6 +181,7 @@ impl Stripe {
             heard: SeenTable::new(slots.clone()),
             dropped: SlotSet::new(),
             birth: Time::ZERO,
+            collided: Stamp::ZERO,
             welcomes_until: None,
             owned: None,
             graveyard: Graveyard::new(slots.clone()),
