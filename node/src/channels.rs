@@ -1,7 +1,6 @@
 //! Channels: which clients of this node listen to what, and how a message reaches them.
 //!
-//! A message goes into the outbox of each subscriber here. [`messages`](crate::messages) takes it to other nodes and
-//! regions.
+//! A message goes into the outbox of each subscriber here. The module `messages` takes it to other nodes and regions.
 //!
 //! Sharded channels have names of their own, and otherwise work alike. So any node serves any of them, and a
 //! subscription outlasts slot moves and failovers.
