@@ -120,9 +120,7 @@ impl Stripe {
             let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
             has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
         }
-        // What a region has forgotten before it knew any other concerns only records that it has never sent.
-        let was_alone = forgotten.regions.is_power_of_two() && forgotten.regions != bit(self.hlc.origin().region());
-        if doubts.records > Time::ZERO && !(source == Source::Region && was_alone) {
+        if doubts.records > Time::ZERO {
             let before = self.forgotten(slot);
             self.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
