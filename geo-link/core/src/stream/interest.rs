@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The messages that somebody wants.
+/// The messages that subscribers want.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Interest {
     is_all: bool,

@@ -19,7 +19,7 @@ use crate::{
 pub struct Awaited<'a> {
     /// The keys.
     pub keys: Args<'a>,
-    /// The shape of their collections, and with whom the client competes for them.
+    /// The shape of their collections, and with which others the client competes for them.
     pub queue: (Shape, Line),
     /// How long the client waits; `None` without a limit.
     pub timeout: Option<Duration>,
