@@ -1,9 +1,9 @@
 //! Libraries built on Redis work with Meridian.
 //!
-//! [`FEATURES`] lists what was tried: caches, sessions, locks, rate limiters and queues in Python, Node.js and PHP. The
-//! programs in `tests/libraries` use each library as an application would, and check the values. They run as plain
-//! clients of a lone node, as plain clients of the proxy port of a region with several shards, and as clients of the
-//! cluster if the library can be one. Those that need one shard use the proxy port of such a region instead.
+//! [`FEATURES`] lists what was tried: caches, sessions, locks, rate limiters, queues and web sockets in Python,
+//! Node.js, PHP and Ruby. The programs in `tests/libraries` use each library as an application would, and check the
+//! values. All run as plain clients of a lone node, and of the proxy port of a primary with a replica. Those that can
+//! also run at the proxy port of a region with several shards, and as clients of its cluster.
 //!
 //! Where the libraries of a language are missing, the test prints a message and passes; `MERIDIAN_TEST_CLIENTS` names a
 //! folder that contains those for Python and Node.js. `tests/README.md` says how to install them, and how to run the
@@ -12,13 +12,17 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt, fs,
+    io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
 };
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, fail_over, is_missing, node_js, of_one_node, python, until, with_lab};
+use meridian_tests::{
+    ChildProcess, Lab, fail_over, is_missing, kill, node_js, of_one_node, python, until, until_feeds, with_lab,
+};
+use serde::Deserialize;
 
 use self::{Access::*, Language::*};
 
@@ -51,6 +55,9 @@ const FEATURES: &[(Language, &str, Ways)] = &[
     (Python, "RQ", ONE_SHARD),
     (Python, "huey", PLAIN),
     (Python, "arq", ONE_SHARD),
+    (Python, "dramatiq", ONE_SHARD),
+    (Python, "Django Channels", ONE_SHARD),
+    (Python, "Django Channels with Pub/Sub", PLAIN),
 
     (NodeJs, "keyv", ALL),
     (NodeJs, "keyv in database 1", PLAIN),
@@ -66,6 +73,8 @@ const FEATURES: &[(Language, &str, Ways)] = &[
     (NodeJs, "BullMQ", ALL),
     (NodeJs, "bee-queue", ONE_SHARD),
     (NodeJs, "socket.io adapter", PLAIN),
+    (NodeJs, "socket.io sharded adapter", PLAIN),
+    (NodeJs, "socket.io streams adapter", PLAIN),
 
     (Php, "PHP sessions", ALL),
     (Php, "PHP sessions in database 1", PLAIN),
@@ -80,14 +89,21 @@ const FEATURES: &[(Language, &str, Ways)] = &[
     (Php, "Laravel rate limiter", ALL),
     (Php, "Laravel funnel", ALL),
     (Php, "Laravel throttle", ALL),
+    (Php, "Laravel queue", ONE_SHARD),
+    (Php, "Laravel broadcasting", ALL),
+    (Php, "Symfony Messenger", PLAIN),
+
+    (Ruby, "Rails cache", PLAIN),
+    (Ruby, "Sidekiq", ONE_SHARD),
+    (Ruby, "Action Cable", PLAIN),
 ];
 
 /// The ways in which a feature works.
 type Ways = &'static [Access];
 
-const ALL: Ways = &[Node, Proxy, Cluster];
+const ALL: Ways = &[Node, Shard, Proxy, Cluster];
 /// For libraries that cannot be clients of a cluster, and for databases, which a cluster does not have.
-const PLAIN: Ways = &[Node, Proxy];
+const PLAIN: Ways = &[Node, Shard, Proxy];
 /// For libraries that need keys of several slots in one step.
 const ONE_SHARD: Ways = &[Node, Shard];
 
@@ -109,6 +125,7 @@ enum Language {
     Python,
     NodeJs,
     Php,
+    Ruby,
 }
 
 #[test]
@@ -155,7 +172,7 @@ fn libraries_work_with_a_cluster_and_its_proxy_port() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
-fn libraries_that_need_one_shard_work_at_its_proxy_port() {
+fn libraries_work_at_the_proxy_port_of_a_replica() {
     with_lab(&cluster("--primaries=1", "--replicas=1"), |lab| {
         check(&[(Shard, &lab.proxy_of(&lab.regions[0].nodes[1])?)])
     });
@@ -193,6 +210,40 @@ fn lock_has_one_holder_at_a_time_while_its_shard_fails_over() {
     });
 }
 
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn queue_loses_no_job_that_a_replica_had_while_its_primary_hands_over_twice_and_is_killed() {
+    if NodeJs.is_missing() {
+        return;
+    }
+    // With a second replica, one is left to confirm jobs after the kill.
+    with_lab(&["--regions=us-east", "--primaries=1", "--replicas=2", PROXIES], |lab| {
+        let region = &lab.regions[0];
+        let [first, second, _] = &region.nodes[..] else { panic!("three nodes") };
+        until_feeds(first, second)?;
+        let mut command = node_js();
+        command.arg(folder().join("node/jobs.js")).arg(JOBS.to_string()).stdout(Stdio::piped());
+        command.env("ADDRESS", lab.proxy_of(second)?).env("WAY", Shard.to_string());
+        let mut queue = ChildProcess::start(&mut command, &lab.dir.path().join("jobs.log"))?;
+        let output = BufReader::new(queue.child().stdout.take().context("no output")?);
+        let mut lines = output.lines().map_while(Result::ok);
+        let mut input = queue.child().stdin.take().context("no input")?;
+        let faults: [&dyn Fn() -> Result<()>; 3] =
+            [&|| fail_over(lab, region, second), &|| fail_over(lab, region, first), &|| {
+                until_feeds(first, second)?;
+                kill(first.pid)
+            }];
+        for (fault, done) in faults.into_iter().zip([JOBS / 5, 2 * JOBS / 5, 3 * JOBS / 5]) {
+            ensure!(lines.any(|line| line == done.to_string()), "the queue has ended before {done} jobs");
+            fault()?;
+        }
+        writeln!(input, "the faults are over")?;
+        let jobs: Jobs = serde_json::from_str(&lines.last().context("the queue has ended without a result")?)?;
+        ensure!(jobs.lost.is_empty() && jobs.failed == 0 && jobs.confirmed >= JOBS - UNCONFIRMED_MAX, "{jobs:?}");
+        Ok(())
+    });
+}
+
 /// Returns the rows of a table in the manual: the language that each begins with, and its two other cells.
 fn rows(table: &str) -> impl Iterator<Item = (Language, &str, &str)> {
     table.lines().filter_map(|line| {
@@ -201,6 +252,7 @@ fn rows(table: &str) -> impl Iterator<Item = (Language, &str, &str)> {
             "Python" => Python,
             "Node.js" => NodeJs,
             "PHP" => Php,
+            "Ruby" => Ruby,
             _ => return None,
         };
         Some((language, cells.next()?, cells.next()?))
@@ -223,18 +275,33 @@ const COUNT: &str = "holders:count";
 /// How often the lock is held between two failovers.
 const HELD: u64 = 50;
 
+const PROXIES: &str = "--node-set=cluster.proxy=127.0.0.1:0";
+const JOBS: usize = 10_000;
+/// One batch of jobs for each fault.
+const UNCONFIRMED_MAX: usize = 150;
+
+/// What became of the jobs of a queue.
+#[derive(Debug, Deserialize)]
+struct Jobs {
+    /// How many a replica has confirmed.
+    confirmed: usize,
+    /// Those of them that no worker has run.
+    lost: Vec<usize>,
+    failed: usize,
+}
+
 /// Returns the arguments of a lab with one region, whose nodes each choose a proxy port.
 fn cluster(primaries: &'static str, replicas: &'static str) -> [&'static str; 5] {
     // When the programs start, they take all processors for seconds. No primary should lose its lease for that.
     let lease = "--node-set=cluster.lease=10s";
-    ["--regions=us-east", primaries, replicas, "--node-set=cluster.proxy=127.0.0.1:0", lease]
+    ["--regions=us-east", primaries, replicas, PROXIES, lease]
 }
 
 /// Runs all features in these ways, and compares the results with the table.
 fn check(ways: &[(Access, &str)]) -> Result<()> {
     let mut wrong = Vec::new();
     // One language after another: run together, the programs and the nodes would be short of processor time.
-    for language in [Python, NodeJs, Php].into_iter().filter(|language| !language.is_missing()) {
+    for language in [Python, NodeJs, Php, Ruby].into_iter().filter(|language| !language.is_missing()) {
         thread::scope(|scope| {
             let runs: Vec<_> = ways.iter().map(|(way, addr)| scope.spawn(|| failures(language, *way, addr))).collect();
             wrong.extend(runs.into_iter().flat_map(|run| run.join().expect("no thread panics")));
@@ -323,6 +390,7 @@ impl Language {
             Python => (python(), "python/main.py"),
             NodeJs => (node_js(), "node/main.js"),
             Php => (Command::new("php"), "php/main.php"),
+            Ruby => (Command::new("ruby"), "ruby/main.rb"),
         };
         command.arg(folder().join(program)).env("ADDRESS", address).env("WAY", way.to_string());
         command
@@ -331,17 +399,18 @@ impl Language {
     /// Returns whether the libraries of this language are missing, and prints a message if so.
     fn is_missing(self) -> bool {
         let (mut probe, code, what) = match self {
-            Python => (python(), ["-c", "import arq, django_redis"], "Python with tests/libraries/requirements.txt"),
+            Python => (python(), ["-c", "import channels, redis"], "Python with tests/libraries/requirements.txt"),
             NodeJs => (node_js(), ["-e", "require('redlock')"], "Node.js with tests/libraries/package.json"),
             Php => (
                 Command::new("php"),
                 [
                     "-r",
-                    "new Redis(); require 'Illuminate/Redis/autoload.php'; require \
-                     'Symfony/Component/Lock/autoload.php';",
+                    "new Redis(); require 'Illuminate/Broadcasting/autoload.php'; require \
+                     'Symfony/Component/Messenger/autoload.php';",
                 ],
                 "PHP with php-redis, Symfony and Laravel",
             ),
+            Ruby => (Command::new("ruby"), ["-e", "gem 'sidekiq'; gem 'actioncable'"], "Ruby with Sidekiq and Rails"),
         };
         probe.args(code);
         is_missing(probe, what)

@@ -7,7 +7,7 @@
 const path = require('node:path');
 const { Server, features } = require('./features');
 
-for (const part of ['caches', 'limiters', 'locks', 'queues', 'sessions']) require(`./${part}`);
+for (const part of ['caches', 'limiters', 'locks', 'queues', 'sessions', 'sockets']) require(`./${part}`);
 
 /** How long a feature may take. */
 const LIMIT_MS = 45_000;

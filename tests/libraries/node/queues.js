@@ -1,10 +1,8 @@
-/** Queues and messages: a worker carries out a job, and its result comes back; a message reaches another server. */
-const { deepEqual, equal } = require('node:assert/strict');
+/** Queues: a worker carries out a job, and its result comes back. */
+const { equal } = require('node:assert/strict');
 const Bee = require('bee-queue');
 const { Queue, QueueEvents, Worker } = require('bullmq');
-const { createAdapter } = require('@socket.io/redis-adapter');
-const { Server: SocketServer } = require('socket.io');
-const { feature, until } = require('./features');
+const { feature } = require('./features');
 
 feature('BullMQ', async (server) => {
   const options = { connection: server.ioredis({ maxRetriesPerRequest: null }), prefix: `{${server.prefix}}` };
@@ -27,17 +25,4 @@ feature('bee-queue', async (server) => {
   await job.save();
   jobs.process(async ({ data: [one, other] }) => one + other);
   equal(await result, 5);
-});
-
-feature('socket.io adapter', async (server) => {
-  const servers = [0, 0].map(() => {
-    const client = server.ioredis();
-    return new SocketServer({ adapter: createAdapter(client, client.duplicate(), { key: server.prefix }) });
-  });
-  const heard = [];
-  servers[1].on('greeting', (text) => heard.push(text));
-  await until('the servers know each other', async () => (await servers[0].of('/').adapter.serverCount()) === 2);
-  servers[0].serverSideEmit('greeting', 'hello');
-  await until('the message arrives', () => heard.length > 0);
-  deepEqual(heard, ['hello']);
 });

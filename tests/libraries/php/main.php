@@ -15,7 +15,7 @@ set_error_handler(function (int $level, string $message, string $file, int $line
     return true;
 });
 
-foreach (['features', 'caches', 'limiters', 'locks', 'sessions'] as $part) {
+foreach (['features', 'caches', 'limiters', 'locks', 'queues', 'sessions', 'sockets'] as $part) {
     require __DIR__ . "/$part.php";
 }
 
@@ -27,7 +27,7 @@ function describe(Throwable $error, Server $server): string
 {
     $frames = [['file' => $error->getFile(), 'line' => $error->getLine()], ...$error->getTrace()];
     $places = array_map(fn (array $frame) => basename($frame['file'] ?? '') . ':' . ($frame['line'] ?? 0), $frames);
-    $place = current(preg_grep('/^(caches|limiters|locks|sessions)\.php/', $places));
+    $place = current(preg_grep('/^(caches|limiters|locks|queues|sessions|sockets)\.php/', $places));
     $causes = [];
     for ($cause = $error; $cause; $cause = $cause->getPrevious()) {
         $causes[] = $cause::class . ': ' . $cause->getMessage();

@@ -18,6 +18,7 @@ import limiters  # noqa: F401
 import locks  # noqa: F401
 import queues  # noqa: F401
 import sessions  # noqa: F401
+import sockets  # noqa: F401
 from features import FEATURES, Server
 
 HERE = os.path.dirname(__file__)

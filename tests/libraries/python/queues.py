@@ -1,14 +1,18 @@
 """Queues: a job is carried out by a worker, and its result comes back."""
 
 import arq
+import dramatiq
 import huey
 import rq
 from arq.connections import RedisSettings
 from celery import Celery
 from celery.contrib.testing.worker import start_worker
+from dramatiq.brokers.redis import RedisBroker
+from dramatiq.results import Results
+from dramatiq.results.backends import RedisBackend
 from rq.timeouts import TimerDeathPenalty
 
-from features import equal, feature
+from features import DEADLINE_SECONDS, Server, equal, feature
 
 
 def celery_app(server, **settings):
@@ -79,3 +83,17 @@ async def arq_jobs(server):
     options = {'redis_pool': pool, 'queue_name': server.prefix, 'burst': True, 'handle_signals': False}
     await arq.Worker([arq.func(add, name='add')], **options).main()
     equal(await job.result(timeout=20), 5)
+
+
+@feature('dramatiq')
+def dramatiq_actors(server: Server) -> None:
+    results = RedisBackend(client=server.client(), namespace=f'{server.prefix}:results')
+    broker = RedisBroker(client=server.client(), namespace=server.prefix, middleware=[Results(backend=results)])
+
+    @dramatiq.actor(broker=broker, store_results=True)
+    def add(one: int, other: int) -> int:
+        return one + other
+
+    messages = [add.send(2, 3), add.send_with_options(args=(4, 5), delay=100)]
+    dramatiq.Worker(broker, worker_threads=1, worker_timeout=100).start()
+    equal([it.get_result(backend=results, block=True, timeout=DEADLINE_SECONDS * 1000) for it in messages], [5, 9])
