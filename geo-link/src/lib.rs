@@ -45,7 +45,7 @@ pub use gateway::{Gateway, GatewayEvent, Host, StartError};
 pub use geo_link_core::link::CloneProgress;
 pub use options::{GatewayOptions, LinkOptions, Peer, TlsMaterial};
 pub use outgoing::Connect;
-pub use region::Region;
+pub use region::{Fence, Region};
 pub use split::{Nodes, Owner, Owners, SplitStatus, Splitter};
 pub use status::{InState, InStatus, LinksStatus, OutState, OutStatus, PausedStatus};
 pub use streams::Streams;

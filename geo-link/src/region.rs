@@ -18,7 +18,7 @@ use std::{
 
 use clock::{Now, Origin, OsClock, RegionId, Time};
 use geo_link_core::{
-    link::{CloneProgress, Departures, LinkId, Links, LinksEvent, Welcomed, Wish},
+    link::{Behind, CloneProgress, Departures, LinkId, Links, LinksEvent, Welcomed, Wish},
     stream::{Hello, Interest, Message, Refusal},
 };
 use node_core::{
@@ -80,6 +80,28 @@ pub(crate) struct PeerState {
     /// The incoming streams, by the origin of their records.
     streams: Mutex<BTreeMap<Origin, Shown>>,
     gone: CancellationToken,
+}
+
+/// Messages wait until a region has the writes that the other primaries have made so far; see [`Departures`].
+pub struct Fence(Arc<PeerState>);
+
+impl Fence {
+    /// Returns the region that has to have the writes.
+    pub fn region(&self) -> RegionId {
+        self.0.peer.id
+    }
+
+    /// Ends the fence. The messages leave if the primaries have confirmed their writes.
+    pub fn end(self, is_confirmed: bool) {
+        self.0.departures(|departures| departures.end_fence(is_confirmed));
+        self.0.published.notify_one();
+    }
+}
+
+impl fmt::Debug for Fence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Fence").field(&self.region()).finish()
+    }
 }
 
 /// The state of an incoming stream, for the status.
@@ -173,12 +195,22 @@ impl Region {
     }
 
     /// Sends a message to the regions that want it and that its reach includes. Never waits, and locks no stripe.
-    pub fn publish(&self, message: Message<'_>, now: Now) {
+    /// Returns whether a [fence](Self::begin_fences) is due.
+    pub fn publish(&self, message: Message<'_>, behind: Behind, now: Now) -> bool {
+        let mut is_fence_due = false;
         for peer in self.peers.all().iter().filter(|peer| self.store.shares_channel(message.channel, peer.peer.id)) {
-            if peer.departures(|departures| departures.push(message, now)) {
+            let (is_first, is_due) = peer.departures(|it| (it.push(message, behind, now), it.is_fence_due()));
+            if is_first {
                 peer.published.notify_one();
             }
+            is_fence_due |= is_due;
         }
+        is_fence_due
+    }
+
+    /// Begins the fences that are due. The caller has to end each, and then call this again.
+    pub fn begin_fences(&self) -> Vec<Fence> {
+        self.peers.all().iter().filter(|peer| peer.departures(Departures::begin_fence)).cloned().map(Fence).collect()
     }
 
     /// Sets the messages that this region wants of the others.

@@ -6,8 +6,8 @@
 //! subscription outlasts slot moves and failovers.
 //!
 //! ```text
-//! frame on the bus = audience (u8, plus 128 if it goes on to other regions), length of the channel (u32, big-endian),
-//!                    channel, payload
+//! frame on the bus = kind (u8), length of the channel (u32, big-endian), channel, payload
+//! kind             = audience, plus 128 if it goes on to other regions, and 64 if it follows all shards there
 //! ```
 
 use std::{
@@ -17,7 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use geo_link_core::{limits::INTEREST_PATTERNS_MAX, stream::Interest};
+use geo_link_core::{limits::INTEREST_PATTERNS_MAX, link::Behind, stream::Interest};
 use node_core::{
     glob::{self, Case},
     resp::{Protocol, Reply},
@@ -43,6 +43,8 @@ pub struct Channels {
     names: RwLock<[Names; 3]>,
     /// Notified when what the clients of this node or another listen to has changed.
     pub(crate) changed: Notify,
+    /// Notified when messages for another region begin to wait for the writes of other shards.
+    pub(crate) fence_due: Notify,
 }
 
 /// The subscriptions of one client. They end when this is dropped.
@@ -216,17 +218,31 @@ const fn bytes_of(name: &[u8]) -> usize {
 }
 
 impl<'a> Message<'a> {
-    /// Returns the frame for another node, and says in it whether that node `carries` the message to other regions.
-    pub(crate) fn frame(self, carries: bool) -> Bytes {
-        let length = (self.channel.len() as u32).to_be_bytes();
-        [&[self.audience as u8 | u8::from(carries) << 7][..], &length, self.channel, self.payload].concat().into()
+    /// Returns the frame for another node that only delivers the message.
+    pub(crate) fn frame(self) -> Bytes {
+        self.frame_with(0)
     }
 
-    pub(crate) fn from_frame(frame: &'a [u8]) -> Option<(Self, bool)> {
+    /// Returns the frame for the node that also carries the message to other regions.
+    pub(crate) fn frame_for_carrier(self, behind: Behind) -> Bytes {
+        self.frame_with(if behind == Behind::Region { CARRIED | BEHIND_REGION } else { CARRIED })
+    }
+
+    /// Reads a frame. If this node carries the message, it also returns which writes that follows.
+    pub(crate) fn from_frame(frame: &'a [u8]) -> Option<(Self, Option<Behind>)> {
         let (&[kind, length @ ..], rest) = frame.split_first_chunk::<5>()?;
         let (channel, payload) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
-        let audience =
-            *[Audience::All, Audience::Sharded, Audience::Proxied, Audience::Monitors].get(usize::from(kind & 0x7f))?;
-        Some((Self { audience, channel, payload }, kind >> 7 == 1))
+        let audiences = [Audience::All, Audience::Sharded, Audience::Proxied, Audience::Monitors];
+        let audience = *audiences.get(usize::from(kind & !(CARRIED | BEHIND_REGION)))?;
+        let behind = if kind & BEHIND_REGION == 0 { Behind::Shard } else { Behind::Region };
+        Some((Self { audience, channel, payload }, (kind & CARRIED != 0).then_some(behind)))
+    }
+
+    fn frame_with(self, flags: u8) -> Bytes {
+        let length = (self.channel.len() as u32).to_be_bytes();
+        [&[self.audience as u8 | flags][..], &length, self.channel, self.payload].concat().into()
     }
 }
+
+const CARRIED: u8 = 128;
+const BEHIND_REGION: u8 = 64;

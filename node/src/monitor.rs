@@ -151,7 +151,7 @@ impl Server {
         let all = self.monitors.read();
         if is_for_region && !all.nodes.is_empty() {
             let frame =
-                LazyCell::new(|| Message { audience: Audience::Monitors, channel: b"", payload: &line }.frame(false));
+                LazyCell::new(|| Message { audience: Audience::Monitors, channel: b"", payload: &line }.frame());
             self.cluster.broadcast(|node, _| all.nodes.contains(&node).then(|| frame.clone()));
         }
     }

@@ -32,7 +32,7 @@ pub(crate) fn listen(store: &Store, channels: &Arc<Channels>, cluster: &Arc<Clus
             let message = Message { audience: Audience::All, channel, payload };
             channels.deliver(message, now);
             let frames = [Audience::Proxied, Audience::All]
-                .map(|audience| LazyCell::new(move || Message { audience, ..message }.frame(false)));
+                .map(|audience| LazyCell::new(move || Message { audience, ..message }.frame()));
             cluster.broadcast(|_, node| Some(frames[usize::from(Some(node.shard) == shard)].clone()));
         });
     });
@@ -41,7 +41,10 @@ pub(crate) fn listen(store: &Store, channels: &Arc<Channels>, cluster: &Arc<Clus
 #[cfg(test)]
 mod tests {
     use config::EventClasses;
-    use node_core::store::Classes;
+    use node_core::{
+        slot::Slot,
+        store::{Classes, Eviction},
+    };
 
     use crate::server::testing::{Client, lone_worker};
 
@@ -116,6 +119,24 @@ mod tests {
             let channels: Vec<_> = mail(&listener).into_iter().map(|(channel, _)| channel).collect();
             assert_eq!(channels, ["__keyevent@0__:expired", "__keyevent@0__:new"], "{request}");
         }
+    }
+
+    #[test]
+    fn each_evicted_key_is_reported_once_in_its_database() {
+        let worker = lone_worker();
+        let (mut client, mut listener) = (Client::of(&worker), Client::of(&worker));
+        let settings = "CONFIG SET notify-keyspace-events Egxe maxmemory-policy allkeys-random";
+        client.gives(&[(settings, "+OK"), ("SELECT 3", "+OK"), ("SADD set 1", ":1"), ("SET string 1", "+OK")]);
+        listener.raw("PSUBSCRIBE *");
+        let store = &worker.server.store;
+        for key in ["set", "string"] {
+            let mut stripe = store.lock(store.stripe_of(Slot::of(key.as_bytes())));
+            while stripe.evict_one(worker.server.clock.now().wall) == Eviction::Dropped {}
+        }
+        client.gives(&[("DBSIZE", ":0")]);
+        let mut events = mail(&listener);
+        events.sort();
+        assert_eq!(events, ["set", "string"].map(|key| ("__keyevent@3__:evicted".to_owned(), key.to_owned())));
     }
 
     #[test]

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use clock::Time;
+use clock::{RegionId, Time};
 use node_core::{
     command_table::{Command, CommandId},
     number,
@@ -46,6 +46,8 @@ pub(crate) enum Question {
     Replicas(usize),
     /// This many other regions have the writes.
     Regions(usize),
+    /// This region has the writes. Only nodes ask that.
+    Region(RegionId),
     /// Everything that the token stands for is here.
     Token(Token),
 }
@@ -77,7 +79,7 @@ impl Confirmation {
                 }
                 wait
             }
-            Question::Regions(_) => Wait::for_regions(&server.store),
+            Question::Regions(_) | Question::Region(_) => Wait::for_regions(&server.store),
             Question::Token(token) => Wait::for_token(&server.store, token.clone()),
         };
         let is_of_node = command.id == CommandId::RegionConfirm;
@@ -141,7 +143,11 @@ impl Confirmation {
     }
 
     fn here(&mut self, server: &Server) -> Reached {
-        self.wait.here(&server.store, |until| replicated(server, until))
+        let reached = self.wait.here(&server.store, |until| replicated(server, until));
+        match self.question {
+            Question::Region(id) => reached.meet(Reached { regions: 1 << id.number(), most: 1 }),
+            _ => reached,
+        }
     }
 
     fn is_deposed(&self, server: &Server) -> bool {
@@ -172,6 +178,9 @@ impl Question {
             Self::Replicas(count().ok_or(Failure::NOT_AN_INTEGER)?)
         } else if is(CommandId::RegionWait, "regions") {
             Self::Regions(count().ok_or(Failure::NOT_AN_INTEGER)?)
+        } else if id == CommandId::RegionConfirm && words::is(&args[2], "region") {
+            let region = count().and_then(|number| RegionId::new(number.try_into().ok()?).ok());
+            Self::Region(region.ok_or(Failure::NOT_AN_INTEGER)?)
         } else if is(CommandId::RegionAwait, "token") {
             let token = std::str::from_utf8(argument).map_err(|_| ParseTokenError::Invalid).and_then(str::parse);
             Self::Token(token.map_err(|error| Failure::from(format!("ERR {error}")))?)
@@ -188,7 +197,7 @@ impl Question {
     pub(crate) const fn enough(&self) -> usize {
         match self {
             Self::Replicas(count) | Self::Regions(count) => *count,
-            Self::Token(_) => 1,
+            Self::Region(_) | Self::Token(_) => 1,
         }
     }
 
@@ -197,6 +206,9 @@ impl Question {
         let (what, command, argument) = match self {
             Self::Replicas(count) => ("REPLICAS", &["WAIT"][..], count.to_string()),
             Self::Regions(count) => ("REGIONS", &["REGION", "WAIT"][..], count.to_string()),
+            Self::Region(id) if confirms => ("REGION", &[][..], id.number().to_string()),
+            // A client cannot name a region.
+            Self::Region(_) => return Self::Regions(1).request(false, timeout_ms),
             Self::Token(token) => ("TOKEN", &["REGION", "AWAIT"][..], token.to_string()),
         };
         let (confirm, timeout) = (["REGION", "CONFIRM", what], timeout_ms.to_string());

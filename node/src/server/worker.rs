@@ -142,6 +142,10 @@ impl Worker {
         if self.index == 0 && !self.server.config.hotkeys.proxy_max_age.is_zero() {
             copier.spawn_local(self.clone().copy_hot_keys());
         }
+        let mut fences = JoinSet::new();
+        if self.index == 0 {
+            fences.spawn_local(self.clone().run_fences());
+        }
         let mut tending = interval(SCRIPT_TEND_INTERVAL);
         tending.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -4,6 +4,10 @@
 //! [waiting](Departures::waiting), polls the feed, and only then lets that many [go](Departures::send). They go if the
 //! poll has drained the feed, and follow its last batch. The receiver keeps that order.
 //!
+//! A message of a proxy port must also follow the writes that the proxy has passed to other shards. Those take other
+//! streams, so the message waits for a *fence*: the shell asks the other primaries to confirm that the region has all
+//! their writes so far. One fence runs at a time, and serves all messages that came before it began.
+//!
 //! Nothing is kept for a region that is not connected, and nothing is sent twice.
 
 use clock::Now;
@@ -16,7 +20,9 @@ use crate::{
 /// The messages for one region. It outlives streams and their connections.
 #[derive(Debug, Default)]
 pub struct Departures {
-    backlog: Backlog<()>,
+    /// Each with the number of the fence that it waits for; zero for none.
+    backlog: Backlog<u64>,
+    fences: Fences,
     /// What the region wanted when it was last connected.
     interest: Option<Interest>,
     is_connected: bool,
@@ -24,9 +30,27 @@ pub struct Departures {
     unconfirmed: usize,
 }
 
+/// The writes that a message must not overtake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Behind {
+    /// Those of this node.
+    Shard,
+    /// Those of all primaries of its region.
+    Region,
+}
+
+/// The numbers of the latest fences, from 1 on.
+#[derive(Debug, Default)]
+struct Fences {
+    wanted: u64,
+    begun: u64,
+    ended: u64,
+    confirmed: u64,
+}
+
 impl Departures {
     /// Takes a message, if the region may have a subscriber for it. Returns whether the stream has to be woken.
-    pub fn push(&mut self, message: Message<'_>, now: Now) -> bool {
+    pub fn push(&mut self, message: Message<'_>, behind: Behind, now: Now) -> bool {
         if self.interest.as_ref().is_some_and(|interest| !interest.wants(message)) {
             return false;
         }
@@ -34,8 +58,30 @@ impl Departures {
             self.backlog.dropped += 1;
             return false;
         }
-        self.backlog.push(Parcel::of(message), (), now.monotonic);
+        let fence = if behind == Behind::Region { self.fences.begun + 1 } else { 0 };
+        self.fences.wanted = self.fences.wanted.max(fence);
+        self.backlog.push(Parcel::of(message), fence, now.monotonic);
         self.backlog.len() == 1
+    }
+
+    /// Returns whether a message waits for a fence, and none is running.
+    pub const fn is_fence_due(&self) -> bool {
+        self.fences.wanted > self.fences.begun && self.fences.ended == self.fences.begun
+    }
+
+    /// Begins a fence if one is due, and returns whether it has.
+    pub fn begin_fence(&mut self) -> bool {
+        let is_due = self.is_fence_due();
+        self.fences.begun += u64::from(is_due);
+        is_due
+    }
+
+    /// Ends the running fence. Unless it `is_confirmed`, its messages wait for a later one, or until they are dropped.
+    pub const fn end_fence(&mut self, is_confirmed: bool) {
+        self.fences.ended = self.fences.begun;
+        if is_confirmed {
+            self.fences.confirmed = self.fences.begun;
+        }
     }
 
     /// Follows the state of the sender, and makes a poll of its feed due if messages wait. Call it in each turn.
@@ -50,9 +96,9 @@ impl Departures {
         }
     }
 
-    /// Returns the number of messages that wait.
+    /// Returns the number of messages that wait; zero while the first of them waits for a fence.
     pub fn waiting(&self) -> usize {
-        self.backlog.len()
+        if self.backlog.oldest().is_some_and(|fence| *fence > self.fences.confirmed) { 0 } else { self.backlog.len() }
     }
 
     /// Passes the sender a parcel of the messages that were `waiting` before its feed was polled, if the poll has
@@ -62,6 +108,7 @@ impl Departures {
         if is_level(sender) && sender.takes_parcel() {
             while parcel.count() < waiting
                 && parcel.bytes() < PARCEL_BYTES
+                && self.waiting() > 0
                 && let Some(next) = self.backlog.pop()
             {
                 parcel.append(&next);

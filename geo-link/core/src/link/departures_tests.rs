@@ -9,7 +9,7 @@ use node_core::{
 };
 use proptest::prelude::{any, proptest};
 
-use super::Departures;
+use super::{Behind, Departures};
 use crate::{
     limits::{INTEREST_CHANNELS_MAX, MESSAGE_BYTES_MAX, MESSAGE_WAIT_MAX, PROTOCOL_VERSION},
     stream::{Inbox, Interest, Message, Parcel, Receiver, ReceiverOptions, Sender, SenderOptions, Want},
@@ -52,7 +52,7 @@ impl Link {
     }
 
     fn publish(&mut self, payload: &str) {
-        self.departures.push(message("news", payload.as_bytes()), NOW);
+        self.departures.push(message("news", payload.as_bytes()), Behind::Shard, NOW);
     }
 
     /// Polls the feed with this result, while `meanwhile` happens. Returns the number of messages sent.
@@ -103,6 +103,28 @@ fn message_leaves_after_a_poll_that_began_later_and_has_drained_the_feed() {
 }
 
 #[test]
+fn message_behind_the_region_waits_for_a_confirmed_fence_that_began_later_and_holds_back_the_rest() {
+    let mut link = Link::of_version(PROTOCOL_VERSION);
+    let fenced = |link: &mut Link, payload| link.departures.push(message("news", payload), Behind::Region, NOW);
+    link.departures.push(message("unwanted", b"0"), Behind::Region, NOW);
+    link.publish("1");
+    assert!(!link.departures.begin_fence());
+    fenced(&mut link, b"2");
+    link.publish("3");
+    assert!(link.departures.begin_fence());
+    fenced(&mut link, b"4");
+    assert!(!link.departures.begin_fence(), "one is running");
+    assert_eq!(link.poll(Polled::Drained, |_| ()), 1);
+    assert_eq!(link.forth(), ["1"]);
+    link.departures.end_fence(true);
+    assert_eq!(link.poll(Polled::Drained, |_| ()), 2);
+    assert_eq!(link.forth(), ["2", "3"]);
+    assert!(link.departures.begin_fence());
+    link.departures.end_fence(false);
+    assert_eq!(link.poll(Polled::Drained, |_| ()), 0);
+}
+
+#[test]
 fn message_behind_a_batch_that_was_ignored_waits_for_the_next_round() {
     let mut link = Link::of_version(PROTOCOL_VERSION);
     link.poll(Polled::Drained, |_| ());
@@ -119,8 +141,8 @@ fn message_behind_a_batch_that_was_ignored_waits_for_the_next_round() {
 #[test]
 fn only_a_region_of_this_version_with_a_subscriber_gets_a_message() {
     let (mut new, mut old) = (Link::of_version(PROTOCOL_VERSION), Link::of_version(4));
-    assert!(!new.departures.push(message("other", b""), NOW));
-    assert!(!new.departures.push(Message { is_sharded: true, ..message("news", b"") }, NOW));
+    assert!(!new.departures.push(message("other", b""), Behind::Shard, NOW));
+    assert!(!new.departures.push(Message { is_sharded: true, ..message("news", b"") }, Behind::Shard, NOW));
     old.publish("1");
     for link in [&mut new, &mut old] {
         assert_eq!((link.departures.waiting(), link.departures.take_dropped()), (0, 0));
@@ -140,7 +162,7 @@ fn each_message_that_may_be_lost_is_counted_once() {
     link.publish("waiting");
     link.departures.handle_lost();
     link.publish("not connected");
-    link.departures.push(message("other", b""), NOW);
+    link.departures.push(message("other", b""), Behind::Shard, NOW);
     assert_eq!((link.departures.take_dropped(), link.departures.waiting()), (3, 0));
 }
 
@@ -148,7 +170,7 @@ fn each_message_that_may_be_lost_is_counted_once() {
 fn waiting_messages_are_bounded_in_size_and_time() {
     let (mut link, large) = (Link::of_version(PROTOCOL_VERSION), vec![0; MESSAGE_BYTES_MAX]);
     for payload in [&large[..], &large[4..], &large[4..]] {
-        link.departures.push(message("news", payload), NOW);
+        link.departures.push(message("news", payload), Behind::Shard, NOW);
     }
     assert_eq!((link.departures.take_dropped(), link.departures.waiting()), (2, 1));
     link.departures.follow(&mut link.sender, Now { monotonic: NOW.monotonic + 2 * MESSAGE_WAIT_MAX, ..NOW });

@@ -22,7 +22,7 @@ mod split;
 
 pub use admission::{LinkId, check_version};
 pub use audit::{Auditor, audit_is_conclusive, next_audit};
-pub use departures::Departures;
+pub use departures::{Behind, Departures};
 pub use entitlement::check_own;
 pub use incoming::{CloneProgress, Incoming};
 pub use links::{Displaced, Links, LinksEvent, Welcomed};

@@ -5,6 +5,7 @@ mod tests;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use geo_link_core::link::Behind;
 use node_core::{
     command_table::{Command, CommandId as C},
     resp::Reply,
@@ -20,7 +21,8 @@ use crate::{
 /// `PUBLISH channel message`, and SPUBLISH.
 pub(super) fn publish(call: Context<'_, '_, '_>, audience: Audience) -> Done {
     let (server, message) = (call.server(), Message { audience, channel: &call.args[1], payload: &call.args[2] });
-    let count = server.publish(message, call.keyspace.now());
+    let behind = if call.session.is_through_proxy() { Behind::Region } else { Behind::Shard };
+    let count = server.publish(message, behind, call.keyspace.now());
     call.reply.count(count);
     Ok(())
 }

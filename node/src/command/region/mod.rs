@@ -99,7 +99,7 @@ fn reply_to_wait(call: Context<'_, '_, '_>, id: CommandId) -> Done {
     Ok(())
 }
 
-/// `REGION CONFIRM (REPLICAS | REGIONS | TOKEN) argument timeout`, after the wait is over. Returns integers: the count,
+/// `REGION CONFIRM what argument timeout`, after the wait is over. Returns integers: the count,
 /// the regions as bits, and the first and the last slot of each run that the answer is about.
 pub(super) fn confirm(call: Context<'_, '_, '_>) -> Done {
     Question::parse(CommandId::RegionConfirm, call.args)?;

@@ -56,6 +56,7 @@ mod cache;
 mod copies;
 mod everyone;
 mod exec;
+mod fences;
 mod forward;
 mod join;
 mod patience;

@@ -2,10 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
-    Node, Region, Release, fail_over, is_missing, kill, members, node_js, of_one_node, operate, until, with_lab,
-    with_released_lab,
+    Node, Region, Release, fail_over, is_missing, key_of, kill, members, node_js, of_one_node, operate, until,
+    with_lab, with_released_lab,
 };
-use node_core::slot::{SLOTS, Slot};
+use node_core::slot::SLOTS;
 
 use crate::wire::Wire;
 
@@ -109,7 +109,7 @@ fn lone_regions_get_what_they_listen_to_and_a_cut_drops_and_counts() {
 }
 
 #[test]
-fn message_at_a_replica_follows_the_writes_of_its_shard_to_all_shards_abroad_through_failovers() {
+fn message_at_a_replica_follows_the_writes_of_all_shards_to_all_shards_abroad_through_failovers() {
     with_lab(&["--regions=us-east,eu-west", "--wan=none", PROXIES], |lab| {
         let [here, there] = &lab.regions[..] else { panic!("two regions") };
         // The first shard here then has slots of both shards there.
@@ -118,11 +118,7 @@ fn message_at_a_replica_follows_the_writes_of_its_shard_to_all_shards_abroad_thr
         let mut publisher = Wire::connect(&lab.proxy_of(replica)?)?;
         let far = lab.proxy_of(heir)?;
         let (mut subscriber, mut reader) = (Subscriber::at(&far, "SUBSCRIBE news")?, Wire::connect(&far)?);
-        let mut check = |name| {
-            let mut keys = keys(name);
-            keys.retain(|key| Slot::of(key.as_bytes()).number() < SLOTS / 2);
-            check_announced_writes(&mut publisher, &mut subscriber, &mut reader, &keys)
-        };
+        let mut check = |name| check_announced_writes(&mut publisher, &mut subscriber, &mut reader, &keys(name));
         check("before")?;
         fail_over(lab, here, replica)?;
         check("promoted")?;
@@ -134,6 +130,30 @@ fn message_at_a_replica_follows_the_writes_of_its_shard_to_all_shards_abroad_thr
             let counts = there.nodes.iter().filter_map(|node| node.metric("meridian_messages_dropped_total").ok());
             Ok((counts.sum::<f64>() >= ROUNDS as f64 / 4.0).then_some(()))
         })
+    });
+}
+
+#[test]
+fn message_of_a_proxy_port_waits_for_a_slow_shard_and_not_for_a_region_that_is_cut_off() {
+    let regions = "--regions=us-east,eu-west,ap-south";
+    with_lab(&[regions, "--primaries=2", "--replicas=0", "--wan=none", PROXIES], |lab| {
+        let [here, there, cut] = &lab.regions[..] else { panic!("three regions") };
+        let far = lab.proxy_of(there)?;
+        let (mut publisher, mut reader) = (Wire::connect(&lab.proxy_of(here)?)?, Wire::connect(&far)?);
+        let mut subscriber = Subscriber::at(&far, "SUBSCRIBE news")?;
+        subscriber.until_reached(&mut publisher, "PUBLISH news")?;
+        let mut unreached = Subscriber::at(&cut.addr, "SUBSCRIBE other news")?;
+        unreached.next()?;
+        unreached.until_reached(&mut publisher, "PUBLISH other")?;
+        lab.wan.change(&here.name, &cut.name, &serde_json::json!({ "state": "blackhole" }))?;
+        let other = members(here)?.into_iter().find(|member| member.addr != here.addr).context("only one shard")?;
+        let key = key_of(here, &other, "large")?;
+        // The other shard takes a while to send this.
+        publisher.ask(&format!("SETRANGE {key} {} x", 8 << 20))?;
+        publisher.ask("PUBLISH news written")?;
+        ensure!(subscriber.next()? == "written");
+        ensure!(reader.ask(&format!("EXISTS {key}"))? == ":1", "the message has overtaken the write");
+        Ok(())
     });
 }
 
