@@ -267,14 +267,14 @@ pub const PACKED_MEMBERS_MAX: usize = 128;
 /// The most bytes of those members. With a head and a short key, the entry still fits into a page of the heap.
 pub const PACKED_BYTES_MAX: usize = 1_900;
 
-/// A trim with `~` removes whole blocks, as in Redis. A block has at most this many entries of a stream.
+/// A trim with `~` removes whole blocks, as in Redis. By default a block has at most this many entries.
 pub const STREAM_BLOCK_ENTRIES: usize = 100;
 
 /// The most bytes of such a block, unless it has only one entry.
 pub const STREAM_BLOCK_BYTES: usize = 4_096;
 
-/// The most entries that such a trim removes without LIMIT, as in Redis. Policy: the next one continues.
-pub const STREAM_TRIM_DEFAULT_MAX: usize = 10_000;
+/// The most blocks that such a trim removes without LIMIT, as in Redis. Policy: the next one continues.
+pub const STREAM_TRIM_BLOCKS_MAX: usize = 100;
 
 /// How far below what was seen of a region its entries may still lie. After a hand-over, the stamps of the new primary
 /// may be behind the last watermark of the former one, by as much as clocks differ: this is four times the default of

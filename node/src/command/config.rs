@@ -111,6 +111,13 @@ const PARAMETERS: &[Parameter] = &[
         change: Number(0, U32_MAX, |server, minutes| server.store.settings().set_lfu_decay_minutes(minutes as u32)),
     },
     Parameter {
+        name: "stream-node-max-entries",
+        read: |server| server.store.settings().stream_block_entries().to_string(),
+        change: Number(0, i64::MAX, |server, entries| {
+            server.store.settings().set_stream_block_entries(entries as usize)
+        }),
+    },
+    Parameter {
         name: "tombstone-budget",
         read: |server| server.store.settings().tombstone_budget().to_string(),
         change: Bytes(0, |server, bytes| server.store.settings().set_tombstone_budget(bytes as usize)),

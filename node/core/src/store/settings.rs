@@ -14,7 +14,7 @@ use super::{
     memory::News,
     records::{Sabotage, bit},
 };
-use crate::limits::OLDER_NODE_MEMORY;
+use crate::limits::{OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES};
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -100,6 +100,7 @@ pub struct Settings {
     /// The shortest value that is compressed, in bytes.
     compress_from: AtomicUsize,
     samples: AtomicUsize,
+    stream_block_entries: AtomicUsize,
     lfu_log_factor: AtomicU32,
     lfu_decay_minutes: AtomicU32,
     tombstone_budget: AtomicUsize,
@@ -146,6 +147,7 @@ impl Default for Settings {
             policy_version: AtomicU32::new(0),
             compress_from: AtomicUsize::new(usize::MAX),
             samples: AtomicUsize::new(5),
+            stream_block_entries: AtomicUsize::new(STREAM_BLOCK_ENTRIES),
             lfu_log_factor: AtomicU32::new(10),
             lfu_decay_minutes: AtomicU32::new(1),
             tombstone_budget: AtomicUsize::new(64 * 1024 * 1024),
@@ -278,6 +280,16 @@ impl Settings {
     /// Sets how many candidates each eviction examines.
     pub fn set_samples(&self, samples: usize) {
         self.samples.store(samples.max(1), Relaxed);
+    }
+
+    /// Returns the most entries in a block of a stream; zero for any number. Redis's `stream-node-max-entries`.
+    pub fn stream_block_entries(&self) -> usize {
+        self.stream_block_entries.load(Relaxed)
+    }
+
+    /// Sets the most entries in a block of a stream.
+    pub fn set_stream_block_entries(&self, entries: usize) {
+        self.stream_block_entries.store(entries, Relaxed);
     }
 
     /// Returns how slowly access counts saturate; Redis's `lfu-log-factor`.

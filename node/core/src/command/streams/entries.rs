@@ -1,9 +1,11 @@
 //! The entries of a stream: XADD, XTRIM, XDEL, XSETID, XLEN, XRANGE and XREVRANGE.
 
-use super::{Events, INVALID_ID, change, look, parse_id, parse_ids, parse_range, write_all, write_entry};
+use super::{
+    Events, INVALID_ID, block_entries, change, look, parse_id, parse_ids, parse_range, write_all, write_entry,
+};
 use crate::{
     command::{Call, CommandError, Done, integer, members::is},
-    limits::{STREAM_BLOCK_BYTES, STREAM_BLOCK_ENTRIES, STREAM_TRIM_DEFAULT_MAX, VALUE_BYTES_MAX},
+    limits::{STREAM_BLOCK_BYTES, STREAM_TRIM_BLOCKS_MAX, VALUE_BYTES_MAX},
     resp::Args,
     store::Edit,
     types::stream::{self, Id, NewId, Past, Stream},
@@ -40,6 +42,7 @@ pub(crate) fn xadd(call: &mut Call<'_, '_, '_>) -> Done {
     if words.iter().map(<[u8]>::len).sum::<usize>() > VALUE_BYTES_MAX {
         return Err(CommandError::Other("Elements are too large to be stored"));
     }
+    let block = block_entries(call);
     let added = change(call, 1, |edit, _, events| {
         if options.needs_stream && !Stream(edit.view()).exists() {
             return Ok(None);
@@ -49,7 +52,7 @@ pub(crate) fn xadd(call: &mut Call<'_, '_, '_>) -> Done {
             return Err(CommandError::Other(if is_exhausted { EXHAUSTED } else { NOT_GREATER }));
         };
         events.push("xadd");
-        options.trim(edit, events);
+        options.trim(edit, block, events);
         Ok(Some(id))
     })?;
     match added {
@@ -78,7 +81,8 @@ pub(crate) fn xtrim(call: &mut Call<'_, '_, '_>) -> Done {
         return Err(CommandError::Other("syntax error, XTRIM must be called with a trimming strategy"));
     }
     options.check()?;
-    let count = change(call, 1, |edit, _, events| Ok(options.trim(edit, events)))?;
+    let block = block_entries(call);
+    let count = change(call, 1, |edit, _, events| Ok(options.trim(edit, block, events)))?;
     call.reply.count(count);
     Ok(())
 }
@@ -127,7 +131,7 @@ impl Options {
     }
 
     /// Trims the stream, and returns the number of removed entries.
-    fn trim(&self, edit: &mut Edit<'_>, events: &mut Events) -> usize {
+    fn trim(&self, edit: &mut Edit<'_>, block_entries: usize, events: &mut Events) -> usize {
         let stream = Stream(edit.view());
         let mut count = match self.keeps {
             None => return 0,
@@ -135,10 +139,10 @@ impl Options {
             Some(Keeps::From(id)) => stream.count_before(id),
         };
         if self.is_approximate && count > 0 {
-            let limit = self.limit.unwrap_or(STREAM_TRIM_DEFAULT_MAX);
+            let limit = self.limit.unwrap_or(STREAM_TRIM_BLOCKS_MAX * block_entries);
             count = if limit == 0 { count } else { count.min(limit) };
             let bytes = stream.nth(0).map_or(1, |first| first.bytes().max(1));
-            let block = (STREAM_BLOCK_BYTES / bytes).clamp(1, STREAM_BLOCK_ENTRIES);
+            let block = (STREAM_BLOCK_BYTES / bytes).clamp(1, block_entries);
             let in_last_block = (stream.past().removed as usize % block + count) % block;
             count = if count == stream.length() { count } else { count.saturating_sub(in_last_block) };
         }

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{counts::Counts, look, no_group, now_ms, unknown_options, write_all, write_entry, write_number};
+use super::{
+    block_entries, counts::Counts, look, no_group, now_ms, unknown_options, write_all, write_entry, write_number,
+};
 use crate::{
     command::{Call, CommandError, Done, integer, members::is},
-    limits::STREAM_BLOCK_ENTRIES,
     resp::Reply,
     types::stream::{Group, Id, Pending, Stream},
 };
@@ -17,7 +18,7 @@ const FULL_COUNT_DEFAULT: usize = 10;
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub(crate) fn stream(call: &mut Call<'_, '_, '_>) -> Done {
-    let args = call.args;
+    let (args, block) = (call.args, block_entries(call));
     describe(call, |stream, reply| {
         let full = match args.len() {
             3 => None,
@@ -29,7 +30,7 @@ pub(crate) fn stream(call: &mut Call<'_, '_, '_>) -> Done {
             _ => return Err(unknown_options(args)),
         };
         let (counts, groups) = (Counts::of(stream), Group::all(stream));
-        let blocks = stream.length().div_ceil(STREAM_BLOCK_ENTRIES);
+        let blocks = stream.length().div_ceil(block);
         reply.map(if full.is_some() { 9 } else { 10 });
         field(reply, "length").count(stream.length());
         field(reply, "radix-tree-keys").count(blocks);

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 
 use super::{Call, CommandError, Done, members::name_of};
 use crate::{
+    limits::STREAM_BLOCK_BYTES,
     resp::{Args, Reply},
     store::{Class, Edit, Shape},
     types::stream::{Entry, Group, Id, Stream},
@@ -52,6 +53,14 @@ fn change<T>(
 
 fn now_ms(call: &Call<'_, '_, '_>) -> u64 {
     call.keyspace.now().wall.unix_ms()
+}
+
+/// Returns the most entries in a block, at least one. No entry is smaller than a byte.
+fn block_entries(call: &Call<'_, '_, '_>) -> usize {
+    match call.keyspace.store().settings().stream_block_entries() {
+        0 => STREAM_BLOCK_BYTES,
+        entries => entries.min(STREAM_BLOCK_BYTES),
+    }
 }
 
 fn parse_id(text: &[u8]) -> Result<Id, CommandError> {
