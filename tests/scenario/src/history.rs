@@ -25,6 +25,7 @@ use serde::{Serialize, Serializer};
 pub use crate::key::{Key, Kind};
 use crate::{
     members::{Members, Type},
+    messages::Messages,
     streams::Step,
 };
 
@@ -227,6 +228,9 @@ pub struct History {
     /// All steps with streams.
     #[serde(skip)]
     pub streams: Vec<Step>,
+    /// All published messages.
+    #[serde(skip)]
+    pub messages: Messages,
     /// The stamps of writes, by their client and the time of their call. Only a simulation knows them.
     #[serde(skip)]
     pub stamps: BTreeMap<(ClientId, Duration), Stamp>,

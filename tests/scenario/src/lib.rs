@@ -8,7 +8,7 @@
 //!   sentences and [`settings`] for the configuration files that it names;
 //! - [`load`] is the workload of scenarios and simulated worlds, [`key`] names its keys, and [`members`]
 //!   turns its values into collections;
-//! - [`history`] and [`streams`] record what the clients saw, and [`order`] derives the order of writes from it;
+//! - [`history`], [`streams`] and [`messages`] record what the clients saw, and [`order`] derives the order of writes;
 //! - [`oracles`] judge a history, one promise each, and [`verdict`] puts the result into words;
 //! - [`linearizable`] decides whether a key was linearizable; [`rules`] makes alert rules faster.
 //!
@@ -30,6 +30,7 @@ pub mod limits;
 pub mod linearizable;
 pub mod load;
 pub mod members;
+pub mod messages;
 pub mod oracles;
 pub mod order;
 pub mod rules;

@@ -37,7 +37,7 @@ fn a_killed_primary_loses_no_shared_write() -> Result<()> {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn a_flapping_link_loses_nothing() -> Result<()> {
-    passes("flapping-link")
+    passes_and_judges("flapping-link", &["messages", "announced", "drops"])
 }
 
 #[test]
@@ -55,13 +55,8 @@ fn regions_converge_after_one_loses_its_memory_while_all_write() -> Result<()> {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
-    let outcome = run("lone-region", &[])?;
-    ensure!(outcome.code == Some(0), "{}", outcome.said);
-    for oracle in ["bystanders:", "members:", "streams:", "flushes:", "whole:", "sessions:", "fills:", "tracking:"] {
-        let line = outcome.said.lines().find(|line| line.contains(&format!("ok     {oracle}")));
-        ensure!(line.is_some_and(|line| line.contains("judged)")), "{oracle} has judged nothing:\n{}", outcome.said);
-    }
-    Ok(())
+    let oracles = ["bystanders", "members", "streams", "flushes", "whole", "sessions", "fills", "tracking", "messages"];
+    passes_and_judges("lone-region", &oracles)
 }
 
 #[test]
@@ -120,8 +115,17 @@ fn every_scenario_is_valid_and_has_a_description() -> Result<()> {
 }
 
 fn passes(name: &str) -> Result<()> {
+    passes_and_judges(name, &[])
+}
+
+/// Checks that a scenario passes, and that these oracles have had something to judge.
+fn passes_and_judges(name: &str, oracles: &[&str]) -> Result<()> {
     let outcome = run(name, &[])?;
     ensure!(outcome.code == Some(0), "{}", outcome.said);
+    for oracle in oracles {
+        let line = outcome.said.lines().find(|line| line.contains(&format!("ok     {oracle}:")));
+        ensure!(line.is_some_and(|line| line.contains("judged)")), "{oracle} has judged nothing:\n{}", outcome.said);
+    }
     Ok(())
 }
 

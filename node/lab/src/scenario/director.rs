@@ -132,6 +132,7 @@ impl<'r, 'p> Director<'r, 'p> {
             }
             Deed::Weigh(region, Weight { shard, percent }) => {
                 let weight = format!("{shard}={percent}");
+                run.history.borrow_mut().messages.moved.extend(run.place(region.as_str()));
                 self.operate(targets::index_of(run.plan, region.as_str())?, &["rebalance", "--weight", &weight]).await
             }
             Deed::Fill(target) => self.fill(target).await,
@@ -162,7 +163,7 @@ impl<'r, 'p> Director<'r, 'p> {
         self.record_possible_losses(&names).await?;
         let running: Vec<_> = names.iter().filter(|name| self.pids.contains_key(*name)).cloned().collect();
         for name in &running {
-            self.run.down.borrow_mut().insert(name.clone());
+            self.run.note_down(name);
             self.slowed.remove(name);
             self.signal(name, Signal::KILL)?;
         }
@@ -178,7 +179,7 @@ impl<'r, 'p> Director<'r, 'p> {
         let names = self.names(target).await?;
         self.record_possible_losses(&names).await?;
         for name in &names {
-            self.run.down.borrow_mut().insert(name.clone());
+            self.run.note_down(name);
             self.slowed.remove(name);
             self.signal(name, Signal::STOP)?;
             self.stopped.insert(name.clone());
@@ -222,6 +223,7 @@ impl<'r, 'p> Director<'r, 'p> {
 
     /// Records that these processes are about to be cut off or slowed down.
     async fn impair(&mut self, target: &Target) -> anyhow::Result<Vec<String>> {
+        self.run.has_failed_process.set(true);
         let names = self.names(target).await?;
         self.record_possible_losses(&names).await?;
         self.run.impaired.borrow_mut().extend(names.iter().cloned());
@@ -251,7 +253,7 @@ impl<'r, 'p> Director<'r, 'p> {
         self.record_possible_losses(names).await?;
         let running: Vec<_> = names.iter().filter(|name| self.pids.contains_key(*name)).cloned().collect();
         for name in &running {
-            self.run.down.borrow_mut().insert(name.clone());
+            self.run.note_down(name);
             self.slowed.remove(name);
             if self.stopped.remove(name) {
                 self.signal(name, Signal::CONT)?;
@@ -422,7 +424,7 @@ impl<'r, 'p> Director<'r, 'p> {
         }
         self.slowed.remove(&ended.name);
         let names = [ended.name.clone()];
-        if !self.run.down.borrow_mut().insert(ended.name.clone()) {
+        if !self.run.note_down(&ended.name) {
             // The process was killed along with others.
             self.pids.remove(&ended.name);
             return;

@@ -17,7 +17,9 @@ use tokio::time;
 
 use super::{
     client::{Client, text},
+    limits,
     run::Run,
+    subscriber::Subscriber,
     tracking::Tracking,
 };
 
@@ -41,6 +43,7 @@ struct Sockets<'a> {
     run: &'a Run<'a>,
     regions: Vec<Ways>,
     tracking: Option<Tracking>,
+    subscriber: Subscriber,
 }
 
 /// The ways into a region.
@@ -57,7 +60,7 @@ impl<'a> Sockets<'a> {
             let proxies = region.nodes.iter().map(|node| node.proxy).collect::<Option<_>>().map(Client::new);
             Ways { primaries: Client::new(nodes.clone()), copies: Client::of_replicas(nodes), proxies }
         });
-        Self { run, regions: regions.collect(), tracking: None }
+        Self { run, regions: regions.collect(), tracking: None, subscriber: Subscriber::default() }
     }
 }
 
@@ -116,6 +119,21 @@ impl Door for Sockets<'_> {
 
     async fn is_told(&mut self, name: &str) -> Option<bool> {
         self.tracking.take()?.wait_until_told(name).await
+    }
+
+    async fn hear(&mut self, region: RegionIndex, channel: &str) -> Option<String> {
+        let run = self.run;
+        let nodes: Vec<_> = run.plan.regions[usize::from(region.0)].nodes.iter().map(|node| node.redis).collect();
+        let ended = async {
+            while !run.is_over.get() {
+                time::sleep(limits::WATCH_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = ended => None,
+            message = self.subscriber.next(&nodes, channel) => message,
+        }
     }
 }
 

@@ -28,6 +28,7 @@ mod replicas;
 mod run;
 mod settle;
 mod slowness;
+mod subscriber;
 mod targets;
 mod trace;
 mod tracking;
@@ -201,6 +202,7 @@ impl Stage<'_> {
         watch::look(&run).await;
         replicas::read(&run).await;
         watch::note_refusals(&run).await;
+        watch::note_dropped_messages(&run).await;
         run.history.borrow_mut().close();
         let verified = verified(&run).await?;
         run.say(

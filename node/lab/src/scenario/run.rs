@@ -32,6 +32,8 @@ pub(super) struct Run<'a> {
     pub(super) down: RefCell<BTreeSet<String>>,
     /// The processes that are cut off or slow.
     pub(super) impaired: RefCell<BTreeSet<String>>,
+    /// Whether any process has ever been down or impaired.
+    pub(super) has_failed_process: Cell<bool>,
     /// The losses that are not over yet, by their index in the history, each with the time from which it can end.
     pub(super) open_losses: RefCell<Vec<(usize, Duration)>>,
     pub(super) samples: RefCell<Vec<Sample>>,
@@ -82,6 +84,7 @@ impl<'a> Run<'a> {
             history: RefCell::new(history),
             down: RefCell::default(),
             impaired: RefCell::default(),
+            has_failed_process: Cell::new(false),
             open_losses: RefCell::default(),
             samples: RefCell::default(),
             maps: RefCell::default(),
@@ -116,6 +119,12 @@ impl<'a> Run<'a> {
     /// Returns whether a process runs at full speed and is not cut off.
     pub(super) fn is_fit(&self, name: &str) -> bool {
         !self.down.borrow().contains(name) && !self.impaired.borrow().contains(name)
+    }
+
+    /// Notes that a process does not run. Returns whether that is new.
+    pub(super) fn note_down(&self, name: &str) -> bool {
+        self.has_failed_process.set(true);
+        self.down.borrow_mut().insert(name.to_owned())
     }
 
     /// Returns the place of a region.

@@ -1,6 +1,6 @@
 //! Watches a run: the lag of each link, the health of regions, forgotten records, and an occasional line of progress.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use operator::terminal::Style;
 use scenario::history::RegionIndex;
@@ -112,13 +112,30 @@ pub(super) async fn note_refusals(run: &Run<'_>) {
     }
 }
 
+/// Records how many messages all processes have counted as dropped, unless one of them has failed.
+pub(super) async fn note_dropped_messages(run: &Run<'_>) {
+    let admins = run.plan.nodes().map(|node| node.admin).chain(run.plan.gateways().map(|gateway| gateway.admin));
+    let is_dropped = |line: &str| {
+        line.starts_with("meridian_messages_dropped_total")
+            || line.starts_with("meridian_link_messages_total") && line.contains(r#"outcome="dropped""#)
+    };
+    let dropped = sum(admins, is_dropped).await;
+    let mut history = run.history.borrow_mut();
+    history.messages.dropped = (!run.has_failed_process.get() && history.losses.is_empty()).then_some(dropped);
+}
+
 /// Returns the sum of a counter over the nodes of a region that answer.
 async fn count(run: &Run<'_>, index: usize, name: &str) -> u64 {
+    sum(run.plan.regions[index].nodes.iter().map(|node| node.admin), |line| line.starts_with(name)).await
+}
+
+/// Returns the sum of some lines in the metrics of the processes that answer.
+async fn sum(admins: impl Iterator<Item = SocketAddr>, is_wanted: impl Fn(&str) -> bool) -> u64 {
     let mut sum = 0.0;
-    for node in &run.plan.regions[index].nodes {
-        let metrics = look::read_text(node.admin, "/metrics").await.unwrap_or_default();
+    for admin in admins {
+        let metrics = look::read_text(admin, "/metrics").await.unwrap_or_default();
         let count = |line: &str| line.rsplit(' ').next().and_then(|count| count.parse::<f64>().ok());
-        sum += metrics.lines().filter(|line| line.starts_with(name)).filter_map(count).sum::<f64>();
+        sum += metrics.lines().filter(|line| is_wanted(line)).filter_map(count).sum::<f64>();
     }
     sum as u64
 }

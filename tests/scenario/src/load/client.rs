@@ -29,6 +29,10 @@ pub enum Role {
     Waits,
     /// It tracks keys that others change.
     Tracking,
+    /// It writes keys, and announces them in messages.
+    Publisher,
+    /// It listens to the messages of all regions, and reads what they announce.
+    Subscriber,
 }
 
 /// A client's place in a run.
@@ -84,6 +88,8 @@ impl<D: Door> Client<D> {
             Role::Sessions => self.keep_sessions().await,
             Role::Waits => self.wait_for_regions().await,
             Role::Tracking => self.track().await,
+            Role::Publisher => self.publish().await,
+            Role::Subscriber => self.subscribe().await,
         }
     }
 

@@ -8,7 +8,7 @@ use crate::history::{History, Key, RegionIndex};
 
 /// All that a client needs of the world around it.
 pub trait Door {
-    /// Whether nodes are whole servers: they run scripts, track keys, and may have a proxy port.
+    /// Whether nodes are whole servers: they run scripts, track keys, have channels, and may have a proxy port.
     const HAS_SERVERS: bool;
 
     /// Returns the time since the start of the run.
@@ -33,6 +33,12 @@ pub trait Door {
     /// Waits a while for an invalidation of a name that was read by [`Route::Tracking`]. Returns whether one has come
     /// since that read; `None` if the connection has ended, which invalidates everything.
     fn is_told(&mut self, _name: &str) -> impl Future<Output = Option<bool>> {
+        async { None }
+    }
+
+    /// Returns the next message on a channel, and subscribes at a node of the region if necessary. Returns `None` when
+    /// the subscription or the load has ended.
+    fn hear(&mut self, _region: RegionIndex, _channel: &str) -> impl Future<Output = Option<String>> {
         async { None }
     }
 }

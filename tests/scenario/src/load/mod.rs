@@ -13,7 +13,7 @@
 //! | own | SET, GET, DEL | registers that only one region uses: linearizable |
 //! | counters | INCR, HINCRBY or ZINCRBY, and reads | the number of increments in all regions |
 //! | fading | SET, EXPIRE, GET | EXPIRE gives a value a new stamp, so the order of values is unknown |
-//! | bystanders | one SET or fill, in any database and with any reach; waits | there, unless a reason says why not |
+//! | bystanders | one SET or fill, in any database and with any reach; waits, messages | there, unless a reason says why not |
 //! | sessions | SET, then EXPIRE all the time | alive in every region |
 //! | accounts | DECRBY and INCRBY in a transaction or a script, MGET | their sum is zero |
 //! | pieces | two SET in a transaction, MGET | registers; both writes are seen, or none |
@@ -28,6 +28,7 @@ mod client;
 mod collections;
 mod door;
 mod features;
+mod messages;
 mod roles;
 mod streams;
 
@@ -249,6 +250,8 @@ impl Load {
             (Role::Sessions, usize::from(!self.session.is_zero())),
             (Role::Waits, 2 * usize::from(!self.wait.is_zero())),
             (Role::Tracking, usize::from(D::HAS_SERVERS)),
+            (Role::Publisher, usize::from(D::HAS_SERVERS)),
+            (Role::Subscriber, usize::from(D::HAS_SERVERS)),
         ];
         let roles = || counts.into_iter().flat_map(|(role, count)| std::iter::repeat_n(role, count));
         let seats = regions.flat_map(|region| roles().map(move |role| (region, role)));

@@ -20,6 +20,7 @@
 //! | [`bystanders`] | a miss needs a reason |
 //! | [`members`] | collections are served whole, and hold what one server makes of all writes |
 //! | [`streams`] | ids increase and never collide, a group skips no entry, and none is lost |
+//! | [`messages`] | a message arrives at most once, in order and behind its writes; a dropped one is counted |
 //! | [`sums`] | 10: the increments of all regions add up |
 //! | [`flushes`] | 5: a flush ends its database, and nothing else |
 //! | [`whole`] | a transaction or a script is seen whole |
@@ -35,6 +36,7 @@ pub mod finality;
 pub mod flushes;
 pub mod ledger;
 pub mod members;
+pub mod messages;
 pub mod monotone;
 pub mod own_writes;
 mod reasons;
@@ -92,7 +94,7 @@ pub struct Oracle {
 }
 
 /// All oracles.
-pub const ALL: [Oracle; 21] = [
+pub const ALL: [Oracle; 24] = [
     Oracle::of_reads("written", "every value read was really written", written::judge),
     Oracle::of_reads("monotone", "in a region no key goes back", monotone::judge),
     Oracle::of_reads("stale", "no read is older than what its region had seen", stale::judge),
@@ -104,6 +106,9 @@ pub const ALL: [Oracle; 21] = [
     Oracle::of_reads("fills", "the old row never returns", fills::judge),
     Oracle::of_reads("reach", "no value leaves its reach", fills::judge_reach),
     Oracle::of_reads("tracking", "each change of a tracked key is announced", told::judge_tracking),
+    Oracle::of_reads("messages", "a message arrives at most once, and in order", messages::judge),
+    Oracle::of_reads("announced", "no message overtakes a write", messages::judge_announced),
+    Oracle::of_writes("drops", "each message that is dropped is counted", messages::judge_drops),
     Oracle::of_writes("bystanders", "no key is gone without a reason", bystanders::judge),
     Oracle::of_writes("members", "collections are whole, and hold what one server would", members::judge),
     Oracle::of_writes("streams", "ids increase and differ, and no entry is lost or skipped", streams::judge),

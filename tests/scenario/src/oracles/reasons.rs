@@ -49,6 +49,16 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }
 
+    /// Returns whether a reason covers a miss of this read, even if the write is known to have reached its region.
+    pub(super) fn may_miss(self, read: &Operation) -> bool {
+        let (history, write) = (self.history, self.write);
+        // It may have arrived at any time since the write.
+        self.may_be_dropped(read.region, read.returned)
+            || !history.evicted.is_empty()
+            || history.may_be_lost(write.region, write.called, write.returned)
+            || history.may_be_lost(read.region, write.called, read.returned)
+    }
+
     /// Returns an operation that shows that a region had the key before this time, and cannot have lost it with a node.
     pub(super) fn kept_by(self, region: RegionIndex, at: Duration) -> Option<&'a Operation> {
         let shows =

@@ -11,7 +11,9 @@ use crate::{
         Action, ClientId, Flush, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId, View,
     },
     key::{Fate, Prefix},
+    load::Node,
     members::{Members, Type},
+    messages::{Sent, Subscription},
     order::Order,
     streams::{Step, What},
 };
@@ -147,6 +149,15 @@ impl HistoryBuilder {
         }
     }
 
+    /// Publishes messages that announce the key. The other region hears some at one time, and no drop is counted.
+    pub(crate) fn publishes(&mut self, numbers: Range<u32>, at: u64, heard: &[u32]) {
+        let (messages, announces) = (&mut self.history.messages, Some(self.key));
+        messages.sent.extend(numbers.map(|number| Sent { value: value(number), node: Some(Node(0)), announces }));
+        let heard = heard.iter().map(|number| (Some(value(*number)), ms(at))).collect();
+        messages.subscriptions.push(Subscription { region: THERE, heard });
+        messages.dropped = Some(0);
+    }
+
     /// Returns how many violations an oracle finds in the history.
     pub(crate) fn complaints(&self, oracle: for<'a> fn(&'a History, &Order<'a>) -> Finding) -> usize {
         judge(oracle, &self.history).violations.len()
@@ -180,6 +191,7 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.ends([Some(3), Some(3)]);
     scribe.bystander(Prefix::Plain, 0..1, 21);
     scribe.note(THERE, 70..71, Action::Confirm(value(21)), Outcome::Found(Some(Found::Value(value(21)))));
+    scribe.publishes(31..33, 60, &[31, 32]);
     scribe.ends([Some(21), Some(21)]);
     scribe.bystander(Prefix::Deletes, 0..1, 22);
     scribe.ends([Some(22), None]);

@@ -17,11 +17,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         let write = bystander.write;
         let follows_wait = |read: &&Operation| matches!(read.action, Action::Follow(_) | Action::Confirm(_));
         for (read, found) in bystander.operations().filter(follows_wait).filter_map(|read| Some((read, read.read()?))) {
-            // The yes may have come at any time since the write.
-            let is_excused = bystander.may_be_dropped(read.region, read.returned)
-                || !history.evicted.is_empty()
-                || history.may_be_lost(write.region, write.called, write.returned)
-                || history.may_be_lost(read.region, write.called, read.returned);
+            let is_excused = bystander.may_miss(read);
             finding.judged += usize::from(!is_excused);
             if found.is_none() && !is_excused {
                 finding.complain(write.key, "a wait said yes before the write was there".to_owned(), &[write, read]);
