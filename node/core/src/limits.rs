@@ -9,6 +9,10 @@ pub const KEY_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// error.
 pub const VALUE_BYTES_MAX: usize = 512 * 1024 * 1024;
 
+/// The memory for the value of a RESTORE while it is read, in bytes. A member counts with about 60 more than its length.
+/// Policy: the command is refused.
+pub const RESTORED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
+
 /// Entries that a scan visits while it holds a stripe's lock. Then it releases the lock for others before it continues.
 ///
 /// Each visit is a cache miss of about 100 ns, so a command waits for at most 0.1 ms.

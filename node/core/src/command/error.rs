@@ -39,6 +39,9 @@ pub enum CommandError {
     /// A required key does not exist.
     #[error("ERR no such key")]
     NoSuchKey,
+    /// RESTORE may not replace the value of its key.
+    #[error("BUSYKEY Target key name already exists.")]
+    BusyKey,
     /// A cursor of SCAN is not a number, or is one that SCAN never returns.
     #[error("ERR invalid cursor")]
     InvalidCursor,

@@ -31,6 +31,7 @@ mod bitmaps;
 pub mod blocking;
 pub mod cache;
 mod condition;
+mod dump;
 pub mod error;
 pub mod expire;
 mod geo;

@@ -14,11 +14,12 @@ use std::{
 
 use node_core::{
     glob::{self, Case},
+    limits::LIBRARY_BYTES_MAX,
     number,
 };
 use script::{Library, ScriptFlags};
 
-use super::{Given, dump, run, runtime::Program};
+use super::{Given, run, runtime::Program};
 use crate::{
     command::{Context, Done, Failure, utf8, words::is},
     functions::Loaded,
@@ -211,7 +212,7 @@ pub(in crate::command) fn stats(call: Context<'_, '_, '_>) -> Done {
 /// `FUNCTION DUMP`
 pub(in crate::command) fn dump(call: Context<'_, '_, '_>) -> Done {
     let loaded = loaded(&call);
-    call.reply.bulk(&dump::write(loaded.libraries.values().map(|library| library.code())));
+    call.reply.bulk(&rdb::payload::dump_libraries(loaded.libraries.values().map(|library| library.code())));
     Ok(())
 }
 
@@ -231,7 +232,8 @@ pub(in crate::command) fn restore(call: Context<'_, '_, '_>) -> Done {
             ));
         }
     };
-    let texts = dump::read(&call.args[2]).ok_or(Failure::text("ERR DUMP payload version or checksum are wrong"))?;
+    let texts = rdb::payload::restore_libraries(&call.args[2], 2 * LIBRARY_BYTES_MAX);
+    let texts = texts.map_err(|_| Failure::text("ERR DUMP payload version or checksum are wrong"))?;
     let libraries: Vec<Library> = {
         let mut runtime = call.worker.scripts.borrow_mut();
         texts.iter().map(|code| runtime.register(code)).collect::<Result<_, _>>()?

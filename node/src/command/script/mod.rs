@@ -11,7 +11,6 @@
 //! scripts. As in Redis, a script is known to the node that it was sent to; clients send it again when they get
 //! NOSCRIPT, for example after a failover.
 
-mod dump;
 pub(super) mod functions;
 mod host;
 mod runtime;

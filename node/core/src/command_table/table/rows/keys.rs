@@ -6,6 +6,9 @@ rows! { $ keys:
         "Copies the value of a key to another key" hot => rename::copy;
     Del "del" -2 [WRITE] [KEYSPACE] Generic REMOVE_ALL SPLIT_SUM
         "1.0.0" "O(N), where N is the number of keys" "key:key..." "Deletes keys" hot => key::del;
+    Dump "dump" 2 [READONLY] [KEYSPACE] Generic READ VARIES
+        "2.6.0" "O(N), where N is the size of the value" "key:key"
+        "Returns the value of a key in the serialized form of Redis" => dump::dump;
     Exists "exists" -2 [READONLY FAST] [KEYSPACE] Generic LOOK_ALL SPLIT_SUM
         "1.0.0" "O(N), where N is the number of keys" "key:key..." "Returns how many of the keys exist"
         hot => key::exists;
@@ -53,6 +56,10 @@ rows! { $ keys:
         hot => rename::rename;
     Renamenx "renamenx" 3 [WRITE FAST] [KEYSPACE] Generic MOVE_NEW NO_TIPS
         "1.0.0" "O(1)" "key:key newkey:key" "Renames a key if no key has the new name" hot => rename::renamenx;
+    Restore "restore" -4 [WRITE DENYOOM] [KEYSPACE DANGEROUS] Generic PUT NO_TIPS
+        "2.6.0" "O(N*log(N)), where N is the number of members"
+        "key:key ttl:integer serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds:integer] [FREQ frequency:integer]"
+        "Creates a key from the serialized form of a value" => dump::restore;
     Scan "scan" -2 [READONLY ALL_KEYS] [KEYSPACE] Generic NO_KEYS SCAN_TIPS
         "2.8.0" "O(1) for each call, O(N) for all N keys of the node"
         "cursor:integer [MATCH pattern:pattern] [COUNT count:integer] [TYPE type]" "Returns the keys, some at a time"

@@ -1,0 +1,158 @@
+//! Values in the serialized form of Redis: DUMP and RESTORE.
+//!
+//! ```text
+//! DUMP key
+//! RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ count]
+//! ```
+//!
+//! A payload has no stamps. RESTORE is a new write that replaces the whole key, as the destination of COPY is. IDLETIME
+//! and FREQ are checked, and have no effect: for eviction, a restored key is a new key.
+
+mod streams;
+
+use rdb::{Dialect, Field, payload};
+
+use super::{Call, CommandError, Done, integer, members::is};
+use crate::{
+    keyspace::{Key, Value},
+    limits::RESTORED_BYTES_MAX,
+    resp::Args,
+    store::{Class, Edit, Expiry, Shape, View},
+    types::{
+        list::{self, End},
+        score::Score,
+        stream::Stream,
+    },
+};
+
+/// `DUMP key`
+pub(super) fn dump(call: &mut Call<'_, '_, '_>) -> Done {
+    let payload = call.keyspace.with(&call.args[1], |mut key| {
+        let value = match key.read()? {
+            Value::String(found) => rdb::Value::String(found.value.into()),
+            Value::Collection(shape) => collection(key.peek_collection(shape).ok()?)?,
+        };
+        payload::dump(&value, Dialect::Redis74)
+    });
+    call.reply.bulk_or_null(payload.as_deref());
+    Ok(())
+}
+
+/// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ count]`
+pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
+    let (args, now_ms) = (call.args, call.keyspace.now().unix_ms());
+    let (replaces, is_absolute) = parse_options(args.from(4))?;
+    // The payload is read before the stripe is locked, but Redis reports a key that exists first.
+    let parsed = parse_expiry(&args[2], if is_absolute { 0 } else { now_ms })
+        .and_then(|expiry| Ok((parse_value(&args[3], call.value_bytes_max)?, expiry)));
+    call.keyspace.with(&args[1], |mut key| {
+        if !replaces && key.probe().is_some() {
+            return Err(CommandError::BusyKey);
+        }
+        let (value, expiry) = parsed?;
+        if expiry.is_some_and(|expiry| expiry.is_in_the_past(now_ms)) {
+            return if replaces { Ok(key.del().map(drop)?) } else { Ok(()) };
+        }
+        key.unannounced(|key| put(key, &value, expiry))?;
+        key.notify(Class::New, "new");
+        key.notify(Class::Generic, "restore");
+        Ok(())
+    })?;
+    call.reply.ok();
+    Ok(())
+}
+
+fn collection(view: View<'_>) -> Option<rdb::Value<'_>> {
+    let members = view.iter();
+    Some(match view.shape() {
+        Shape::List => rdb::Value::List(members.map(|(_, element)| element.into()).collect()),
+        Shape::Set => rdb::Value::Set(members.map(|(name, _)| name.into()).collect()),
+        Shape::SortedSet => {
+            rdb::Value::SortedSet(members.map(|(name, score)| (name.into(), Score::read(score))).collect())
+        }
+        Shape::Hash => rdb::Value::Hash(
+            members.map(|(name, value)| Field { name: name.into(), value: value.into(), expiry_ms: None }).collect(),
+        ),
+        Shape::Stream => rdb::Value::Stream(streams::take(Stream(view)).into()),
+        // Commands see a counter as a string.
+        Shape::Counter => return None,
+    })
+}
+
+fn put(key: &mut Key<'_>, value: &rdb::Value<'_>, expiry: Option<Expiry>) -> Done {
+    let mut replace = |shape, fill: &dyn Fn(&mut Edit<'_>)| {
+        key.replace_collection(shape, |edit| {
+            fill(edit);
+            if expiry.is_some() {
+                edit.set_expiry(expiry);
+            }
+        })
+    };
+    match value {
+        rdb::Value::String(string) => Ok(key.set_string(string, expiry)?),
+        rdb::Value::List(elements) => {
+            replace(Shape::List, &|edit| list::push(edit, End::Right, elements.iter().map(|element| &**element)))
+        }
+        rdb::Value::Set(names) => {
+            replace(Shape::Set, &|edit| _ = edit.put_all(names.iter().flat_map(|name| [&**name, &[]])))
+        }
+        rdb::Value::SortedSet(members) => replace(Shape::SortedSet, &|edit| {
+            members.iter().for_each(|(name, score)| _ = edit.put(&**name, Score::new(*score).bytes()));
+        }),
+        rdb::Value::Hash(_) if value.has_expiring_fields() => {
+            Err(CommandError::Other("hash fields with an expiry are not supported"))
+        }
+        rdb::Value::Hash(fields) => {
+            replace(Shape::Hash, &|edit| _ = edit.put_all(fields.iter().flat_map(|it| [&*it.name, &*it.value])))
+        }
+        rdb::Value::Stream(stream) => replace(Shape::Stream, &|edit| streams::put(edit, stream)),
+        rdb::Value::Foreign(name) => Err(CommandError::Composed(format!("the type {name} is not supported"))),
+    }
+}
+
+/// Returns whether the value may replace another, and whether its expiry is a Unix time.
+fn parse_options(options: Args<'_>) -> Result<(bool, bool), CommandError> {
+    let (mut options, mut replaces, mut is_absolute) = (options.iter(), false, false);
+    let (mut has_idle_time, mut has_frequency) = (false, false);
+    while let Some(option) = options.next() {
+        let mut number = || integer(options.next().ok_or(CommandError::Syntax)?);
+        if is(option, "replace") {
+            replaces = true;
+        } else if is(option, "absttl") {
+            is_absolute = true;
+        } else if is(option, "idletime") && !has_frequency {
+            has_idle_time = true;
+            u64::try_from(number()?).or(Err(CommandError::Other("Invalid IDLETIME value, must be >= 0")))?;
+        } else if is(option, "freq") && !has_idle_time {
+            has_frequency = true;
+            u8::try_from(number()?).or(Err(CommandError::Other("Invalid FREQ value, must be >= 0 and <= 255")))?;
+        } else {
+            return Err(CommandError::Syntax);
+        }
+    }
+    Ok((replaces, is_absolute))
+}
+
+/// Parses milliseconds after `start_ms`. Zero means no expiry.
+fn parse_expiry(text: &[u8], start_ms: u64) -> Result<Option<Expiry>, CommandError> {
+    match integer(text)? {
+        ..0 => Err(CommandError::Other("Invalid TTL value, must be >= 0")),
+        0 => Ok(None),
+        ms => match ms.checked_add_unsigned(start_ms) {
+            Some(ms) => Ok(Some(Expiry::at_unix_ms(ms.unsigned_abs()))),
+            None => Err(CommandError::InvalidExpiry("restore")),
+        },
+    }
+}
+
+fn parse_value(payload: &[u8], string_bytes_max: usize) -> Result<rdb::Value<'_>, CommandError> {
+    match payload::restore(payload, RESTORED_BYTES_MAX) {
+        Ok(rdb::Value::String(string)) if string.len() > string_bytes_max => Err(CommandError::TooLong),
+        Ok(value) => Ok(value),
+        Err(rdb::Error::Checksum | rdb::Error::Version(_)) => {
+            Err(CommandError::Other("DUMP payload version or checksum are wrong"))
+        }
+        Err(rdb::Error::TooLarge) => Err(CommandError::Other("the value in the payload is too large")),
+        Err(_) => Err(CommandError::Other("Bad data format")),
+    }
+}

@@ -1,0 +1,83 @@
+//! Converts a stream to the form in which it is serialized, and back.
+//!
+//! That form has one id as the position of a group. So an entry of another region that arrived after the group had
+//! passed its id, and is still due, counts as delivered in the copy.
+
+use rdb::stream as serialized;
+
+use crate::{
+    store::Edit,
+    types::stream::{self, Group, Id, NewId, Past, Pending, Position, Stream},
+};
+
+pub(super) fn take(stream: Stream<'_>) -> serialized::Stream<'_> {
+    let entries = stream.range(Id::MIN..=Id::MAX);
+    let entries = entries.map(|it| serialized::Entry { id: it.id.into(), words: it.words().map(Into::into).collect() });
+    let past = stream.past();
+    serialized::Stream {
+        entries: entries.collect(),
+        last: past.last.into(),
+        deleted_max: past.deleted_max.into(),
+        added: past.removed.saturating_add(stream.length() as u64),
+        groups: Group::all(stream).into_iter().filter_map(|group| take_group(stream, group)).collect(),
+        producers: 0,
+    }
+}
+
+/// Fills an empty stream.
+pub(super) fn put(edit: &mut Edit<'_>, stream: &serialized::Stream<'_>) {
+    for entry in &stream.entries {
+        stream::add(edit, NewId::Given(entry.id.into()), entry.words.iter().map(|word| &**word));
+    }
+    let removed = stream.added.saturating_sub(stream.entries.len() as u64);
+    stream::set_past(edit, Past { last: stream.last.into(), deleted_max: stream.deleted_max.into(), removed });
+    stream.groups.iter().for_each(|group| put_group(edit, group));
+}
+
+fn take_group<'a>(stream: Stream<'a>, group: Group<'a>) -> Option<serialized::Group<'a>> {
+    let position = group.position(stream)?;
+    let consumers = group.consumers(stream).map(|(name, times)| serialized::Consumer {
+        name: name.into(),
+        seen_ms: times.seen_ms,
+        active_ms: times.active_ms,
+    });
+    let pending = group.pending_in(stream, Id::MIN..=Id::MAX).map(|pending| serialized::Pending {
+        id: pending.id.into(),
+        consumer: pending.consumer.into(),
+        delivered_ms: pending.delivered_ms,
+        deliveries: pending.deliveries,
+    });
+    Some(serialized::Group {
+        name: group.0.into(),
+        last: position.last.into(),
+        read: position.read,
+        consumers: consumers.collect(),
+        pending: pending.collect(),
+    })
+}
+
+fn put_group(edit: &mut Edit<'_>, from: &serialized::Group<'_>) {
+    let group = Group(&from.name);
+    group.create(edit, &Position::after(from.last.into(), from.read));
+    for consumer in &from.consumers {
+        if let Some(active_ms) = consumer.active_ms {
+            group.note_consumer(edit, &consumer.name, active_ms, true);
+        }
+        group.note_consumer(edit, &consumer.name, consumer.seen_ms, false);
+    }
+    for &serialized::Pending { id, ref consumer, delivered_ms, deliveries } in &from.pending {
+        group.put_pending(edit, Pending { id: id.into(), consumer, delivered_ms, deliveries });
+    }
+}
+
+impl From<serialized::Id> for Id {
+    fn from(serialized::Id { ms, sequence }: serialized::Id) -> Self {
+        Self { ms, sequence }
+    }
+}
+
+impl From<Id> for serialized::Id {
+    fn from(Id { ms, sequence }: Id) -> Self {
+        Self { ms, sequence }
+    }
+}
