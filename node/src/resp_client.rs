@@ -62,6 +62,11 @@ impl<S> RespClient<S> {
         &self.stream
     }
 
+    /// Gives the stream back. Bytes that belong to no reply are dropped.
+    pub fn into_stream(self) -> S {
+        self.stream
+    }
+
     /// Returns whether bytes have arrived that belong to no reply.
     pub fn has_input(&self) -> bool {
         !self.input.is_empty()

@@ -20,6 +20,7 @@ use operator::{
     USAGE,
     cluster::{self, ClusterCommand},
     region::{self, RegionCommand},
+    transfer::{self, ExportArgs, ImportArgs},
 };
 
 /// A geo-replicated, multi-region cache that speaks the Redis protocol.
@@ -58,6 +59,8 @@ enum Command {
     /// Manage the links between regions, and check their data
     #[command(subcommand)]
     Region(RegionCommand),
+    Import(ImportArgs),
+    Export(ExportArgs),
     /// Write configuration files and certificates, and check them
     #[command(subcommand)]
     Config(configure::ConfigCommand),
@@ -87,6 +90,8 @@ fn run(command: Command, until_stdin_closes: bool) -> anyhow::Result<ExitCode> {
         Command::Lab(args) => lab::run(*args),
         Command::Cluster(command) => cluster::run(command),
         Command::Region(command) => region::run(command),
+        Command::Import(args) => transfer::import(args),
+        Command::Export(args) => transfer::export(args),
         Command::Config(command) => configure::run(&command),
         Command::Plan(args) => plan::run(&args),
         Command::Generate(args) => shipped::run(&args),

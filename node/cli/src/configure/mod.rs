@@ -6,6 +6,7 @@
 //! nodes   writes the files of new nodes              steps          the commands to run next (pure)
 //! renew   replaces certificates before they expire   folder         where the files are
 //! trust   finds certificates that others refuse      certificates   authorities, and the certificates of processes
+//! import  translates a redis.conf
 //! ```
 
 mod certificates;
@@ -13,6 +14,7 @@ mod check;
 mod files;
 mod fleet;
 mod folder;
+mod import;
 mod new;
 mod nodes;
 mod renew;
@@ -34,6 +36,7 @@ pub(super) enum ConfigCommand {
     ReplaceNode(nodes::ReplaceNodeArgs),
     Check(check::CheckArgs),
     Renew(renew::RenewArgs),
+    Import(import::ImportArgs),
 }
 
 pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
@@ -43,6 +46,7 @@ pub(super) fn run(command: &ConfigCommand) -> anyhow::Result<ExitCode> {
         ConfigCommand::ReplaceNode(args) => nodes::replace(args),
         ConfigCommand::Check(args) => check::run(args),
         ConfigCommand::Renew(args) => renew::run(args),
+        ConfigCommand::Import(args) => import::run(args),
     }
 }
 

@@ -2,8 +2,10 @@
 
 mod cli_configuration;
 mod lab_refusals;
+mod peer;
 mod raw;
 mod server;
+mod server_dumps;
 mod server_operation;
 mod server_pipelines;
 mod server_protocol;
@@ -11,4 +13,5 @@ mod server_scripts;
 mod server_sessions;
 mod server_transactions;
 mod system_faults;
+mod transfer;
 mod up;

@@ -6,7 +6,7 @@
 
 use std::{
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -34,7 +34,7 @@ use super::limits::{ANSWER_MAX, REPLY_BYTES_MAX};
 /// How to connect to nodes.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
-pub(super) struct ConnectionArgs {
+pub(crate) struct ConnectionArgs {
     /// A file with the password; repeat it if regions have different ones (in the environment: separated by commas),
     /// and each is tried
     #[arg(long, value_name = "FILE", env = "MERIDIAN_PASSWORD_FILE", value_delimiter = ',')]
@@ -58,19 +58,24 @@ impl ConnectionArgs {
     ///
     /// # Errors
     /// If a file cannot be read or used.
-    pub(super) fn dialler(&self) -> anyhow::Result<Dialler> {
-        let password = |file: &PathBuf| {
-            let auth = config::Auth { requirepass_file: Some(file.clone()), ..config::Auth::default() };
-            auth.password().with_context(|| format!("cannot use the password file {}", file.display()))
-        };
-        let passwords = self.password_file.iter().map(password).collect::<anyhow::Result<Vec<_>>>()?;
+    pub(crate) fn dialler(&self) -> anyhow::Result<Dialler> {
+        let passwords = self.password_file.iter().map(|file| password(file)).collect::<anyhow::Result<Vec<_>>>()?;
         let tls = self.tls_ca.as_ref().map(|ca| {
             let own = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
             tls::connector(ca, own).context("cannot use the certificates")
         });
         let passwords = passwords.into_iter().flatten().collect();
-        Ok(Dialler { passwords, tls: tls.transpose()?, traffic: Arc::default() })
+        Ok(Dialler::new(None, passwords, tls.transpose()?))
     }
+}
+
+/// Reads a password file.
+///
+/// # Errors
+/// If it cannot be read, or is empty.
+pub(crate) fn password(file: &Path) -> anyhow::Result<Option<Secret>> {
+    let auth = config::Auth { requirepass_file: Some(file.to_owned()), ..config::Auth::default() };
+    auth.password().with_context(|| format!("cannot use the password file {}", file.display()))
 }
 
 /// The bytes that were sent and received over all connections.
@@ -89,7 +94,9 @@ impl Traffic {
 
 /// Opens connections.
 #[derive(Clone)]
-pub(super) struct Dialler {
+pub(crate) struct Dialler {
+    /// The user of a Redis, unless it is the default one.
+    user: Option<String>,
     /// The passwords of all regions.
     passwords: Vec<Secret>,
     tls: Option<TlsConnector>,
@@ -104,7 +111,7 @@ impl std::fmt::Debug for Dialler {
 
 /// Why a node has not answered, or not with what was requested.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AskError {
+pub(crate) enum AskError {
     /// The node does not answer.
     #[error("{address} does not answer: {error}")]
     Unreachable {
@@ -148,6 +155,18 @@ impl AskError {
 }
 
 impl Dialler {
+    pub(crate) fn new(user: Option<String>, passwords: Vec<Secret>, tls: Option<TlsConnector>) -> Self {
+        Self { user, passwords, tls, traffic: Arc::default() }
+    }
+
+    /// As [`dial`](Self::dial), for a caller that speaks the protocol itself.
+    ///
+    /// # Errors
+    /// [`AskError`]
+    pub(crate) async fn open(&self, address: &str) -> Result<Box<dyn Socket>, AskError> {
+        Ok(self.dial(address).await?.client.into_stream())
+    }
+
     /// Returns the traffic of all connections that this dialler and its clones have opened.
     pub(super) fn traffic(&self) -> &Traffic {
         &self.traffic
@@ -171,7 +190,8 @@ impl Dialler {
     async fn log_in(&self, connection: &mut Connection) -> Result<(), AskError> {
         let mut refused = Ok(());
         for password in &self.passwords {
-            match connection.ask(&[b"AUTH", password.expose().as_bytes()]).await {
+            let words = [Some("AUTH"), self.user.as_deref(), Some(password.expose())];
+            match connection.ask(&words.into_iter().flatten().map(str::as_bytes).collect::<Vec<_>>()).await {
                 Ok(_) => return Ok(()),
                 Err(AskError::Refused { reason, .. }) if reason.contains("without any password configured") => {
                     return Ok(());
@@ -194,7 +214,7 @@ impl Dialler {
 }
 
 /// A socket, plain or with TLS. There are only a few, so dynamic dispatch costs nothing.
-trait Socket: AsyncRead + AsyncWrite + Unpin {}
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 

@@ -6,7 +6,7 @@
 //! peers        add, remove, pause, resume, limit        restamp, status, verify: one subcommand each
 //! ```
 
-mod connection;
+pub(crate) mod connection;
 mod contact;
 mod limits;
 mod peers;

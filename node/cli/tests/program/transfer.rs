@@ -1,0 +1,259 @@
+//! `meridian import` and `meridian export` against a real Redis and Valkey.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader},
+    net::SocketAddr,
+    process::{Child, Command, Stdio},
+    sync::{
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{Receiver, channel},
+    },
+    thread,
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::{
+    peer::{Client, Peer, assert_same, free_address, until},
+    server::{Server, options},
+};
+
+const LIBRARY: &str = "#!lua name=library\nredis.register_function('one', function() return 1 end)";
+
+#[test]
+fn import_follows_a_server_through_writes_breaks_and_a_flush() {
+    for (program, is_diskless) in [("redis-server", "no"), ("valkey-server", "yes")] {
+        let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+        let Some(peer) = Peer::start(program, folder.path(), &["--repl-diskless-sync", is_diskless]) else { continue };
+        let (mut source, mut region) = (Client::at(peer.address), Client::at(server.address()));
+        source.fill();
+        source.run("ACL SETUSER mover on >p@ss ~* &* +@all");
+        redis::cmd("FUNCTION").arg("LOAD").arg(LIBRARY).exec(&mut source.0).unwrap();
+        let mut import = while_writing(peer.address, || {
+            let mut import =
+                Run::start(&format!("import redis://mover:p%40ss@{} --to {}", peer.address, server.address()));
+            import.until_it_says(": 0 differed");
+            import.until_it_says("ready to switch");
+            source.run("CLIENT KILL TYPE replica");
+            import.until_it_says("with its backlog");
+            source.run("SELECT 3; FLUSHDB; SELECT 0; COPY hash copy DB 3");
+            import.until_it_says(": 1 differed");
+            import
+        });
+        source.run("RENAME list renamed; RPUSH queue last");
+        import.switch();
+        assert_same(&mut source, &mut region);
+        assert_eq!(region.ask::<u8>("FCALL one 0"), 1);
+    }
+}
+
+#[test]
+fn second_full_copy_removes_what_was_deleted_during_the_break() {
+    let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+    let Some(peer) = Peer::start("redis-server", folder.path(), &["--repl-backlog-size", "16kb"]) else { return };
+    let (mut source, mut region) = (Client::at(peer.address), Client::at(server.address()));
+    source.fill();
+    let mut import = Run::start(&format!("import {} --to {}", peer.url(), server.address()));
+    import.until_it_says("ready to switch");
+    source.run("ACL SETUSER default -psync; CLIENT KILL TYPE replica; DEL hash");
+    (0..50).for_each(|_| source.run(&format!("SET long {}", "x".repeat(10_000))));
+    source.run("ACL SETUSER default +psync");
+    import.until_it_says("with a full copy");
+    import.switch();
+    assert_same(&mut source, &mut region);
+}
+
+#[test]
+fn import_follows_the_shards_of_a_cluster_while_a_slot_moves() {
+    let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+    let buses = [(); 2].map(|()| free_address().port().to_string());
+    let start = |bus: &String| {
+        let options = ["--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", bus];
+        Peer::start("redis-server", folder.path(), &options)
+    };
+    let [Some(first), Some(second)] = buses.each_ref().map(start) else { return };
+    let [mut one, mut other] = [first.address, second.address].map(Client::at);
+    // `b` is in slot 3300, `c` in 7365 and `a` in 15495.
+    one.run("CLUSTER ADDSLOTSRANGE 3300 9999");
+    other.run("CLUSTER ADDSLOTSRANGE 0 3299 10000 16383");
+    one.run(&format!("CLUSTER MEET 127.0.0.1 {} {}", second.address.port(), buses[1]));
+    for node in [&mut one, &mut other] {
+        until("the cluster is up", || node.ask::<String>("CLUSTER INFO").contains("cluster_state:ok"));
+    }
+    one.run("SET b moved");
+    let mut import = Run::start(&format!("import {} --to {}", first.url(), server.address()));
+    import.until_it_says("ready to switch");
+    let [from, to] = [&mut one, &mut other].map(|node| node.ask::<String>("CLUSTER MYID"));
+    other.run(&format!("CLUSTER SETSLOT 3300 IMPORTING {from}"));
+    one.run(&format!("CLUSTER SETSLOT 3300 MIGRATING {to}; MIGRATE 127.0.0.1 {} b 0 60000", second.address.port()));
+    other.run(&format!("CLUSTER SETSLOT 3300 NODE {to}; INCR a"));
+    one.run(&format!("CLUSTER SETSLOT 3300 NODE {to}; CLIENT KILL TYPE replica; INCRBY c 2"));
+    import.switch();
+    assert_eq!(Client::at(server.address()).ask::<Vec<String>>("MGET a b c"), ["1", "moved", "2"]);
+}
+
+#[test]
+fn import_scans_a_server_that_refuses_replicas() {
+    let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+    let Some(peer) = Peer::start("redis-server", folder.path(), &["--rename-command", "PSYNC", ""]) else { return };
+    let (mut source, mut region) = (Client::at(peer.address), Client::at(server.address()));
+    source.fill();
+    let command = format!("import {} --to {}", peer.url(), server.address());
+    Run::start(&command).fails_with("CONFIG SET notify-keyspace-events EA");
+    source.run("CONFIG SET notify-keyspace-events EA");
+    region.run("SET stray value");
+    Run::start(&command).fails_with("has 1 keys; see --overwrite");
+    let mut import = while_writing(peer.address, || {
+        let mut import = Run::start(&format!("{command} --overwrite"));
+        import.until_it_says("PSYNC is refused");
+        import.until_it_says("ready to switch");
+        import
+    });
+    source.run("XACK stream group 1-1; DEL scores");
+    import.switch();
+    assert_same(&mut source, &mut region);
+}
+
+#[test]
+fn file_of_a_region_is_loaded_by_redis_and_its_file_is_imported() {
+    let (folder, [first, second]) = (TempDir::new().unwrap(), [(); 2].map(|()| Server::start(options())));
+    let (mut from, mut to) = (Client::at(first.address()), Client::at(second.address()));
+    let path = folder.path().join("dump.rdb");
+    from.fill();
+    redis::cmd("FUNCTION").arg("LOAD").arg(LIBRARY).exec(&mut from.0).unwrap();
+    let export = format!("export {} --from {}", path.display(), first.address());
+    Run::start(&export).succeeds();
+    Run::start(&export).fails_with("exists; see --overwrite");
+    let Some(peer) = Peer::start("redis-server", folder.path(), &["--databases", "32"]) else { return };
+    let mut redis = Client::at(peer.address);
+    assert_same(&mut from, &mut redis);
+
+    redis.run("SELECT 20; SET beyond value; SAVE");
+    let (import, file) = (format!("import {} --to {}", path.display(), second.address()), fs::read(&path).unwrap());
+    fs::write(&path, &file[..file.len() - 1]).unwrap();
+    Run::start(&import).fails_with("the data ends too early");
+    assert_eq!(to.ask::<u64>("DBSIZE"), 0);
+    fs::write(&path, file).unwrap();
+    Run::start(&import).fails_with("NOT COPIED: DB index is out of range: 1 keys, first \"beyond\" in database 20");
+    assert_same(&mut from, &mut to);
+    assert_eq!(to.ask::<u8>("FCALL one 0"), 1);
+}
+
+#[test]
+fn keys_go_from_redis_through_two_clusters_and_back() {
+    let folder = TempDir::new().unwrap();
+    let [Some(old), Some(new)] = [(); 2].map(|()| Peer::start("redis-server", folder.path(), &[])) else { return };
+    let mut lab = Run::start(
+        "lab --json --until-stdin-closes --regions=us-east,eu-west --primaries=2 --replicas=0 --wan=none \
+         --node-set=cluster.proxy=127.0.0.1:0 --node-set=node.notify_keyspace_events=EA",
+    );
+    let described: serde_json::Value = serde_json::from_str(&lab.until_it_says("\"regions\"")).unwrap();
+    let [east, west] = [0, 1].map(|at| described["regions"][at]["nodes"][0]["addr"].as_str().unwrap());
+    let mut source = Client::at(old.address);
+    source.fill();
+    let mut export = Run::start(&format!("export {} --from {west}", new.url()));
+    export.until_it_says("ready to switch");
+    let mut import = while_writing(old.address, || {
+        let mut import = Run::start(&format!("import {} --to {east}", old.url()));
+        import.until_it_says("ready to switch");
+        import
+    });
+    import.switch();
+    let (expected, mut target) = (source.contents(), Client::at(new.address));
+    until("the other Redis has all keys", || target.contents() == expected);
+    export.switch();
+    drop(lab.process.stdin.take());
+    lab.succeeds();
+}
+
+/// Changes small and large keys while `work` runs.
+fn while_writing<T>(address: SocketAddr, work: impl FnOnce() -> T) -> T {
+    struct Stop<'a>(&'a AtomicBool);
+    impl Drop for Stop<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Relaxed);
+        }
+    }
+    let is_done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut client = Client::at(address);
+            for n in (0..100_000).take_while(|_| !is_done.load(Relaxed)) {
+                let (few, other) = (n % 20, n % 7);
+                client.run(&format!(
+                    "INCR counter; SET key-{few} {n}; DEL key-{other}; RPUSH queue {n}; LPOP queue; \
+                     ZINCRBY board 1 player-{few}; HINCRBY hash a 1; SET session-{few} {n} EX 9000"
+                ));
+                thread::sleep(Duration::from_millis(1));
+            }
+        });
+        let _stop = Stop(&is_done);
+        work()
+    })
+}
+
+/// The program while it runs. It is killed when dropped.
+struct Run {
+    process: Child,
+    lines: Receiver<String>,
+    said: String,
+}
+
+impl Run {
+    fn start(arguments: &str) -> Self {
+        let (output, input) = std::io::pipe().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
+        command.args(arguments.split(' ')).stdin(Stdio::piped()).stdout(input.try_clone().unwrap()).stderr(input);
+        let (sender, lines) = channel();
+        thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
+        Self { process: command.spawn().unwrap(), lines, said: String::new() }
+    }
+
+    /// Returns the next line that has this text.
+    #[track_caller]
+    fn until_it_says(&mut self, text: &str) -> String {
+        for _ in 0..100 {
+            let Ok(line) = self.lines.recv_timeout(Duration::from_secs(60)) else { break };
+            self.said += &format!("{line}\n");
+            if line.contains(text) {
+                return line;
+            }
+        }
+        panic!("{text:?} is not in:\n{}", self.said);
+    }
+
+    #[track_caller]
+    fn switch(&mut self) {
+        kill_process(Pid::from_child(&self.process), Signal::INT).unwrap();
+        self.until_it_says("done: ");
+        self.succeeds();
+    }
+
+    #[track_caller]
+    fn succeeds(&mut self) {
+        self.ends_with(0);
+    }
+
+    #[track_caller]
+    fn fails_with(&mut self, text: &str) {
+        self.until_it_says(text);
+        self.ends_with(1);
+    }
+
+    #[track_caller]
+    fn ends_with(&mut self, code: i32) {
+        until("the program ends", || self.process.try_wait().unwrap().is_some());
+        let rest: Vec<_> = self.lines.try_iter().collect();
+        assert_eq!(self.process.wait().unwrap().code(), Some(code), "{}{rest:?}", self.said);
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        _ = self.process.kill();
+        _ = self.process.wait();
+    }
+}

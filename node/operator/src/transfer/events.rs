@@ -1,0 +1,114 @@
+//! Follows one shard of a source by its keyspace events, for servers that accept no replicas.
+//!
+//! Events name only keys. There are none for FLUSHALL, FLUSHDB and SWAPDB, nor for deliveries and acknowledgements in
+//! streams. Those of a time without a connection are lost, so a comparison follows it.
+
+use std::{collections::VecDeque, convert::Infallible};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use node_core::resp::Value;
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    backlog::Key,
+    limits::{MARK_EVERY, MARKS_MAX},
+    report::say,
+    servers::{Request, Servers, accepted, text},
+    wire::{Change, Changes, Wire, pass_on, reconnect},
+};
+
+/// See the module documentation.
+pub(super) struct Listener {
+    /// Pinned to the shard.
+    servers: Servers,
+    /// The name of the shard in marks.
+    slot: u16,
+    wire: Wire,
+    needs_events: bool,
+}
+
+impl Listener {
+    /// Subscribes at the primary of a shard. Fails if events are needed, and it is known to send none.
+    pub(super) async fn open(mut servers: Servers, slot: u16, needs_events: bool) -> Result<Self> {
+        let wire = subscribe(&mut servers, needs_events).await?;
+        Ok(Self { servers, slot, wire, needs_events })
+    }
+
+    /// Passes on changes until it fails for good.
+    pub(super) async fn run(mut self, changes: Changes) -> Result<()> {
+        let needs_events = self.needs_events;
+        loop {
+            let Err(failure) = self.follow(&changes).await;
+            let open = async |servers: &mut Servers| subscribe(servers, needs_events).await;
+            self.wire = reconnect(&mut self.servers, failure, open).await?;
+            say(&format!("resumed {}", self.servers.primary(0)));
+            pass_on(&changes, vec![Change::Gap]).await;
+        }
+    }
+
+    async fn follow(&mut self, changes: &Changes) -> Result<Infallible> {
+        // When each PING was sent. Its reply comes after the events of all earlier changes.
+        let (mut pings, mut next_ping) = (VecDeque::new(), Instant::now());
+        loop {
+            let mut batch = Vec::new();
+            while let Some((reply, _)) = self.wire.value()? {
+                let Value::Array(mut parts) = accepted(reply)? else { bail!("the server sends no events") };
+                match &mut parts[..] {
+                    [_, _, channel, Value::Bulk(name)] => {
+                        let database = database_of(&text(channel)).context("an event names no database")?;
+                        batch.push(Change::Key(Key { database, name: std::mem::take(name) }));
+                    }
+                    _ => batch.extend(pings.pop_front().map(|time| Change::Mark(self.slot, time))),
+                }
+            }
+            pass_on(changes, batch).await;
+            if Instant::now() >= next_ping {
+                next_ping = Instant::now() + MARK_EVERY;
+                if pings.len() < MARKS_MAX {
+                    pings.push_back(Instant::now());
+                    self.wire.send(&["PING"]).await?;
+                }
+            }
+            tokio::select! {
+                filled = self.wire.fill() => filled?,
+                () = sleep_until(next_ping) => {}
+            }
+        }
+    }
+}
+
+async fn subscribe(servers: &mut Servers, needs_events: bool) -> Result<Wire> {
+    let mut wire = Wire::open(servers).await?;
+    if needs_events {
+        check_setting(servers).await?;
+    }
+    wire.send(&["PSUBSCRIBE", "__keyevent@*"]).await?;
+    loop {
+        if let Some((reply, _)) = wire.value()? {
+            return accepted(reply).map(|_| wire).context("cannot subscribe to keyspace events");
+        }
+        wire.fill().await?;
+    }
+}
+
+async fn check_setting(servers: &mut Servers) -> Result<()> {
+    let reply = servers.ask_one(Request::at(0, 0).and(&[b"CONFIG", b"GET", b"notify-keyspace-events"])).await?;
+    let address = servers.primary(0);
+    match reply {
+        Value::Array(pair) if pair.len() == 2 => {
+            let letters = text(&pair[1]);
+            ensure!(
+                letters.contains('E') && letters.contains('A'),
+                "{address} does not report all changes; run `CONFIG SET notify-keyspace-events {letters}EA` on every \
+                 node, or use --once"
+            );
+        }
+        _ => say(&format!("cannot read the settings of {address}: make sure that notify-keyspace-events has E and A")),
+    }
+    Ok(())
+}
+
+/// Reads the number in `__keyevent@0__:set`.
+fn database_of(channel: &str) -> Option<u64> {
+    channel.strip_prefix("__keyevent@")?.split_once("__")?.0.parse().ok()
+}

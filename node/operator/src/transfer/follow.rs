@@ -1,0 +1,272 @@
+//! Keeps a target equal to a running source: copies it, applies its changes, compares both, and ends at a signal.
+//!
+//! One loop does all writes, so those of a key keep their order. Long jobs, such as a comparison, go in steps, and apply
+//! the waiting changes after each.
+
+use std::{
+    cell::Cell,
+    collections::{HashMap, HashSet},
+    process::ExitCode,
+    time::Duration,
+};
+
+use anyhow::{Result, bail, ensure};
+use futures_util::future::try_join_all;
+use node_core::resp::Value;
+use rdb::payload;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::mpsc::{Receiver, channel},
+    time::{Instant, timeout},
+};
+
+use super::{
+    backlog::{Backlog, Key},
+    compare::compare,
+    events::Listener,
+    keys::{self, States, Target},
+    limits::{BATCH_KEYS, LARGE_PAUSE_FACTOR, MARK_EVERY, REMEMBERED_KEYS_MAX, WAITING_BATCHES_MAX},
+    replica::{Refused, Replica},
+    report::say,
+    servers::{Request, Servers},
+    wire::Change,
+};
+use crate::terminal::grouped;
+
+/// How a source is followed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Options {
+    /// Whether PSYNC is not even tried.
+    pub(super) scans: bool,
+    /// Whether to end after the first comparison.
+    pub(super) ends: bool,
+}
+
+/// The loop: see the module documentation.
+pub(super) struct Follower {
+    pub(super) source: Servers,
+    pub(super) target: Target,
+    pub(super) backlog: Backlog,
+    changes: Receiver<Vec<Change>>,
+    is_replica: bool,
+    /// The nodes of the shards that are followed.
+    followed: HashSet<String>,
+    /// For the slot that each of these shards had at first: the time before which all its changes have arrived.
+    marks: HashMap<u16, Option<Instant>>,
+    /// The target has all changes before this time. `None` during the first copy.
+    applied: Option<Instant>,
+    /// When large keys may be copied again.
+    large_from: Instant,
+    /// Without PSYNC: the streams, whose groups change without events. They are copied again at the end.
+    pub(super) streams: HashSet<Key>,
+}
+
+/// Follows a source until the target may take its place.
+pub(super) async fn run(source: Servers, target: Target, options: Options) -> Result<ExitCode> {
+    let (shards, (sender, changes)) = (source.shards(), channel(WAITING_BATCHES_MAX));
+    let (mut replicas, mut listeners) = (Vec::new(), Vec::new());
+    if !options.scans {
+        say(&format!("asking {} for a full copy", source.seed));
+        match try_join_all(shards.iter().map(|slot| Replica::open(source.pinned(*slot), *slot))).await {
+            Ok(opened) => replicas = opened,
+            Err(error) if error.is::<Refused>() => say(&format!("PSYNC is refused: {error}")),
+            Err(error) => return Err(error),
+        }
+    }
+    if replicas.is_empty() {
+        listeners =
+            try_join_all(shards.iter().map(|slot| Listener::open(source.pinned(*slot), *slot, !options.ends))).await?;
+        say("copying with SCAN and keyspace events; FLUSHALL, FLUSHDB and SWAPDB would be missed");
+    }
+    let mut follower = Follower {
+        followed: shards.iter().flat_map(|slot| source.nodes(*slot)).cloned().collect(),
+        source,
+        target,
+        backlog: Backlog::default(),
+        changes,
+        is_replica: !replicas.is_empty(),
+        marks: shards.into_iter().map(|slot| (slot, None)).collect(),
+        applied: None,
+        large_from: Instant::now(),
+        streams: HashSet::new(),
+    };
+    let replicas = try_join_all(replicas.into_iter().map(|replica| replica.run(sender.clone())));
+    let listeners = try_join_all(listeners.into_iter().map(|listener| listener.run(sender.clone())));
+    let (is_ready, ends) = (Cell::new(false), Cell::new(options.ends));
+    tokio::select! {
+        code = follower.run(&is_ready, &ends) => code,
+        Err(error) = replicas => Err(error),
+        Err(error) = listeners => Err(error),
+        Err(error) = watch_signals(&is_ready, &ends) => Err(error),
+    }
+}
+
+/// The first signal after the target is ready lets the loop end. Any other is an error.
+async fn watch_signals(is_ready: &Cell<bool>, ends: &Cell<bool>) -> Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    loop {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+        if !is_ready.get() || ends.replace(true) {
+            bail!("interrupted: the target may lack keys or changes");
+        }
+    }
+}
+
+impl Follower {
+    async fn run(&mut self, is_ready: &Cell<bool>, ends: &Cell<bool>) -> Result<ExitCode> {
+        if !self.is_replica {
+            self.copy_by_scan().await?;
+        }
+        self.backlog.has_gap = true;
+        loop {
+            if self.backlog.has_gap {
+                self.settle().await?;
+                is_ready.set(true);
+                if !ends.get() {
+                    self.target.report.show_gaps();
+                    say("ready to switch: stop the writers, press Ctrl-C, and start them with the target's address");
+                }
+            }
+            if ends.get() {
+                return self.finish().await;
+            }
+            self.step(MARK_EVERY).await?;
+            self.show_progress("following");
+        }
+    }
+
+    async fn copy_by_scan(&mut self) -> Result<()> {
+        let mut scan = self.source.scan().await?;
+        while let Some(keys) = self.source.next_keys(&mut scan).await? {
+            self.copy(keys, false).await?;
+            self.step(Duration::ZERO).await?;
+            let total = grouped(scan.total);
+            self.target.report.progress(|report| format!("copying: {} of about {total} keys", grouped(report.copied)));
+        }
+        Ok(())
+    }
+
+    /// Catches up and compares, until no changes were missed meanwhile.
+    async fn settle(&mut self) -> Result<()> {
+        self.catch_up().await?;
+        while std::mem::take(&mut self.backlog.has_gap) {
+            compare(self).await?;
+        }
+        match keys::libraries(&mut self.source).await? {
+            Some(libraries) => self.target.store_libraries(&libraries).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn finish(&mut self) -> Result<ExitCode> {
+        std::mem::take(&mut self.streams).into_iter().for_each(|key| self.backlog.note_change(key));
+        self.settle().await?;
+        self.source.refresh().await;
+        let is_followed = |slot| self.source.nodes(slot).iter().any(|node| self.followed.contains(node));
+        ensure!(self.source.shards().into_iter().all(is_followed), "the source has got a shard that was not followed");
+        Ok(self.target.report.finish("done: all changes up to now are copied"))
+    }
+
+    /// Returns when the target has all changes from before the call.
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
+        let now = Some(Instant::now());
+        while self.applied < now {
+            if self.arrived() >= now {
+                self.large_from = Instant::now();
+            }
+            self.step(MARK_EVERY).await?;
+            self.show_progress("catching up");
+        }
+        Ok(())
+    }
+
+    /// Applies the changes that wait, or that arrive within a time.
+    pub(super) async fn step(&mut self, patience: Duration) -> Result<()> {
+        let mut batches = Vec::new();
+        if !(patience.is_zero() && self.changes.is_empty()) {
+            _ = timeout(patience, self.changes.recv_many(&mut batches, WAITING_BATCHES_MAX)).await;
+        }
+        let (mut repeated, now_ms) = (Vec::new(), keys::now_ms());
+        for change in batches.into_iter().flatten() {
+            match change {
+                Change::Copy(chunk) => {
+                    self.repeat(std::mem::take(&mut repeated)).await;
+                    let states = chunk.store(&mut self.target).await?;
+                    self.note_copies(&states);
+                }
+                Change::Command { database, args, at } => {
+                    if let Some(key) = self.backlog.note_command(database, args.as_args(), &at, now_ms) {
+                        repeated.push((Request::on(&key).and(&args.as_args().iter().collect::<Vec<_>>()), key));
+                    }
+                }
+                Change::Key(key) => self.backlog.note_change(key),
+                Change::Gap => self.backlog.note_gap(),
+                Change::Mark(slot, time) => _ = self.marks.insert(slot, Some(time)),
+            }
+        }
+        self.repeat(repeated).await;
+        self.copy_stale().await
+    }
+
+    /// Sends commands of the source to the target, once.
+    async fn repeat(&mut self, commands: Vec<(Request, Key)>) {
+        let outcomes = self.target.servers.send(&commands.iter().map(|(request, _)| request).collect::<Vec<_>>()).await;
+        for ((_, key), outcome) in commands.into_iter().zip(outcomes) {
+            match outcome.as_deref() {
+                Err(_) | Ok([Value::Error(_)]) => self.backlog.note_change(key),
+                Ok(_) => self.target.report.forget_missed(&key),
+            }
+        }
+    }
+
+    async fn copy_stale(&mut self) -> Result<()> {
+        let stale: Vec<_> = std::mem::take(&mut self.backlog.stale).into_iter().collect();
+        for keys in stale.chunks(BATCH_KEYS) {
+            self.copy(keys.to_vec(), false).await?;
+        }
+        let start = Instant::now();
+        if start >= self.large_from {
+            for key in std::mem::take(&mut self.backlog.stale_large) {
+                self.copy(vec![key], self.is_replica).await?;
+            }
+            self.large_from = Instant::now() + start.elapsed() * LARGE_PAUSE_FACTOR;
+        }
+        if self.backlog.stale_large.is_empty() {
+            self.applied = self.arrived();
+        }
+        Ok(())
+    }
+
+    async fn copy(&mut self, keys: Vec<Key>, with_position: bool) -> Result<()> {
+        let mut states = keys::fetch(&mut self.source, keys, with_position).await?;
+        self.target.store(&mut states).await?;
+        self.note_copies(&states);
+        Ok(())
+    }
+
+    fn note_copies(&mut self, states: &States) {
+        for (key, state) in states {
+            self.backlog.note_copy(key, state.as_ref());
+            let is_stream = || state.as_ref().is_some_and(|state| payload::is_stream(&state.payload));
+            if !self.is_replica && self.streams.len() < REMEMBERED_KEYS_MAX && is_stream() {
+                self.streams.insert(key.clone());
+            }
+        }
+    }
+
+    /// Returns the time before which the changes of all shards have arrived.
+    fn arrived(&self) -> Option<Instant> {
+        self.marks.values().copied().min().flatten()
+    }
+
+    /// Shows what is being done and the lag, if it is time for that.
+    pub(super) fn show_progress(&mut self, doing: &str) {
+        self.target.report.progress(|report| match self.applied {
+            Some(applied) => format!("{doing}: {} ms behind", grouped(applied.elapsed().as_millis() as u64)),
+            None => format!("copying: {} keys", grouped(report.copied)),
+        });
+    }
+}

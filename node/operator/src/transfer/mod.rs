@@ -1,0 +1,165 @@
+//! `meridian import` and `meridian export`: copy keys between a region and a Redis or an RDB file, as a client of both.
+//!
+//! What is copied is the state of a key: its DUMP payload and its expiry. The changes of a running source only say which
+//! keys to copy again. So any step can be repeated after a failure, commands that the target lacks do no harm, and a key
+//! is not lost if it expires at the target while the command that extends it is on its way.
+//!
+//! ```text
+//! place     a file, or the URL of a Redis         servers   one server or a cluster, with pipelines
+//! keys      reads and writes states of keys       file      from and to RDB files
+//! replica   a source's changes, by PSYNC          events    a source's changes, by keyspace events
+//! wire      the connection of those two           backlog   what each change requires (pure)
+//! follow    the loop that applies changes         compare   finds and repairs differences
+//! report    what was copied, and what was not     limits    limits and timeouts
+//! ```
+
+mod backlog;
+mod compare;
+mod events;
+mod file;
+mod follow;
+mod keys;
+mod limits;
+mod place;
+mod replica;
+mod report;
+mod servers;
+mod wire;
+
+use std::process::ExitCode;
+
+use clap::{Args, ValueEnum};
+use config::PeerAddress;
+use rdb::Dialect;
+
+use self::{
+    follow::Options,
+    keys::Target,
+    place::{Place, RedisArgs},
+    servers::Servers,
+};
+use crate::{cluster::run_to_end, region::connection::ConnectionArgs};
+
+/// Copy the keys of a running Redis or Valkey, or of an RDB file, into a region
+///
+/// A running server is followed while applications write to it. When the command says that it is ready: stop the
+/// writers, press Ctrl-C, and start them again with the region's address. Exit codes: 0 success, 1 failure or keys that
+/// were not copied, 2 wrong usage.
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    /// An RDB file, or the URL of a server or of any node of a cluster: redis://HOST:PORT, with USER:PASSWORD@ before the
+    /// host if needed; rediss:// for TLS
+    source: Place,
+
+    /// Any node of the region, by its address for clients
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
+    to: PeerAddress,
+
+    /// Use SCAN and keyspace events, even if the server accepts replicas
+    #[arg(long)]
+    scan: bool,
+
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// Copy the keys of a region to a running Redis or Valkey, or to an RDB file
+///
+/// A running server gets the changes of the region, too. When the command says that it is ready: stop the writers, press
+/// Ctrl-C, and start them again with the server's address. Exit codes: 0 success, 1 failure or keys that were not
+/// copied, 2 wrong usage.
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// An RDB file, or the URL of a server or of any node of a cluster: redis://HOST:PORT, with USER:PASSWORD@ before the
+    /// host if needed; rediss:// for TLS
+    target: Place,
+
+    /// Any node of the region, by its address for clients
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
+    from: PeerAddress,
+
+    /// The server for which a file is written
+    #[arg(long, value_enum, default_value = "redis-7.0")]
+    format: Format,
+
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
+struct CommonArgs {
+    /// End after the copy and the comparison, instead of following the source
+    #[arg(long)]
+    once: bool,
+
+    /// Accept a target that is not empty. With a running source, the keys that only the target has are deleted
+    #[arg(long)]
+    overwrite: bool,
+
+    #[command(flatten)]
+    region: ConnectionArgs,
+
+    #[command(flatten)]
+    redis: RedisArgs,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Format {
+    /// Hash fields lose their expiry
+    #[value(name = "redis-7.0")]
+    Redis70,
+    #[value(name = "redis-7.4")]
+    Redis74,
+    #[value(name = "redis-8.8")]
+    Redis88,
+    #[value(name = "valkey-9")]
+    Valkey9,
+}
+
+/// Runs `meridian import`.
+///
+/// # Errors
+/// If the source or the region fails. Keys that were copied stay.
+pub fn import(ImportArgs { source, to, scan, common }: ImportArgs) -> anyhow::Result<ExitCode> {
+    run_to_end(async {
+        let region = Servers::connect(common.region.dialler()?, to.to_string()).await?;
+        let target = Target::new(region, Dialect::Redis74, common.overwrite).await?;
+        match source {
+            Place::File(path) => file::import(&path, target).await,
+            Place::Server(url) => {
+                let source = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
+                follow::run(source, target, Options { scans: scan, ends: common.once }).await
+            }
+        }
+    })
+}
+
+/// Runs `meridian export`.
+///
+/// # Errors
+/// If the region or the target fails. Keys that were copied to a server stay; a file is written whole or not at all.
+pub fn export(ExportArgs { target, from, format, common }: ExportArgs) -> anyhow::Result<ExitCode> {
+    run_to_end(async {
+        let region = Servers::connect(common.region.dialler()?, from.to_string()).await?;
+        match target {
+            Place::File(path) => file::export(region, &path, format.into(), common.overwrite).await,
+            Place::Server(url) => {
+                let mut servers = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
+                let dialect = keys::dialect(&mut servers).await?;
+                let target = Target::new(servers, dialect, common.overwrite).await?;
+                follow::run(region, target, Options { scans: true, ends: common.once }).await
+            }
+        }
+    })
+}
+
+impl From<Format> for Dialect {
+    fn from(format: Format) -> Self {
+        match format {
+            Format::Redis70 => Self::Redis70,
+            Format::Redis74 => Self::Redis74,
+            Format::Redis88 => Self::Redis88,
+            Format::Valkey9 => Self::Valkey9,
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Follows one shard of a Redis or Valkey as a replica: first a full copy in the RDB format, then commands.
+//!
+//! After a break it continues where it was, also at another primary, if the server still has the commands since then. It
+//! announces no port, so Sentinel cannot promote it.
+
+use std::collections::VecDeque;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use node_core::resp::{ArgsBuf, Value};
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    backlog::Position,
+    file::Chunk,
+    keys,
+    limits::{FULL_COPIES_MAX, MARK_EVERY, MARKS_MAX, VALUE_BYTES_MAX},
+    report::say,
+    servers::{Servers, bulk},
+    wire::{Change, Changes, Wire, pass_on, reconnect},
+};
+
+/// A server does not accept replicas, or not from this user.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Refused(String);
+
+/// See the module documentation.
+pub(super) struct Replica {
+    /// Pinned to the shard.
+    servers: Servers,
+    /// The name of the shard in marks.
+    slot: u16,
+    session: Session,
+    /// The database of the next command.
+    database: u64,
+    copies: usize,
+}
+
+/// A connection whose PSYNC was accepted.
+struct Session {
+    wire: Wire,
+    /// The end of the last command, or the place of the full copy.
+    position: Position,
+    /// A time before the full copy, until that has arrived.
+    awaits_copy: Option<Instant>,
+}
+
+impl Replica {
+    /// Asks the primary of a shard for a full copy. The error may be [`Refused`].
+    pub(super) async fn open(servers: Servers, slot: u16) -> Result<Self> {
+        let session = Session::open(&servers, None).await?;
+        Ok(Self { servers, slot, session, database: 0, copies: 0 })
+    }
+
+    /// Passes on changes until it fails for good.
+    pub(super) async fn run(mut self, changes: Changes) -> Result<()> {
+        loop {
+            let Err(failure) = self.follow(&changes).await;
+            if failure.is::<rdb::Error>() {
+                return Err(failure.context(format!("cannot read the copy of {}", self.servers.primary(0))));
+            }
+            let reached = self.session.awaits_copy.is_none().then_some(&self.session.position);
+            let open = async |servers: &mut Servers| Session::open(servers, reached).await;
+            self.session = reconnect(&mut self.servers, failure, open).await?;
+            let is_full = self.session.awaits_copy.is_some();
+            ensure!(
+                !is_full || self.copies < FULL_COPIES_MAX,
+                "gave up after {FULL_COPIES_MAX} full copies; raise client-output-buffer-limit for replicas and \
+                 repl-backlog-size at the source, or use --scan"
+            );
+            say(&format!(
+                "resumed {} with {}",
+                self.servers.primary(0),
+                if is_full { "a full copy" } else { "its backlog" }
+            ));
+        }
+    }
+
+    async fn follow(&mut self, changes: &Changes) -> Result<std::convert::Infallible> {
+        if let Some(asked) = self.session.awaits_copy {
+            self.copies += 1;
+            self.read_copy(changes).await?;
+            self.session.awaits_copy = None;
+            // A copy does not say which keys were deleted since the one before it.
+            let gap = (self.copies > 1).then_some(Change::Gap);
+            pass_on(changes, gap.into_iter().chain([Change::Mark(self.slot, asked)]).collect()).await;
+        }
+        // At each of these times, the server was not beyond the offset.
+        let (mut marks, mut next_mark) = (VecDeque::<(Instant, u64)>::new(), Instant::now());
+        loop {
+            let mut batch = Vec::new();
+            // What is read has to be passed on, even before an error: the position is beyond it.
+            let read = self.read_commands(&mut batch);
+            while let Some((time, _)) = marks.pop_front_if(|(_, offset)| *offset <= self.session.position.offset) {
+                batch.push(Change::Mark(self.slot, time));
+            }
+            pass_on(changes, batch).await;
+            read?;
+            if Instant::now() < next_mark {
+                tokio::select! {
+                    filled = self.session.wire.fill() => filled?,
+                    () = sleep_until(next_mark) => {}
+                }
+                continue;
+            }
+            self.session.wire.send(&["REPLCONF", "ACK", &self.session.position.offset.to_string()]).await?;
+            let (time, info) = (Instant::now(), self.servers.info(0, "replication").await?);
+            let position = keys::position(&info).context("INFO has no replication offset")?;
+            ensure!(position.history == self.session.position.history, "the server has another history");
+            marks.extend((marks.len() < MARKS_MAX).then_some((time, position.offset)));
+            next_mark = Instant::now() + MARK_EVERY;
+        }
+    }
+
+    async fn read_copy(&mut self, changes: &Changes) -> Result<()> {
+        let Session { wire, position, .. } = &mut self.session;
+        let header = wire.line().await?;
+        ensure!(header.starts_with('$'), "the server sends no copy: {header}");
+        let mut reader = rdb::Reader::new(VALUE_BYTES_MAX);
+        self.database = 0;
+        loop {
+            let (chunk, bytes) = Chunk::read(&mut reader, wire.unread(), Some(position))?;
+            let is_last = chunk.is_last;
+            self.database = chunk.next_database.unwrap_or(self.database);
+            wire.consume(bytes);
+            pass_on(changes, vec![Change::Copy(chunk)]).await;
+            if is_last {
+                break;
+            }
+            wire.double().await?;
+        }
+        // A copy that was not written to a disk first has no length. A random text follows it instead.
+        let end = header.strip_prefix("$EOF:").unwrap_or_default().as_bytes();
+        while wire.unread().len() < end.len() {
+            wire.fill().await?;
+        }
+        ensure!(wire.unread().starts_with(end), "the copy goes on after its end");
+        wire.consume(end.len());
+        Ok(())
+    }
+
+    fn read_commands(&mut self, batch: &mut Vec<Change>) -> Result<()> {
+        while let Some((command, bytes)) = self.session.wire.value()? {
+            let Value::Array(words) = command else { bail!("the server sends something else than commands") };
+            let args: ArgsBuf = words.into_iter().filter_map(bulk).collect();
+            self.session.position.offset += bytes as u64;
+            match (args.as_args().get(0), args.as_args().get(1)) {
+                (Some(name), Some(number)) if name.eq_ignore_ascii_case(b"select") => {
+                    self.database = str::from_utf8(number)?.parse()?;
+                }
+                _ => batch.push(Change::Command { database: self.database, args, at: self.session.position.clone() }),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Session {
+    async fn open(servers: &Servers, reached: Option<&Position>) -> Result<Self> {
+        let (mut wire, asked) = (Wire::open(servers).await?, Instant::now());
+        // Redis refuses the version. Valkey needs it to send hash fields that expire.
+        for option in [&["REPLCONF", "capa", "eof", "capa", "psync2"][..], &["REPLCONF", "version", "9.0.0"]] {
+            wire.send(option).await?;
+            wire.line().await?;
+        }
+        let (history, next) = reached.map_or(("?", "-1".to_owned()), |at| (&at.history, (at.offset + 1).to_string()));
+        wire.send(&["PSYNC", history, &next]).await?;
+        let reply = wire.line().await?;
+        let (history, offset, awaits_copy) = match (&reply.split(' ').collect::<Vec<_>>()[..], reached) {
+            (["+FULLRESYNC", history, offset], _) => (*history, offset.parse()?, Some(asked)),
+            (["+CONTINUE", new @ ..], Some(at)) => (*new.first().unwrap_or(&history), at.offset, None),
+            _ => return Err(Refused(reply.trim_start_matches('-').to_owned()).into()),
+        };
+        Ok(Self { wire, position: Position { history: history.into(), offset }, awaits_copy })
+    }
+}

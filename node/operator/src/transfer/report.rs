@@ -1,0 +1,106 @@
+//! What a transfer has copied and what it has not, and how that is shown.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::{self, Write as _},
+    process::ExitCode,
+    rc::Rc,
+    time::Instant,
+};
+
+use rdb::{Dialect, Value};
+
+use super::{
+    backlog::Key,
+    limits::{MISSED_KEYS_MAX, PROGRESS_EVERY},
+};
+use crate::terminal::grouped;
+
+/// What no copy of a stream has.
+pub(super) const PRODUCERS: &str = "idempotent producers of a stream";
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    /// How often a key was written.
+    pub(super) copied: u64,
+    /// The keys that the target lacks, and why.
+    missed: HashMap<Key, Rc<str>>,
+    /// For each of those reasons: how many keys it has, and the first of them.
+    reasons: BTreeMap<Rc<str>, (u64, Key)>,
+    /// What was left out that is no key, and how often.
+    dropped: BTreeMap<String, u64>,
+    shown: Option<Instant>,
+}
+
+impl Report {
+    /// Notes that the target lacks a key.
+    pub(super) fn note_missed(&mut self, key: &Key, reason: &str) {
+        self.forget_missed(key);
+        let entry = self.reasons.entry(reason.into());
+        if self.missed.len() < MISSED_KEYS_MAX {
+            self.missed.insert(key.clone(), entry.key().clone());
+        }
+        entry.or_insert_with(|| (0, key.clone())).0 += 1;
+    }
+
+    /// Notes that a key has changed, so that it may be copied after all.
+    pub(super) fn forget_missed(&mut self, key: &Key) {
+        if !self.missed.is_empty()
+            && let Some((count, _)) = self.missed.remove(key).and_then(|reason| self.reasons.get_mut(&reason))
+        {
+            *count -= 1;
+        }
+    }
+
+    pub(super) fn is_missed(&self, key: &Key) -> bool {
+        self.missed.contains_key(key)
+    }
+
+    /// Notes that something other than a key was left out. `what` is a plural.
+    pub(super) fn note_dropped(&mut self, what: String) {
+        *self.dropped.entry(what).or_default() += 1;
+    }
+
+    /// Notes what a value loses when it is written in a dialect.
+    pub(super) fn note_losses(&mut self, value: &Value<'_>, dialect: Dialect) {
+        if dialect == Dialect::Redis70 && value.has_expiring_fields() {
+            self.note_dropped("expiries of the fields of a hash, which Redis 7.0 does not have".to_owned());
+        } else if matches!(value, Value::Stream(stream) if stream.producers > 0) {
+            self.note_dropped(PRODUCERS.to_owned());
+        }
+    }
+
+    /// Shows a line of progress, if it is time for one.
+    pub(super) fn progress(&mut self, line: impl FnOnce(&Self) -> String) {
+        if self.shown.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_EVERY {
+            self.shown = Some(Instant::now());
+            say(&line(self));
+        }
+    }
+
+    /// Shows what was not copied. Returns whether the target has all keys.
+    pub(super) fn show_gaps(&self) -> bool {
+        for (what, count) in &self.dropped {
+            say(&format!("left out: {what}: {}", grouped(*count)));
+        }
+        let reasons = self.reasons.iter().filter(|(_, (count, _))| *count > 0);
+        for (reason, (count, key)) in reasons.clone() {
+            let (name, database) = (key.name[..key.name.len().min(100)].escape_ascii(), key.database);
+            say(&format!("NOT COPIED: {reason}: {} keys, first \"{name}\" in database {database}", grouped(*count)));
+        }
+        reasons.count() == 0
+    }
+
+    /// Shows what was not copied and a last line, and returns the exit code.
+    pub(super) fn finish(&self, last: &str) -> ExitCode {
+        let is_whole = self.show_gaps();
+        say(last);
+        if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+}
+
+/// Prints a line. A transfer goes on if nobody reads it.
+pub(super) fn say(line: &str) {
+    _ = writeln!(io::stdout(), "{line}");
+}
