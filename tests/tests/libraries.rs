@@ -90,7 +90,7 @@ const FEATURES: &[(Language, &str, Ways)] = &[
     (Php, "Laravel funnel", ALL),
     (Php, "Laravel throttle", ALL),
     (Php, "Laravel queue", ONE_SHARD),
-    (Php, "Laravel broadcasting", ALL),
+    (Php, "Laravel broadcasting", PLAIN),
     (Php, "Symfony Messenger", PLAIN),
 
     (Ruby, "Rails cache", PLAIN),
