@@ -38,6 +38,7 @@ pub const CONNECTIONS_REFUSED_TOTAL: &str = "meridian_connections_refused_total"
 pub const CONNECTIONS_TOTAL: &str = "meridian_connections_total";
 pub const DELETED_TOTAL: &str = "meridian_deleted_total";
 pub const EVICTED_TOTAL: &str = "meridian_evicted_total";
+pub const EXPIRED_FIELDS_TOTAL: &str = "meridian_expired_fields_total";
 pub const EXPIRED_TOTAL: &str = "meridian_expired_total";
 pub const FILLS: &str = "meridian_fills";
 /// By `outcome`: `kept`, `refused`.

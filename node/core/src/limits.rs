@@ -318,6 +318,14 @@ pub const COLLECTION_ORIGINS_MAX: usize = 96;
 /// What a removed member counts for in the budget of tombstones, in bytes.
 pub const REMOVED_MEMBER_BYTES: usize = 32;
 
+/// The longest value that an expired field keeps until it is forgotten, in bytes. Another region may still add to it.
+///
+/// Policy: a longer one is dropped. An extension of the field brings it back.
+pub const LAPSED_VALUE_BYTES_MAX: usize = 24;
+
+/// Expired fields of a hash that are removed in one step.
+pub const EXPIRED_FIELDS_PER_HOLD: usize = 128;
+
 /// Leaves of a collection whose removed members are forgotten in one step.
 pub const PURGED_LEAVES_PER_HOLD: usize = 16;
 

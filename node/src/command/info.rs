@@ -266,6 +266,9 @@ fn stats(text: &mut Text<'_>) {
         ("sync_partial_ok", &0),
         ("sync_partial_err", &0),
         ("expired_keys", &counters.expired),
+        // Redis and Valkey have different names for it.
+        ("expired_subkeys", &counters.expired_fields),
+        ("expired_fields", &counters.expired_fields),
         ("expired_stale_perc", &"0.00"),
         ("expired_time_cap_reached_count", &0),
         ("evicted_keys", &counters.evicted),

@@ -51,7 +51,7 @@ impl ExpiryForm {
     ///
     /// # Errors
     /// [`CommandError::InvalidExpiry`] if the expiry cannot be represented.
-    fn resolve(self, number: i64, command: &'static str, now_ms: u64) -> Result<Expiry, CommandError> {
+    pub(super) fn resolve(self, number: i64, command: &'static str, now_ms: u64) -> Result<Expiry, CommandError> {
         let unit = if matches!(self, Self::InSeconds | Self::AtSecond) { 1_000 } else { 1 };
         let relative = matches!(self, Self::InSeconds | Self::InMilliseconds);
         let ms = number
@@ -129,7 +129,7 @@ fn change_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static s
 
 /// The conditions on the current expiry for EXPIRE to change it.
 #[derive(Clone, Copy, Default)]
-struct Conditions {
+pub(super) struct Conditions {
     never_ends: bool,
     ends: bool,
     expires_earlier: bool,
@@ -137,7 +137,7 @@ struct Conditions {
 }
 
 impl Conditions {
-    fn parse(options: Args<'_>) -> Result<Self, CommandError> {
+    pub(super) fn parse(options: Args<'_>) -> Result<Self, CommandError> {
         let mut parsed = Self::default();
         for option in options.iter() {
             let flag = match option.to_ascii_lowercase().as_slice() {
@@ -158,7 +158,7 @@ impl Conditions {
         Ok(parsed)
     }
 
-    fn allow(self, held: Option<Expiry>, new: Expiry) -> bool {
+    pub(super) fn allow(self, held: Option<Expiry>, new: Expiry) -> bool {
         !(self.never_ends && held.is_some()
             || self.ends && held.is_none()
             || self.expires_earlier && held.is_none_or(|held| new <= held)

@@ -179,11 +179,49 @@ impl Random {
     }
 }
 
+/// The members of a collection, for random picks.
+struct Urn<'a> {
+    view: View<'a>,
+    /// All of them, if too many picks would hit a field that has expired, or one that was picked before.
+    listed: Option<Vec<Pair<'a>>>,
+}
+
+impl<'a> Urn<'a> {
+    /// Prepares for picking this many different members.
+    fn new(view: View<'a>, different: usize) -> Self {
+        let (length, ranks) = (view.len(), view.ranks());
+        Self { view, listed: (length < ranks && 2 * (length - different) < ranks).then(|| view.iter().collect()) }
+    }
+
+    fn size(&self) -> usize {
+        self.listed.as_ref().map_or(self.view.ranks(), Vec::len)
+    }
+
+    fn at(&self, index: usize) -> Option<(usize, Pair<'a>)> {
+        Some((index, self.listed.as_ref().map_or_else(|| self.view.at(index), |listed| listed.get(index).copied())?))
+    }
+
+    /// Picks members without end, unless there are none.
+    fn picks(&self, random: &mut Random) -> impl Iterator<Item = (usize, Pair<'a>)> {
+        std::iter::from_fn(|| (self.size() > 0).then(|| self.at(random.below(self.size())))).flatten()
+    }
+
+    /// Picks different members.
+    fn sample(&self, count: usize, random: &mut Random) -> impl Iterator<Item = Pair<'a>> {
+        let mut chosen = random.sample(count, self.size());
+        let first: Vec<_> = chosen.iter().filter_map(|index| self.at(*index)).collect();
+        let further = self.picks(random).filter(move |(index, _)| chosen.insert(*index));
+        first.into_iter().chain(further).take(count).map(|(_, pair)| pair)
+    }
+}
+
 /// `key [count [option]]`: HRANDFIELD, SRANDMEMBER, ZRANDMEMBER. A negative count allows repetitions.
 pub(super) fn random(call: &mut Call<'_, '_, '_>, shape: Shape, option: Option<&str>) -> Done {
     let (args, mut random) = (call.args, Random(call.random));
     let Some(count) = args.get(2).map(integer).transpose()? else {
-        return read(call, shape, |view, reply| reply.bulk_or_null(view.at(random.below(view.len())).map(|it| it.0)));
+        return read(call, shape, |view, reply| {
+            reply.bulk_or_null(Urn::new(view, 0).picks(&mut random).next().map(|(_, (name, _))| name));
+        });
     };
     let with_values = args.len() > 3;
     if args.len() > 4 || with_values && !option.is_some_and(|option| is(&args[3], option)) {
@@ -198,11 +236,11 @@ pub(super) fn random(call: &mut Call<'_, '_, '_>, shape: Shape, option: Option<&
         begin_members(reply, given, with_values);
         let mut write = |pair| (write_member(reply, shape, pair, with_values), !reply.is_too_large()).1;
         if count < 0 {
-            (0..given).filter_map(|_| view.at(random.below(length))).all(write);
+            Urn::new(view, 0).picks(&mut random).take(given).all(|(_, pair)| write(pair));
         } else if given == length {
             view.iter().all(&mut write);
         } else {
-            random.sample(given, length).into_iter().filter_map(|rank| view.at(rank)).all(write);
+            Urn::new(view, given).sample(given, &mut random).all(write);
         }
     })
 }

@@ -34,6 +34,7 @@ mod condition;
 mod dump;
 pub mod error;
 pub mod expire;
+mod fields;
 mod geo;
 pub mod get;
 mod hashes;

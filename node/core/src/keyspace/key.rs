@@ -54,6 +54,8 @@ pub struct Copied {
     value_type: Type,
     /// A string, or the names and values of all members in turn.
     bytes: ArgsBuf,
+    /// The expiry of each field of a hash.
+    field_expiries: Vec<Option<Expiry>>,
     expiry: Option<Expiry>,
 }
 
@@ -161,7 +163,8 @@ impl<'k> Key<'k> {
             Value::String(found) => [found.value].into_iter().collect(),
             Value::Collection(shape) => self.peek_collection(shape).ok()?.iter().flat_map(<[_; 2]>::from).collect(),
         };
-        Some(Copied { value_type: Type::of(present), bytes, expiry: present.expiry })
+        let field_expiries = self.peek_collection(Shape::Hash).iter().flat_map(View::fields).map(|it| it.1).collect();
+        Some(Copied { value_type: Type::of(present), bytes, field_expiries, expiry: present.expiry })
     }
 
     /// Replaces the value, whatever its type, by a copy.
@@ -174,6 +177,10 @@ impl<'k> Key<'k> {
         self.replace_collection(shape, |edit| {
             match shape {
                 Shape::List => list::push(edit, End::Right, bytes.iter().skip(1).step_by(2)),
+                Shape::Hash => {
+                    let fields = copied.field_expiries.iter().enumerate();
+                    fields.for_each(|(at, expiry)| edit.put_field(&bytes[2 * at], &bytes[2 * at + 1], *expiry));
+                }
                 _ => _ = edit.put_all(bytes.iter()),
             }
             if copied.expiry.is_some() {

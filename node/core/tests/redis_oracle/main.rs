@@ -22,6 +22,8 @@
 //! - RANDOMKEY is random, so only null or not is compared. Of random members, only the number is.
 //! - OBJECT ENCODING, REFCOUNT, IDLETIME and MEMORY USAGE depend on the internals of Redis, so only the kind of the
 //!   reply is compared. Also, Redis's MEMORY USAGE still finds an expired key.
+//! - The expiry of fields has the errors of Redis, so any two errors agree. Its seconds are rounded up as in Redis, and
+//!   to the nearest in Valkey.
 //! - XINFO STREAM counts the nodes of a tree that does not exist here. Trims with `~` depend on them, and are not sent.
 //! - DBSIZE counts expired keys until they are read, so the test reads all keys first.
 //! - INCRBYFLOAT gets numbers that the 80-bit floats of Redis print without rounding noise (see `number.rs`).
@@ -52,7 +54,7 @@ use proptest::{
 use self::{
     requests::{KEYS, Step, command, words},
     server::{REDIS, Redis, VALKEY},
-    syntax::{COLLECTION_COMMANDS, COMMANDS, FURTHER_COMMANDS, ON_ANY_TYPE, STREAM_COMMANDS},
+    syntax::{COLLECTION_COMMANDS, COMMANDS, FIELD_COMMANDS, FURTHER_COMMANDS, ON_ANY_TYPE, STREAM_COMMANDS},
 };
 
 /// Number of sequences in one run, for each command of the run. A quick run has a tenth.
@@ -93,6 +95,13 @@ fn replies_about_streams_are_those_of_valkey() {
     }
 }
 
+#[test]
+fn replies_about_the_expiry_of_fields_are_those_of_valkey() {
+    for commands in FIELD_COMMANDS {
+        compare_sequences(Redis::start(VALKEY), &[commands, commands, ON_ANY_TYPE].concat());
+    }
+}
+
 /// Compares random sequences of these commands.
 fn compare_sequences(redis: Option<Redis>, commands: &[&'static str]) {
     let Some(redis) = redis else { return };
@@ -126,13 +135,15 @@ fn compare(redis: &mut Redis, ours: &Ours, protocol: Protocol, commands: &[Step]
     }
     for key in ["a", "b", "c"] {
         let reads = ["HGETALL @", "SMEMBERS @", "ZRANGE @ 0 -1 WITHSCORES", "LRANGE @ 0 -1", "XRANGE @ - +"];
+        let has_fields = commands.iter().any(|step| step.0[0][0].eq_ignore_ascii_case(b"HSETEX"));
+        requests.extend(has_fields.then(|| words(&format!("HPEXPIRETIME {key} FIELDS 4 m n 7 70"))));
         requests.extend(reads.map(|read| words(&read.replace('@', key))));
     }
     let mut difference = Ok(());
     for _ in 0..RUNS_MAX {
         let mut in_doubt = false;
         difference = redis.send(&requests).into_iter().zip(&requests).try_for_each(|(reply, request)| {
-            if request[0] == b"DEBUG" || request[0] == b"HELLO" {
+            if request[0].eq_ignore_ascii_case(b"DEBUG") || request[0] == b"HELLO" {
                 return Ok(());
             }
             in_doubt |= reply.from_ms != reply.to_ms;
@@ -164,6 +175,10 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
         }
         b"ZRANGE" if theirs.windows(2).any(|pair| matches!(pair, b"e+" | b"e-")) => numbers(theirs) == numbers(mine),
         [b'Z', ..] if theirs != mine => with_one_zero(theirs) == with_one_zero(mine),
+        [b'H', ..] if mine[0] == b'-' && request.iter().any(|word| word.eq_ignore_ascii_case(b"FIELDS")) => {
+            theirs[0] == b'-'
+        }
+        b"HTTL" | b"HEXPIRETIME" => is_rounded_up(theirs, mine),
         b"XINFO" => without_tree(theirs) == without_tree(mine),
         b"MEMORY" if is_null(mine) => theirs[0] != b'-',
         b"RANDOMKEY" | b"MEMORY" | b"OBJECT" if mine[0] != b'-' => kind(theirs) == kind(mine),
@@ -175,6 +190,14 @@ fn same(request: &[Vec<u8>], theirs: &[u8], mine: &[u8]) -> Result<(), String> {
     let request: Vec<_> = request.iter().map(|word| format!("'{}'", word.escape_ascii())).collect();
     let [theirs, mine] = [theirs, mine].map(<[u8]>::escape_ascii);
     Err(format!("{}\nredis: {theirs}\n ours: {mine}", request.join(" ")))
+}
+
+/// Returns whether two replies are the same, except that positive numbers may be one greater in the second.
+fn is_rounded_up(theirs: &[u8], mine: &[u8]) -> bool {
+    let [theirs, mine] = [theirs, mine].map(String::from_utf8_lossy);
+    let number = |line: &str| line.strip_prefix(':')?.parse::<u64>().ok();
+    let agree = |(one, up): (&str, &str)| one == up || number(one).is_some_and(|one| Some(one + 1) == number(up));
+    theirs.lines().count() == mine.lines().count() && theirs.lines().zip(mine.lines()).all(agree)
 }
 
 fn first_line(reply: &[u8]) -> Option<&[u8]> {

@@ -287,6 +287,51 @@ pub(crate) const STREAM_COMMANDS: [&[&str]; 2] = [
     ],
 ];
 
+/// The commands on the expiry of fields. Some fields expire during a sequence, but never the last one of a hash: Valkey
+/// counts a field until it has swept it. For the same reason nothing here counts fields, or asks whether they are new.
+pub(crate) const FIELD_COMMANDS: [&[&str]; 2] = [
+    &[
+        "HSET of name text field*",
+        "HSET of name integer",
+        "HSET of many-pairs",
+        "HDEL of name name*",
+        "HINCRBY of name small",
+        "HLEN of",
+        "HEXPIRE of field-seconds field-condition* fields",
+        "HPEXPIRE of field-milliseconds fields",
+        "HEXPIREAT of field-second field-condition fields",
+        "HPEXPIREAT of field-millisecond field-condition* fields",
+        "HPEXPIREAT of field-millisecond FIELDS 150 many",
+        "HTTL of fields",
+        "HPTTL of fields",
+        "HEXPIRETIME of fields",
+        "HPEXPIRETIME of fields",
+        "HPERSIST of fields",
+        "HGETDEL of fields",
+        "HGETEX of fields",
+        "HGETEX of field-end fields",
+        "HGETEX of EX field-seconds fields",
+        "HSETEX of field-end FIELDS 1 name text",
+        "HSETEX of PX field-milliseconds FIELDS 1 name text",
+        "HSETEX of setex-flag field-end FIELDS 2 field field",
+    ],
+    &[
+        "HSETEX of FIELDS 1 LAST 1",
+        "HSETEX of XX PX 3 FIELDS 2 field field",
+        "HSETEX of XX PX 3 FIELDS 2 field field",
+        "HSETEX of XX FIELDS 1 name text",
+        "HPEXPIRE of 4 fields",
+        "DEBUG SLEEP 0.002",
+        "HMGET of name name*",
+        "HEXISTS of name",
+        "HSTRLEN of name",
+        "HKEYS of",
+        "HPTTL of fields",
+        "HGETEX of PERSIST fields",
+        "HSCAN of 0 COUNT 1000",
+    ],
+];
+
 /// The commands that are mixed with those.
 pub(crate) const ON_ANY_TYPE: &[&str] =
     &["SET of 1", "GET of", "DEL of", "TYPE of", "RENAME of of", "COPY of of REPLACE", "PEXPIREAT of millisecond"];
@@ -317,6 +362,14 @@ pub(crate) const LISTS: &[(&str, &str)] = &[
     ("sources", "1 a|1 b|2 a b|2 b a|2 a a|3 a b c|2 a b|0 a|x a|4 a"),
     ("name", "|m|n|o|p|1|2|-1|7|70|149"),
     ("field", "m 1|n 2|7 x"),
+    ("fields", "FIELDS 1 m|FIELDS 1 n|fields 2 m n|FIELDS 3 7 m 70|FIELDS 2 n n|FIELDS 2 m|FIELDS 0 m|FIELDS x m"),
+    ("field-seconds", "100|100|200|1000|0|-1|9223372036854775|x"),
+    ("field-milliseconds", "100000|100499|100500|0|-1|9223372036854775807|x"),
+    ("field-second", "4000000000|4000000000|4000000001|4000000001|1|0|-5|9223372036854776|x"),
+    ("field-millisecond", "4000000000000|4000000000499|4000000000500|4000000001000|1|0|-5|x"),
+    ("field-condition", "NX|XX|GT|LT|gt|lt"),
+    ("field-end", "EX 100|px 100500|EXAT 4000000000|PXAT 4000000000499|EX 0|PXAT 1|EX 9 PX 9|PERSIST|KEEPTTL"),
+    ("setex-flag", "FNX|FXX|fnx|NX|XX|XX FNX|FNX FXX"),
     ("step", "1.5|-0.25|3|0|2e0|x|inf|nan"),
     ("count", "0|1|2|3|5|200|-1|-3|x"),
     ("all-or-none", "0|1000|-1|x"),

@@ -133,6 +133,7 @@ fn publish_own(server: &Server, now: Now) {
     counter!(names::DELETED_TOTAL).absolute(counters.deleted);
     counter!(names::EVICTED_TOTAL).absolute(counters.evicted);
     counter!(names::EXPIRED_TOTAL).absolute(counters.expired);
+    counter!(names::EXPIRED_FIELDS_TOTAL).absolute(counters.expired_fields);
     counter!(names::FORGOTTEN_EARLY_TOTAL).absolute(counters.forgotten_early);
     counter!(names::REFUSED_NEWS_TOTAL).absolute(counters.refused_news);
     counter!(names::DROPPED_IN_DOUBT_TOTAL).absolute(counters.dropped_in_doubt);
@@ -239,6 +240,7 @@ fn describe() {
     describe_counter!(names::DELETED_TOTAL, "values ended by a delete, a flush or an invalidation from any region");
     describe_counter!(names::EVICTED_TOTAL, "values evicted to free memory");
     describe_counter!(names::EXPIRED_TOTAL, "values that expired");
+    describe_counter!(names::EXPIRED_FIELDS_TOTAL, "fields of hashes that expired");
     describe_counter!(names::FORGOTTEN_EARLY_TOTAL, "tombstones and markers dropped before every region had seen them");
     describe_counter!(names::REFUSED_NEWS_TOTAL, "values that were new here and were refused as perhaps deleted");
     describe_counter!(names::DROPPED_IN_DOUBT_TOTAL, "values dropped because a peer may have forgotten their delete");

@@ -5,6 +5,7 @@ use smallvec::SmallVec;
 
 use super::{
     Collection,
+    ending::Ending,
     head::{just_under, last_at},
     leaf::Member,
     name::Name,
@@ -58,7 +59,7 @@ impl<'e> Edit<'e> {
     /// Returns the members, with the changes so far.
     #[inline]
     pub fn view(&self) -> View<'_> {
-        if self.is_served { self.collection.members.view() } else { View::empty(self.shape) }
+        if self.is_served { self.collection.members.view_at(self.now) } else { View::empty(self.shape) }
     }
 
     /// Returns the stamp of the write. Earlier writes of the same script or transaction may have it, too.
@@ -85,21 +86,55 @@ impl<'e> Edit<'e> {
     #[inline]
     pub fn put<'n>(&mut self, name: impl Into<Name<'n>>, value: &'n [u8]) -> bool {
         let was_served = self.begin_put();
-        !(self.collection.members.set(Member::plain(name, Some(value), self.stamp)) && was_served)
+        !(self.set(Member::plain(name, Some(value), self.stamp)) && was_served)
+    }
+
+    /// Sets the value of a field, and when it expires.
+    pub fn put_field(&mut self, name: &[u8], value: &[u8], expiry: Option<Expiry>) {
+        self.begin_put();
+        let tally = &Ending::of_write(expiry);
+        self.collection.members.set(Member { tally, ..Member::plain(name, Some(value), self.stamp) });
+    }
+
+    /// Changes when a field expires, if it is there. That has no effect if another region has removed the field, or has
+    /// set it anew.
+    pub fn set_field_expiry(&mut self, name: &[u8], expiry: Option<Expiry>) {
+        let Some(value) = self.view().value(name) else { return };
+        if !self.is_shared() {
+            // A plain write takes less memory.
+            return self.put_field(name, &Amount::from_slice(value), expiry);
+        }
+        self.begin_write();
+        let Collection { head, members } = self.collection;
+        let mut tally = Tally::of(members.view().member(name));
+        tally.end_expired(self.now, self.stamp);
+        tally.set_expiry(expiry, self.stamp, head.gone);
+        tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
+    }
+
+    /// Replaces what is known of a member. Returns whether it was live, and had not expired.
+    #[inline]
+    fn set(&mut self, member: Member<'_>) -> bool {
+        let members = &mut self.collection.members;
+        let is_hidden = members.has_endings && members.view_at(self.now).value(&member.name).is_none();
+        members.set(member) && !is_hidden
     }
 
     /// Adds an amount to the number in a member, so that the increments of other regions count as well. `sum` is the
     /// result by the [view](Self::view). Returns the new value. It differs from `sum` if floats round
-    /// differently, or if increments have arrived that readers did not see yet.
+    /// differently, or if increments have arrived that readers did not see yet. A field keeps its expiry.
     pub fn add(&mut self, name: &[u8], amount: &[u8], sum: &[u8]) -> Amount {
         self.begin_put();
         let members = &mut self.collection.members;
         let counted = || {
-            let tally = Tally::of(members.view().member(name));
+            let mut tally = Tally::of(members.view().member(name));
+            tally.end_expired(self.now, self.stamp);
             tally.add(self.shape, amount, self.stamp, self.settled)?.write(self.shape)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
-        let member = written.as_ref().map_or(Member::plain(name, Some(sum), self.stamp), |it| it.member(name));
+        let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());
+        let plain = Member { tally: &kept, ..Member::plain(name, Some(sum), self.stamp) };
+        let member = written.as_ref().map_or(plain, |it| it.member(name));
         members.set(member);
         member.value.unwrap_or(sum).into()
     }
@@ -148,7 +183,7 @@ impl<'e> Edit<'e> {
             head.gone = self.stamp;
             return members.forget(name);
         }
-        members.set(Member::plain(name, None, self.stamp)) && self.is_served
+        self.set(Member::plain(name, None, self.stamp)) && self.is_served
     }
 
     /// Ends all members and the expiry, also those that have not arrived yet, as a delete does.
@@ -177,9 +212,8 @@ impl<'e> Edit<'e> {
 
     /// Ends the write. Returns whether it has changed anything.
     pub(in crate::store) fn finish(mut self) -> bool {
-        let is_emptied = self.view().is_empty();
-        let head = &mut self.collection.head;
-        if self.has_written && self.is_served && head.expiry.is_some() {
+        if self.has_written && self.is_served && self.collection.head.expiry.is_some() {
+            let (is_emptied, head) = (self.view().is_empty(), &mut self.collection.head);
             if is_emptied {
                 self.set_expiry(None);
             } else if head.end().is_some_and(|end| end < self.stamp) {
@@ -233,7 +267,7 @@ impl<'e> Edit<'e> {
             collection.clear(end.min(under));
             collection.head.is_anew = true;
         }
-        if collection.head.expiry.is_some() && (has_expired || collection.members.view().is_empty()) {
+        if collection.head.expiry.is_some() && (has_expired || collection.members.view_at(self.now).is_empty()) {
             (collection.head.expiry_stamp, collection.head.expiry) = (self.stamp, None);
         }
         (collection.head.born, collection.head.named, self.is_served) = (self.stamp, self.stamp, true);

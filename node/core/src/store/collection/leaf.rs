@@ -13,14 +13,16 @@
 
 use std::{cmp::Ordering, ops::Range};
 
-use clock::Stamp;
+use clock::{Stamp, Time};
 
 use super::{
     coding::{Coded, Reader, Short, decode_stamp, put_number, stamp_bytes},
+    ending,
     name::{Name, Push},
     order::{Order, Shape, number_of},
     tally::Tally,
 };
+use crate::store::records::Expiry;
 
 const CLASS_SHIFT: u32 = 5;
 const REMOVED: u8 = 1 << 4;
@@ -36,8 +38,8 @@ pub(in crate::store) struct Member<'a> {
     /// `None` if the member is removed.
     pub(in crate::store) value: Option<&'a [u8]>,
     pub(in crate::store) stamp: Stamp,
-    /// The [increments](super::tally) that make up the value, if there are any. The stamp is then the greatest of
-    /// theirs.
+    /// The [increments](super::tally) that make up the value, and its [expiry](ending), if there are any. The stamp is
+    /// then the greatest of theirs.
     pub(super) tally: &'a [u8],
 }
 
@@ -57,7 +59,25 @@ impl<'a> Member<'a> {
     /// Returns the member as a plain write with this stamp, unless it is later.
     #[inline]
     pub(super) fn lifted(self, stamp: Stamp) -> Self {
-        if self.stamp > stamp { self } else { Self::plain(self.name, self.value, stamp) }
+        if self.stamp > stamp || self.stamp == stamp && self.oldest() == stamp { self } else { self.rewritten(stamp) }
+    }
+
+    /// Returns a plain write with this stamp that sets the same value and the same expiry.
+    #[inline]
+    pub(super) fn rewritten(self, stamp: Stamp) -> Self {
+        Self { stamp, tally: self.value.map_or(&[], |_| ending::only_expiry(self.tally)), ..self }
+    }
+
+    /// Returns when the member expires, unless it is removed.
+    #[inline]
+    pub(super) fn expiry(self) -> Option<Expiry> {
+        self.value.and(ending::expiry_in(self.tally))
+    }
+
+    /// Returns the time at which a member was removed, or has lapsed.
+    #[inline]
+    pub(super) fn removed_at(self) -> Time {
+        ending::lapse_in(self.tally).map_or(self.stamp.time, |lapse| lapse.max(self.stamp.time))
     }
 
     /// Returns the least stamp that the member keeps.
@@ -79,7 +99,7 @@ pub(super) struct Packed<'a> {
     pub(super) name: &'a [u8],
     push: Option<u64>,
     pub(super) value: Option<&'a [u8]>,
-    tally: &'a [u8],
+    pub(super) tally: &'a [u8],
     stamp: &'a [u8],
     pub(super) span: Range<usize>,
 }
@@ -138,8 +158,9 @@ impl<'a> Leaf<'a> {
     pub(super) fn is_valid(self, shape: Shape, greatest: Stamp) -> bool {
         let is_valid = |packed: &Packed<'_>| {
             let member = self.base().and_then(|base| packed.unpack(base));
-            let is_named = packed.push.is_none() || shape == Shape::List;
-            is_named && member.is_some_and(|member| member.stamp <= greatest && Tally::read(member).is_some())
+            let fits = (packed.push.is_none() || shape == Shape::List)
+                && (!ending::is_in(packed.tally) || shape == Shape::Hash);
+            fits && member.is_some_and(|member| member.stamp <= greatest && Tally::read(member).is_some())
         };
         self.packed().take_while(is_valid).last().map_or(0, |last| last.span.end) == self.0.len()
     }
@@ -193,6 +214,13 @@ impl<'a> Leaf<'a> {
 }
 
 impl<'a> Packed<'a> {
+    /// Returns the name and the value, unless the member is removed, or has expired at `now_ms`.
+    #[inline(always)]
+    pub(super) fn shown(&self, now_ms: u64) -> Option<(&'a [u8], &'a [u8])> {
+        let has_expired = now_ms > 0 && ending::expiry_in(self.tally).is_some_and(|expiry| expiry.has_passed(now_ms));
+        Some((self.name, self.value.filter(|_| !has_expired)?))
+    }
+
     #[inline(always)]
     fn unpack(&self, base: Stamp) -> Option<Member<'a>> {
         let stamp = decode_stamp(self.stamp, base)?;

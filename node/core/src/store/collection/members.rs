@@ -1,7 +1,8 @@
 //! Changes the members of a collection.
 //!
 //! A small collection is one leaf, which is stored in the entry of its key. When it outgrows that, it becomes a tree,
-//! and a sorted set gets a second tree with its ranks. That tree is derived, and never sent.
+//! and a sorted set gets a second tree with its ranks. In a hash, that tree has the fields that expire. It is derived,
+//! and never sent.
 
 use std::mem;
 
@@ -9,6 +10,7 @@ use clock::{Stamp, Time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
+    ending::{self, Expiries},
     leaf::{Leaf, Member, Unpacking},
     order::{Order, Place, Shape, Spot, number_of},
     page::Page,
@@ -16,12 +18,17 @@ use super::{
     tree::{Node, Summary, purge_page},
     view::{Pair, View},
 };
-use crate::limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX};
+use crate::{
+    limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX},
+    store::records::Expiry,
+};
 
 /// The members of a collection, with the removed ones that are not forgotten yet.
 #[derive(Debug)]
 pub(in crate::store) struct Members {
     pub(super) shape: Shape,
+    /// Whether a member may have an expiry, or have lapsed.
+    pub(super) has_endings: bool,
     /// The members of a small collection. Only the counts of their summary are true.
     packed: (Page, Summary),
     large: Option<Box<Large>>,
@@ -36,7 +43,8 @@ pub(in crate::store) struct Members {
 pub(super) struct Large {
     /// All members, by their names.
     pub(super) named: Node,
-    /// The live members of a sorted set, in the order of their values.
+    /// The live members of a sorted set, in the order of their values. The fields of a hash that expire, with their
+    /// expiries as values.
     pub(super) ranked: Node,
     pub(super) digest: u64,
     /// No member is earlier.
@@ -89,19 +97,31 @@ impl Garbage {
 }
 
 /// Returns what a live member adds to the digest of its collection.
-pub(super) fn digest_of((name, value): Pair<'_>) -> u64 {
-    xxh3_64_with_seed(value, xxh3_64(name))
+pub(super) fn digest_of((name, value): Pair<'_>, expiry: Option<Expiry>) -> u64 {
+    seeded_digest(xxh3_64(name), value, expiry)
+}
+
+#[inline]
+fn seeded_digest(name: u64, value: &[u8], expiry: Option<Expiry>) -> u64 {
+    xxh3_64_with_seed(value, name ^ expiry.map_or(0, Expiry::unix_ms))
 }
 
 impl Members {
     pub(in crate::store) fn new(shape: Shape) -> Self {
-        Self { shape, packed: Default::default(), large: None, touched: 0, garbage: Garbage::default() }
+        Self {
+            shape,
+            has_endings: false,
+            packed: Default::default(),
+            large: None,
+            touched: 0,
+            garbage: Garbage::default(),
+        }
     }
 
     /// Removes all members without a trace, and takes another shape.
     #[inline]
     pub(in crate::store) fn reset(&mut self, shape: Shape) {
-        (self.shape, self.packed.1) = (shape, Summary::default());
+        (self.shape, self.has_endings, self.packed.1) = (shape, false, Summary::default());
         self.packed.0.bytes.clear();
         if let Some(large) = self.large.take() {
             self.garbage.add(*large);
@@ -132,6 +152,30 @@ impl Members {
         }
     }
 
+    /// Returns the members that readers see at a time.
+    #[inline]
+    pub(super) fn view_at(&self, now: Time) -> View<'_> {
+        if self.has_endings { self.view().at_time(now) } else { self.view() }
+    }
+
+    /// Returns when the fields of a hash expire; `None` if none has an expiry, or has lapsed.
+    #[inline]
+    pub(in crate::store) fn expiries(&self) -> Option<Expiries> {
+        self.has_endings.then(|| self.view().expiries().or_else(|| self.lapsed().map(|_| Expiries::NONE)))?
+    }
+
+    /// Returns a time after which no removed member has lapsed; `None` if none has.
+    #[inline]
+    pub(in crate::store) fn lapsed(&self) -> Option<Time> {
+        (self.has_endings && self.removed() > 0).then(|| match &self.large {
+            Some(large) => Some(large.named.summary.newest),
+            None => {
+                let removed = Leaf(&self.packed.0.bytes).packed().filter(|packed| packed.value.is_none());
+                removed.filter_map(|packed| ending::lapse_in(packed.tally)).max()
+            }
+        })?
+    }
+
     /// Returns the number of removed members.
     #[inline]
     pub(in crate::store) fn removed(&self) -> usize {
@@ -158,37 +202,45 @@ impl Members {
     /// Replaces what is known of a member. Returns whether it was live.
     #[inline]
     pub(super) fn set(&mut self, member: Member<'_>) -> bool {
-        (self.shape != Shape::Stream || self.make_way(&member)) && self.replace(&member.name, Some(&member)).is_some()
+        self.has_endings |= ending::is_in(member.tally);
+        (self.shape != Shape::Stream || self.make_way(&member)) && self.replace(&member.name, Some(&member))
     }
 
     /// Removes a member without a trace. Returns whether it was live.
     #[inline]
     pub(super) fn forget(&mut self, name: &[u8]) -> bool {
-        self.replace(name, None).is_some()
+        self.replace(name, None)
     }
 
-    /// Returns the [number](number_of) of the value that the member had.
-    fn replace(&mut self, name: &[u8], member: Option<&Member<'_>>) -> Option<u64> {
-        let (order, touched) = (self.shape.order(), self.touched);
+    /// Returns whether the member was live.
+    fn replace(&mut self, name: &[u8], member: Option<&Member<'_>>) -> bool {
+        let (order, touched, is_ranked) = (self.shape.order(), self.touched, self.shape == Shape::SortedSet);
         let Some(large) = &mut self.large else { return self.replace_packed(name, member) };
         let (spot, seed) = (order.spot(name, &[]), xxh3_64(name));
-        let look = |value: &[u8]| (number_of(value), xxh3_64_with_seed(value, seed));
+        // The number of a live member in the second tree, and its digest.
+        let look = |value: &[u8], tally: &[u8]| {
+            let expiry = ending::expiry_in(tally);
+            let number = if is_ranked { Some(number_of(value)) } else { expiry.map(Expiry::unix_ms) };
+            (number, seeded_digest(seed, value, expiry))
+        };
         let before = large.named.change(order, spot, |page, summary| {
             summary.touched = touched;
             replace_in((page, summary), order, (name, spot.number), member, look)
         });
         let value = member.and_then(|member| member.value);
-        let (after, digest) = (value.map(look), |it: Option<(u64, u64)>| it.map_or(0, |(_, digest)| digest));
+        let after = member.zip(value).map(|(member, value)| look(value, member.tally));
+        let digest = |it: Option<(_, u64)>| it.map_or(0, |(_, digest)| digest);
         large.digest = large.digest.wrapping_add(digest(after)).wrapping_sub(digest(before));
         large.oldest = member.map_or(large.oldest, |member| large.oldest.min(member.oldest().time));
-        let [former, new] = [before, after].map(|it| it.map(|(number, _)| number));
-        if self.shape == Shape::SortedSet && former != new {
+        let [former, new] = [before, after].map(|it| it.and_then(|(number, _)| number));
+        if former != new {
             let mut rank = |number: u64, member| {
                 large.ranked.change(Order::ByValue, Spot { number, name }, |page, summary| {
-                    replace_in((page, summary), Order::ByValue, (name, number), member, |_| ())
+                    replace_in((page, summary), Order::ByValue, (name, number), member, |_, _| ())
                 });
             };
-            let ranked = Member::plain(name, value, Stamp::ZERO);
+            let expiry = new.unwrap_or_default().to_be_bytes();
+            let ranked = Member::plain(name, if is_ranked { value } else { Some(&expiry) }, Stamp::ZERO);
             former.into_iter().for_each(|number| rank(number, None));
             new.into_iter().for_each(|number| rank(number, Some(&ranked)));
         }
@@ -197,22 +249,22 @@ impl Members {
             kept.forget(name);
             member.into_iter().for_each(|member| kept.set_after(*member, *after));
         }
-        former
+        before.is_some()
     }
 
-    fn replace_packed(&mut self, name: &[u8], member: Option<&Member<'_>>) -> Option<u64> {
+    fn replace_packed(&mut self, name: &[u8], member: Option<&Member<'_>>) -> bool {
         let ((page, summary), order, is_ranked) =
             (&mut self.packed, self.shape.order(), self.shape == Shape::SortedSet);
         let named = (name, order.number_in_leaf(name));
-        let before = replace_in((page, summary), order, named, member.filter(|_| !is_ranked), number_of);
+        let before = replace_in((page, summary), order, named, member.filter(|_| !is_ranked), |_, _| ());
         if let Some(member) = member.filter(|_| is_ranked) {
             let ranked = (name, number_of(member.value.unwrap_or_default()));
-            replace_in((page, summary), Order::ByValue, ranked, Some(member), number_of);
+            replace_in((page, summary), Order::ByValue, ranked, Some(member), |_, _| ());
         }
         if summary.all as usize > PACKED_MEMBERS_MAX || page.bytes.len() > PACKED_BYTES_MAX {
             self.enlarge();
         }
-        before
+        before.is_some()
     }
 
     /// Moves the members of a small collection into trees.
@@ -294,7 +346,7 @@ impl Members {
 
     fn become_these(&mut self, other: Self) {
         self.reset(self.shape);
-        (self.packed, self.large) = (other.packed, other.large);
+        (self.has_endings, self.packed, self.large) = (other.has_endings, other.packed, other.large);
     }
 
     /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
@@ -315,20 +367,20 @@ impl Members {
 }
 
 /// Puts a member, or nothing, in the place of the one with this name and this number of its spot. Returns what `look`
-/// makes of its value.
+/// makes of its value and its tally.
 #[inline]
 fn replace_in<T>(
     (page, summary): (&mut Page, &mut Summary),
     order: Order,
     (name, number): (&[u8], u64),
     member: Option<&Member<'_>>,
-    look: impl FnOnce(&[u8]) -> T,
+    look: impl FnOnce(&[u8], &[u8]) -> T,
 ) -> Option<T> {
     let (index, found) = page.read().seek(order, name, number);
     let (span, before) = match found {
         Ok(found) => {
             (summary.all, summary.live) = (summary.all - 1, summary.live - u32::from(found.value.is_some()));
-            (found.span, found.value.map(look))
+            (found.span, found.value.map(|value| look(value, found.tally)))
         }
         Err(_) if member.is_none() => return None,
         Err(offset) => (offset..offset, None),

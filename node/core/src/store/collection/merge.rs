@@ -4,7 +4,7 @@ use clock::{Stamp, Time};
 use smallvec::SmallVec;
 
 use super::{
-    Collection,
+    Collection, ending,
     head::{Head, just_under, last_at},
     leaf::{Member, Unpacking},
     order::{Place, Shape},
@@ -85,6 +85,16 @@ impl Merged {
     fn note_if_ended(&mut self, removal: Stamp, sent: Member<'_>, witness: &impl Witness) {
         if sent.value.is_some() && sent.stamp <= removal && !witness.has_seen(sent.stamp) {
             self.ended = Some(self.ended.map_or((removal, sent.stamp), |first| first.min((removal, sent.stamp))));
+        }
+    }
+
+    /// Notes what a field that is `sent` meets, if either side has an expiry.
+    fn note_field(&mut self, held: Member<'_>, sent: Member<'_>, witness: &impl Witness) {
+        if held.value.is_none() {
+            self.note_if_ended(held.stamp, Member { stamp: sent.oldest(), ..sent }, witness);
+        }
+        if [held, sent].into_iter().all(|member| !Tally::of(Some(member)).has_increments()) {
+            self.note_if_concurrent(Clash::Member, held.stamp, sent.stamp, witness);
         }
     }
 
@@ -306,13 +316,17 @@ impl Collection {
                 let spot = order.spot(&member.name, &[]);
                 let is_before_end = to.is_none_or(|to| spot < to.spot());
                 is_in_range &= is_before_end;
-                if !(is_before_end && spot >= from.spot() && member.value.is_some() && member.oldest() <= gone) {
+                // A field that has lapsed may come back.
+                let may_show = member.value.is_some() || ending::is_in(member.tally);
+                if !(is_before_end && spot >= from.spot() && may_show && member.oldest() <= gone) {
                     continue;
                 }
                 let there = sent.binary_search_by(|it| it.name.cmp(&member.name)).ok().map(|index| sent[index]);
                 let mut tally = Tally::of(Some(member));
                 let terms = tally.terms_in_doubt(&Tally::of(there), gone);
-                let is_known = |term: &Stamp| witness.is_copy() || witness.source_has_seen(*term);
+                // The field may have lapsed at a source that has not seen its extension.
+                let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
+                let is_known = |term: &Stamp| witness.is_copy() || knows_expiry && witness.source_has_seen(*term);
                 let removed = terms.iter().copied().filter(is_known).max();
                 merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone.time);
                 if let Some(removed) = removed {
@@ -343,9 +357,24 @@ impl Collection {
                 continue;
             }
             merged.shows_use |= member.value.is_some();
+            // The original has forgotten the removal, and then accepted a stranger's older member.
+            let is_undone = |held: Member<'_>| {
+                witness.is_copy() && held.value.is_none() && held.stamp <= piece.head.gone && member.value.is_some()
+            };
             let is_accepted = match self.members.view().member(&member.name) {
+                held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
+                    if let Some(held) = held {
+                        merged.note_field(held, member, witness);
+                        if is_undone(held) {
+                            self.members.forget(&member.name);
+                        }
+                    }
+                    let is_kept = is_resent && member.value.is_none();
+                    self.merge_tally(member, (gone, can_vouch, is_kept), witness, merged);
+                    false
+                }
                 held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
-                    self.merge_tally(member, (gone, can_vouch), witness, merged);
+                    self.merge_tally(member, (gone, can_vouch, false), witness, merged);
                     false
                 }
                 Some(held) => {
@@ -355,10 +384,7 @@ impl Collection {
                     let are_removals = held.value.is_none() && member.value.is_none();
                     let clash = if are_removals { Clash::Removal } else { Clash::Member };
                     merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
-                    // The original has forgotten the removal, and then accepted a stranger's older member.
-                    let is_undone = witness.is_copy() && held.value.is_none() && held.stamp <= piece.head.gone;
-                    is_undone && member.value.is_some()
-                        || (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
+                    is_undone(held) || (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
                 }
                 None if member.stamp > gone => true,
                 // A stranger's older member may still be on its way.
@@ -374,25 +400,31 @@ impl Collection {
         }
     }
 
-    /// Merges a member that has increments, here or at its source. A removal up to `gone` may have ended some of them.
+    /// Merges a member that has increments or an expiry, here or at its source. A removal up to `gone` may have ended
+    /// some of them. A removal that `is_kept` is taken although it may have been forgotten here.
     fn merge_tally(
         &mut self,
         member: Member<'_>,
-        (gone, can_vouch): (Stamp, bool),
+        (gone, can_vouch, is_kept): (Stamp, bool, bool),
         witness: &impl Witness,
         merged: &mut Merged,
     ) {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
         sent.clear(head.cleared);
         let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
+        // A field that is missing here may have lapsed before its extension has arrived.
+        let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
         for term in sent.terms_in_doubt(&held, gone) {
+            let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
             if is_lacking {
                 // It may only have been dropped. A whole copy will tell.
                 head.lack(term);
-            } else if witness.has_seen(term) {
+            } else if let Some(news) = news {
+                if judge_old(head, news, can_vouch, witness, merged) == Verdict::Lost {
+                    return;
+                }
+            } else {
                 sent.remove_until(term);
-            } else if judge_old(head, term, can_vouch, witness, merged) == Verdict::Lost {
-                return;
             }
         }
         if let Some((last, reset)) = sent.reset().and_then(|reset| Some((held.straddling(reset)?, reset))) {
@@ -402,10 +434,11 @@ impl Collection {
         }
         let mut joined = held.clone();
         joined.join(sent);
-        let is_forgotten = held == Tally::default() && member.stamp <= gone && joined.terms().next().is_none();
-        if joined == held || is_forgotten {
+        let is_old = joined.writes().all(|write| write <= gone) && joined.terms().next().is_none();
+        if joined == held || held == Tally::default() && is_old && !is_kept {
             return;
         }
+        joined.missing().into_iter().for_each(|value| head.lack(value));
         for write in joined.writes().filter(|write| !held.writes().any(|known| known == *write)) {
             head.note(write);
             merged.note(write);

@@ -19,6 +19,7 @@
 //! order     shapes, and where a member belongs
 //! name      names, and the positions of pushes
 //! leaf      members, packed into bytes
+//! ending    the expiry of a field
 //! tally     the increments of a member
 //! page      a leaf with marks for searches
 //! tree      pages of a large collection
@@ -33,6 +34,7 @@
 
 mod coding;
 mod edit;
+mod ending;
 mod head;
 mod leaf;
 mod members;
@@ -67,6 +69,7 @@ pub use self::{
 };
 pub(in crate::store) use self::{
     edit::Sharing,
+    ending::Expiries,
     head::Head,
     members::{Garbage, Members},
     merge::{Merged, Verdict, Witness},
@@ -88,6 +91,8 @@ pub(in crate::store) struct Collection {
 /// small = shape, live members, all members, length of the head (2 bytes), head, leaf
 /// large = shape with the high bit set, number of the collection in its stripe (4 bytes)
 /// ```
+///
+/// If fields expire, the next bit of the shape is set, and their [`Expiries`] follow.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::store) struct Stored<'a> {
     value: &'a [u8],
@@ -97,6 +102,7 @@ pub(in crate::store) struct Stored<'a> {
 }
 
 const LARGE: u8 = 0x80;
+const EXPIRING: u8 = 0x40;
 const HEAD_AT: usize = 5;
 
 impl Collection {
@@ -108,6 +114,7 @@ impl Collection {
     pub(in crate::store) fn load(&mut self, stored: Stored<'_>) {
         self.head = stored.head().into_owned();
         self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.split().1);
+        self.members.has_endings = stored.value[0] & EXPIRING != 0;
     }
 
     /// Returns whether the members do not fit into an entry.
@@ -118,15 +125,20 @@ impl Collection {
     /// Appends the value of an entry that has the `greatest` stamp of the head. A large collection needs its `number`.
     #[inline]
     pub(in crate::store) fn store(&self, out: &mut Vec<u8>, greatest: Stamp, number: Option<u32>) {
-        let Some(([live, all], leaf)) = self.members.packed() else {
+        if let Some(([live, all], leaf)) = self.members.packed() {
+            out.extend([self.members.shape as u8, live, all, 0, 0]);
+            self.head.write(out, greatest);
+            let length = (out.len() - HEAD_AT) as u16;
+            out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
+            out.extend_from_slice(leaf.0);
+        } else {
             out.push(self.members.shape as u8 | LARGE);
-            return out.extend(number.unwrap_or_default().to_le_bytes());
-        };
-        out.extend([self.members.shape as u8, live, all, 0, 0]);
-        self.head.write(out, greatest);
-        let length = (out.len() - HEAD_AT) as u16;
-        out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
-        out.extend_from_slice(leaf.0);
+            out.extend(number.unwrap_or_default().to_le_bytes());
+        }
+        if let Some(expiries) = self.members.expiries() {
+            out[0] |= EXPIRING;
+            out.extend(expiries.to_bytes());
+        }
     }
 
     /// Ends everything up to a stamp.
@@ -180,18 +192,36 @@ impl Collection {
         (greatest, is_more_due)
     }
 
+    /// Lets some of the fields lapse that have expired, and returns their number. A node that `is_alone` forgets them.
+    pub(in crate::store) fn expire_fields(&mut self, now: Time, fields_max: usize, is_alone: bool) -> usize {
+        let Self { head, members } = self;
+        let names: Vec<_> = members.view_at(now).expired().take(fields_max).map(<[u8]>::to_vec).collect();
+        for name in &names {
+            let mut tally = Tally::of(members.view().member(name));
+            if is_alone {
+                head.gone = tally.writes().fold(head.gone, Stamp::max);
+                members.forget(name);
+            } else {
+                tally.expire();
+                tally.write(Shape::Hash).iter().for_each(|written| _ = members.set(written.member(name)));
+            }
+        }
+        head.late = head.late.wrapping_add(1);
+        names.len()
+    }
+
     /// Gives `stamp` to all that lies beyond `horizon`. If the collection `has_begun`, that counts as a creation, so
     /// feeds send it whole.
     pub(in crate::store) fn restamp(&mut self, horizon: Time, stamp: Stamp, has_begun: bool) {
         let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
-        self.members.rebuild(|kept, member @ Member { name, value, .. }| {
+        self.members.rebuild(|kept, member @ Member { name, .. }| {
             if member.stamp.time <= horizon {
                 kept.set(member);
                 return;
             }
             let tally = Tally::of(Some(member)).restamp(kept.shape, horizon, stamp);
             let written = tally.and_then(|tally| tally.write(kept.shape));
-            let plain = Member::plain(name, value, stamp);
+            let plain = member.rewritten(stamp);
             kept.set(written.as_ref().map_or(plain, |written| Member { name, ..written.member(&[]) }));
         });
         let (head, under) = (&mut self.head, head::just_under(stamp));
@@ -231,7 +261,13 @@ impl<'a> Stored<'a> {
     /// Returns the shape that the value of an entry has.
     #[inline]
     pub(in crate::store) fn shape_in(value: &[u8]) -> Shape {
-        Shape::from_number(value[0] & !LARGE).expect("only valid shapes are stored")
+        Shape::from_number(value[0] & !(LARGE | EXPIRING)).expect("only valid shapes are stored")
+    }
+
+    /// Returns when the fields in the value of an entry expire, if any may.
+    #[inline]
+    pub(in crate::store) fn expiries_in(value: &[u8]) -> Option<Expiries> {
+        value.last_chunk().filter(|_| value[0] & EXPIRING != 0).map(|bytes| Expiries::from_bytes(*bytes))
     }
 
     #[inline]
@@ -245,6 +281,13 @@ impl<'a> Stored<'a> {
             Some(large) => large.members.view(),
             None => View::of_leaf(self.shape(), self.value[1].into(), self.split().1),
         }
+    }
+
+    /// Returns the members that readers see at a time.
+    #[inline]
+    pub(in crate::store) fn view_at(&self, now: Time) -> View<'a> {
+        let has_expired = Self::expiries_in(self.value).is_some_and(|fields| fields.first.has_passed(now.unix_ms()));
+        if has_expired { self.view().at_time(now) } else { self.view() }
     }
 
     pub(in crate::store) fn head(&self) -> Cow<'a, Head> {
@@ -278,7 +321,8 @@ impl<'a> Stored<'a> {
     #[inline]
     fn split(&self) -> (&'a [u8], Leaf<'a>) {
         let length = u16::from_le_bytes([self.value[HEAD_AT - 2], self.value[HEAD_AT - 1]]);
-        let (head, leaf) = self.value[HEAD_AT..].split_at(length.into());
+        let end = self.value.len() - if self.value[0] & EXPIRING == 0 { 0 } else { Expiries::SIZE };
+        let (head, leaf) = self.value[HEAD_AT..end].split_at(length.into());
         (head, Leaf(leaf))
     }
 }

@@ -8,10 +8,13 @@
 //! made before the reset had arrived. To keep them few, recent cells are short. A primary unites its cells once every
 //! region has seen them, and else those that are closest together for their age.
 //!
+//! The tally of a field also has its [expiry](super::ending).
+//!
 //! ```text
-//! tally = base, shares
-//! base  = 0 for none | 1 and a stamp for a removal | 2, a stamp and a value | 3 and a stamp if it has the member's
-//! value share = last stamp, first stamp, number of cells, and for each its first stamp and its amount
+//! tally = ending if there is one, base, shares
+//! base  = 0 for none | 1 and a stamp for a removal | 2, a stamp and a value | 3 and a stamp for the member's value
+//!       | 4 and a stamp for a bound | 5 and a stamp for a value that was dropped
+//! share = last stamp, first stamp, number of cells, and for each its first stamp and its amount
 //! ```
 
 use clock::{Stamp, Time};
@@ -19,11 +22,14 @@ use smallvec::SmallVec;
 
 use super::{
     coding::{Reader, put_number, put_stamp},
+    ending::{self, Ending},
+    head::just_under,
     leaf::Member,
     order::Shape,
 };
 use crate::{
-    limits::{CELL_SPAN, CELLS_PER_SHARE, SHARES_MAX, SHARES_PER_REGION},
+    limits::{CELL_SPAN, CELLS_PER_SHARE, LAPSED_VALUE_BYTES_MAX, SHARES_MAX, SHARES_PER_REGION},
+    store::records::Expiry,
     types::sum::{self, Amount},
 };
 
@@ -33,6 +39,7 @@ pub(super) struct Tally<'a> {
     base: Option<Base<'a>>,
     /// In the order of their first stamps, so that floats round alike everywhere.
     shares: Vec<Share>,
+    ending: Option<Ending>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +47,19 @@ struct Base<'a> {
     stamp: Stamp,
     /// `None` for a removal.
     value: Option<&'a [u8]>,
+    /// Whether it only stands in for a write. A removal is then a *bound*: the end of an expired life, with a stamp that
+    /// belongs to no write. A value was dropped when its field lapsed, and is empty.
+    is_stand_in: bool,
+}
+
+impl<'a> Base<'a> {
+    const fn new(stamp: Stamp, value: Option<&'a [u8]>) -> Self {
+        Self { stamp, value, is_stand_in: false }
+    }
+
+    const fn is_bound(&self) -> bool {
+        self.is_stand_in && self.value.is_none()
+    }
 }
 
 /// A share stays while its last stamp has not ended, even without cells: it has to replace its earlier states.
@@ -79,12 +99,17 @@ impl<'a> Tally<'a> {
     /// Returns the tally of a member; `None` if it is malformed.
     pub(super) fn read(Member { value, stamp, tally, .. }: Member<'a>) -> Option<Self> {
         let bytes = &mut Reader(tally);
-        let Some(form) = bytes.byte() else { return Some(Self { base: Some(Base { stamp, value }), shares: vec![] }) };
+        let ending = Ending::read(bytes, stamp)?;
+        let Some(form) = bytes.byte() else {
+            let is_valid = ending.is_none() || value.is_some() && ending::only_expiry(tally) == tally;
+            return is_valid.then_some(Self { base: Some(Base::new(stamp, value)), shares: vec![], ending });
+        };
         let base = match form {
             0 => None,
-            1 => Some(Base { stamp: bytes.stamp(stamp)?, value: None }),
-            2 => Some(Base { stamp: bytes.stamp(stamp)?, value: Some(bytes.counted()?) }),
-            3 => Some(Base { stamp: bytes.stamp(stamp)?, value }),
+            1 => Some(Base::new(bytes.stamp(stamp)?, None)),
+            2 => Some(Base::new(bytes.stamp(stamp)?, Some(bytes.counted()?))),
+            3 => Some(Base::new(bytes.stamp(stamp)?, value)),
+            4 | 5 => Some(Base { stamp: bytes.stamp(stamp)?, value: (form == 5).then_some(b""), is_stand_in: true }),
             _ => return None,
         };
         let mut shares = Vec::new();
@@ -97,9 +122,9 @@ impl<'a> Tally<'a> {
             }
             shares.push(Share { first, last, cells });
         }
-        let tally = Self { base, shares };
+        let tally = Self { base, shares, ending };
         let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
-        (is_sorted && tally.writes().max() == Some(stamp)).then_some(tally)
+        (is_sorted && tally.writes().max() == Some(stamp) && tally.reset() <= Some(stamp)).then_some(tally)
     }
 
     /// Returns the member with this tally; `None` if nothing is left of it.
@@ -109,9 +134,19 @@ impl<'a> Tally<'a> {
             put_number(out, bytes.len() as u64);
             out.extend_from_slice(bytes);
         };
-        if !self.shares.is_empty() {
-            let own_value = self.base.and_then(|base| base.value).filter(|own| Some(*own) != value.as_deref());
-            tally.push(self.base.map_or(0, |base| base.value.map_or(1, |_| 3 - u8::from(own_value.is_some()))));
+        let ending = self.ending.map(|ending| Ending { has_lapsed: self.lapse().is_some(), ..ending });
+        let is_one_write = |it: &Ending| self.reset() == Some(stamp) && self.shares.is_empty() && !it.has_lapsed;
+        if let Some(ending) = ending.filter(is_one_write).filter(|_| value.is_some()) {
+            tally.extend(Ending::of_write(ending.expiry));
+        } else if !self.shares.is_empty() || ending.is_some() {
+            ending.iter().for_each(|ending| ending.write(&mut tally, stamp));
+            let whole = self.base.filter(|base| !base.is_stand_in);
+            let own_value = whole.and_then(|base| base.value).filter(|own| Some(*own) != value.as_deref());
+            tally.push(self.base.map_or(0, |base| match base.value {
+                _ if base.is_stand_in => 4 + u8::from(base.value.is_some()),
+                Some(_) => 3 - u8::from(own_value.is_some()),
+                None => 1,
+            }));
             self.base.iter().for_each(|base| put_stamp(&mut tally, base.stamp, stamp));
             own_value.iter().for_each(|value| put_counted(&mut tally, value));
         }
@@ -130,20 +165,30 @@ impl<'a> Tally<'a> {
 
     /// Adds up the base and the cells. One server would have refused an amount that cannot be added.
     fn sum(&self, shape: Shape) -> Option<Amount> {
-        let cells = self.shares.iter().flat_map(|share| &share.cells).map(|cell| &cell.amount[..]);
-        let mut amounts = self.base.and_then(|base| base.value).into_iter().chain(cells);
+        let lapse = self.lapse();
+        let cells = self.cells().filter(|cell| Some(cell.first) > lapse).map(|cell| &cell.amount[..]);
+        let mut amounts = self.base.filter(|_| lapse.is_none()).and_then(|base| base.value).into_iter().chain(cells);
         let first = Amount::from_slice(amounts.next()?);
         Some(amounts.fold(first, |sum, amount| sum::add(shape, &sum, amount).unwrap_or(sum)))
     }
 
-    /// Returns the stamps of the base and of the latest increment of each share.
+    pub(super) const fn has_increments(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
+    fn cells(&self) -> impl Iterator<Item = &Cell> {
+        self.shares.iter().flat_map(|share| &share.cells)
+    }
+
+    /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.
     pub(super) fn writes(&self) -> impl Iterator<Item = Stamp> {
-        self.base.iter().map(|base| base.stamp).chain(self.shares.iter().map(|share| share.last))
+        let base = self.base.iter().filter(|base| !base.is_bound()).map(|base| base.stamp);
+        base.chain(self.shares.iter().map(|share| share.last)).chain(self.expiry_stamp())
     }
 
     /// Returns the stamps at which the terms of the sum began.
     pub(super) fn terms(&self) -> impl Iterator<Item = Stamp> {
-        let cells = self.shares.iter().flat_map(|share| &share.cells).map(|cell| cell.first);
+        let cells = self.cells().map(|cell| cell.first);
         self.base.filter(|base| base.value.is_some()).map(|base| base.stamp).into_iter().chain(cells)
     }
 
@@ -163,13 +208,14 @@ impl<'a> Tally<'a> {
     /// Ends everything up to a stamp.
     pub(super) fn clear(&mut self, stamp: Stamp) {
         self.base = self.base.filter(|base| base.stamp > stamp);
+        self.ending = self.ending.filter(|ending| ending.life > stamp);
         self.shares.retain(|share| share.last > stamp);
         self.shares.iter_mut().for_each(|share| share.cells.retain(|cell| cell.first > stamp));
     }
 
     /// Takes a removal that is known to have ended a term with this stamp.
     pub(super) fn remove_until(&mut self, stamp: Stamp) {
-        self.join(Self { base: Some(Base { stamp, value: None }), shares: Vec::new() });
+        self.join(Self { base: Some(Base::new(stamp, None)), ..Self::default() });
     }
 
     /// Merges another state of the member.
@@ -181,9 +227,15 @@ impl<'a> Tally<'a> {
                 Err(index) => self.shares.insert(index, share),
             }
         }
-        let base = self.base.into_iter().chain(other.base).max_by_key(|base| (base.stamp, base.value.is_none()));
+        let bases = self.base.into_iter().chain(other.base);
+        let base = bases.max_by_key(|base| (base.stamp, base.value.is_none(), !base.is_stand_in));
+        let lives_on = |it: &Ending| base.is_none_or(|base| (base.stamp, base.value.is_none()) < (it.life, true));
+        let ending = self.ending.into_iter().chain(other.ending).reduce(Ending::join).filter(lives_on);
         base.iter().for_each(|base| self.clear(base.stamp));
-        self.base = base;
+        (self.base, self.ending) = (base, ending);
+        if self.lapse().is_some() {
+            self.expire();
+        }
     }
 
     /// Returns the last stamp of a share in which a reset at this stamp may land inside a cell.
@@ -210,6 +262,10 @@ impl<'a> Tally<'a> {
             let later = share.cells.remove(index);
             share.cells[index - 1].amount = sum::add(shape, &share.cells[index - 1].amount, &later.amount)?;
         }
+        if let Some(ending) = self.ending.as_mut().filter(|ending| ending.end().is_some_and(|end| end < stamp)) {
+            // Stamps are ahead of the clock. The expiry has to end this increment all the same.
+            ending.stamp = stamp;
+        }
         Some(self)
     }
 
@@ -233,6 +289,9 @@ impl<'a> Tally<'a> {
             share.last = stamp;
             share.cells.iter_mut().for_each(|cell| cell.first = cell.first.min(stamp));
         }
+        if let Some(ending) = self.ending.as_mut().filter(|ending| is_ahead(ending.stamp)) {
+            (ending.life, ending.stamp) = (if is_ahead(ending.life) { stamp } else { ending.life }, stamp);
+        }
         Some(self)
     }
 
@@ -255,6 +314,59 @@ impl<'a> Tally<'a> {
 
     fn find(&self, first: Stamp) -> Result<usize, usize> {
         self.shares.binary_search_by_key(&first, |share| share.first)
+    }
+}
+
+/// For the expiry of a field.
+impl Tally<'_> {
+    /// Returns the stamp of the latest change of the expiry.
+    pub(super) fn expiry_stamp(&self) -> Option<Stamp> {
+        self.ending.map(|ending| ending.stamp)
+    }
+
+    /// Returns the stamp of a value that was dropped, although the field has not lapsed.
+    pub(super) fn missing(&self) -> Option<Stamp> {
+        let is_missing = |base: &Base<'_>| base.is_stand_in && base.value.is_some() && self.lapse().is_none();
+        self.base.filter(is_missing).map(|base| base.stamp)
+    }
+
+    /// Takes a client's change of the expiry. What lies under the key's floor `gone`, and is not here, has ended.
+    pub(super) fn set_expiry(&mut self, expiry: Option<Expiry>, stamp: Stamp, gone: Stamp) {
+        let oldest = self.terms().min().unwrap_or(stamp);
+        if gone > Stamp::ZERO {
+            // Another region may still have a lapsed life, and this expiry will replace the one that hides it.
+            self.bound(gone.min(just_under(oldest)));
+        }
+        let life = self.ending.map_or(oldest, |ending| ending.life.max(oldest));
+        self.ending = Some(Ending { life, stamp, expiry, has_lapsed: false });
+    }
+
+    /// Lets the field lapse.
+    pub(super) fn expire(&mut self) {
+        self.ending.iter_mut().for_each(|ending| ending.has_lapsed = true);
+        if let Some(base) = self.base.as_mut().filter(|it| it.value.is_some_and(|it| it.len() > LAPSED_VALUE_BYTES_MAX))
+        {
+            (base.value, base.is_stand_in) = (Some(&[][..]), true);
+        }
+    }
+
+    /// Ends an expired life for good, before a client's write with this stamp.
+    pub(super) fn end_expired(&mut self, now: Time, stamp: Stamp) {
+        let has_passed = |it: &Ending| it.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        if let Some(end) = self.lapse().or_else(|| self.ending.filter(has_passed)?.end()) {
+            self.bound(end.min(just_under(stamp)));
+            self.ending = None;
+        }
+    }
+
+    fn bound(&mut self, stamp: Stamp) {
+        self.join(Self { base: Some(Base { stamp, value: None, is_stand_in: true }), ..Self::default() });
+    }
+
+    /// Returns the stamp up to which the field has lapsed, if it has. A later increment shows that, too.
+    fn lapse(&self) -> Option<Stamp> {
+        let ending = self.ending?;
+        ending.end().filter(|end| ending.has_lapsed || self.cells().any(|cell| cell.first > *end))
     }
 }
 

@@ -11,7 +11,7 @@ use proptest::{
 
 use super::{
     Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, TRIM, TRIMMABLE, Wanted, coding::Reader,
-    leaf::Member, members::Members, number_of,
+    ending::Ending, leaf::Member, members::Members, number_of, tally::Tally,
 };
 use crate::store::Expiry;
 
@@ -105,7 +105,7 @@ proptest! {
                 prop_assert!(expected.iter().enumerate().all(|(rank, (name, _))| view.rank_of(name) == rank));
             }
         }
-        let digests = expected.iter().map(|pair| super::members::digest_of(*pair));
+        let digests = expected.iter().map(|pair| super::members::digest_of(*pair, None));
         prop_assert_eq!(view.digest(), digests.fold(0, u64::wrapping_add));
         prop_assert_eq!((view.len(), ranked), (expected.len(), expected));
     }
@@ -186,6 +186,98 @@ proptest! {
             let found = members.view().member(&name).map(|member| (member.stamp, member.value.is_some()));
             prop_assert_eq!(found, (time > end).then_some((stamp(time, 1), is_live)));
         }
+    }
+}
+
+/// A member as it is stored: its value, its stamp and its tally.
+type Bytes = (Option<Vec<u8>>, Stamp, Vec<u8>);
+
+fn tally_of((value, stamp, tally): &Bytes) -> Tally<'_> {
+    Tally::of(Some(Member { tally, ..Member::plain(b"", value.as_deref(), *stamp) }))
+}
+
+fn bytes_of(tally: &Tally<'_>) -> Bytes {
+    let written = tally.write(Shape::Hash).unwrap();
+    let member = written.member(b"");
+    (member.value.map(<[u8]>::to_vec), member.stamp, member.tally.to_vec())
+}
+
+fn join(one: &Bytes, other: &Bytes) -> Bytes {
+    let mut tally = tally_of(one);
+    tally.join(tally_of(other));
+    bytes_of(&tally)
+}
+
+/// Generates the states that a field takes in three regions, which write to it and now and then hear of each other.
+fn states_of_a_field() -> impl Strategy<Value = Vec<Bytes>> {
+    vec((0..3_usize, 0..9_u8, 0..3_usize, 1..12_u64), 3..25).prop_map(|steps| {
+        let first = (None, stamp(1, 1), Vec::new());
+        let (mut regions, mut states) = ([first.clone(), first.clone(), first], Vec::new());
+        for (second, (region, what, other, ttl)) in (1_u64..).zip(steps) {
+            let (now, text) = (Time::from_unix_ms(second * 1_000), second.to_string().into_bytes());
+            let (stamp, held) = (stamp(now.ntp64(), region as u8 + 1), &regions[region]);
+            let (expiry, mut tally) = (Some(Expiry::at_unix_ms((second + ttl) * 1_000)), tally_of(held));
+            tally.end_expired(now, stamp);
+            regions[region] = match what {
+                0 => (None, stamp, Vec::new()),
+                1 => (Some(text), stamp, Ending::of_write(expiry.filter(|_| other > 0)).to_vec()),
+                2 | 3 => bytes_of(&tally.add(Shape::Hash, &text, stamp, Time::ZERO).unwrap()),
+                4..7 if tally.terms().next().is_some() => {
+                    tally.set_expiry(expiry.filter(|_| other > 0), stamp, Stamp::ZERO);
+                    bytes_of(&tally)
+                }
+                _ => join(held, &regions[other]),
+            };
+            states.push(regions[region].clone());
+        }
+        states
+    })
+}
+
+proptest! {
+    #[test]
+    fn join_of_fields_is_commutative_associative_and_idempotent(states in states_of_a_field(), picks: [usize; 3]) {
+        let [a, b, c] = picks.map(|pick| &states[pick % states.len()]);
+        prop_assert_eq!(&join(a, a), a);
+        prop_assert_eq!(join(a, b), join(b, a));
+        prop_assert_eq!(join(&join(a, b), c), join(a, &join(b, c)));
+    }
+
+    #[test]
+    fn expiry_of_a_field_changes_nothing_about_a_later_write(states in states_of_a_field(), is_removal: bool) {
+        for state in &states {
+            let Some(latest) = tally_of(state).terms().max() else { continue };
+            let reset = ((!is_removal).then(|| b"new".to_vec()), stamp(latest.time.ntp64() + 1, 1), Vec::new());
+            let (value, _, tally) = join(state, &reset);
+            prop_assert_eq!((value, super::ending::is_in(&tally)), (reset.0, false));
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn expired_fields_are_those_of_a_map(
+        writes in vec((0..400_u16, proptest::option::weighted(0.9, 1..100_u64), 0..9_u8), 1..900),
+        now_ms in 1..110_u64,
+    ) {
+        let (mut members, mut map) = (Members::new(Shape::Hash), BTreeMap::new());
+        for (name, expiry, what) in writes {
+            let (name, expiry) = (name.to_be_bytes(), expiry.map(Expiry::at_unix_ms));
+            let tally = &Ending::of_write(expiry.filter(|_| what > 0));
+            members.set(Member { tally, ..Member::plain(&name, (what > 0).then_some(b"v"), stamp(1, 1)) });
+            _ = if what > 0 { map.insert(name, expiry) } else { map.remove(&name) };
+        }
+        let last = map.values().map(|expiry| expiry.map_or(u64::MAX, Expiry::unix_ms)).max();
+        let ends = map.values().flatten().min().map(|first| first.unix_ms()).zip(last);
+        prop_assert_eq!(members.expiries().map(|it| (it.first.unix_ms(), it.last.unix_ms())), ends);
+        map.retain(|_, expiry| !expiry.is_some_and(|expiry| expiry.has_passed(now_ms)));
+        let view = members.view_at(Time::from_unix_ms(now_ms));
+        let shown: BTreeMap<_, _> = view.fields().map(|((name, _), expiry)| ([name[0], name[1]], expiry)).collect();
+        let digests = map.iter().map(|(name, expiry)| super::members::digest_of((name, b"v"), *expiry));
+        prop_assert_eq!((view.len(), view.digest()), (map.len(), digests.fold(0, u64::wrapping_add)));
+        prop_assert_eq!(shown, map);
     }
 }
 

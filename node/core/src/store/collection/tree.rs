@@ -50,7 +50,7 @@ pub(super) struct Summary {
     pub(super) all: u32,
     /// The memory of the leaves, with their nodes.
     pub(super) bytes: usize,
-    /// No member is later.
+    /// No member was changed, or has lapsed, later.
     pub(super) newest: Time,
     /// No removed member is earlier.
     pub(super) oldest_removed: Time,
@@ -68,10 +68,11 @@ impl Summary {
     /// Counts a member.
     #[inline]
     pub(super) fn add(&mut self, member: &Member<'_>) {
-        (self.all, self.newest) = (self.all + 1, self.newest.max(member.stamp.time));
+        let time = member.value.map_or_else(|| member.removed_at(), |_| member.stamp.time);
+        (self.all, self.newest) = (self.all + 1, self.newest.max(time));
         match member.value {
             Some(_) => self.live += 1,
-            None => self.oldest_removed = self.oldest_removed.min(member.stamp.time),
+            None => self.oldest_removed = self.oldest_removed.min(time),
         }
     }
 
@@ -277,7 +278,7 @@ pub(super) fn purge_page(page: &mut Page, summary: &mut Summary, until: Time) ->
     let mut members = Leaf(&page.bytes).members();
     (*page, _) = page.select(|_| {
         let member = members.next().expect("a stored leaf is valid");
-        let is_due = member.value.is_none() && member.stamp.time <= until;
+        let is_due = member.value.is_none() && member.removed_at() <= until;
         if is_due {
             greatest = greatest.max(member.stamp)
         } else {

@@ -6,20 +6,23 @@ use clock::Time;
 use smallvec::SmallVec;
 
 use super::{
+    ending::{self, Expiries},
     leaf::{Leaf, Member, Packed, Unpacking},
     members::{Large, digest_of},
     name::Name,
-    order::{HASH_STEP, Order, Place, Shape, Spot},
+    order::{HASH_STEP, Order, Place, Shape, Spot, number_of},
     page::Marked,
     tree::{Branching, Summary},
 };
+use crate::store::records::Expiry;
 
 /// The name and the value of a member. In a list, the name is left out where possible: see [`View::element_at`].
 pub type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// The members of a collection. Removed ones do not count.
+/// The members of a collection. Removed ones do not count, and neither do fields that have expired.
 ///
-/// Ranks begin at zero. In a hash or a set they follow no promised order, and last only until the next change.
+/// Ranks begin at zero. In a hash or a set they follow no promised order, and last only until the next change. An
+/// expired field keeps its rank until it is removed.
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
     shape: Shape,
@@ -27,6 +30,8 @@ pub struct View<'a> {
     /// The members of a small collection.
     leaf: Leaf<'a>,
     large: Option<&'a Large>,
+    /// Fields that have expired by then are hidden. Zero if there are none.
+    now_ms: u64,
 }
 
 impl<'a> View<'a> {
@@ -36,11 +41,16 @@ impl<'a> View<'a> {
     }
 
     pub(super) const fn of_leaf(shape: Shape, live: usize, leaf: Leaf<'a>) -> Self {
-        Self { shape, live, leaf, large: None }
+        Self { shape, live, leaf, large: None, now_ms: 0 }
     }
 
     pub(super) const fn of_large(shape: Shape, large: &'a Large) -> Self {
-        Self { shape, live: large.named.summary.live as usize, leaf: Leaf(&[]), large: Some(large) }
+        Self { shape, live: large.named.summary.live as usize, leaf: Leaf(&[]), large: Some(large), now_ms: 0 }
+    }
+
+    /// Hides the fields that have expired at a time.
+    pub(super) const fn at_time(self, now: Time) -> Self {
+        Self { now_ms: now.unix_ms(), ..self }
     }
 
     /// Returns the shape.
@@ -49,13 +59,20 @@ impl<'a> View<'a> {
     }
 
     /// Returns the number of members.
-    pub const fn len(&self) -> usize {
+    #[inline]
+    pub fn len(&self) -> usize {
+        if self.now_ms == 0 { self.live } else { self.live - self.count_expired() }
+    }
+
+    /// Returns the number of ranks. It is greater than the [length](Self::len) while fields have expired.
+    pub const fn ranks(&self) -> usize {
         self.live
     }
 
     /// Returns whether there are no members.
-    pub const fn is_empty(&self) -> bool {
-        self.live == 0
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     /// Returns whether the members lie in the entry of their key. Those of a hash or a set are then ranked by their
@@ -67,13 +84,25 @@ impl<'a> View<'a> {
     /// Returns the value of a member.
     #[inline]
     pub fn value(&self, name: &[u8]) -> Option<&'a [u8]> {
-        self.seek(name)?.1.value
+        self.seek(name)?.1.shown(self.now_ms).map(|(_, value)| value)
+    }
+
+    /// Returns the value of a field, and when it expires.
+    pub fn field(&self, name: &[u8]) -> Option<(&'a [u8], Option<Expiry>)> {
+        let (_, packed) = self.seek(name)?;
+        packed.shown(self.now_ms).map(|(_, value)| (value, ending::expiry_in(packed.tally)))
+    }
+
+    /// Returns all fields, and when they expire.
+    pub fn fields(&self) -> impl Iterator<Item = (Pair<'a>, Option<Expiry>)> + use<'a> {
+        let now_ms = self.now_ms;
+        self.packed_from(0).filter_map(move |packed| Some((packed.shown(now_ms)?, ending::expiry_in(packed.tally))))
     }
 
     /// Returns the member of a rank.
     pub fn at(&self, rank: usize) -> Option<Pair<'a>> {
         let (page, before) = self.ranked().page_at(rank, self.live);
-        page.packed_from(before).live().next()
+        page.packed_from(before).next()?.shown(self.now_ms)
     }
 
     /// As [`at`](Self::at), with the name even if it is a position in a list.
@@ -89,19 +118,26 @@ impl<'a> View<'a> {
     }
 
     /// Returns the members from a rank on.
-    pub fn ascending(&self, mut rank: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        let (ranked, end, mut members) = (self.ranked(), self.live, Leaf::default().packed().live());
+    pub fn ascending(&self, rank: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
+        let now_ms = self.now_ms;
+        self.packed_from(rank).filter_map(move |packed| packed.shown(now_ms))
+    }
+
+    /// As [`ascending`](Self::ascending), with the fields that have expired.
+    #[inline]
+    fn packed_from(&self, mut rank: usize) -> impl Iterator<Item = Packed<'a>> + use<'a> {
+        let (ranked, end, mut members) = (self.ranked(), self.live, Leaf::default().packed());
         iter::from_fn(move || {
             if rank >= end {
                 return None;
             }
             rank += 1;
             loop {
-                if let Some(member) = members.next() {
+                if let Some(member) = members.find(|member| member.value.is_some()) {
                     return Some(member);
                 }
                 let (page, before) = ranked.page_at(rank - 1, end);
-                members = page.packed_from(before).live();
+                members = page.packed_from(before);
             }
         })
     }
@@ -143,7 +179,8 @@ impl<'a> View<'a> {
     pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(Pair<'a>)) -> u64 {
         let (from, mut left) = (Spot { number: cursor.saturating_mul(HASH_STEP), name: &[] }, count);
         let visit = |leaf: Leaf<'a>| {
-            left = left.saturating_sub(leaf.packed().live().map(&mut visit).count());
+            let live = leaf.packed().filter(|packed| packed.value.is_some());
+            left = left.saturating_sub(live.map(|packed| packed.shown(self.now_ms).map(&mut visit)).count());
             left > 0
         };
         self.named().walk(from, |summary| summary.live > 0, visit).map_or(0, |next| next.number / HASH_STEP)
@@ -170,10 +207,40 @@ impl<'a> View<'a> {
         self.named().walk(from.spot(), enters, |leaf| visit(leaf.lifted_members(lifted)))
     }
 
-    /// Returns a number that is the same wherever the members have the same names and values.
+    /// Returns a number that is the same wherever the members have the same names, values and expiries.
     pub(in crate::store) fn digest(&self) -> u64 {
-        let digests = self.leaf.members().filter_map(|member| Some(digest_of((&member.name, member.value?))));
-        digests.fold(self.large.map_or(0, |large| large.digest), u64::wrapping_add)
+        let digest = |member: Member<'_>| Some(digest_of((&member.name, member.value?), member.expiry()));
+        let all = self.leaf.members().filter_map(digest).fold(self.large.map_or(0, |it| it.digest), u64::wrapping_add);
+        self.expired().filter_map(|name| digest(self.member(name)?)).fold(all, u64::wrapping_sub)
+    }
+
+    /// Returns the names of the fields that have expired.
+    pub(super) fn expired(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let now_ms = self.now_ms;
+        let packed = self.leaf.packed().filter(move |it| it.value.is_some() && it.shown(now_ms).is_none());
+        let indexed = self.expiring().iter().take_while(move |(_, expiry)| number_of(expiry) < now_ms);
+        packed.map(|packed| packed.name).chain(indexed.map(|(name, _)| name))
+    }
+
+    /// Returns when the fields of a hash expire, if any does.
+    pub(super) fn expiries(&self) -> Option<Expiries> {
+        let (expiring, mut count) = (self.expiring(), 0);
+        let ends = [0, expiring.live.saturating_sub(1)].into_iter().filter_map(|rank| expiring.at(rank));
+        let packed = self.leaf.packed().filter_map(|it| it.value.and(ending::expiry_in(it.tally)));
+        let all = packed.inspect(|_| count += 1).chain(ends.map(|(_, expiry)| Expiry::at_unix_ms(number_of(expiry))));
+        let (first, last) = all.map(|it| (it, it)).reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))?;
+        Some(Expiries { first, last: if count + expiring.live == self.live { last } else { Expiries::NONE.last } })
+    }
+
+    #[cold]
+    fn count_expired(&self) -> usize {
+        if self.is_packed() { self.expired().count() } else { self.expiring().count_before(|at, _| at < self.now_ms) }
+    }
+
+    /// Returns the fields of a large hash that expire, as a sorted set of their expiries.
+    fn expiring(&self) -> Self {
+        let large = self.large.filter(|_| self.shape == Shape::Hash);
+        Self { live: large.map_or(0, |it| it.ranked.summary.live as usize), large, ..Self::empty(Shape::SortedSet) }
     }
 
     #[inline]

@@ -12,7 +12,7 @@
 //! stamp, expiry and bytes. Tombstones, markers and floors are internal to a region, and differ between regions that
 //! agree. The instant is an argument, the same for all regions. Each node expires values by its own clock and sweeps
 //! them at any time, so the caller names an instant somewhat *ahead* of all clocks. Values that expire before it are
-//! left out everywhere, swept or not.
+//! left out everywhere, swept or not, and so are such fields of a hash.
 //!
 //! Fills are left out, and so are the keys whose values do not reach all regions.
 //!
@@ -188,7 +188,7 @@ impl Digests {
     ) -> Option<(Slot, ScanPosition)> {
         let at_ms = self.at.unix_ms();
         loop {
-            let stopped = stripe.walk_records(from.0, from.1, hold, |record| {
+            let stopped = stripe.walk_records(from.0, from.1, self.at, hold, |record| {
                 let section = self.sections.of(&self.slots, from.0, record.key) - portion.first;
                 if portion.digests.len() <= section {
                     portion.digests.resize(section + 1, Digest::default());

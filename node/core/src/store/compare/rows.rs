@@ -8,7 +8,7 @@
 //! record, and its rows contain neither that record nor a newer one, then the record is not in transit: that is what
 //! `seen` guarantees.
 
-use clock::{Now, Stamp};
+use clock::{Now, Stamp, Time};
 
 use super::digest::bucket_of;
 use crate::{
@@ -16,6 +16,10 @@ use crate::{
     slot::Slot,
     store::{node::Store, progress::Seen, records::Record, stripe::ScanPosition},
 };
+
+/// The row of a hash leaves out the fields that expire before the next multiple of this time. So regions that are asked
+/// at about the same time leave out the same fields.
+const INSTANT_STEP_MS: u64 = 5_000;
 
 /// A selection of rows.
 #[derive(Clone, Debug)]
@@ -48,6 +52,7 @@ impl Rows {
         let mut seen = stripe.seen().of(self.slot);
         seen.advance(own, stripe.watermark(now.wall));
         drop(stripe);
+        let at = Time::from_unix_ms(now.unix_ms().next_multiple_of(INSTANT_STEP_MS));
         let (mut next, mut left, mut bytes) = (Some(from), DIGEST_ENTRIES_PER_CALL, 0);
         while let Some(position) = next
             && left > 0
@@ -55,7 +60,7 @@ impl Rows {
         {
             let granted = left.min(SCAN_ENTRIES_PER_HOLD);
             let mut hold = granted;
-            next = store.lock(index).walk_records(self.slot, position, &mut hold, |record| {
+            next = store.lock(index).walk_records(self.slot, position, at, &mut hold, |record| {
                 if self.wanted.contains(&bucket_of(record.key, self.buckets)) {
                     bytes += record.key.len();
                     visit(record);

@@ -33,6 +33,8 @@ pub struct Counters {
     pub fills: u64,
     /// Fills of clients that were not kept.
     pub fills_refused: u64,
+    /// Fields of hashes that expired.
+    pub expired_fields: u64,
 }
 
 impl Counters {
@@ -51,6 +53,7 @@ impl Counters {
         self.fill_tokens += other.fill_tokens;
         self.fills += other.fills;
         self.fills_refused += other.fills_refused;
+        self.expired_fields += other.expired_fields;
     }
 
     /// Returns the events since `base`; zero if `base` is later.
@@ -61,6 +64,7 @@ impl Counters {
             misses: self.misses.saturating_sub(base.misses),
             deleted: self.deleted.saturating_sub(base.deleted),
             expired: self.expired.saturating_sub(base.expired),
+            expired_fields: self.expired_fields.saturating_sub(base.expired_fields),
             evicted: self.evicted.saturating_sub(base.evicted),
             forgotten_early: self.forgotten_early.saturating_sub(base.forgotten_early),
             refused_news: self.refused_news.saturating_sub(base.refused_news),

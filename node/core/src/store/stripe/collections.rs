@@ -68,7 +68,7 @@ impl Stripe {
             self.touch(handle, now);
         }
         let stored = self.stored(Entry::at(&self.heap, handle)).filter(|stored| stored.shape() == shape);
-        stored.map(|stored| Some(stored.view())).ok_or(EditError::WrongShape)
+        stored.map(|stored| Some(stored.view_at(now))).ok_or(EditError::WrongShape)
     }
 
     /// Changes the collection of a key: a client's write. If it `replaces` the key, it begins without members, whatever
@@ -261,8 +261,9 @@ impl Stripe {
     ) -> Result<(), HeapFull> {
         let (kind, collection) = (self.kind_of(at.slot, &open.collection), &mut *open.collection);
         let stamp = collection.head.greatest();
+        let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time);
         if collection.members.removed() > 0 && !mem::replace(&mut collection.head.is_queued, true) {
-            self.collections.untidy.push_back((at, stamp.time));
+            self.collections.untidy.push_back((at, lapsed.unwrap_or(stamp.time)));
         }
         let number = collection
             .is_large()
@@ -288,6 +289,10 @@ impl Stripe {
             None => self.collections.recycle(collection),
         }
         self.note_stored(at, handle, expiry);
+        // A field that has lapsed may come back. Its key is buried when that field is forgotten.
+        if kind != Kind::Value && lapsed.is_none() && !self.collections.copying.contains_key(&at) {
+            self.bury(at, handle);
+        }
         Ok(())
     }
 
@@ -347,17 +352,18 @@ impl Stripe {
 
     fn note_stored(&mut self, at: Address, handle: Handle, expiry: Option<Expiry>) {
         let held = Entry::at(&self.heap, handle);
-        let (time, kind) = (held.stamp().time, held.kind());
+        let (time, kind, fields) = (held.stamp().time, held.kind(), held.field_expiries());
         if kind == Kind::Value {
             self.waiters.wake(held.key(), Stored::shape_in(held.value()));
         }
         let table = self.table_mut(at.slot);
         table.newest = table.newest.max(time);
         self.note_due(at.slot, expiry);
-        self.publish();
-        if kind != Kind::Value && !self.collections.copying.contains_key(&at) {
-            self.bury(at, handle);
+        if let Some(fields) = fields {
+            self.note_due(at.slot, Some(fields.first));
+            self.collections.due.are_expected = true;
         }
+        self.publish();
     }
 }
 

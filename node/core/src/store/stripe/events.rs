@@ -145,10 +145,11 @@ impl Stripe {
         let mut values =
             entries.filter(|it| it.kind() == Kind::Value && !it.is_negative() && !self.is_flushed(at.slot, *it));
         let shown = values.clone().find(|held| held.is_readable(now.unix_ms())).map(|held| {
-            let (late, members) = self.stored(held).map_or((0, 0), |it| (it.head().late, it.view().len()));
+            let (late, members) = self.stored(held).map_or((0, 0), |it| (it.head().late, it.view_at(now).len()));
             Shown { shape: shape_of(held), version: (held.stamp(), late), members, expiry: held.expiry() }
         });
-        let overdue = values.next().filter(|_| shown.is_none()).map(Entry::stamp);
+        let has_expired = |held: &Entry<'_>| held.expiry().is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        let overdue = values.next().filter(|held| shown.is_none() && has_expired(held)).map(Entry::stamp);
         Glance { shown, overdue, expired: self.counters.expired, evicted: self.counters.evicted }
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use clock::Time;
 
-use super::Stripe;
+use super::{Stripe, fields::has_expired_fields};
 use crate::{
     slot::Slot,
     store::{
@@ -37,7 +37,7 @@ pub(in crate::store) const LATE_EXTENSION_MAX: Duration = Duration::from_secs(10
 pub struct Swept {
     /// The number of entries examined.
     pub visited: usize,
-    /// The number of expired values that were dropped.
+    /// The number of expired values that were dropped, and of hashes that were queued for their expired fields.
     pub expired: usize,
     /// Whether every slot whose time had come was swept.
     pub complete: bool,
@@ -84,8 +84,12 @@ impl Stripe {
     /// even in the middle of a slot.
     pub fn sweep(&mut self, now: Time, visits_max: usize) -> Swept {
         let mut swept = Swept::default();
-        let now_ms = now.unix_ms();
-        if self.census.volatile == 0 {
+        let (now_ms, due) = (now.unix_ms(), &mut self.collections.due);
+        due.now = now;
+        if self.census.volatile == 0 && self.sweep.bucket.is_none() {
+            due.are_expected = due.are_expected && self.tables.iter().any(|table| table.due_ms != NEVER);
+        }
+        if self.census.volatile == 0 && !due.are_expected {
             return Swept { complete: true, ..swept };
         }
         // One more than a full round, since the hand may start in the middle of a slot.
@@ -95,7 +99,7 @@ impl Stripe {
             }
             let due = self.tables[self.sweep.table].due_ms < now_ms;
             if due || self.sweep.bucket.is_some() {
-                self.sweep_slot(now_ms, visits_max, &mut swept);
+                self.sweep_slot(now, visits_max, &mut swept);
             }
             if self.sweep.bucket.is_none() {
                 self.sweep.table = (self.sweep.table + 1) % self.tables.len();
@@ -108,8 +112,8 @@ impl Stripe {
         swept
     }
 
-    fn sweep_slot(&mut self, now_ms: u64, visits_max: usize, swept: &mut Swept) {
-        let index = self.sweep.table;
+    fn sweep_slot(&mut self, now: Time, visits_max: usize, swept: &mut Swept) {
+        let (index, now_ms) = (self.sweep.table, now.unix_ms());
         let Some(slot) = self.slots.at(index) else { return };
         let from = self.sweep.bucket.unwrap_or_else(|| {
             // A write during a pause of the walk lowers this time again.
@@ -118,10 +122,14 @@ impl Stripe {
         });
         let (heap, mut due_ms, mut ended) = (&self.heap, self.sweep.due_ms, Vec::new());
         // Values that stay, but that no reader gets any more.
-        let mut hidden = Vec::new();
+        let (mut hidden, mut hashes) = (Vec::new(), Vec::new());
         self.sweep.bucket = self.tables[index].walk(from, |handle| {
             swept.visited += 1;
             let held = Entry::at(heap, handle);
+            if let Some(fields) = held.field_expiries().filter(|_| held.kind() == Kind::Value) {
+                due_ms = due_ms.min(fields.first.unix_ms());
+                hashes.extend(has_expired_fields(held, now).then(|| self.address(slot, held.key())));
+            }
             match held.expiry().filter(|_| held.kind() == Kind::Value) {
                 Some(expiry) if expiry.has_passed(now_ms) && self.is_expired_for_good(slot, held, expiry, now_ms) => {
                     ended.push(handle)
@@ -142,7 +150,8 @@ impl Stripe {
             table.due_ms = table.due_ms.min(due_ms);
         }
         hidden.into_iter().for_each(|handle| self.note_change(slot, handle));
-        swept.expired += ended.len();
+        swept.expired += ended.len() + hashes.len();
+        self.collections.due.queued.extend(hashes);
         for handle in ended {
             let at = Address { slot, hash: self.hash_of(handle) };
             self.expire_value(at, handle);

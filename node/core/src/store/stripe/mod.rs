@@ -20,6 +20,7 @@ mod doubt;
 mod events;
 mod evict;
 mod expire;
+mod fields;
 mod fills;
 pub(super) mod flush;
 mod forget;
@@ -421,9 +422,10 @@ impl Stripe {
         }
     }
 
-    /// The rest of [`find_value`](Self::find_value), for a record that expires or has no value.
+    /// The rest of [`find_value`](Self::find_value), for a collection, and a record that expires or has no value.
     fn find_passing_value(&mut self, at: Address, key: &[u8], record: Option<Handle>, now: Time) -> Option<Handle> {
         let value = record.and_then(|handle| self.drop_if_expired(at, handle, now));
+        let value = value.and_then(|handle| self.drop_expired_fields(at, key, handle, now));
         value.or_else(|| self.find_fill(at, key, now).filter(|fill| !Entry::at(&self.heap, *fill).is_negative()))
     }
 

@@ -7,6 +7,7 @@ use std::{
 
 use clock::{Stamp, Time};
 
+use super::fields::DueHashes;
 use crate::{
     database::Database,
     limits::{GARBAGE_NODES_PER_WRITE, REMOVED_MEMBER_BYTES},
@@ -28,6 +29,7 @@ pub(super) struct Shelf {
     vacant: Vec<u32>,
     /// Large ones whose later members are being sifted, and where their expiry ends them.
     pub(super) expiring: BTreeMap<u32, Stamp>,
+    pub(super) due: DueHashes,
     /// The memory of the large ones, in bytes.
     pub(super) bytes: usize,
     /// The number of removed members in all collections.

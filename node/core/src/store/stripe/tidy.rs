@@ -19,7 +19,8 @@ impl Stripe {
     /// dropped collections. Does about as much as examining `items_max` entries. Returns whether there may be more.
     pub(super) fn tidy(&mut self, items_max: usize) -> bool {
         self.end_stalled_copies();
-        let mut is_more = self.collections.garbage.free(items_max) | self.continue_expiring();
+        let mut is_more =
+            self.collections.garbage.free(items_max) | self.continue_expiring() | self.continue_expiring_fields();
         for _ in 0..items_max.div_ceil(PURGED_LEAVES_PER_HOLD) {
             let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
             let is_due = self.is_forgettable(at.slot, time);
@@ -72,7 +73,7 @@ impl Stripe {
     }
 
     /// Returns the keys of the collections at an address that meet a condition.
-    fn collections_at(&self, at: Address, condition: impl Fn(Entry<'_>) -> bool) -> Vec<Vec<u8>> {
+    pub(super) fn collections_at(&self, at: Address, condition: impl Fn(Entry<'_>) -> bool) -> Vec<Vec<u8>> {
         let entries = self.entries_at(at).filter(|entry| entry.is_collection() && condition(*entry));
         entries.map(|entry| entry.key().to_vec()).collect()
     }

@@ -90,10 +90,12 @@ impl Stripe {
     /// Visits the records of a slot that all regions share, from `from` on, each as of its latest change, until `visit`
     /// returns `false` or `budget` entries were examined; reduces `budget` by their number. Returns where to continue,
     /// or `None` when the slot is done. If a segment has changed its layout, the walk starts that segment again.
+    /// Fields that have expired at `now` do not count.
     pub fn walk_records(
         &self,
         slot: Slot,
         from: ScanPosition,
+        now: Time,
         budget: &mut usize,
         mut visit: impl FnMut(&Record<'_>) -> bool,
     ) -> Option<ScanPosition> {
@@ -103,22 +105,23 @@ impl Stripe {
             let held = Entry::at(&self.heap, handle);
             let is_shared =
                 !held.is_fill() && !self.is_flushed(slot, held) && self.prefixes.rule(held.key()).is_everywhere();
-            (!is_shared || visit(&self.comparable(held, &mut Vec::new()))) && *budget > 0
+            (!is_shared || visit(&self.comparable(held, now, &mut Vec::new()))) && *budget > 0
         });
         stopped.map(ScanPosition)
     }
 
     /// Returns a record that is the same in regions that agree. The value of a collection is its shape and digest.
-    fn comparable<'e>(&'e self, entry: Entry<'e>, buffer: &'e mut Vec<u8>) -> Record<'e> {
+    fn comparable<'e>(&'e self, entry: Entry<'e>, now: Time, buffer: &'e mut Vec<u8>) -> Record<'e> {
         let Some(stored) = self.stored(entry) else { return entry.plain(buffer).as_of_newest() };
         if let Some(string) = self.counter_as_string(entry) {
             return string;
         }
-        buffer.extend([stored.shape() as u8].into_iter().chain(stored.view().digest().to_le_bytes()));
+        let view = stored.view_at(now);
+        buffer.extend([stored.shape() as u8].into_iter().chain(view.digest().to_le_bytes()));
         let state = match entry.record().state {
-            State::Value { expiry, .. } => State::Value { bytes: buffer, expiry },
+            State::Value { expiry, .. } if !view.is_empty() => State::Value { bytes: buffer, expiry },
             // Unlike a delete, the removal of the last member ends nothing else.
-            State::Tombstone | State::Evicted => State::Evicted,
+            _ => State::Evicted,
         };
         Record { key: entry.key(), stamp: stored.head().top, state }
     }

@@ -75,7 +75,7 @@ pub enum NewId {
 
 impl<'a> Stream<'a> {
     /// Returns whether the key exists.
-    pub const fn exists(self) -> bool {
+    pub fn exists(self) -> bool {
         !self.0.is_empty()
     }
 

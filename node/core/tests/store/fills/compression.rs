@@ -64,7 +64,7 @@ fn act(cache: &mut Cache, action: u8, region: usize, value: &[u8]) {
 fn look(cache: &Cache, region: usize) -> impl PartialEq + std::fmt::Debug + use<> {
     cache.on(region, "k", |stripe, at, key, now| {
         let mut digest = Digest::default();
-        stripe.walk_records(slot(), ScanPosition::default(), &mut 10, |record| {
+        stripe.walk_records(slot(), ScanPosition::default(), clock::Time::ZERO, &mut 10, |record| {
             // A write that is not in place may take the next tick of the clock.
             digest.add(Digest::of(&Record { stamp: clock::Stamp::ZERO, ..*record }, 0));
             true

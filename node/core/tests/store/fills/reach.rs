@@ -114,7 +114,7 @@ fn has_got_values(cache: &Cache, region: usize) -> bool {
 /// Returns whether digests and rows of the first region contain anything.
 fn is_compared(cache: &Cache) -> bool {
     let mut is_compared = false;
-    cache.primary(0).lock(0).walk_records(slot(), ScanPosition::default(), &mut 1_000, |_| {
+    cache.primary(0).lock(0).walk_records(slot(), ScanPosition::default(), clock::Time::ZERO, &mut 1_000, |_| {
         is_compared = true;
         true
     });

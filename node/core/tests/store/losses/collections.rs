@@ -25,7 +25,7 @@ const TYPES: [(&str, &str); 4] = [
 ];
 
 /// Returns the lines of a reply, without lengths.
-fn run(store: &Store, line: &str, ms: u64) -> Vec<String> {
+pub(super) fn run(store: &Store, line: &str, ms: u64) -> Vec<String> {
     let (args, mut out) = (line.split(' ').collect::<ArgsBuf>(), Vec::new());
     let (args, keyspace) = (args.as_args(), &mut Keyspace::new(store, at_ms(ms)));
     let reply = &mut Reply::new(&mut out, Protocol::Resp2);

@@ -4,6 +4,7 @@ mod changes;
 mod collections;
 mod copies;
 mod expiries;
+mod fields;
 mod flushes;
 mod incarnations;
 mod restamps;

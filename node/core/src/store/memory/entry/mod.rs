@@ -35,6 +35,7 @@ pub(in crate::store) use self::write::{
 };
 use super::heap::{Handle, Heap};
 use crate::store::{
+    collection::{Expiries, Stored},
     cpu,
     records::{Change, Expiry, Fill, Kind, Life, Part, Record, State, Terms, Version},
 };
@@ -295,10 +296,10 @@ impl<'a> Entry<'a> {
         &self.0[start..start + value]
     }
 
-    /// Returns whether the entry is a value without an expiry.
+    /// Returns whether the entry is a string without an expiry.
     #[inline]
     pub(in crate::store) fn is_lasting(self) -> bool {
-        self.0[0] & (KIND_MASK | EXPIRES) == kind_bits(Kind::Value)
+        self.0[0] & (KIND_MASK | EXPIRES | COLLECTION) == kind_bits(Kind::Value)
     }
 
     /// Returns whether the entry is a value, and another value of `length` bytes, with or without an expiry, would have
@@ -321,6 +322,13 @@ impl<'a> Entry<'a> {
         self.kind() == Kind::Value
             && !self.is_negative()
             && !self.expiry().is_some_and(|expiry| expiry.has_passed(now_ms))
+            && !self.field_expiries().is_some_and(|fields| fields.last.has_passed(now_ms))
+    }
+
+    /// Returns when the fields of a hash expire, if any may.
+    #[inline]
+    pub(in crate::store) fn field_expiries(self) -> Option<Expiries> {
+        self.is_collection().then(|| Stored::expiries_in(self.value()))?
     }
 
     /// Returns the record of the life, without the stamps of its parts.
