@@ -24,6 +24,7 @@ use serde::{Serialize, Serializer};
 
 pub use crate::key::{Key, Kind};
 use crate::{
+    fields::{self, Field},
     members::{Members, Type},
     messages::Messages,
     streams::Step,
@@ -129,6 +130,8 @@ pub enum Found {
     Members(Members),
     /// A stream with these entries.
     Entries(Vec<ValueId>),
+    /// A hash whose fields expire.
+    Fields(Vec<Field>),
     /// A value that no client writes.
     Unexpected(String),
 }
@@ -228,6 +231,9 @@ pub struct History {
     /// All steps with streams.
     #[serde(skip)]
     pub streams: Vec<Step>,
+    /// All steps with hashes whose fields expire.
+    #[serde(skip)]
+    pub fields: Vec<fields::Step>,
     /// All published messages.
     #[serde(skip)]
     pub messages: Messages,
@@ -332,8 +338,8 @@ impl Loss {
 impl History {
     /// Returns the keys that clients have used.
     pub fn keys(&self) -> BTreeSet<Key> {
-        let streams = self.streams.iter().map(|step| step.key);
-        let used: BTreeSet<Key> = self.operations.iter().map(|operation| operation.key).chain(streams).collect();
+        let stepped = self.streams.iter().map(|step| step.key).chain(self.fields.iter().map(|step| step.key));
+        let used: BTreeSet<Key> = self.operations.iter().map(|operation| operation.key).chain(stepped).collect();
         used.iter().flat_map(|key| key.set()).chain(used.iter().copied()).collect()
     }
 
@@ -506,6 +512,7 @@ impl fmt::Display for Found {
             Self::Number(number) => number.fmt(f),
             Self::Members(members) => members.fmt(f),
             Self::Entries(values) => values.iter().try_for_each(|value| write!(f, "[{value}]")),
+            Self::Fields(fields) => fields.iter().try_for_each(|field| write!(f, "[{field}]")),
             Self::Unexpected(text) => write!(f, "{text:?}"),
         }
     }

@@ -51,6 +51,8 @@ pub enum Kind {
     Members(Fate),
     /// A stream to which all regions add, and which they consume.
     Stream,
+    /// A hash whose fields all regions set and let expire.
+    Fields,
 }
 
 /// What else happens to a key of the kind [`Kind::Members`].
@@ -159,6 +161,7 @@ impl fmt::Display for Kind {
             Self::Tracked(region) => write!(f, "tracked:{}", region.0),
             Self::Members(fate) => write!(f, "members:{fate:?}"),
             Self::Stream => f.write_str("stream"),
+            Self::Fields => f.write_str("fields"),
         }
     }
 }

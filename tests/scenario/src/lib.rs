@@ -8,7 +8,8 @@
 //!   sentences and [`settings`] for the configuration files that it names;
 //! - [`load`] is the workload of scenarios and simulated worlds, [`key`] names its keys, and [`members`]
 //!   turns its values into collections;
-//! - [`history`], [`streams`] and [`messages`] record what the clients saw, and [`order`] derives the order of writes;
+//! - [`history`], [`streams`], [`fields`] and [`messages`] record what the clients saw, and [`order`] derives the
+//!   order of writes;
 //! - [`oracles`] judge a history, one promise each, and [`verdict`] puts the result into words;
 //! - [`linearizable`] decides whether a key was linearizable; [`rules`] makes alert rules faster.
 //!
@@ -24,6 +25,7 @@
 
 pub mod document;
 pub mod expectation;
+pub mod fields;
 pub mod history;
 pub mod key;
 pub mod limits;

@@ -46,7 +46,7 @@ pub const BYSTANDERS_MAX: u32 = 200;
 pub const BYSTANDER_SLOTS_MAX: u32 = 64;
 
 /// Changes that one client makes to the collections of all regions. The oracle compares each with all others. Policy:
-/// it only reads them from then on. It makes as many steps with streams, and then no more.
+/// it only reads them from then on. It makes as many steps with streams and with fields, and then no more.
 pub const CHANGES_MAX: u32 = 500;
 
 /// Flushes that one client sends. Each is an operation on every key. Policy: it sends no more.

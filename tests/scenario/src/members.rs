@@ -15,6 +15,7 @@ use node_core::resp::Value;
 use serde::Serialize;
 
 use crate::{
+    fields,
     history::{ClientId, Found, Key, Kind, ValueId},
     load::Failure,
     streams,
@@ -166,6 +167,9 @@ pub async fn read(
     name: &str,
     mut ask: impl AsyncFnMut(&[&str]) -> Result<Value, Failure>,
 ) -> Result<Option<Found>, Failure> {
+    if key.kind == Kind::Fields {
+        return fields::read(name, ask).await;
+    }
     for _ in 0..READS_MAX {
         let named = if key.may_have_members() { ask(&["TYPE", name]).await? } else { Value::Null };
         let (of, words): (_, &[&str]) = match if let Value::Simple(text) = &named { &text[..] } else { b"string" } {
@@ -204,7 +208,7 @@ pub fn is_wrong_type(reply: &Value) -> bool {
 impl Key {
     /// Returns whether the key may hold a collection.
     pub const fn may_have_members(self) -> bool {
-        self.is_typed || matches!(self.kind, Kind::Members(_) | Kind::Stream)
+        self.is_typed || matches!(self.kind, Kind::Members(_) | Kind::Stream | Kind::Fields)
     }
 }
 

@@ -93,7 +93,7 @@ impl<'a> Order<'a> {
     pub fn write_of(&self, found: &Found) -> Option<&'a Operation> {
         match found {
             Found::Value(value) => self.write(*value),
-            Found::Number(_) | Found::Members(_) | Found::Entries(_) | Found::Unexpected(_) => None,
+            Found::Number(_) | Found::Members(_) | Found::Entries(_) | Found::Fields(_) | Found::Unexpected(_) => None,
         }
     }
 

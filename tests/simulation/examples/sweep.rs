@@ -18,10 +18,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
     let number = |index: usize| words.get(index).and_then(|word| word.parse::<u64>().ok());
-    let (Some(first), Some(count), Some(kind @ ("calm" | "stormy" | "collections" | "streams"))) =
+    let (Some(first), Some(count), Some(kind @ ("calm" | "stormy" | "collections" | "streams" | "fields"))) =
         (number(0), number(1), words.get(2).map(String::as_str))
     else {
-        eprintln!("usage: sweep FIRST COUNT calm|stormy|collections|streams [ORACLE [KEY]]");
+        eprintln!("usage: sweep FIRST COUNT calm|stormy|collections|streams|fields [ORACLE [KEY]]");
         return ExitCode::from(2);
     };
     let [only, watched] = [3, 4].map(|index| words.get(index).map(|word| &*word.clone().leak()));
@@ -29,6 +29,7 @@ fn main() -> ExitCode {
     let options = |seed| match kind {
         "collections" => WorldOptions { only, ..WorldOptions::with_collections(seed) },
         "streams" => WorldOptions { only, ..WorldOptions::with_streams(seed) },
+        "fields" => WorldOptions { only, ..WorldOptions::with_fields(seed) },
         _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
     };
     if count == 0 {

@@ -24,6 +24,8 @@ const SEEDS_STRAINED: u64 = 24;
 const SEEDS_WITH_COLLECTIONS: u64 = 32;
 /// How many worlds with streams one run has.
 const SEEDS_WITH_STREAMS: u64 = 12;
+/// How many worlds with fields that expire one run has.
+const SEEDS_WITH_FIELDS: u64 = 16;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
@@ -77,6 +79,20 @@ fn regions_keep_their_promises_with_streams() {
 #[test]
 fn streams_detects_lost_pieces() {
     shows(Broken::LosesRecords, "streams", WorldOptions::with_streams, 2);
+}
+
+#[test]
+fn regions_keep_their_promises_with_fields() {
+    let mut readings = 0;
+    for options in Seeds::choose("", SEEDS_WITH_FIELDS).all().map(WorldOptions::with_fields) {
+        readings += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["fields"];
+    }
+    println!("{readings} readings of fields were judged");
+}
+
+#[test]
+fn fields_detects_lost_pieces() {
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
 }
 
 #[test]
@@ -143,6 +159,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_fields: true, .. } => (seed, "with_fields"),
         WorldOptions { seed, has_streams: true, .. } => (seed, "with_streams"),
         WorldOptions { seed, has_collections: true, .. } => (seed, "with_collections"),
         WorldOptions { seed, is_strained: true, .. } => (seed, "under_strain"),

@@ -55,7 +55,8 @@ fn regions_converge_after_one_loses_its_memory_while_all_write() -> Result<()> {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
-    let oracles = ["bystanders", "members", "streams", "flushes", "whole", "sessions", "fills", "tracking", "messages"];
+    let oracles =
+        ["bystanders", "members", "streams", "fields", "flushes", "whole", "sessions", "fills", "tracking", "messages"];
     passes_and_judges("lone-region", &oracles)
 }
 

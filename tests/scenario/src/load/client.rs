@@ -55,12 +55,13 @@ pub struct Client<D> {
     /// How many regions there are.
     pub(super) regions: u8,
     pub(super) random: Pcg64Mcg,
-    /// How many values, bystanders, flushes, changes of members and steps with streams it has sent.
+    /// How many values, bystanders, flushes, changes of members and steps with streams and fields it has sent.
     values: u32,
     pub(super) bystanders: u32,
     pub(super) flushes: u32,
     pub(super) changes: u32,
     pub(super) stream_steps: u32,
+    pub(super) field_steps: u32,
 }
 
 impl<D: Door> Client<D> {
@@ -78,6 +79,7 @@ impl<D: Door> Client<D> {
             flushes: 0,
             changes: 0,
             stream_steps: 0,
+            field_steps: 0,
         }
     }
 

@@ -38,6 +38,7 @@ pub(super) enum Feature {
     Flushdb,
     Flushall,
     Streams,
+    Fields,
 }
 
 /// How many bystanders each client writes before its first step.
@@ -73,6 +74,7 @@ impl<D: Door> Client<D> {
             Feature::Flushdb => self.flush(Some(self.load.flushed)).await,
             Feature::Flushall => self.flush(None).await,
             Feature::Streams => self.on_stream().await,
+            Feature::Fields => self.on_fields().await,
         }
     }
 

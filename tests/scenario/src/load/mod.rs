@@ -21,6 +21,7 @@
 //! | tracked | GET with tracking, SET | each change is announced |
 //! | members | additions, removals and reads of each type, DEL, SET, EXPIRE | as on one server, and never in part |
 //! | streams | XADD, XTRIM, XREADGROUP, XACK | ids increase and differ; the group skips no entry |
+//! | fields | HSETEX, HGETEX, HDEL, DEL, HINCRBY with HPEXPIRE | an expiry ends its value, and nothing else |
 //!
 //! Some shared keys, own keys, bystanders and sessions are *typed*: their values are [collections](crate::members) too.
 
@@ -28,6 +29,7 @@ mod client;
 mod collections;
 mod door;
 mod features;
+mod fields;
 mod messages;
 mod roles;
 mod streams;
@@ -154,6 +156,8 @@ pub struct Mix {
     pub flushall: u16,
     /// An addition to a stream of all regions, a trim, or a read by its group.
     pub streams: u16,
+    /// A write or a read of a hash whose fields expire.
+    pub fields: u16,
 }
 
 impl Default for Mix {
@@ -176,12 +180,13 @@ impl Default for Mix {
             flushdb: 1,
             flushall: 0,
             streams: 12,
+            fields: 12,
         }
     }
 }
 
 impl Mix {
-    const fn weights(&self) -> [(u16, Feature); 17] {
+    const fn weights(&self) -> [(u16, Feature); 18] {
         [
             (self.set, Feature::Set),
             (self.setex, Feature::Setex),
@@ -200,6 +205,7 @@ impl Mix {
             (self.flushdb, Feature::Flushdb),
             (self.flushall, Feature::Flushall),
             (self.streams, Feature::Streams),
+            (self.fields, Feature::Fields),
         ]
     }
 
@@ -398,8 +404,8 @@ mod tests {
     fn the_default_mix_uses_every_feature_but_flushall() {
         let sent = run(&Load::default(), 7, 1).sent.take();
         let words: BTreeSet<_> = sent.iter().flat_map(|request| &request.commands).map(|words| &*words[0]).collect();
-        let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HINCRBY HSET INCR INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET \
-                   SREM TYPE XADD XRANGE XREADGROUP ZADD ZINCRBY ZREM";
+        let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HGETALL HGETEX HINCRBY HPEXPIRE HSET HSETEX INCR \
+                   INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET SREM TYPE XADD XRANGE XREADGROUP ZADD ZINCRBY ZREM";
         assert_eq!(words, all.split(' ').collect());
         assert_eq!(sent.iter().map(|request| request.key.database).collect::<BTreeSet<_>>().len(), 3);
         assert_eq!(sent.iter().map(|request| request.key.prefix).collect::<BTreeSet<_>>().len(), 7);

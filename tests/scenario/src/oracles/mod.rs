@@ -21,6 +21,7 @@
 //! | [`members`] | collections are served whole, and hold what one server makes of all writes |
 //! | [`streams`] | ids increase and never collide, a group skips no entry, and none is lost |
 //! | [`messages`] | a message arrives at most once, in order and behind its writes; a dropped one is counted |
+//! | [`fields`] | a field lives as long as its latest expiry says, and an expiry undoes no other write |
 //! | [`sums`] | 10: the increments of all regions add up |
 //! | [`flushes`] | 5: a flush ends its database, and nothing else |
 //! | [`whole`] | a transaction or a script is seen whole |
@@ -31,6 +32,7 @@
 
 pub mod bystanders;
 pub mod equality;
+pub mod fields;
 pub mod fills;
 pub mod finality;
 pub mod flushes;
@@ -94,7 +96,7 @@ pub struct Oracle {
 }
 
 /// All oracles.
-pub const ALL: [Oracle; 24] = [
+pub const ALL: [Oracle; 25] = [
     Oracle::of_reads("written", "every value read was really written", written::judge),
     Oracle::of_reads("monotone", "in a region no key goes back", monotone::judge),
     Oracle::of_reads("stale", "no read is older than what its region had seen", stale::judge),
@@ -112,6 +114,7 @@ pub const ALL: [Oracle; 24] = [
     Oracle::of_writes("bystanders", "no key is gone without a reason", bystanders::judge),
     Oracle::of_writes("members", "collections are whole, and hold what one server would", members::judge),
     Oracle::of_writes("streams", "ids increase and differ, and no entry is lost or skipped", streams::judge),
+    Oracle::of_writes("fields", "the expiry of a field ends its value, and nothing else", fields::judge),
     Oracle::of_writes("sums", "the increments of all regions add up", sums::judge),
     Oracle::of_writes("flushes", "a flush ends its database and nothing else", flushes::judge),
     Oracle::of_writes("sessions", "a session that is extended lives in every region", sessions::judge),

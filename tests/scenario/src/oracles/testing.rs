@@ -7,6 +7,7 @@ use node_core::types::stream::Id;
 
 use super::Finding;
 use crate::{
+    fields::{self, Field},
     history::{
         Action, ClientId, Flush, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId, View,
     },
@@ -23,6 +24,7 @@ pub(crate) const THERE: RegionIndex = RegionIndex(1);
 pub(crate) const KEY: Key = Key::new(Kind::Shared, 0);
 pub(crate) const OWN: Key = Key::new(Kind::Own(HERE), 0);
 pub(crate) const COUNTER: Key = Key::new(Kind::Counter, 0);
+const FIELDS: Key = Key::new(Kind::Fields, 0);
 const STREAM: Key = Key::new(Kind::Stream, 0);
 pub(crate) const MEMBERS: Key = Key::new(Kind::Members(Fate::Changes), 0);
 
@@ -158,6 +160,20 @@ impl HistoryBuilder {
         messages.dropped = Some(0);
     }
 
+    /// Records a step with the hash whose fields expire.
+    pub(crate) fn field_step(&mut self, region: RegionIndex, at: u64, what: fields::What) {
+        let (client, called, returned) = (ClientId(region.0.into()), ms(at), ms(at + 1));
+        self.history.fields.push(fields::Step { client, region, key: FIELDS, called, returned, is_done: true, what });
+    }
+
+    /// Records the value that both regions have in the field `a` at the end.
+    pub(crate) fn ends_with_field(&mut self, number: Option<u32>) {
+        for region in [HERE, THERE] {
+            let found = number.and_then(|it| fields::found(vec![Field::new(b"a", value(it).text(0).as_bytes(), -1)]));
+            self.history.last.push(Last { region, replica: None, key: FIELDS, found, expires_ms: -1 });
+        }
+    }
+
     /// Returns how many violations an oracle finds in the history.
     pub(crate) fn complaints(&self, oracle: for<'a> fn(&'a History, &Order<'a>) -> Finding) -> usize {
         judge(oracle, &self.history).violations.len()
@@ -209,6 +225,8 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.add(HERE, 0, 24, Type::Hash);
     scribe.ends_with_members(Type::Hash, &[24]);
     scribe.adds_and_takes(Id { ms: 1, sequence: 1 }, 25);
+    scribe.field_step(HERE, 0, fields::What::Set("a", value(26), None));
+    scribe.ends_with_field(Some(26));
     scribe.key = OWN;
     scribe.set(HERE, 0..1, 11);
     scribe.read(HERE, 2..3, Some(11));

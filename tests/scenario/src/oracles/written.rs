@@ -67,7 +67,7 @@ fn complaint<'a>(
     by: Duration,
 ) -> Option<(String, Option<&'a Operation>)> {
     // These have an oracle of their own.
-    if matches!(key.kind, Kind::Members(_) | Kind::Stream) {
+    if matches!(key.kind, Kind::Members(_) | Kind::Stream | Kind::Fields) {
         return None;
     }
     if let Found::Number(number) = found {

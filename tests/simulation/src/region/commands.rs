@@ -13,13 +13,14 @@ use node_core::{
     limits::VALUE_BYTES_MAX,
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotSet},
-    store::{Address, FeedItem, Flush, Shape},
+    store::{Address, Expiry, FeedItem, Flush, Shape},
     types::{
         score::Score,
         stream::{Entry, Id, Stream},
     },
 };
 use scenario::{
+    fields::{self, Field},
     history::{ClientId, Found, Key, Kind, View},
     load::Request,
     members::{LAST, Type},
@@ -194,6 +195,12 @@ impl Process {
         let (key, view) = (journal.collections.borrow()[name], stripe.view(at, name, shape, false, now.wall).ok()??);
         let (names, last) = (view.iter().map(|(name, _)| name), view.value(LAST.as_bytes()));
         match shape {
+            Shape::Hash if key.kind == Kind::Fields => {
+                let ms = |expiry: Option<Expiry>| expiry.map_or(-1, |expiry| expiry.unix_ms().cast_signed());
+                fields::found(
+                    view.fields().map(|((name, value), expiry)| Field::new(name, value, ms(expiry))).collect(),
+                )
+            }
             Shape::Hash => Type::Hash.found(key, names, last.and_then(|last| str::from_utf8(last).ok()?.parse().ok())),
             Shape::Counter => unreachable!("a counter is read as a string"),
             Shape::Set => Type::Set.found(key, names, None),

@@ -131,6 +131,8 @@ pub struct WorldOptions {
     pub has_collections: bool,
     /// Whether it also has streams.
     pub has_streams: bool,
+    /// Whether it also has hashes whose fields expire.
+    pub has_fields: bool,
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
     /// That must cost the other regions nothing.
     pub is_cramped: bool,
@@ -160,6 +162,7 @@ impl WorldOptions {
             is_strained: false,
             has_collections: false,
             has_streams: false,
+            has_fields: false,
             is_cramped: false,
             time,
             pace: None,
@@ -180,6 +183,11 @@ impl WorldOptions {
     /// As [`with_collections`](Self::with_collections), for a world that also has streams.
     pub const fn with_streams(seed: u64) -> Self {
         Self { has_streams: true, ..Self::with_collections(seed) }
+    }
+
+    /// As [`with_collections`](Self::with_collections), for a world that also has hashes whose fields expire.
+    pub const fn with_fields(seed: u64) -> Self {
+        Self { has_fields: true, ..Self::with_collections(seed) }
     }
 
     fn pace(&self) -> u32 {
