@@ -14,10 +14,10 @@ use crate::{
     script::hexadecimal,
 };
 
-/// The version that scripts see. Replies, errors and functions are those of this version.
-pub(crate) const VERSION: &str = "7.0.15";
+/// The version that scripts see. It is the one that the server reports.
+pub(crate) const VERSION: &str = "7.4.0";
 /// The same as a number: a byte for each part.
-pub(crate) const VERSION_NUMBER: u32 = 0x07_00_0f;
+pub(crate) const VERSION_NUMBER: u32 = 0x07_04_00;
 /// `redis.REPL_ALL`: all flags of `redis.set_repl`.
 pub(crate) const REPLICATE_ALL: i32 = 3;
 

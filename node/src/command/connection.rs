@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The Redis version whose behaviour clients can expect.
-pub(super) const REDIS_VERSION: &str = "7.0.15";
+pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 /// `PING [message]`
 pub(super) fn ping(call: Context<'_, '_, '_>) -> Done {

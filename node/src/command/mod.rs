@@ -284,6 +284,10 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         | C::ClusterSaveconfig
         | C::ClusterSetConfigEpoch
         | C::ClusterSetslot => in_cluster(call, |_, _| cluster::orders::refused(command)),
+        C::Failover | C::Psync | C::Replconf | C::Replicaof | C::Slaveof | C::Sync => {
+            let name = command.name.to_uppercase();
+            Err(Failure::from(format!("ERR {name} is refused: replicas are managed by `meridian cluster`")))
+        }
         C::RegionStatus => region::status(call),
         C::RegionLag => region::lag(call),
         C::RegionWait => region::wait(call),

@@ -1,7 +1,9 @@
 //! The expiry of fields: what clients are told of it, and how it passes a cut and a failover.
 
 use anyhow::{Result, ensure};
-use meridian_tests::{LoneNode, Node, Region, fail_over, info, until, until_feeds, verify, with_lab};
+use meridian_tests::{
+    LoneNode, Node, Region, fail_over, info, is_missing, python, until, until_feeds, verify, with_lab,
+};
 
 use crate::wire::Wire;
 
@@ -65,6 +67,38 @@ fn expiry_of_a_field_aborts_a_transaction_and_invalidates_copies() -> Result<()>
     writer.ask("MULTI")?;
     writer.ask("HLEN h")?;
     ensure!(writer.ask("EXEC")? == "*-1");
+    Ok(())
+}
+
+/// Caches a hash in the client, and waits until the expiry of a field has ended that copy.
+const CACHING_CLIENT: &str = "
+import sys, time, redis, redis.cache
+port = int(sys.argv[1])
+cached = redis.Redis(host='127.0.0.1', port=port, protocol=3, cache_config=redis.cache.CacheConfig())
+plain = redis.Redis(host='127.0.0.1', port=port)
+assert plain.eval('return redis.REDIS_VERSION', 0).decode() == plain.info()['redis_version']
+plain.hset('h', mapping={'a': 1, 'b': 2})
+assert all(cached.hgetall('h') == {b'a': b'1', b'b': b'2'} for _ in range(5))
+assert plain.info('commandstats')['cmdstat_hgetall']['calls'] == 1
+assert plain.hpexpire('h', 20, 'a') == [1]
+for _ in range(3000):
+    if cached.hgetall('h') == {b'b': b'2'}:
+        sys.exit(0)
+    time.sleep(0.01)
+sys.exit('the copy has stayed')
+";
+
+#[test]
+fn cache_of_redis_py_accepts_the_server_and_follows_a_field() -> Result<()> {
+    let mut probe = python();
+    probe.args(["-c", "import redis.cache"]);
+    if is_missing(probe, "Python with redis 5.1 or later (pip install redis)") {
+        return Ok(());
+    }
+    let node = LoneNode::start(&[], "")?;
+    node.connect()?;
+    let ended = python().args(["-c", CACHING_CLIENT, &node.port.to_string()]).output()?;
+    ensure!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
     Ok(())
 }
 

@@ -92,6 +92,18 @@ rows! { $ server:
         => object::memory_usage;
     Monitor "monitor" 1 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
         "1.0.0" "O(1), and a line for each later command" "" "Shows all commands as they are executed" in shell;
+    Failover "failover" -1 [ADMIN NOSCRIPT STALE] [] Server NO_KEYS NO_TIPS
+        "6.2.0" "O(1)" "[option]..." "Refused: `meridian cluster` manages replicas" in shell;
+    Psync "psync" -3 [ADMIN NOSCRIPT NO_ASYNC_LOADING NO_MULTI] [] Server NO_KEYS NO_TIPS
+        "2.8.0" "O(1)" "replicationid offset:integer" "Refused: `meridian cluster` manages replicas" in shell;
+    Replconf "replconf" -1 [ADMIN NOSCRIPT LOADING STALE ALLOW_BUSY] [] Server NO_KEYS NO_TIPS
+        "3.0.0" "O(1)" "[option]..." "Refused: `meridian cluster` manages replicas" in shell;
+    Replicaof "replicaof" 3 [ADMIN NOSCRIPT STALE NO_ASYNC_LOADING] [] Server NO_KEYS NO_TIPS
+        "5.0.0" "O(1)" "host port" "Refused: `meridian cluster` manages replicas" in shell;
+    Slaveof "slaveof" 3 [ADMIN NOSCRIPT STALE NO_ASYNC_LOADING] [] Server NO_KEYS NO_TIPS
+        "1.0.0" "O(1)" "host port" "Refused: `meridian cluster` manages replicas" in shell;
+    Sync "sync" 1 [ADMIN NOSCRIPT NO_ASYNC_LOADING NO_MULTI] [] Server NO_KEYS NO_TIPS
+        "1.0.0" "O(1)" "" "Refused: `meridian cluster` manages replicas" in shell;
     Role "role" 1 [NOSCRIPT LOADING STALE FAST] [ADMIN DANGEROUS] Server NO_KEYS NO_TIPS
         "2.8.12" "O(1)" "" "Returns whether the node is a primary or a replica, and its replicas or primary" in shell;
     Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Server NO_KEYS NO_TIPS
