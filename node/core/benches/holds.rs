@@ -44,6 +44,7 @@ fn main() {
     for shape in Shape::ALL {
         report(&format!("{shape:?}"), || Run::of_collection(shape));
     }
+    report("fields", Run::of_fields);
 }
 
 fn report(name: &str, run: impl Fn() -> Holds) {
@@ -146,6 +147,26 @@ impl Run {
                 |edit: &mut Edit<'_>| if shape == Shape::List { remove(edit) } else { edit.remove(name.as_bytes()) };
             assert_eq!(run.hold("shrink", index, |stripe| stripe.edit(at, to, (shape, false), NOON, remove)), Ok(true));
         }
+        run.store.settings().set_tombstone_budget(0);
+        run.until_done("forget", |stripe| stripe.collect(COLLECT_ITEMS));
+        run.holds
+    }
+
+    /// Lets all fields of a hash but one expire at once.
+    fn of_fields() -> Holds {
+        let (mut run, key) = (Self::new(RegionId::MIN, RegionId::MAX), b"hash");
+        let (at, soon) = (run.store.address(key), Expiry::at_unix_ms(NOON.unix_ms() + 9));
+        let index = run.store.stripe_of(at.slot);
+        for number in 0..=MEMBERS {
+            let (name, expiry) = (format!("member:{number:012}"), Some(soon).filter(|_| number > 0));
+            let add = |edit: &mut Edit<'_>| edit.put_field(name.as_bytes(), &number.to_be_bytes(), expiry);
+            run.hold("grow", index, |stripe| stripe.edit(at, key, (Shape::Hash, false), NOON, add)).unwrap();
+        }
+        let count = |stripe: &mut Stripe| stripe.view(at, key, Shape::Hash, true, LATER).map(|it| it.unwrap().len());
+        assert_eq!(run.hold("count", index, count), Ok(1));
+        run.store.lock(index).sweep(LATER, usize::MAX);
+        run.until_done("expire", |stripe| stripe.collect(COLLECT_ITEMS));
+        assert_eq!(run.store.counters().expired_fields, MEMBERS);
         run.store.settings().set_tombstone_budget(0);
         run.until_done("forget", |stripe| stripe.collect(COLLECT_ITEMS));
         run.holds

@@ -4,7 +4,10 @@
 //! field expire. The [sweep](super::expire) queues the hashes that are due, and these take turns for a step each. A
 //! command that uses such a hash does a step as well.
 
-use std::{collections::BTreeSet, ops::Bound};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use clock::Time;
 
@@ -29,6 +32,8 @@ pub(super) struct DueHashes {
     pub(super) queued: BTreeSet<Address>,
     /// The one that had the last turn.
     last: Option<Address>,
+    /// Those that [wait](Stripe::await_late_expiries), and up to when their removed fields are forgotten after that.
+    pub(super) passed: BTreeMap<Address, Time>,
 }
 
 impl Stripe {
@@ -57,6 +62,21 @@ impl Stripe {
             (self.collections.due.last, done) = (Some(at), done + count.max(1));
         }
         true
+    }
+
+    /// Delays forgetting the fields that have lapsed up to a time which the frontier has passed. Returns whether the key
+    /// has to wait.
+    ///
+    /// A region may have changed the expiry after that time, before it heard of the earlier one. It has heard of it by
+    /// now, so such a change has arrived once the frontier has passed the present.
+    pub(super) fn await_late_expiries(&mut self, at: Address, key: &[u8], until: Time) -> bool {
+        let may_expire = |handle| Entry::at(&self.heap, handle).field_expiries().is_some();
+        let waits = self.find(at, key).is_some_and(may_expire) && self.sharing(key) == Sharing::Regions;
+        if waits {
+            self.collections.due.passed.insert(at, until);
+            self.collections.untidy.push_back((at, self.hlc.last()));
+        }
+        waits
     }
 
     /// Removes some expired fields of a hash. Returns their number.

@@ -28,17 +28,25 @@ impl Stripe {
                 return is_more;
             }
             self.collections.untidy.pop_front();
+            let passed = self.collections.due.passed.remove(&at).filter(|_| is_due);
             for key in self.collections_at(at, |entry| self.stored(entry).is_some_and(|it| it.head().is_queued)) {
-                self.purge(at, &key, time, is_due);
+                let frontier = self.settings.frontier();
+                let until = if self.is_forgettable(at.slot, frontier) { time.max(frontier) } else { time };
+                if is_due && passed.is_none() && self.await_late_expiries(at, &key, until) {
+                    continue;
+                }
+                if self.purge(at, &key, passed.unwrap_or(until), is_due) {
+                    self.collections.due.passed.extend(passed.map(|passed| (at, passed)));
+                    self.collections.untidy.push_front((at, time));
+                }
             }
         }
         is_more |= !self.collections.untidy.is_empty();
         is_more
     }
 
-    fn purge(&mut self, at: Address, key: &[u8], time: Time, is_due: bool) {
-        let frontier = self.settings.frontier();
-        let until = if self.is_forgettable(at.slot, frontier) { time.max(frontier) } else { time };
+    /// Forgets some members that were removed up to a time. Returns whether there are more.
+    fn purge(&mut self, at: Address, key: &[u8], until: Time, is_due: bool) -> bool {
         let (mut greatest, mut is_more_due) = (Stamp::ZERO, false);
         let keeps_floor = self.settings.is_sabotaged(Sabotage::NoGone);
         self.is_quiet = true;
@@ -56,9 +64,7 @@ impl Stripe {
             self.counters.forgotten_early += u64::from(is_early);
             self.note_purged(at.slot, is_early);
         }
-        if is_more_due {
-            self.collections.untidy.push_front((at, time));
-        }
+        is_more_due
     }
 
     /// Gives up the copies whose next piece has not come.
@@ -144,7 +150,8 @@ impl Stripe {
     /// Lowers the times for which collections wait to `limit` at most.
     pub(super) fn lower_waits(&mut self, limit: Time) {
         let untidy = self.collections.untidy.iter_mut().map(|(_, time)| time);
-        untidy.chain(self.collections.copying.values_mut()).for_each(|time| *time = limit.min(*time));
+        let waits = self.collections.copying.values_mut().chain(self.collections.due.passed.values_mut());
+        untidy.chain(waits).for_each(|time| *time = limit.min(*time));
         self.lacks.lower(limit);
     }
 }

@@ -78,6 +78,39 @@ fn extension_behind_a_cut_brings_a_field_back() {
     }
 }
 
+/// Returns two regions. In the first a field has lapsed, and all have seen that. The second has removed its expiry before
+/// it heard of it, and has not sent that yet.
+fn regions_with_a_late_change() -> [Store; 2] {
+    let regions = regions_with(&["HSET h f v other 1", "HEXPIRE h 900 FIELDS 1 f"]);
+    let [us, eu] = &regions;
+    run(us, "HPEXPIRE h 1 FIELDS 1 f", 10);
+    Link::new(eu, us, 20).flow(20);
+    run(eu, "HPERSIST h FIELDS 1 f", 30);
+    Link::new(us, eu, 40).flow(40);
+    us.update_matrix(|matrix| matrix.report(eu.origin(), &eu.seen_minima(at_ms(41))));
+    regions
+}
+
+#[test]
+fn lapsed_field_waits_for_a_change_that_a_report_has_overtaken() {
+    let regions = regions_with_a_late_change();
+    (50..54).for_each(|ms| tend(&regions[0], ms));
+    assert!(regions[0].settings().frontier() > at_ms(12).wall && regions[0].settings().tombstone_bytes() > 0);
+    agree_on(&regions, 60, "v :-1");
+}
+
+#[test]
+fn change_of_a_field_that_was_forgotten_early_costs_a_miss_at_most() {
+    let [us, eu] = regions_with_a_late_change();
+    us.settings().set_tombstone_budget(0);
+    tend(&us, 50);
+    assert_eq!((us.counters().expired_fields, us.settings().tombstone_bytes()), (1, 0));
+    settle(&[&us, &eu], 60);
+    assert_eq!(run(&eu, "HMGET h f other", 70), ["v", "1"]);
+    let shown = run(&us, "HMGET h f other", 70);
+    assert!(shown == ["v", "1"] || shown.is_empty() && us.counters().refused_news > 0, "{shown:?}");
+}
+
 #[test]
 fn increments_add_up_within_each_window() {
     let regions = regions_with(&["HINCRBY h f 100", "HPEXPIRE h 99 FIELDS 1 f"]);
@@ -92,9 +125,12 @@ fn increments_add_up_within_each_window() {
     count(200);
     agree_on(&regions, 208, "3 :90");
     // Only one region has forgotten that window when the next begins.
-    Link::new(&regions[0], &regions[1], 400).flow(400);
-    Link::new(&regions[1], &regions[0], 400).flow(400);
-    [401, 402].into_iter().for_each(|ms| tend(&regions[0], ms));
+    let mut links = [0, 1].map(|from| Link::new(&regions[from], &regions[1 - from], 400));
+    for ms in 400..409 {
+        links.iter_mut().for_each(|link| link.flow(ms));
+        tend(&regions[0], ms);
+    }
+    assert_eq!(regions.each_ref().map(|store| store.census().values + store.census().tombstones > 0), [false, true]);
     run(&regions[0], "HINCRBY h f 7", 410);
     run(&regions[0], "HPEXPIRE h 100 FIELDS 1 f", 410);
     agree_on(&regions, 418, "7 :90");
@@ -125,7 +161,7 @@ fn large_hash_expires_in_steps_and_leaves_nothing() {
         assert_eq!((store.counters().expired_fields, store.counters().expired), (FIELDS, 1));
         assert!(steps >= FIELDS / node_core::limits::EXPIRED_FIELDS_PER_HOLD as u64, "{steps}");
         if regions == 2 {
-            settle(&[&store, &other], 30);
+            [30, 32].into_iter().for_each(|ms| settle(&[&store, &other], ms));
         }
         tend(&store, 40);
         assert_eq!((store.census().values, store.census().tombstones, store.settings().tombstone_bytes()), (0, 0, 0));
