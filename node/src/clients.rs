@@ -146,6 +146,9 @@ impl Clients {
         if !self.has_room() {
             self.close_largest(now);
         }
+        if self.buffer_bytes() > MESSAGE_BYTES_SOFT {
+            self.matching(|client| client.has_stalled_mail(now)).iter().for_each(|it| _ = it.close_at(Limit::Outbox));
+        }
     }
 
     /// Closes clients at once if the buffers exceed twice the limit. Has to be called when a client delays a reply.
@@ -431,6 +434,19 @@ impl Client {
             drop(outbox);
             self.announce_mail();
         }
+    }
+
+    /// Returns the bytes of the replies and messages that wait for the client.
+    pub(crate) fn output_bytes(&self) -> usize {
+        self.outbox().size().0 + self.unsent_bytes.load(Relaxed)
+    }
+
+    /// Returns whether the client has been over the soft limit for too long, although no further message has come.
+    fn has_stalled_mail(&self, now: Duration) -> bool {
+        // What waits may be the reply to a recent command.
+        let since = Duration::from_nanos(self.kept_up.load(Relaxed)).max(self.active());
+        let listens = self.is_subscribed.load(Relaxed) || self.is_monitor.load(Relaxed);
+        listens && now > since + MESSAGE_SOFT_PATIENCE && self.output_bytes() > MESSAGE_BYTES_SOFT
     }
 
     /// Sends an invalidation, unless it repeats the last message. If too many wait, that `of_all` keys replaces them.

@@ -105,9 +105,9 @@ pub(super) fn list(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-/// A proxy asks for one of its clients, to which the connections between nodes do not exist.
+/// To a client of a proxy port, the connections between nodes do not exist.
 fn is_shown(client: &Client, asker: &Session) -> bool {
-    !(asker.is_node() && client.is_node.load(Relaxed))
+    !(asker.is_through_proxy() && client.is_node.load(Relaxed))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -171,7 +171,12 @@ fn describe(server: &Server, client: &Client, now: Duration) -> String {
     let _ = write!(line, " flags={flags} db={database} sub={channels} psub={patterns} ssub={sharded}");
     let _ = write!(line, " multi={queued} watch={watched}");
     let _ = write!(line, " qbuf={pending} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl={unsent} oll=0");
-    let _ = write!(line, " omem={unsent} tot-mem={} events=r", size_of::<Client>() + client.buffer_bytes());
+    let _ = write!(
+        line,
+        " omem={} tot-mem={} events=r",
+        client.output_bytes(),
+        size_of::<Client>() + client.buffer_bytes()
+    );
     let redirect = mode.map_or(-1, |mode| mode.redirect.map_or(0, u64::cast_signed));
     let _ = write!(
         line,

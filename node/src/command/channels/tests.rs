@@ -60,6 +60,19 @@ fn script_publishes_once_although_it_reaches_for_other_keys() {
 }
 
 #[test]
+fn subscriber_over_the_soft_limit_is_closed_although_its_channel_is_silent() {
+    let worker = lone_worker();
+    let (mut slow, server) = (Client::of(&worker), &worker.server);
+    slow.raw("SUBSCRIBE a");
+    let (now, payload) = (server.clock.now().monotonic, &vec![0; MESSAGE_BYTES_SOFT]);
+    server.channels.deliver(Message { audience: Audience::All, channel: b"a", payload }, now);
+    for (waited, is_closed) in [(MESSAGE_SOFT_PATIENCE, false), (2 * MESSAGE_SOFT_PATIENCE, true)] {
+        server.clients.limit_buffers(usize::MAX, usize::MAX, now + waited);
+        assert_eq!(slow.session.client.is_closing(), is_closed);
+    }
+}
+
+#[test]
 fn slow_subscriber_is_closed_at_either_limit_and_others_go_on() {
     let payload = &vec![0; 1 << 20];
     let patience = MESSAGE_SOFT_PATIENCE + Duration::from_secs(1);
