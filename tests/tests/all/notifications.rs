@@ -62,13 +62,19 @@ fn proxy_port_reports_each_change_once_whichever_shard_or_region_makes_it() {
         ensure!(!own.is_empty() && own.len() < KEYS.len());
         of_shard.gets(&own, &["new", "set", "expire", "expired"])?;
 
-        let steps: [(&str, &[&str]); 8] = [
+        let steps: [(&str, &[&str]); 14] = [
             ("SET ? 1", &["new", "set"]),
             ("EXPIRE ? 100", &["expire"]),
             ("PERSIST ?", &["persist"]),
             ("INCR ?", &["incrby"]),
+            ("EXPIRE ? 100", &["expire"]),
+            ("DEL ?", &["del"]),
+            ("XADD ? 1 a 1", &["new", "xadd"]),
+            ("XGROUP CREATE ? workers 0", &[]),
+            ("XTRIM ? MAXLEN 0", &["xdel"]),
             ("DEL ?", &["del"]),
             ("SADD ? 1 2", &["new", "sadd"]),
+            ("SREM ? absent", &[]),
             ("SPOP ?", &["srem"]),
             ("SPOP ?", &["del"]),
         ];

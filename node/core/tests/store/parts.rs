@@ -124,6 +124,19 @@ fn value_extended_elsewhere_just_before_its_expiry_survives() {
 }
 
 #[test]
+fn expired_value_whose_event_is_wanted_waits_for_all_regions_and_not_for_the_frontier() {
+    let [a, b, c] = [1, 2, 3].map(store);
+    a.events().set_classes("Ex".parse().unwrap());
+    set(&a, b"token", Some(expiry(10)), START);
+    let later = START.after(Duration::from_secs(12));
+    for (peer, values) in [(&b, 1), (&c, 0)] {
+        sync(peer, &a, later, true);
+        a.lock(0).sweep(later.wall, 100);
+        assert_eq!((a.census().values, a.settings().frontier()), (values, Time::ZERO));
+    }
+}
+
+#[test]
 fn consumer_without_support_for_parts_gets_whole_records() {
     let [a, old, b] = [1, 2, 3].map(store);
     set(&a, b"token", None, START);

@@ -5,16 +5,18 @@
 //! evictions, so a region reports each of them once.
 
 use clock::{Incarnation, Stamp, Time};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Stripe, collections::shape_of};
 use crate::{
     slot::Slot,
     store::{
-        collection::Shape,
+        collection::{Shape, View},
         events::{Class, name_of_arrival},
         memory::{Entry, Handle},
         records::{Address, Expiry, Kind},
     },
+    types::stream::Stream,
 };
 
 /// A key before or after a change.
@@ -32,10 +34,22 @@ pub(crate) struct Glance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Shown {
     shape: Option<Shape>,
-    /// The stamp of its latest write, and the number of late ones.
-    version: (Stamp, u16),
+    stamp: Stamp,
+    /// For a collection, a number that changes with its members; for a stream only with its entries.
+    digest: Option<u64>,
     members: usize,
     expiry: Option<Expiry>,
+}
+
+impl Shown {
+    /// Returns whether this is another value than a former one of its shape. A string counts as new whenever it is set.
+    fn differs_from(&self, former: &Self) -> bool {
+        if self.shape.is_some() {
+            (self.digest, self.members) != (former.digest, former.members)
+        } else {
+            self.stamp != former.stamp
+        }
+    }
 }
 
 impl Stripe {
@@ -103,8 +117,8 @@ impl Stripe {
             };
         };
         let former = before.shown.filter(|former| former.shape == shown.shape);
-        let is_extended = before.overdue == Some(shown.version.0);
-        let is_written = !is_extended && former.is_none_or(|former| former.version != shown.version);
+        let is_extended = before.overdue == Some(shown.stamp);
+        let is_written = !is_extended && former.is_none_or(|former| shown.differs_from(&former));
         match shown.shape {
             _ if !is_written => {}
             None => tell(Class::String, "set"),
@@ -115,13 +129,15 @@ impl Stripe {
         }
         // A string that is set has no earlier expiry.
         let kept = former.filter(|_| !is_written || shown.shape.is_some());
+        // The first increment turns a string into a counter.
+        let kept = if shown.shape == Some(Shape::Counter) { before.shown } else { kept };
         if shown.expiry != kept.and_then(|former| former.expiry) {
             tell(Class::Generic, if shown.expiry.is_some() { "expire" } else { "persist" });
         }
     }
 
     fn report_lives(&self, key: &[u8], before: &Glance, after: &Glance) {
-        if after.shown.is_some_and(|shown| Some(shown.version.0) == before.overdue) {
+        if after.shown.is_some_and(|shown| Some(shown.stamp) == before.overdue) {
             // Another region had extended the value in time.
             return;
         }
@@ -145,11 +161,22 @@ impl Stripe {
         let mut values =
             entries.filter(|it| it.kind() == Kind::Value && !it.is_negative() && !self.is_flushed(at.slot, *it));
         let shown = values.clone().find(|held| held.is_readable(now.unix_ms())).map(|held| {
-            let (late, members) = self.stored(held).map_or((0, 0), |it| (it.head().late, it.view_at(now).len()));
-            Shown { shape: shape_of(held), version: (held.stamp(), late), members, expiry: held.expiry() }
+            let contents = self.stored(held).map(|stored| contents_of(stored.view_at(now)));
+            let (digest, members) = (contents.map(|(digest, _)| digest), contents.map_or(0, |(_, count)| count));
+            Shown { shape: shape_of(held), stamp: held.stamp(), digest, members, expiry: held.expiry() }
         });
         let has_expired = |held: &Entry<'_>| held.expiry().is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
         let overdue = values.next().filter(|held| shown.is_none() && has_expired(held)).map(Entry::stamp);
         Glance { shown, overdue, expired: self.counters.expired, evicted: self.counters.evicted }
     }
+}
+
+/// Returns the digest and the number of the members of a collection, or of the entries of a stream.
+fn contents_of(view: View<'_>) -> (u64, usize) {
+    if view.shape() != Shape::Stream {
+        return (view.digest(), view.len());
+    }
+    let stream = Stream(view);
+    let ends = [stream.nth(0), stream.last()].into_iter().flatten();
+    (ends.fold(0, |digest, end| xxh3_64_with_seed(&end.id.ms.to_le_bytes(), digest ^ end.id.sequence)), stream.length())
 }

@@ -32,6 +32,10 @@ use crate::{
 /// Policy: after that the value is dropped. If an extension arrives later, the value is [sent again](super::lacks).
 pub(in crate::store) const LATE_EXTENSION_MAX: Duration = Duration::from_secs(10);
 
+/// How long the event `expired` waits for the frontier once no extension can arrive any more. The frontier usually
+/// follows within a few heartbeats.
+const EVENT_DELAY_MAX: Duration = Duration::from_secs(1);
+
 /// The result of a sweep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Swept {
@@ -72,7 +76,11 @@ impl Stripe {
         // The end of a collection may lie after its expiry. Its later members stay.
         let after = self.stored(held).and_then(|stored| stored.head().end()).map_or(after, |end| end.time);
         let settled = held.is_fill() || self.is_alone() || self.is_behind_frontier(slot, after);
-        settled || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
+        // A replica that is down holds the frontier back. An event does not have to wait for that.
+        let is_awaited = || after.after(EVENT_DELAY_MAX) <= self.arrived(slot).min(Time::from_unix_ms(now_ms));
+        settled
+            || self.is_observed() && is_awaited()
+            || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
     }
 
     /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet.
