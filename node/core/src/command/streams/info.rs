@@ -2,8 +2,6 @@
 //!
 //! There is no radix tree. The two figures about it count the blocks that Redis would need for small entries.
 
-use std::collections::BTreeMap;
-
 use super::{
     block_entries, counts::Counts, look, no_group, now_ms, unknown_options, write_all, write_entry, write_number,
 };
@@ -97,22 +95,20 @@ fn describe(call: &mut Call<'_, '_, '_>, answer: impl FnOnce(Stream<'_>, &mut Re
 
 /// Writes a group with its consumers, and at most `count` pending entries in each list.
 fn write_full(reply: &mut Reply<'_>, stream: Stream<'_>, group: Group<'_>, count: usize) {
-    let all = || group.pending_in(stream, Id::MIN..=Id::MAX);
-    let mut owned = BTreeMap::<_, Vec<_>>::new();
-    all().for_each(|pending| owned.entry(pending.consumer).or_default().push(pending));
+    let (all, counts) = (group.pending_in(stream, Id::MIN..=Id::MAX), group.pending_counts(stream));
     reply.map(7);
     field(reply, "name").bulk(group.0);
     write_position(reply, stream, group);
     field(reply, "pel-count").count(group.pending_count(stream));
-    write_all(field(reply, "pending"), all().take(count), |reply, pending| write_pending(reply, &pending, true));
+    write_all(field(reply, "pending"), all.take(count), |reply, pending| write_pending(reply, &pending, true));
     write_all(field(reply, "consumers"), group.consumers(stream), |reply, (name, consumer)| {
-        let own = owned.get(name).map_or(&[][..], Vec::as_slice);
+        let own = group.pending_of(stream, name, Id::MIN..=Id::MAX);
         reply.map(5);
         field(reply, "name").bulk(name);
         write_number(field(reply, "seen-time"), consumer.seen_ms);
         field(reply, "active-time").integer(consumer.active_ms.map_or(-1, u64::cast_signed));
-        field(reply, "pel-count").count(own.len());
-        write_all(field(reply, "pending"), own.iter().take(count), |reply, it| write_pending(reply, it, false));
+        field(reply, "pel-count").count(counts.get(name).copied().unwrap_or(0));
+        write_all(field(reply, "pending"), own.take(count), |reply, it| write_pending(reply, &it, false));
     });
 }
 

@@ -38,9 +38,10 @@ pub(crate) fn xpending(call: &mut Call<'_, '_, '_>) -> Done {
             _ if !group.exists(stream) => no_key_or_group(reply, &args[1], group, ""),
             None => write_summary(reply, stream, group),
             Some(Wanted { idle_ms_min, ids, count, consumer }) => {
-                let found = group.pending_in(stream, ids).filter(|pending| {
-                    pending.idle_ms(now_ms) >= idle_ms_min && consumer.is_none_or(|name| name == pending.consumer)
-                });
+                let own = consumer.map(|name| group.pending_of(stream, name, ids.clone()));
+                let all = consumer.is_none().then(|| group.pending_in(stream, ids));
+                let found = own.into_iter().flatten().chain(all.into_iter().flatten());
+                let found = found.filter(|pending| pending.idle_ms(now_ms) >= idle_ms_min);
                 write_all(reply, found.take(count), |reply, pending| {
                     reply.array(4);
                     pending.id.write(reply);
@@ -69,16 +70,16 @@ impl<'a> Wanted<'a> {
 }
 
 fn write_summary(reply: &mut Reply<'_>, stream: Stream<'_>, group: Group<'_>) {
-    let all = || group.pending_in(stream, Id::MIN..=Id::MAX);
+    let first = group.pending_in(stream, Id::MIN..=Id::MAX).next();
     reply.array(4);
     reply.count(group.pending_count(stream));
-    let Some((first, last)) = all().next().zip(all().last()) else {
+    let Some((first, last)) = first.zip(group.last_pending(stream)) else {
         reply.null();
         reply.null();
         return reply.null_array();
     };
     first.id.write(reply);
-    last.id.write(reply);
+    last.write(reply);
     write_all(reply, group.pending_counts(stream).into_iter(), |reply, (consumer, count)| {
         reply.array(2);
         reply.bulk(consumer);

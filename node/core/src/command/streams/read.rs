@@ -240,7 +240,7 @@ impl<'a> Reading<'a> {
         now_ms: u64,
         reply: &mut Reply<'_>,
     ) {
-        let own = group.pending_in(Stream(edit.view()), after..=Id::MAX).filter(|it| it.consumer == consumer);
+        let own = group.pending_of(Stream(edit.view()), consumer, after..=Id::MAX);
         let own = own.filter(|pending| pending.id > after).take(self.count);
         let own: Vec<_> = own.map(|pending| (pending.id, pending.deliveries.saturating_add(1))).collect();
         reply.array(own.len());

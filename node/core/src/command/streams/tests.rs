@@ -40,6 +40,35 @@ fn only_entries_that_are_idle_are_claimed() {
 }
 
 #[test]
+fn pending_entries_of_each_consumer_are_those_of_the_group_that_name_it() {
+    // A stream has an index once it is large.
+    for length in [12, 900] {
+        let mut server = Server::new();
+        (1..=length).for_each(|id| _ = server.send(&format!("XADD s {id} a 1")));
+        server.gives(&[("XGROUP CREATE s g 0", "OK"), ("XGROUP CREATE s other 0", "OK")]);
+        server.send("XREADGROUP GROUP other ann STREAMS s >");
+        for consumer in ["ann", "bob", "eve"].iter().cycle().take(length) {
+            server.send(&format!("XREADGROUP GROUP g {consumer} COUNT 1 STREAMS s >"));
+        }
+        let (each, last) = (length / 3, length - 1);
+        server.gives(&[
+            ("XCLAIM s g ann 0 2 JUSTID", "['2-0']"),
+            ("XACK s g 1 4", "2"),
+            ("XGROUP DELCONSUMER s g eve", &each.to_string()),
+            ("RENAME s t", "OK"),
+            ("XPENDING t g - 10 9 ann", "[['2-0', 'ann', 0, 1], ['7-0', 'ann', 0, 1], ['10-0', 'ann', 0, 1]]"),
+            ("XPENDING t g (5 + 1 bob", "[['8-0', 'bob', 0, 1]]"),
+            ("XPENDING t g 9 3 9 bob", "[]"),
+            ("XREADGROUP GROUP g bob COUNT 1 STREAMS t 5", "[['t', [['8-0', ['a', '1']]]]]"),
+            (
+                "XPENDING t g",
+                &format!("[{}, '2-0', '{last}-0', [['ann', '{1}'], ['bob', '{1}']]]", 2 * each - 2, each - 1),
+            ),
+        ]);
+    }
+}
+
+#[test]
 fn groups_of_a_large_stream_follow_it_to_other_keys_and_databases() {
     let mut server = Server::new();
     (1..=500).for_each(|id| _ = server.send(&format!("XADD s {id} a 1")));

@@ -1,8 +1,8 @@
 //! Changes the members of a collection.
 //!
 //! A small collection is one leaf, which is stored in the entry of its key. When it outgrows that, it becomes a tree,
-//! and a sorted set gets a second tree with its ranks. In a hash, that tree has the fields that expire. It is derived,
-//! and never sent.
+//! and a sorted set gets a second tree with its ranks. In a hash, that tree has the fields that expire, and in a stream
+//! the pending entries by their consumers. It is derived, and never sent.
 
 use std::mem;
 
@@ -21,6 +21,7 @@ use super::{
 use crate::{
     limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX},
     store::records::Expiry,
+    types::stream::owner_of,
 };
 
 /// The members of a collection, with the removed ones that are not forgotten yet.
@@ -44,7 +45,7 @@ pub(super) struct Large {
     /// All members, by their names.
     pub(super) named: Node,
     /// The live members of a sorted set, in the order of their values. The fields of a hash that expire, with their
-    /// expiries as values.
+    /// expiries as values. The pending entries of a stream, with the numbers of their consumers as values.
     pub(super) ranked: Node,
     pub(super) digest: u64,
     /// No member is earlier.
@@ -214,13 +215,17 @@ impl Members {
 
     /// Returns whether the member was live.
     fn replace(&mut self, name: &[u8], member: Option<&Member<'_>>) -> bool {
-        let (order, touched, is_ranked) = (self.shape.order(), self.touched, self.shape == Shape::SortedSet);
+        let (order, touched, shape) = (self.shape.order(), self.touched, self.shape);
         let Some(large) = &mut self.large else { return self.replace_packed(name, member) };
         let (spot, seed) = (order.spot(name, &[]), xxh3_64(name));
         // The number of a live member in the second tree, and its digest.
         let look = |value: &[u8], tally: &[u8]| {
             let expiry = ending::expiry_in(tally);
-            let number = if is_ranked { Some(number_of(value)) } else { expiry.map(Expiry::unix_ms) };
+            let number = match shape {
+                Shape::SortedSet => Some(number_of(value)),
+                Shape::Stream => owner_of((name, value)),
+                _ => expiry.map(Expiry::unix_ms),
+            };
             (number, seeded_digest(seed, value, expiry))
         };
         let before = large.named.change(order, spot, |page, summary| {
@@ -239,8 +244,8 @@ impl Members {
                     replace_in((page, summary), Order::ByValue, (name, number), member, |_, _| ())
                 });
             };
-            let expiry = new.unwrap_or_default().to_be_bytes();
-            let ranked = Member::plain(name, if is_ranked { value } else { Some(&expiry) }, Stamp::ZERO);
+            let bytes = new.unwrap_or_default().to_be_bytes();
+            let ranked = Member::plain(name, if shape == Shape::SortedSet { value } else { Some(&bytes) }, Stamp::ZERO);
             former.into_iter().for_each(|number| rank(number, None));
             new.into_iter().for_each(|number| rank(number, Some(&ranked)));
         }

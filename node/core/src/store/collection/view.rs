@@ -239,7 +239,17 @@ impl<'a> View<'a> {
 
     /// Returns the fields of a large hash that expire, as a sorted set of their expiries.
     fn expiring(&self) -> Self {
-        let large = self.large.filter(|_| self.shape == Shape::Hash);
+        self.second_tree(Shape::Hash)
+    }
+
+    /// Returns the pending entries of a large stream, as a sorted set that is only read by rank. Its values stand for
+    /// their consumers.
+    pub fn by_owner(&self) -> Option<Self> {
+        self.large.map(|_| self.second_tree(Shape::Stream))
+    }
+
+    fn second_tree(&self, of: Shape) -> Self {
+        let large = self.large.filter(|_| self.shape == of);
         Self { live: large.map_or(0, |it| it.ranked.summary.live as usize), large, ..Self::empty(Shape::SortedSet) }
     }
 

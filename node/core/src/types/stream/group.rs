@@ -1,16 +1,21 @@
 //! Consumer groups: their positions, their consumers and their pending entries.
 //!
-//! Each consumer and each pending entry is one member, so the later delivery, claim or acknowledgement wins. The pending
-//! entries of one consumer have no index of their own: they are found among those of the group.
+//! Each consumer and each pending entry is one member, so the later delivery, claim or acknowledgement wins. A large
+//! stream also has them in the order of their [consumers](owner_of). Each node derives that index for itself.
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::{
+    collections::BTreeMap,
+    ops::{Range, RangeInclusive},
+};
+
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     CONSUMER, GROUP, Id, PENDING, Position, Stream,
     coding::{Bytes, Reader},
     region_of, write_past,
 };
-use crate::store::Edit;
+use crate::store::{Edit, Pair, View};
 
 /// The name of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,17 +89,61 @@ impl<'n> Group<'n> {
         members.map(|(id, value)| Pending::read(Reader(id).id(), value)).take_while(move |it| it.id <= *ids.end())
     }
 
+    /// Returns the pending entries of one consumer with these ids, in their order.
+    pub fn pending_of<'a>(
+        self,
+        stream: Stream<'a>,
+        consumer: &[u8],
+        ids: RangeInclusive<Id>,
+    ) -> impl Iterator<Item = Pending<'a>> {
+        let indexed = stream.0.by_owner().map(|index| {
+            let ranks = self.ranks_of(index, consumer, &ids);
+            let names = index.ascending(ranks.start).take(ranks.len());
+            let prefix = self.prefix(PENDING).len();
+            names.filter_map(move |(name, _)| {
+                Some(Pending::read(Reader(name.get(prefix..)?).id(), stream.0.value(name)?))
+            })
+        });
+        let few = indexed.is_none().then(|| self.pending_in(stream, ids));
+        indexed.into_iter().flatten().chain(few.into_iter().flatten()).filter(move |it| it.consumer == consumer)
+    }
+
+    /// Returns the greatest id of a pending entry.
+    pub fn last_pending(self, stream: Stream<'_>) -> Option<Id> {
+        let (name, _) = stream.0.at(stream.0.rank_of(&self.beyond(Id::MAX)).checked_sub(1)?)?;
+        name.strip_prefix(&*self.prefix(PENDING)).map(|id| Reader(id).id())
+    }
+
     /// Returns the number of pending entries.
     pub fn pending_count(self, stream: Stream<'_>) -> usize {
-        let prefix = self.prefix(PENDING);
-        stream.0.rank_of(&prefix.clone().id(Id::MAX).raw(&[0])) - stream.0.rank_of(&prefix)
+        stream.0.rank_of(&self.beyond(Id::MAX)) - stream.0.rank_of(&self.prefix(PENDING))
     }
 
     /// Returns the number of pending entries of each consumer that has any.
     pub fn pending_counts(self, stream: Stream<'_>) -> BTreeMap<&[u8], usize> {
         let mut counts = BTreeMap::new();
-        self.pending_in(stream, Id::MIN..=Id::MAX).for_each(|it| *counts.entry(it.consumer).or_default() += 1);
+        if let Some(index) = stream.0.by_owner() {
+            let count = |(name, _)| (name, self.ranks_of(index, name, &(Id::MIN..=Id::MAX)).len());
+            counts.extend(self.consumers(stream).map(count).filter(|(_, count)| *count > 0));
+        }
+        // A small stream has no index, and another region may have removed a consumer while it got entries here.
+        if counts.values().sum::<usize>() != self.pending_count(stream) {
+            counts.clear();
+            self.pending_in(stream, Id::MIN..=Id::MAX).for_each(|it| *counts.entry(it.consumer).or_default() += 1);
+        }
         counts
+    }
+
+    /// Returns where the pending entries of a consumer with these ids are in the index.
+    fn ranks_of(self, index: View<'_>, consumer: &[u8], ids: &RangeInclusive<Id>) -> Range<usize> {
+        let owner = xxh3_64(consumer);
+        let rank = |bound: Bytes| index.count_before(|number, name| (number, name) < (owner, &*bound));
+        rank(self.prefix(PENDING).id(*ids.start()))..rank(self.beyond(*ids.end()))
+    }
+
+    /// Returns the first name after that of a pending entry.
+    fn beyond(self, id: Id) -> Bytes {
+        self.prefix(PENDING).id(id).raw(&[0])
     }
 
     fn prefix(self, space: u8) -> Bytes {
@@ -142,7 +191,7 @@ impl Group<'_> {
 
     /// Removes a consumer and its pending entries. Returns their number, if it existed.
     pub fn remove_consumer(self, edit: &mut Edit<'_>, name: &[u8]) -> Option<usize> {
-        let own = self.pending_in(Stream(edit.view()), Id::MIN..=Id::MAX).filter(|pending| pending.consumer == name);
+        let own = self.pending_of(Stream(edit.view()), name, Id::MIN..=Id::MAX);
         let ids: Vec<_> = own.map(|pending| pending.id).collect();
         let count = ids.into_iter().filter(|id| self.acknowledge(edit, *id)).count();
         (edit.remove(&self.prefix(CONSUMER).raw(name)) || count > 0).then_some(count)
@@ -166,6 +215,12 @@ impl Group<'_> {
             edit.pop(rank, |_, _| ());
         }
     }
+}
+
+/// Returns the number that stands for the consumer of a member, if that is a pending entry.
+#[inline]
+pub(crate) fn owner_of((name, value): Pair<'_>) -> Option<u64> {
+    (name.first() == Some(&PENDING)).then(|| xxh3_64(Pending::read(Id::MIN, value).consumer))
 }
 
 impl Consumer {

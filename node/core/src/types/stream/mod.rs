@@ -21,6 +21,7 @@ mod position;
 use std::{iter, ops::RangeInclusive};
 
 use self::coding::{Bytes, Reader};
+pub(crate) use self::group::owner_of;
 pub use self::{
     group::{Consumer, Group, Pending},
     id::Id,
