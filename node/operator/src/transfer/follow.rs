@@ -25,7 +25,7 @@ use super::{
     compare::compare,
     events::Listener,
     keys::{self, States, Target},
-    limits::{BATCH_KEYS, LARGE_PAUSE_FACTOR, MARK_EVERY, REMEMBERED_KEYS_MAX, WAITING_BATCHES_MAX},
+    limits::{BATCH_KEYS, LARGE_PAUSE_FACTOR, MARK_EVERY, REMEMBERED_KEYS_MAX, VALUE_BYTES_MAX, WAITING_BATCHES_MAX},
     replica::{Refused, Replica},
     report::say,
     servers::{Request, Servers},
@@ -57,7 +57,7 @@ pub(super) struct Follower {
     applied: Option<Instant>,
     /// When large keys may be copied again.
     large_from: Instant,
-    /// Without PSYNC: the streams, whose groups change without events. They are copied again at the end.
+    /// Without PSYNC: the streams with groups, which change without events. They are copied again at the end.
     pub(super) streams: HashSet<Key>,
 }
 
@@ -139,12 +139,14 @@ impl Follower {
     }
 
     async fn copy_by_scan(&mut self) -> Result<()> {
-        let mut scan = self.source.scan().await?;
+        let (mut scan, mut count) = (self.source.scan().await?, 0);
         while let Some(keys) = self.source.next_keys(&mut scan).await? {
+            count += keys.len() as u64;
             self.copy(keys, false).await?;
             self.step(Duration::ZERO).await?;
-            let total = grouped(scan.total);
-            self.target.report.progress(|report| format!("copying: {} of about {total} keys", grouped(report.copied)));
+            self.target
+                .report
+                .progress(|_| format!("copying: {} of about {} keys", grouped(count), grouped(scan.total)));
         }
         Ok(())
     }
@@ -250,8 +252,9 @@ impl Follower {
     fn note_copies(&mut self, states: &States) {
         for (key, state) in states {
             self.backlog.note_copy(key, state.as_ref());
-            let is_stream = || state.as_ref().is_some_and(|state| payload::is_stream(&state.payload));
-            if !self.is_replica && self.streams.len() < REMEMBERED_KEYS_MAX && is_stream() {
+            if self.is_replica || !state.as_ref().is_some_and(|state| has_groups(&state.payload)) {
+                self.streams.remove(key);
+            } else if self.streams.len() < REMEMBERED_KEYS_MAX {
                 self.streams.insert(key.clone());
             }
         }
@@ -269,4 +272,9 @@ impl Follower {
             None => format!("copying: {} keys", grouped(report.copied)),
         });
     }
+}
+
+fn has_groups(dumped: &[u8]) -> bool {
+    payload::is_stream(dumped)
+        && matches!(payload::restore(dumped, VALUE_BYTES_MAX), Ok(rdb::Value::Stream(it)) if !it.groups.is_empty())
 }
