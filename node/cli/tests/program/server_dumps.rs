@@ -61,6 +61,24 @@ fn restore_replies_as_redis_does() {
 }
 
 #[test]
+fn fields_keep_their_expiry_and_expired_ones_are_not_restored() {
+    let server = Server::start(options());
+    let mut client = Client::at(server.address());
+    client.run("HSET from a 1 b 2; HPEXPIREAT from 4000000000000 FIELDS 1 a");
+    let payload: Vec<u8> = client.ask("DUMP from");
+    restore(&mut client, "to", &payload, "0").unwrap();
+    assert_eq!(client.ask::<Vec<i64>>("HPEXPIRETIME to FIELDS 2 a b"), [4_000_000_000_000, -1]);
+
+    for (expiries, left) in [([Some(1), None], 1), ([Some(1), Some(2)], 0)] {
+        let fields = [b"a", b"b"].into_iter().zip(expiries);
+        let fields = fields.map(|(name, expiry_ms)| rdb::Field { name: name.into(), value: b"1".into(), expiry_ms });
+        let payload = rdb::payload::dump(&rdb::Value::Hash(fields.collect()), rdb::Dialect::Valkey9).unwrap();
+        restore(&mut client, "to", &payload, "900000 REPLACE").unwrap();
+        assert_eq!(["HLEN to", "EXISTS to"].map(|command| client.ask::<u8>(command)), [left; 2]);
+    }
+}
+
+#[test]
 fn scripts_and_transactions_copy_keys() {
     let server = Server::start(options());
     let mut client = Client::at(server.address());

@@ -118,6 +118,18 @@ fn import_scans_a_server_that_refuses_replicas() {
 }
 
 #[test]
+fn expiries_of_fields_come_from_valkey_and_go_back() {
+    let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+    let Some(peer) = Peer::start("valkey-server", folder.path(), &[]) else { return };
+    let mut valkey = Client::at(peer.address);
+    valkey.run("HSET hash a 1 b 2; HPEXPIREAT hash 4000000000000 FIELDS 1 a");
+    Run::start(&format!("import {} --to {} --once", peer.url(), server.address())).succeeds();
+    valkey.run("FLUSHALL");
+    Run::start(&format!("export {} --from {} --once", peer.url(), server.address())).succeeds();
+    assert_eq!(valkey.ask::<Vec<i64>>("HPEXPIRETIME hash FIELDS 2 a b"), [4_000_000_000_000, -1]);
+}
+
+#[test]
 fn file_of_a_region_is_loaded_by_redis_and_its_file_is_imported() {
     let (folder, [first, second]) = (TempDir::new().unwrap(), [(); 2].map(|()| Server::start(options())));
     let (mut from, mut to) = (Client::at(first.address()), Client::at(second.address()));

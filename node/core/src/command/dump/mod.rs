@@ -17,7 +17,7 @@ use crate::{
     keyspace::{Key, Value},
     limits::RESTORED_BYTES_MAX,
     resp::Args,
-    store::{Class, Edit, Expiry, Shape, View},
+    store::{Class, Edit, Expiry, Pair, Shape, View},
     types::{
         list::{self, End},
         score::Score,
@@ -44,13 +44,13 @@ pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
     let (replaces, is_absolute) = parse_options(args.from(4))?;
     // The payload is read before the stripe is locked, but Redis reports a key that exists first.
     let parsed = parse_expiry(&args[2], if is_absolute { 0 } else { now_ms })
-        .and_then(|expiry| Ok((parse_value(&args[3], call.value_bytes_max)?, expiry)));
+        .and_then(|expiry| Ok((parse_value(&args[3], call.value_bytes_max, now_ms)?, expiry)));
     call.keyspace.with(&args[1], |mut key| {
         if !replaces && key.probe().is_some() {
             return Err(CommandError::BusyKey);
         }
         let (value, expiry) = parsed?;
-        if expiry.is_some_and(|expiry| expiry.is_in_the_past(now_ms)) {
+        if value.is_empty() || expiry.is_some_and(|expiry| expiry.is_in_the_past(now_ms)) {
             return if replaces { Ok(key.del().map(drop)?) } else { Ok(()) };
         }
         key.unannounced(|key| put(key, &value, expiry))?;
@@ -62,7 +62,7 @@ pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-fn collection(view: View<'_>) -> Option<rdb::Value<'_>> {
+fn collection<'a>(view: View<'a>) -> Option<rdb::Value<'a>> {
     let members = view.iter();
     Some(match view.shape() {
         Shape::List => rdb::Value::List(members.map(|(_, element)| element.into()).collect()),
@@ -70,9 +70,14 @@ fn collection(view: View<'_>) -> Option<rdb::Value<'_>> {
         Shape::SortedSet => {
             rdb::Value::SortedSet(members.map(|(name, score)| (name.into(), Score::read(score))).collect())
         }
-        Shape::Hash => rdb::Value::Hash(
-            members.map(|(name, value)| Field { name: name.into(), value: value.into(), expiry_ms: None }).collect(),
-        ),
+        Shape::Hash => {
+            let field = |((name, value), expiry): (Pair<'a>, Option<Expiry>)| Field {
+                name: name.into(),
+                value: value.into(),
+                expiry_ms: expiry.map(Expiry::unix_ms),
+            };
+            rdb::Value::Hash(view.fields().map(field).collect())
+        }
         Shape::Stream => rdb::Value::Stream(streams::take(Stream(view)).into()),
         // Commands see a counter as a string.
         Shape::Counter => return None,
@@ -99,9 +104,9 @@ fn put(key: &mut Key<'_>, value: &rdb::Value<'_>, expiry: Option<Expiry>) -> Don
         rdb::Value::SortedSet(members) => replace(Shape::SortedSet, &|edit| {
             members.iter().for_each(|(name, score)| _ = edit.put(&**name, Score::new(*score).bytes()));
         }),
-        rdb::Value::Hash(_) if value.has_expiring_fields() => {
-            Err(CommandError::Other("hash fields with an expiry are not supported"))
-        }
+        rdb::Value::Hash(fields) if value.has_expiring_fields() => replace(Shape::Hash, &|edit| {
+            fields.iter().for_each(|it| edit.put_field(&it.name, &it.value, it.expiry_ms.map(Expiry::at_unix_ms)));
+        }),
         rdb::Value::Hash(fields) => {
             replace(Shape::Hash, &|edit| _ = edit.put_all(fields.iter().flat_map(|it| [&*it.name, &*it.value])))
         }
@@ -145,9 +150,14 @@ fn parse_expiry(text: &[u8], start_ms: u64) -> Result<Option<Expiry>, CommandErr
     }
 }
 
-fn parse_value(payload: &[u8], string_bytes_max: usize) -> Result<rdb::Value<'_>, CommandError> {
+/// Reads a payload. Leaves out the fields that have expired, which may be all.
+fn parse_value(payload: &[u8], string_bytes_max: usize, now_ms: u64) -> Result<rdb::Value<'_>, CommandError> {
     match payload::restore(payload, RESTORED_BYTES_MAX) {
         Ok(rdb::Value::String(string)) if string.len() > string_bytes_max => Err(CommandError::TooLong),
+        Ok(rdb::Value::Hash(mut fields)) => {
+            fields.retain(|field| field.expiry_ms.is_none_or(|ms| ms > now_ms));
+            Ok(rdb::Value::Hash(fields))
+        }
         Ok(value) => Ok(value),
         Err(rdb::Error::Checksum | rdb::Error::Version(_)) => {
             Err(CommandError::Other("DUMP payload version or checksum are wrong"))
