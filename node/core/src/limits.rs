@@ -285,6 +285,16 @@ pub const STREAM_TRIM_BLOCKS_MAX: usize = 100;
 /// `max_drift`. Policy: a consumer group may skip an entry that is later still.
 pub const LATE_ENTRY_MARGIN: Duration = Duration::from_secs(2);
 
+/// How long a failed primary, or another region in its place, may take to return entries of a stream. Policy: a consumer
+/// group may skip an entry that returns later.
+pub const RETURNED_ENTRY_MARGIN: Duration = Duration::from_secs(60 * 60);
+
+/// The most entries that each read of a consumer group passes over, while it waits for such an entry. Policy: as above.
+pub const GROUP_GAP_ENTRIES_MAX: usize = 256;
+
+/// How often a read without a result updates the `idle` time of its consumer, where other regions get the stream.
+pub const IDLE_CONSUMER_NOTED_EVERY: Duration = Duration::from_secs(15);
+
 /// The most separate runs of delivered entries that a consumer group remembers while it waits for those between them.
 /// Policy: the narrowest gap counts as delivered. Nearly all gaps are entries that were deleted.
 pub const GROUP_SPANS_MAX: usize = 128;

@@ -38,6 +38,8 @@ pub struct Edit<'e> {
     now: Time,
     /// See [`settled`](Self::settled).
     settled: Time,
+    /// See [`born_at`](Self::born_at).
+    birth: Time,
     sharing: Sharing,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
     is_served: bool,
@@ -53,7 +55,23 @@ impl<'e> Edit<'e> {
         sharing: Sharing,
         is_served: bool,
     ) -> Self {
-        Self { collection, shape, stamp, now, settled, sharing, is_served, has_written: false }
+        Self { collection, shape, stamp, now, settled, birth: Time::ZERO, sharing, is_served, has_written: false }
+    }
+
+    /// Sets when the origin of the write has begun.
+    pub(in crate::store) const fn born_at(self, birth: Time) -> Self {
+        Self { birth, ..self }
+    }
+
+    /// Returns the number of this run of a primary, with its origin in the low 16 bits. The origin alone is not enough:
+    /// a node that has lost its state directory uses an old one, until another region objects.
+    pub const fn writer(&self) -> u64 {
+        (self.birth.unix_ms() & 0xffff) << 16 | self.stamp.origin.bits() as u64
+    }
+
+    /// Returns whether no other node gets the key.
+    pub fn is_alone(&self) -> bool {
+        self.sharing == Sharing::Alone
     }
 
     /// Returns the members, with the changes so far.

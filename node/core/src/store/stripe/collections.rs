@@ -93,7 +93,7 @@ impl Stripe {
             _ => self.settings.frontier(),
         };
         let times = (stamp, now, settled);
-        let mut edit = Edit::new(&mut open.collection, shape, times, self.sharing(key), is_served);
+        let mut edit = Edit::new(&mut open.collection, shape, times, self.sharing(key), is_served).born_at(self.birth);
         if replaces {
             edit.clear();
         }

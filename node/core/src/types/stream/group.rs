@@ -13,9 +13,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{
     CONSUMER, GROUP, Id, PENDING, Position, Stream,
     coding::{Bytes, Reader},
-    region_of, write_past,
+    region_in, region_of, write_past,
 };
-use crate::store::{Edit, Pair, View};
+use crate::{
+    limits::IDLE_CONSUMER_NOTED_EVERY,
+    store::{Edit, Pair, View},
+};
 
 /// The name of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -168,9 +171,12 @@ impl Group<'_> {
         }
     }
 
-    /// Stores a position that covers the present one.
+    /// Stores a position that covers the present one. It replaces those of this region's former writers that are here.
     pub fn advance(self, edit: &mut Edit<'_>, position: &Position) {
-        edit.put(&*self.prefix(GROUP).number(region_of(edit)), &position.write());
+        let writers = Stream(edit.view()).within(self.prefix(GROUP), &[]).map(|(writer, _)| Reader(writer).number());
+        let former: Vec<_> = writers.filter(|it| *it != edit.writer() && region_in(*it) == region_of(edit)).collect();
+        edit.put(&*self.prefix(GROUP).number(edit.writer()), &position.write());
+        former.into_iter().for_each(|writer| _ = edit.remove(&self.prefix(GROUP).number(writer)));
     }
 
     /// Stores any position, in the place of those of all regions.
@@ -183,7 +189,9 @@ impl Group<'_> {
     pub fn note_consumer(self, edit: &mut Edit<'_>, name: &[u8], now_ms: u64, has_got: bool) -> bool {
         let before = self.consumer(Stream(edit.view()), name);
         let active_ms = if has_got { Some(now_ms) } else { before.and_then(|before| before.active_ms) };
-        if before != Some(Consumer { seen_ms: now_ms, active_ms }) {
+        // Each write may undo a delete in another region, and costs a message on every link.
+        let pause = if edit.is_shared() && !has_got { IDLE_CONSUMER_NOTED_EVERY.as_millis() as u64 } else { 1 };
+        if before.is_none_or(|before| before.active_ms != active_ms || before.seen_ms.abs_diff(now_ms) >= pause) {
             edit.put(&*self.prefix(CONSUMER).raw(name), &Bytes::default().number(now_ms).optional(active_ms));
         }
         before.is_none()

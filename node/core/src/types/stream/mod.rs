@@ -4,11 +4,14 @@
 //! |---|---|
 //! | `TRIM`, id | empty; it ends the entries up to the id |
 //! | `PAST` | the last id, the greatest deleted id, and the number of removed entries |
-//! | `TOP`, region | the last id that this region has generated while it had peers |
-//! | `GROUP`, group, region | the [`Position`] to which this region has brought the group |
+//! | `TOP`, writer | the last id that this writer has generated |
+//! | `GROUP`, group, writer | the [`Position`] to which this writer has brought the group |
 //! | `CONSUMER`, group, consumer | when it was last seen, and when it last got an entry |
 //! | `PENDING`, group, id | when and how often the entry was delivered, and to whom |
-//! | `ENTRY`, id | the `TOP` of its region before it, if it has become that; then fields and values |
+//! | `ENTRY`, id | its writer and the `TOP` of that before it, if it has become that; then fields and values |
+//!
+//! A *writer* is one run of a primary. It has all that it has written, which its successor may not. A node without
+//! replicas and peers keeps no `TOP`.
 //!
 //! Members are ordered by their names, so counts and ranges follow from ranks. An entry that is added changes nothing
 //! that another region writes. A stream without entries has `PAST` or a group, so its key stays.
@@ -18,7 +21,9 @@ mod group;
 mod id;
 mod position;
 
-use std::{iter, ops::RangeInclusive};
+use std::{iter, ops::RangeInclusive, time::Duration};
+
+use clock::Origin;
 
 use self::coding::{Bytes, Reader};
 pub(crate) use self::group::owner_of;
@@ -28,7 +33,7 @@ pub use self::{
     position::Position,
 };
 use crate::{
-    limits::LATE_ENTRY_MARGIN,
+    limits::{LATE_ENTRY_MARGIN, RETURNED_ENTRY_MARGIN},
     store::{Edit, Pair, TRIM, TRIMMABLE as ENTRY, View},
 };
 
@@ -47,8 +52,8 @@ pub struct Stream<'a>(pub View<'a>);
 pub struct Entry<'a> {
     /// Its id.
     pub id: Id,
-    /// The id that its region has generated before, if it has an id of a region with peers.
-    previous: Option<Id>,
+    /// Its writer and the id that this has generated before, if it has become the `TOP` of one.
+    previous: Option<(u64, Id)>,
     fields: &'a [u8],
 }
 
@@ -135,9 +140,9 @@ impl<'a> Stream<'a> {
         past
     }
 
-    /// Returns the last id that each region has generated while it had peers.
+    /// Returns the last id that each writer has generated.
     fn tops(self) -> impl Iterator<Item = (u64, Id)> {
-        self.within(Bytes::within(TOP), &[]).map(|(region, id)| (Reader(region).number(), Reader(id).id()))
+        self.within(Bytes::within(TOP), &[]).map(|(writer, id)| (Reader(writer).number(), Reader(id).id()))
     }
 
     /// Returns the members whose names begin with a prefix, from a rest of the name on. The prefix is cut off.
@@ -166,6 +171,7 @@ impl<'a> Entry<'a> {
     fn read(id: Id, value: &'a [u8]) -> Self {
         let mut value = Reader(value);
         let previous = value.optional().map(|age| Id { ms: id.ms.saturating_sub(age), sequence: value.number() });
+        let previous = previous.map(|previous| (value.number(), previous));
         Self { id, previous, fields: value.0 }
     }
 }
@@ -179,16 +185,28 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
         NewId::Given(id) => Some(id).filter(|id| *id > last),
     }?;
     let mut value = Bytes::default();
-    if let Some(region) = region.filter(|_| wanted == NewId::Generated) {
-        let top = Bytes::within(TOP).number(region);
-        let previous = Reader(edit.view().value(&top).unwrap_or_default()).id();
-        value = value.optional(Some(id.ms - previous.ms)).number(previous.sequence);
+    if wanted == NewId::Generated && !edit.is_alone() {
+        let top = Bytes::within(TOP).number(edit.writer());
+        let previous = edit.view().value(&top).map(|id| Reader(id).id());
+        let previous = previous.unwrap_or_else(|| {
+            remove_idle_tops(edit);
+            Id::MIN
+        });
+        value = value.optional(Some(id.ms - previous.ms)).number(previous.sequence).number(edit.writer());
         edit.put(&*top, &Bytes::default().id(id));
     } else {
         value = value.optional(None);
     }
     edit.put(&*entry_name(id), &words.fold(value, Bytes::counted));
     Some(id)
+}
+
+/// Removes the `TOP` of each writer whose entries are all gone, and cannot come back.
+fn remove_idle_tops(edit: &mut Edit<'_>) {
+    let stream = Stream(edit.view());
+    let end = stream.nth(0).map_or(Id::MAX, |first| first.id).min(settled(edit, RETURNED_ENTRY_MARGIN));
+    let idle: Vec<_> = stream.tops().filter(|(_, top)| *top < end).collect();
+    idle.into_iter().for_each(|(writer, _)| _ = edit.remove(&Bytes::within(TOP).number(writer)));
 }
 
 /// Removes this many entries from the start.
@@ -216,15 +234,15 @@ pub fn delete(edit: &mut Edit<'_>, ids: &[Id]) -> usize {
 pub fn may_arrive(edit: &Edit<'_>, id: Id) -> bool {
     let stream = Stream(edit.view());
     let is_trimmed = || stream.within(Bytes::within(TRIM), &[]).any(|(last, _)| id <= Reader(last).id());
-    let is_foreign = || id.region() != region_of(edit) && stream.tops().any(|(region, _)| region == id.region());
-    edit.is_shared() && id > arrived(edit) && is_foreign() && !is_trimmed()
+    let is_foreign = || id.region() != region_of(edit) && stream.tops().any(|(it, _)| region_in(it) == id.region());
+    edit.is_shared() && id > settled(edit, LATE_ENTRY_MARGIN) && is_foreign() && !is_trimmed()
 }
 
 /// Replaces what is known beyond the entries. The last id may go down, as far as that of the last entry.
 pub fn set_past(edit: &mut Edit<'_>, past: Past) {
     let beyond: Vec<_> = Stream(edit.view()).tops().filter(|(_, top)| *top > past.last).collect();
-    for (region, _) in beyond {
-        edit.put(&*Bytes::within(TOP).number(region), &Bytes::default().id(past.last));
+    for (writer, _) in beyond {
+        edit.put(&*Bytes::within(TOP).number(writer), &Bytes::default().id(past.last));
     }
     write_past(edit, past);
 }
@@ -233,9 +251,10 @@ fn write_past(edit: &mut Edit<'_>, past: Past) {
     edit.put(&[PAST], &Bytes::default().id(past.last).id(past.deleted_max).number(past.removed));
 }
 
-/// Returns the id up to which the generated entries of all regions are here. No such id is earlier than its stamp.
-fn arrived(edit: &Edit<'_>) -> Id {
-    Id { ms: edit.settled().before(LATE_ENTRY_MARGIN).unix_ms(), sequence: 0 }
+/// Returns the id up to which the generated entries of all regions are here, less a margin. No such id is earlier than
+/// its stamp.
+fn settled(edit: &Edit<'_>, margin: Duration) -> Id {
+    Id { ms: edit.settled().min(edit.time()).before(margin).unix_ms(), sequence: 0 }
 }
 
 fn entry_name(id: Id) -> Bytes {
@@ -243,5 +262,9 @@ fn entry_name(id: Id) -> Bytes {
 }
 
 fn region_of(edit: &Edit<'_>) -> u64 {
-    edit.stamp().origin.region().number().into()
+    region_in(edit.writer())
+}
+
+fn region_in(writer: u64) -> u64 {
+    Origin::from_bits(writer as u16).map_or(0, |origin| origin.region().number().into())
 }

@@ -1,16 +1,11 @@
 //! Large collections: what is done in steps, or without a copy, ends as if it had been done plainly.
 
 use node_core::{
-    command::{Call, execute},
-    command_table::resolve,
-    database::Database,
-    keyspace::Keyspace,
     limits::PIECE_MEMBERS,
-    resp::{ArgsBuf, Protocol, Reply},
     store::{Feed, Polled, Scope, Store},
 };
 
-use super::{Link, node, replica_of, settle};
+use super::{Link, node, replica_of, run, settle};
 use crate::support::{at_ms, parcel::Parcel};
 
 /// Several pieces, and several steps of sifting.
@@ -23,16 +18,6 @@ const TYPES: [(&str, &str); 4] = [
     ("ZADD @ # m#", "ZRANGE @ 0 -1 WITHSCORES"),
     ("RPUSH @ m#", "LRANGE @ 0 -1"),
 ];
-
-/// Returns the lines of a reply, without lengths.
-pub(super) fn run(store: &Store, line: &str, ms: u64) -> Vec<String> {
-    let (args, mut out) = (line.split(' ').collect::<ArgsBuf>(), Vec::new());
-    let (args, keyspace) = (args.as_args(), &mut Keyspace::new(store, at_ms(ms)));
-    let reply = &mut Reply::new(&mut out, Protocol::Resp2);
-    let mut call = Call { args, keyspace, reply, value_bytes_max: 1 << 20, random: 1, database: Database::FIRST };
-    execute(resolve(args).unwrap().id, &mut call).unwrap().unwrap();
-    String::from_utf8(out).unwrap().lines().filter(|line| !line.starts_with(['$', '*'])).map(str::to_owned).collect()
-}
 
 fn add(store: &Store, command: &str, key: &str, numbers: impl IntoIterator<Item = usize>, ms: u64) {
     for number in numbers {

@@ -9,10 +9,16 @@ mod flushes;
 mod incarnations;
 mod restamps;
 mod strangers;
+mod streams;
 
 use clock::{Incarnation, Now, Origin, Time};
-use node_core::store::{
-    Asking, Changes, Claim, Computed, Feed, FeedItem, Intake, Kind, Polled, Scope, Seen, Store, StoreOptions,
+use node_core::{
+    command::{Call, execute},
+    command_table::resolve,
+    database::Database,
+    keyspace::Keyspace,
+    resp::{ArgsBuf, Protocol, Reply},
+    store::{Asking, Changes, Claim, Computed, Feed, FeedItem, Intake, Kind, Polled, Scope, Seen, Store, StoreOptions},
 };
 
 use crate::support::{at_ms, options, origin, parcel::Parcel, region};
@@ -100,6 +106,16 @@ fn tend(store: &Store, ms: u64) {
         stripe.sweep(at_ms(ms).wall, usize::MAX);
         while stripe.collect(100) {}
     }
+}
+
+/// Returns the lines of a reply, without lengths.
+fn run(store: &Store, line: &str, ms: u64) -> Vec<String> {
+    let (args, mut out) = (line.split(' ').collect::<ArgsBuf>(), Vec::new());
+    let (args, keyspace) = (args.as_args(), &mut Keyspace::new(store, at_ms(ms)));
+    let reply = &mut Reply::new(&mut out, Protocol::Resp2);
+    let mut call = Call { args, keyspace, reply, value_bytes_max: 1 << 20, random: 1, database: Database::FIRST };
+    execute(resolve(args).unwrap().id, &mut call).unwrap().unwrap();
+    String::from_utf8(out).unwrap().lines().filter(|line| !line.starts_with(['$', '*'])).map(str::to_owned).collect()
 }
 
 /// Returns what a client reads.
