@@ -159,8 +159,8 @@ impl Source for Feeding<'_> {
         };
         let feed = self.outflow.begin_feed(store, consumer, is_clone, seen);
         let Target { address, purpose, .. } = &self.outflow.target;
-        let (slots, records) = (feed.slots_waiting(), feed.backlog(store));
-        tracing::info!(%address, purpose = super::purpose_name(purpose), slots, records, "sending missing records");
+        let scans = feed.slots_waiting();
+        tracing::info!(%address, purpose = super::purpose_name(purpose), scans, "sending missing records");
         Some(feed)
     }
 
