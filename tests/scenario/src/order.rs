@@ -93,8 +93,20 @@ impl<'a> Order<'a> {
     pub fn write_of(&self, found: &Found) -> Option<&'a Operation> {
         match found {
             Found::Value(value) => self.write(*value),
-            Found::Number(_) | Found::Members(_) | Found::Entries(_) | Found::Fields(_) | Found::Unexpected(_) => None,
+            Found::Members(members) => self.later_of_strangers(&members.batches),
+            Found::Number(_) | Found::Entries(_) | Found::Fields(_) | Found::Unexpected(_) => None,
         }
+    }
+
+    /// Returns the later write if a typed key has two whole values that were written before their regions were linked.
+    /// They unite, since the delete before the later one was forgotten.
+    fn later_of_strangers(&self, batches: &[(ValueId, usize)]) -> Option<&'a Operation> {
+        let whole = |(value, count): (ValueId, usize)| self.write(value).filter(|_| count == value.members());
+        let &[one, other] = batches else { return None };
+        let (one, other) = (whole(one)?, whole(other)?);
+        let later = if one.called > other.called { one } else { other };
+        let are_strangers = self.history.are_strangers([one.region, other.region], later.called);
+        (one.key == other.key && one.key.is_typed && are_strangers).then_some(later)
     }
 
     /// Returns whether the first of two writes or deletes of one key certainly has the lesser stamp, provided that the

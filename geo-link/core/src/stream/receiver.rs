@@ -413,7 +413,11 @@ impl Receiver {
             {
                 return Err(Malformed::Authority(stamp.origin));
             }
-            FeedItem::Fill { .. } | FeedItem::Bid { .. } | FeedItem::Prefixes { .. } | FeedItem::Owed { .. } => {}
+            FeedItem::Fill { .. }
+            | FeedItem::Bid { .. }
+            | FeedItem::Lack { .. }
+            | FeedItem::Prefixes { .. }
+            | FeedItem::Owed { .. } => {}
             FeedItem::SlotBegin { slot, .. } => drop(self.scanning.insert(*slot)),
             FeedItem::SlotEnd { slot, .. } => drop(self.scanning.remove(slot)),
             FeedItem::Speaks { origin, .. } | FeedItem::Watermark { origin, .. }

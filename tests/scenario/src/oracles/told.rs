@@ -19,7 +19,8 @@ pub fn judge_tracking(history: &History, _: &Order<'_>) -> Finding {
 }
 
 /// Reports new values that were refused, and values that were dropped in doubt. Only forgetting before all regions have
-/// seen a stamp can lead to that, and a region that was not linked has not seen it.
+/// seen a stamp can lead to that, and a region that was not linked has not seen it. So a region that joins may doubt
+/// what others had evicted before. It asks for those values again, and the oracle of bystanders demands them.
 pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
     if !history.forgotten.is_empty() || !history.outsiders.is_empty() {
         return Finding::default();
@@ -29,7 +30,11 @@ pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
         what: format!("{count} values were refused or dropped at a floor, although no node forgot early"),
         operations: Vec::new(),
     };
-    let violations = history.refused_news.iter().filter(|(_, count)| **count > 0).map(violation).collect();
+    let is_excused = |region| {
+        history.joined.is_some_and(|(late, _)| late == region) && history.evicted.iter().any(|other| *other != region)
+    };
+    let counted = history.refused_news.iter().filter(|(region, count)| **count > 0 && !is_excused(**region));
+    let violations = counted.map(violation).collect();
     Finding { judged: history.refused_news.len(), violations }
 }
 

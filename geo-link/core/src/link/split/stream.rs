@@ -442,7 +442,7 @@ impl Split {
                         }
                     }
                 }
-                FeedItem::Owed { .. } => {}
+                FeedItem::Owed { .. } | FeedItem::Lack { .. } => {}
                 FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Watermark { .. } => {
                     self.branches.iter_mut().for_each(|branch| branch.push(&item));
                 }

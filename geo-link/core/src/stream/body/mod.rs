@@ -117,7 +117,8 @@ mod kind {
     pub(super) const FORGOTTEN: u8 = 18;
     pub(super) const OWED: u8 = 19;
     pub(super) const PIECE: u8 = 20;
-    pub(super) const LAST: u8 = PIECE;
+    pub(super) const LACK: u8 = 21;
+    pub(super) const LAST: u8 = LACK;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 

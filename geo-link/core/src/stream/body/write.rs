@@ -69,6 +69,10 @@ impl BodyWriter {
                 self.put_stamped(kind::BID, *stamp);
                 self.put_key(key);
             }
+            FeedItem::Lack { key, stamp, .. } => {
+                self.put_stamped(kind::LACK, *stamp);
+                self.put_key(key);
+            }
             FeedItem::Prefixes { checksum } => {
                 self.kinds.push(kind::PREFIXES);
                 put_varint(&mut self.seens, *checksum);

@@ -71,6 +71,8 @@ pub(in crate::store) struct Merged {
     pub(in crate::store) has_lost: bool,
     /// The stamps of a removal or a delete that was held, and of a new member that it has ended on arrival.
     pub(in crate::store) ended: Option<(Stamp, Stamp)>,
+    /// Whether a removal or a delete that had arrived before has ended a member. That was a stranger's.
+    pub(in crate::store) has_ended_again: bool,
     /// The first conflict, with the stamp that was held and the one that was sent.
     pub(in crate::store) conflict: Option<(Clash, Stamp, Stamp)>,
 }
@@ -115,6 +117,9 @@ impl Collection {
             let last = Tally::of(self.members.view().member(b"")).straddling(sent.cleared);
             last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, last, sent.top, witness));
         }
+        let clears = sent.cleared > before.cleared && self.members.has_any_until(sent.cleared.time);
+        merged.has_ended_again =
+            clears && witness.has_seen(sent.top) && sent.latest.iter().all(|it| witness.has_seen(it));
         self.break_rules(piece, witness);
         self.merge_head(piece);
         self.merge_expiry(piece, witness, &mut merged);
@@ -163,6 +168,7 @@ impl Collection {
         }
         // A source that lacks a part does not name the write that has cleared the key.
         merged.is_regained |= merged.stamps.is_empty() && self.head.cleared > before.cleared;
+        merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
         merged.has_changed = merged.is_regained || !merged.stamps.is_empty() || self.head != before;
         merged
     }
@@ -381,6 +387,8 @@ impl Collection {
                     if held.value.is_none() {
                         merged.note_if_ended(held.stamp, member, witness);
                     }
+                    let is_removed = held.value.is_some() && member.value.is_none() && member.stamp > held.stamp;
+                    merged.has_ended_again |= is_removed && witness.has_seen(member.stamp);
                     let are_removals = held.value.is_none() && member.value.is_none();
                     let clash = if are_removals { Clash::Removal } else { Clash::Member };
                     merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);

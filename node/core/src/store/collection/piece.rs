@@ -7,6 +7,7 @@
 //!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
 //!          then the time up to which the sender has seen all regions
 //! ```
+//! The extent is 8 more if the sender's region has forgotten nothing in the slot itself.
 
 use std::fmt;
 
@@ -43,6 +44,8 @@ pub struct Piece<'a> {
 pub(in crate::store) struct Content<'a> {
     pub(in crate::store) shape: Shape,
     pub(super) extent: Extent,
+    /// See [`Cut::only_inherits`].
+    pub(in crate::store) only_inherits: bool,
     /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
     pub(in crate::store) arrived: Time,
     pub(in crate::store) head: Head,
@@ -86,7 +89,8 @@ impl<'a> Piece<'a> {
     pub(in crate::store) fn content(&self) -> Option<Content<'a>> {
         let bytes = &mut Reader(self.bytes);
         let shape = Shape::from_number(bytes.byte()?)?;
-        let extent = match bytes.byte()? {
+        let number = bytes.byte()?;
+        let extent = match number & !ONLY_INHERITS {
             0 => Extent::Changes,
             1 => Extent::Unsure,
             4 => Extent::Partial,
@@ -95,7 +99,8 @@ impl<'a> Piece<'a> {
             _ => return None,
         };
         let arrived = Time::from_ntp64(if matches!(extent, Extent::Whole { .. }) { bytes.number()? } else { 0 });
-        Some(Content { shape, extent, arrived, head: Head::read_sent(bytes, self.stamp)?, leaf: Leaf(bytes.0) })
+        let (only_inherits, head) = (number & ONLY_INHERITS != 0, Head::read_sent(bytes, self.stamp)?);
+        Some(Content { shape, extent, only_inherits, arrived, head, leaf: Leaf(bytes.0) })
     }
 }
 
@@ -127,7 +132,7 @@ impl<'a> Content<'a> {
     }
 
     const fn of_counter(head: Head, leaf: Leaf<'a>) -> Self {
-        Self { shape: Shape::Counter, extent: Extent::Changes, arrived: Time::ZERO, head, leaf }
+        Self { shape: Shape::Counter, extent: Extent::Changes, only_inherits: false, arrived: Time::ZERO, head, leaf }
     }
 
     /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
@@ -197,6 +202,9 @@ pub(in crate::store) struct Cut<'a> {
     pub(in crate::store) is_whole: bool,
     /// Whether anything that was forgotten in the slot may have ended a write of the consumer's region.
     pub(in crate::store) is_concerned: bool,
+    /// Whether this region has forgotten nothing in the slot itself. Its floor, and what it has lost, then concern only
+    /// the writes of the regions from which it has them.
+    pub(in crate::store) only_inherits: bool,
     /// Returns whether the feed answers for the origin of a stamp.
     pub(in crate::store) speaks_for: &'a dyn Fn(Stamp) -> bool,
     /// Returns whether the consumer is told of another write that is missing here, by its time alone.
@@ -234,12 +242,13 @@ impl Cut<'_> {
         let is_copy = is_all && self.is_whole;
         out.clear();
         out.push(view.shape() as u8);
-        out.push(match (is_all, self.is_whole) {
+        let extent = match (is_all, self.is_whole) {
             (false, true) => 0,
             (true, false) => 1,
             (true, true) => 2 + u8::from(taken.next.is_none()),
             (false, false) => 4,
-        });
+        };
+        out.push(if self.only_inherits { extent | ONLY_INHERITS } else { extent });
         if is_copy {
             [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
             put_number(out, (self.arrived)().ntp64());
@@ -284,6 +293,9 @@ impl Cut<'_> {
         Taken { next, ..taken }
     }
 }
+
+/// The bit of [`Cut::only_inherits`] in the extent.
+const ONLY_INHERITS: u8 = 8;
 
 /// Passing over this many members takes as long as sending one, and applying it.
 const LOOKS_PER_MEMBER: usize = 32;

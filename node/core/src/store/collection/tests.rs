@@ -39,6 +39,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             is_whole: true,
             speaks_for: &|_| true,
             is_concerned: true,
+            only_inherits: false,
             is_lost: &|_| true,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Feed, FeedItem, context::Context, lane::Lane};
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX},
+    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX, SCAN_ENTRIES_PER_HOLD},
     slot::{SLOTS, Slot},
     store::{
         memory::Entry,
@@ -65,6 +65,10 @@ impl Lane {
                     bytes += context.emit_seen(stripe, slot, emit);
                 }
                 bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
+                for later in written_since(stripe, context, slot, entry) {
+                    bytes += context.emit_record(stripe, slot, later, News::ALL, emit);
+                    looks += 1;
+                }
             }
             looks += 1;
             if looks >= FEED_ITEMS_PER_HOLD {
@@ -73,4 +77,20 @@ impl Lane {
         }
         looks
     }
+}
+
+/// Returns the strings that have to go with an answer. A recent write of a third region may not have reached the
+/// consumer, which must not get a part of its change. A large slot is too costly to search for each answer.
+fn written_since<'s>(
+    stripe: &'s Stripe,
+    context: &Context<'_>,
+    slot: Slot,
+    answer: Entry<'s>,
+) -> impl Iterator<Item = Entry<'s>> + use<'s> {
+    let (stamp, table) = (answer.stamp(), stripe.table(slot));
+    let may_be_ahead = !context.carries(stamp.origin, Some(slot)) && stamp.time > stripe.settings.frontier();
+    let handles = (may_be_ahead && table.len() < SCAN_ENTRIES_PER_HOLD).then(|| table.handles()).into_iter().flatten();
+    let strings =
+        handles.map(|handle| Entry::at(&stripe.heap, handle)).filter(|it| !it.is_fill() && !it.is_collection());
+    strings.filter(move |entry| entry.stamp() >= stamp && entry.key() != answer.key())
 }

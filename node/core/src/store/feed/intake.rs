@@ -15,7 +15,7 @@ use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
         collection::Piece,
-        memory::{Entry, HeapFull},
+        memory::{Entry, Handle, HeapFull},
         node::Store,
         progress::Seen,
         records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
@@ -55,6 +55,9 @@ pub struct Intake {
     source: Source,
     /// The region of the source, if it is another one.
     region: Option<RegionId>,
+    /// Whether this node has taken the slot of the current change from the source. The source's feed goes on until the
+    /// map says so, and knows nothing of the fills and deletes here.
+    has_taken: bool,
     /// Whether every value counts as asked for.
     is_repair: bool,
     /// The checksum of the source's rules for key prefixes, once it has sent anything.
@@ -134,6 +137,7 @@ impl Intake {
                 stripe = store.let_others_pass(store.stripe_of(first), stripe);
             }
         }
+        self.has_taken = self.is_move() && store.owned().is_some_and(|owned| owned.contains(first));
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
@@ -209,12 +213,15 @@ impl Intake {
     fn take_of_slot(&mut self, store: &Store, stripe: &mut Stripe, item: &FeedItem<'_>, now: Now) {
         match item {
             FeedItem::Bid { slot, key, stamp } => stripe.accept_bid(stripe.address(*slot, key), key, *stamp, now.wall),
+            FeedItem::Lack { slot, key, stamp } if self.source == Source::Original => {
+                stripe.ask_for(*slot, key, *stamp, now.wall);
+            }
             FeedItem::SlotBegin { slot, whole } => {
                 self.whole.remove(slot);
                 if *whole {
                     self.whole.insert(*slot, Whole::default());
                 }
-                if *whole && self.source == Source::Original {
+                if *whole && self.source == Source::Original && !self.has_taken {
                     stripe.reset_fills(*slot);
                 }
             }
@@ -225,8 +232,12 @@ impl Intake {
             FeedItem::SlotEnd { slot, floor, seen } => {
                 let whole = self.whole.remove(slot).unwrap_or_default();
                 if let Some(floor) = *floor {
-                    let end = WholeEnd { source: self.source, rules_agree: !self.prefixes_differ(store), floor, seen };
+                    let rules_agree = !self.prefixes_differ(store);
+                    let end = WholeEnd { source: self.source, rules_agree, floor, seen, now: now.wall };
                     stripe.finish_whole(*slot, &whole, end, &store.matrix());
+                    if self.has_taken {
+                        stripe.drop_unsent_fills(*slot, &whole);
+                    }
                 }
                 stripe.finish_slot(*slot, seen);
                 if self.is_move() {
@@ -258,8 +269,13 @@ impl Intake {
                     self.note_kept(slot, record.key);
                 }
                 let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
-                let is_old = record.stamp.time <= stripe.settings.frontier();
-                let held = if is_old { self.make_way_for_old(stripe, at, &record) } else { None };
+                if self.source == Source::Original && record.stamp.time <= stripe.settings.frontier() {
+                    make_way_for_old(stripe, at, &record);
+                }
+                let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
+                let deletes_again = record.state == State::Tombstone
+                    && !stripe.is_news(slot, record.stamp)
+                    && stripe.find(at, record.key).is_some_and(is_value);
                 let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
                 let outcome = match if is_foreign {
                     stripe.prefixes.rule(record.key).narrow(record, own)
@@ -277,7 +293,7 @@ impl Intake {
                     let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
                     stripe.note_marker(slot, &record, self.region.unwrap_or(unnamed), now.wall);
                 }
-                if self.reveals_gap(stripe, at, &record, outcome, held) {
+                if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
                     stripe.resend(at, now.wall);
                 }
                 self.last_life = Some(record.stamp);
@@ -295,7 +311,7 @@ impl Intake {
             FeedItem::Fill { slot, fill } => {
                 self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
                 let at = stripe.address(slot, fill.key);
-                return match (is_foreign, has_room) {
+                return match (is_foreign || self.has_taken, has_room) {
                     (false, _) => stripe.copy_fill(at, &fill, has_room, now.wall),
                     (true, true) => stripe.accept_fill(at, &fill, now.wall),
                     (true, false) => Ok(()),
@@ -360,8 +376,13 @@ impl Intake {
         if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
             self.note_kept(slot, piece.key);
         }
-        if self.source == Source::Replica && outcome == Outcome::Applied {
+        let reveals_gap = match (self.source, outcome) {
             // The regions may have forgotten its incarnation.
+            (Source::Replica, Outcome::Applied) => true,
+            (Source::Region, Outcome::Stale) => has_lost_to_old_delete(stripe, at, piece.key, piece.stamp),
+            _ => false,
+        };
+        if reveals_gap {
             stripe.resend(at, now);
         }
         Ok(outcome)
@@ -372,24 +393,8 @@ impl Intake {
         self.source == Source::Original && self.slots.is_some()
     }
 
-    /// Prepares for a record that lies behind the frontier. Returns the kind of what is held of its key.
-    ///
-    /// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its
-    /// original has forgotten it already, and then accepted a stranger's older value.
-    #[cold]
-    fn make_way_for_old(&self, stripe: &mut Stripe, at: Address, record: &Record<'_>) -> Option<Kind> {
-        let handle = stripe.find(at, record.key)?;
-        let held = Some(Entry::at(&stripe.heap, handle)).filter(|held| !held.is_collection())?.version();
-        let is_in_the_way = held.kind == Kind::Tombstone && held.stamp > record.stamp;
-        if self.source == Source::Original && is_in_the_way && held.stamp.time <= stripe.settings.frontier() {
-            stripe.forget_as(at.slot, handle, false);
-            return None;
-        }
-        Some(held.kind)
-    }
-
     /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
-    /// seen. `held` is what it held before an [old record](Self::make_way_for_old).
+    /// seen. It `deletes_again` if it is a delete that had arrived before, and has met a value.
     #[inline]
     fn reveals_gap(
         &self,
@@ -397,7 +402,7 @@ impl Intake {
         at: Address,
         record: &Record<'_>,
         outcome: Outcome,
-        held: Option<Kind>,
+        deletes_again: bool,
     ) -> bool {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
@@ -409,19 +414,11 @@ impl Intake {
                 let is_own = origin.region() == stripe.hlc.origin().region();
                 is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
             }
-            // A stranger's value has lost against a delete that some regions have forgotten by now.
             (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
-                let is_stranger = || !stripe.has_seen_region(at.slot, record.stamp.origin.region());
-                let may_be_forgotten = |handle| {
-                    let winner = Entry::at(&stripe.heap, handle);
-                    winner.kind() == Kind::Tombstone && (is_old(winner.stamp()) || is_stranger())
-                };
-                stripe.is_news(at.slot, record.stamp) && stripe.find(at, record.key).is_some_and(may_be_forgotten)
+                has_lost_to_old_delete(stripe, at, record.key, record.stamp)
             }
-            // The same, if the delete arrives a second time after the value.
-            (Source::Region, Outcome::Applied) if record.state == State::Tombstone => {
-                held == Some(Kind::Value) && !stripe.is_news(at.slot, record.stamp)
-            }
+            // A delete that some regions have forgotten arrives a second time, after a stranger's value.
+            (Source::Region, Outcome::Applied) => deletes_again,
             _ => false,
         }
     }
@@ -490,6 +487,33 @@ impl Intake {
             Outcome::Refused => self.tally.refused += 1,
         }
     }
+}
+
+/// Prepares a copy for a record that lies behind the frontier.
+///
+/// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its original has
+/// forgotten it already, and then accepted a stranger's older value.
+#[cold]
+fn make_way_for_old(stripe: &mut Stripe, at: Address, record: &Record<'_>) {
+    let is_in_the_way = |handle: &Handle| {
+        let held = Entry::at(&stripe.heap, *handle);
+        let is_newer = record.stamp < held.stamp() && held.stamp().time <= stripe.settings.frontier();
+        held.kind() == Kind::Tombstone && !held.is_collection() && is_newer
+    };
+    if let Some(handle) = stripe.find(at, record.key).filter(is_in_the_way) {
+        stripe.forget_as(at.slot, handle, false);
+    }
+}
+
+/// Returns whether a stranger's write has lost against a delete that some regions have forgotten by now.
+fn has_lost_to_old_delete(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp) -> bool {
+    let is_stranger = || !stripe.has_seen_region(at.slot, stamp.origin.region());
+    let may_be_forgotten = |handle| {
+        let winner = Entry::at(&stripe.heap, handle);
+        let is_old = winner.stamp().time <= stripe.settings.frontier();
+        winner.kind() == Kind::Tombstone && winner.stamp() > stamp && (is_old || is_stranger())
+    };
+    stripe.is_news(at.slot, stamp) && stripe.find(at, key).is_some_and(may_be_forgotten)
 }
 
 /// Looks at the key that an item is about to change.

@@ -170,6 +170,7 @@ impl Context<'_> {
             from: &job.next,
             is_whole: job.began.is_whole,
             is_concerned: self.other_region().is_none_or(|region| self.concerns(stripe, slot, region)),
+            only_inherits: stripe.only_inherits(slot),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.is_first_copy && stamp.origin.region() != self.consumer.region(),
             settled: self.settled(stripe).min(entry.stamp().time),

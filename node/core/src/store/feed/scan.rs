@@ -34,7 +34,7 @@ use crate::{
     store::{
         memory::{Entry, LogPosition},
         progress::{Seen, SeenTable},
-        records::{Address, Record, Sabotage, State},
+        records::{Address, Sabotage},
         stripe::{ScanPosition, Stretch, Stripe},
     },
 };
@@ -117,9 +117,9 @@ impl Lane {
         if context.vocabulary == Vocabulary::All && context.scope == Scope::Everything {
             // A node that may take the slot over has to ask for the same keys. Those with a marker were sent already.
             for part in stripe.lacking_parts(slot) {
-                let record = Record { key: part.key, stamp: part.stamp, state: State::Evicted };
-                let is_marker = part.life == part.stamp;
-                emit(&if is_marker { FeedItem::Record { slot, record } } else { FeedItem::Part { slot, part } });
+                // A marker would admit the value under the floor, even from a region that has missed its delete.
+                let lack = FeedItem::Lack { slot, key: part.key, stamp: part.stamp };
+                emit(&if part.life == part.stamp { lack } else { FeedItem::Part { slot, part } });
             }
         }
         if whole && context.vocabulary == Vocabulary::All && stripe.floor(slot) > Stamp::ZERO {

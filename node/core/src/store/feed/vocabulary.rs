@@ -53,6 +53,15 @@ pub enum FeedItem<'a> {
         /// The earliest bid wins.
         stamp: Stamp,
     },
+    /// The sender holds nothing of a key, and asks other regions for it. Only sent within a region.
+    Lack {
+        /// The key's slot.
+        slot: Slot,
+        /// The key.
+        key: &'a [u8],
+        /// The write that is wanted.
+        stamp: Stamp,
+    },
     /// The sender has other rules for key prefixes from here on. Before the first such item it has none.
     Prefixes {
         /// The [checksum](crate::store::Prefixes::checksum) of the rules.
@@ -139,6 +148,7 @@ impl FeedItem<'_> {
             | Self::Piece { slot, .. }
             | Self::Fill { slot, .. }
             | Self::Bid { slot, .. }
+            | Self::Lack { slot, .. }
             | Self::SlotBegin { slot, .. }
             | Self::SlotSeen { slot, .. }
             | Self::SlotForgotten { slot, .. }

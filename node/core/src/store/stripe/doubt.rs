@@ -31,6 +31,11 @@ impl Stripe {
         self.table(slot).floor_regions & bit(region) != 0
     }
 
+    /// Returns whether a slot has taken over what other regions have forgotten, and has forgotten nothing itself.
+    pub(in crate::store) fn only_inherits(&self, slot: Slot) -> bool {
+        self.table(slot).floor_regions != 0 && !self.floor_counts_for(slot, self.hlc.origin().region())
+    }
+
     /// Returns whether a slot has seen anything of a region.
     pub(in crate::store) fn has_seen_region(&self, slot: Slot, region: RegionId) -> bool {
         let mut of_region = self.seen.origins().filter(|origin| origin.region() == region);
@@ -84,19 +89,30 @@ impl Stripe {
 
     /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
     pub(super) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
+        if is_early {
+            return self.note_unseen(slot, stamp, is_withheld, u64::MAX);
+        }
         let (own, region) = (self.hlc.origin().region(), stamp.origin.region());
         let members = self.settings.peers() | bit(own);
-        let (origin, regions) = if is_early {
-            (stamp.origin, u64::MAX)
-        } else {
-            // This node has passed on the records of a region that is no member.
-            (all_of(if members & bit(region) == 0 { own } else { region }), members | self.acquaintances(slot, members))
-        };
+        let regions = members | self.acquaintances(slot, members);
+        // This node has passed on the records of a region that is no member.
+        let origin = all_of(if members & bit(region) == 0 { own } else { region });
         self.graveyard.forgotten.advance_slot(slot, origin, stamp.time);
         let table = self.table_mut(slot);
         table.floor_regions |= regions;
         if is_withheld {
-            table.raise_withheld_floors([stamp.time, if is_early { stamp.time } else { Time::ZERO }]);
+            table.raise_withheld_floors([stamp.time, Time::ZERO]);
+        }
+    }
+
+    /// Notes that a slot keeps nothing of a record that other regions may not have seen. It may have replaced records
+    /// of these `regions`.
+    pub(super) fn note_unseen(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, regions: u64) {
+        self.graveyard.forgotten.advance_slot(slot, stamp.origin, stamp.time);
+        let table = self.table_mut(slot);
+        table.floor_regions |= regions;
+        if is_withheld {
+            table.raise_withheld_floors([stamp.time; 2]);
         }
     }
 

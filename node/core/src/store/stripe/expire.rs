@@ -11,7 +11,7 @@
 //! Another region may have extended a value just before its expiry, and that change may still be in transit. The change
 //! contains the new expiry but not the value, so the value must still be here when the change arrives. An expired value
 //! is a miss at once, but its memory is kept until the frontier has passed its expiry, or for [`LATE_EXTENSION_MAX`] if
-//! that comes first.
+//! that comes first. A collection with later members always waits for the frontier, since they stay.
 
 use std::time::Duration;
 
@@ -78,9 +78,9 @@ impl Stripe {
         let settled = held.is_fill() || self.is_alone() || self.is_behind_frontier(slot, after);
         // A replica that is down holds the frontier back. An event does not have to wait for that.
         let is_awaited = || after.after(EVENT_DELAY_MAX) <= self.arrived(slot).min(Time::from_unix_ms(now_ms));
-        settled
-            || self.is_observed() && is_awaited()
-            || now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64)
+        let is_overdue = now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64);
+        let has_later_members = held.is_collection() && held.stamp().time >= after;
+        settled || !has_later_members && (is_overdue || self.is_observed() && is_awaited())
     }
 
     /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet.

@@ -136,7 +136,7 @@ impl Stripe {
     }
 
     /// Notes a key whose latest write has this stamp.
-    pub(super) fn ask_for(&mut self, slot: Slot, key: &[u8], stamp: Stamp, now: Time) {
+    pub(in crate::store) fn ask_for(&mut self, slot: Slot, key: &[u8], stamp: Stamp, now: Time) {
         self.add_lack(slot, &Part { key, life: stamp, stamp, change: Change::Expiry(None) }, now);
     }
 

@@ -34,6 +34,8 @@ struct Knowledge<'a> {
     sender: Sender<'a>,
     /// The time up to which the sender has seen all regions.
     arrived: Time,
+    /// Whether the sender's region has forgotten nothing in the slot itself.
+    only_inherits: bool,
     /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
     is_absent: bool,
 }
@@ -93,8 +95,8 @@ impl Stripe {
         // The items of this piece come next in the log.
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
-        let knowledge =
-            Knowledge { stripe: self, slot: at.slot, sender, arrived: content.arrived, is_absent: found.is_none() };
+        let (&Content { arrived, only_inherits, .. }, is_absent) = (content, found.is_none());
+        let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived, only_inherits, is_absent };
         let was_lacking = found.is_some() && collection.head.is_lacking();
         let mut merged = collection.merge(content, &knowledge);
         // Copies of this node have been told of the lack.
@@ -106,7 +108,8 @@ impl Stripe {
         let is_old = |(held, sent): (Stamp, Stamp)| {
             held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
         };
-        if sender.source == Source::Region && merged.ended.is_some_and(is_old) && self.may_stamp(at.slot) {
+        let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
+        if sender.source == Source::Region && has_ended_old && self.may_stamp(at.slot) {
             // A stranger's member has lost against a removal that some regions have forgotten by now.
             let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
             collection.resend(stamp);
@@ -307,6 +310,9 @@ impl Stripe {
             has_changed = is_dropped || collection.head != before;
         });
         stamp.into_iter().for_each(|stamp| self.log_change(slot, Item::key(slot, at.hash, stamp)));
+        if is_dropped && is_value && is_lost && end.source == Source::Region {
+            self.ask_for(slot, key, before.top, end.now);
+        }
         // A copy only follows its original, which has counted the reason.
         self.counters.dropped_in_doubt += u64::from(is_dropped && is_value && end.source != Source::Original);
         has_changed
@@ -320,14 +326,24 @@ impl Knowledge<'_> {
 
     /// Returns whether the source has passed a stamp only by the last watermark of its origin's predecessor. The first
     /// stamps of an origin may lie under that.
-    fn is_overlapped(&self, Stamp { time, origin }: Stamp) -> bool {
-        let is_sibling = |other: Origin| other.region() == origin.region() && Self::is_real(other);
-        let is_later = |other: Origin| is_sibling(other) && other.incarnation().is_after(origin.incarnation());
-        let passes =
-            |seen: &Seen, is_one: &dyn Fn(Origin) -> bool| seen.iter().any(|(it, to)| is_one(it) && time <= to);
-        let has_had = |seen: &Seen| time <= seen.at(origin) || passes(seen, &is_later);
-        self.sender.seen.is_some_and(|seen| !has_had(seen) && passes(seen, &is_sibling))
-            && !passes(&self.stripe.seen.of(self.slot), &is_later)
+    fn is_overlapped(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let passes = |seen: &Seen| seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to);
+        self.sender.seen.is_some_and(|seen| !Self::has_had(seen, stamp) && passes(seen))
+            && !Self::has_passed_successor(&self.stripe.seen.of(self.slot), stamp)
+    }
+
+    /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
+    fn has_had(seen: &Seen, stamp: Stamp) -> bool {
+        stamp.time <= seen.at(stamp.origin) || Self::has_passed_successor(seen, stamp)
+    }
+
+    fn has_passed_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
+        let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
+        seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && is_later(other) && time <= to)
+    }
+
+    fn are_siblings(other: Origin, origin: Origin) -> bool {
+        other.region() == origin.region() && Self::is_real(other)
     }
 }
 
@@ -373,9 +389,9 @@ impl Witness for Knowledge<'_> {
         // The first stamps of an origin may lie under the last watermark of its predecessor. So for what was
         // forgotten early, it is not enough that the source has seen a whole region.
         let is_early = |time| stripe.floor_counts_for_all(slot) && time > stripe.settings.frontier();
-        let is_known = |stamp @ Stamp { time, origin }: Stamp| {
-            self.sender.seen.is_some_and(|seen| time <= seen.at(origin))
-                || !is_early(time) && self.source_has_seen(stamp)
+        let is_known = |stamp: Stamp| {
+            self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
+                || !is_early(stamp.time) && self.source_has_seen(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
         until <= self.arrived && !is_early(until)
@@ -391,7 +407,8 @@ impl Witness for Knowledge<'_> {
             let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
             let reached = reached.fold(here.at(origin), Time::max);
             // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
-            let may_be_forgotten = reached > Time::ZERO || !has_met || Some(origin.region()) == self.sender.region;
+            let is_sender = Some(origin.region()) == self.sender.region;
+            let may_be_forgotten = if is_sender { !self.only_inherits } else { reached > Time::ZERO || !has_met };
             origin.region() != own && reached < time.min(until) && may_be_forgotten
         };
         match self.sender.seen {

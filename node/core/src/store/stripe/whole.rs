@@ -7,7 +7,8 @@
 //! its own that the source has evicted, or was never allowed to have. So it drops only what is in
 //! [doubt](crate::store::progress::doubt), and nothing at all if it has seen everything that the source has forgotten.
 //! Keys whose values do not reach all regions are in doubt only if the source has forgotten such a key. Keys that never
-//! leave their region are not.
+//! leave their region are not. If the source may only have evicted a value in doubt, the receiver asks the other regions
+//! for it.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -60,6 +61,7 @@ pub(in crate::store) struct WholeEnd<'a> {
     pub(in crate::store) floor: Stamp,
     /// What the source has seen of the slot.
     pub(in crate::store) seen: &'a Seen,
+    pub(in crate::store) now: Time,
 }
 
 /// The times up to which entries are in doubt; zero where none is.
@@ -82,6 +84,8 @@ struct Judge {
     regions: u64,
     /// Whether keys that never leave their region can be in doubt.
     has_local: bool,
+    /// The source may only have evicted values up to this time, so another region may still have them.
+    lost: Time,
 }
 
 impl Stripe {
@@ -105,6 +109,7 @@ impl Stripe {
             own: doubts_at(&has_for_own),
             regions: if source == Source::Original { u64::MAX } else { forgotten.regions },
             has_local: source != Source::Region,
+            lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
         };
         let doubts = judge.others;
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
@@ -171,9 +176,13 @@ impl Stripe {
                 self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
                 // A third region may lack this record, although it has seen all that the source has forgotten.
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
-                let writes = self.writes_of(entry);
+                let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
+                let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
                 self.note_lost(slot, stamp.time);
-                writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, true));
+                for write in writes.into_iter().chain([stamp]) {
+                    self.note_unseen(slot, write, is_withheld, judge.regions);
+                }
+                asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
             }
             let entry = Entry::at(&self.heap, *handle);
             match entry.part().filter(|part| part.stamp > end.floor) {
@@ -228,6 +237,16 @@ impl Stripe {
         self.counters.dropped_in_doubt += gone.len() as u64;
         gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
         !gone.is_empty()
+    }
+
+    /// Drops the fills that the former owner of a slot no longer has, and voids the tokens. Later fills stay.
+    pub(in crate::store) fn drop_unsent_fills(&mut self, slot: Slot, whole: &Whole) {
+        self.fills.tokens.void_slot(slot);
+        let gone = self.handles_where(slot, |entry| {
+            let stamp = entry.stamp();
+            entry.is_fill() && stamp.origin != self.hlc.origin() && whole.fills.get(entry.key()) != Some(&stamp)
+        });
+        gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
     }
 
     /// Returns the entries of a slot that meet a condition.

@@ -191,3 +191,18 @@ fn whole_slot_leaves_the_later_expiries_of_dropped_values_under_any_budget() {
     Link::new(&us, &eu, 7).flow(7);
     assert_eq!((missing(&eu, &keys), eu.counters().dropped_in_doubt), (50, 50));
 }
+
+#[test]
+fn giver_that_sends_a_taken_slot_again_changes_no_fill_of_the_new_owner() {
+    let (giver, taker) = (node(1, 1, 100), taker(1));
+    write(&giver, b"{t}other", b"v", None, at_ms(1));
+    delete(&giver, b"{t}other", at_ms(1));
+    tend(&giver, 2);
+    [b"{t}old", b"{t}yet"].into_iter().for_each(|key| fill(&giver, key, 1_000));
+    move_slot(&giver, &taker, 1_001);
+    taker.set_owned(the_slot(), 2);
+    delete(&taker, b"{t}old", at_ms(1_002));
+    fill(&taker, b"{t}new", 5_000);
+    move_slot(&giver, &taker, 5_001);
+    assert_eq!([b"{t}old", b"{t}yet", b"{t}new"].map(|key| read(&taker, key, 5_002).is_some()), [false, true, true]);
+}

@@ -16,6 +16,7 @@ pub(crate) enum Parcel {
     Piece { slot: Slot, key: Vec<u8>, stamp: Stamp, bytes: Vec<u8> },
     Fill { slot: Slot, key: Vec<u8>, value: Vec<u8>, rest: Fill<'static> },
     Bid { slot: Slot, key: Vec<u8>, stamp: Stamp },
+    Lack { slot: Slot, key: Vec<u8>, stamp: Stamp },
     Prefixes { checksum: u64 },
     Owed { slots: Arc<SlotSet> },
     Flush { slots: SlotRange, flush: Flush },
@@ -62,6 +63,7 @@ impl Parcel {
                 rest: Fill { key: &[], value: &[], ..*fill },
             },
             FeedItem::Bid { slot, key, stamp } => Self::Bid { slot: *slot, key: key.to_vec(), stamp: *stamp },
+            FeedItem::Lack { slot, key, stamp } => Self::Lack { slot: *slot, key: key.to_vec(), stamp: *stamp },
             FeedItem::Owed { slots } => Self::Owed { slots: slots.clone() },
             FeedItem::Prefixes { checksum } => Self::Prefixes { checksum: *checksum },
             FeedItem::Flush { slots, flush } => Self::Flush { slots: slots.clone(), flush: *flush },
@@ -97,6 +99,7 @@ impl Parcel {
             }
             Self::Fill { slot, key, value, rest } => FeedItem::Fill { slot: *slot, fill: Fill { key, value, ..*rest } },
             Self::Bid { slot, key, stamp } => FeedItem::Bid { slot: *slot, key, stamp: *stamp },
+            Self::Lack { slot, key, stamp } => FeedItem::Lack { slot: *slot, key, stamp: *stamp },
             Self::Owed { slots } => FeedItem::Owed { slots: slots.clone() },
             Self::Prefixes { checksum } => FeedItem::Prefixes { checksum: *checksum },
             Self::Flush { slots, flush } => FeedItem::Flush { slots: slots.clone(), flush: *flush },
@@ -119,7 +122,9 @@ impl Parcel {
             Self::Record { key, state: OwnedState::Value(value, _), .. }
             | Self::Piece { key, bytes: value, .. }
             | Self::Fill { key, value, .. } => 20 + key.len() + value.len(),
-            Self::Record { key, .. } | Self::Part { key, .. } | Self::Bid { key, .. } => 20 + key.len(),
+            Self::Record { key, .. } | Self::Part { key, .. } | Self::Bid { key, .. } | Self::Lack { key, .. } => {
+                20 + key.len()
+            }
             Self::Flush { .. } | Self::Prefixes { .. } | Self::SlotSeen { .. } | Self::SlotForgotten { .. } => 14,
             Self::SlotBegin { .. }
             | Self::SlotEnd { .. }

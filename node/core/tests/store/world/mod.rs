@@ -228,7 +228,7 @@ impl Parcel {
             }
             Self::Watermark { time, .. } => *time,
             Self::Fill { rest, .. } => rest.stamp.time,
-            Self::Bid { stamp, .. } => stamp.time,
+            Self::Bid { stamp, .. } | Self::Lack { stamp, .. } => stamp.time,
             Self::SlotBegin { .. } | Self::Speaks { .. } | Self::Prefixes { .. } | Self::Owed { .. } => Time::ZERO,
         };
         clock::too_far_ahead(latest, now.wall, MAX_DRIFT)

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use clock::{Origin, Time};
-use node_core::{cluster::Assignment, slot::SlotSet};
+use node_core::{cluster::Assignment, slot::SlotSet, store::Store};
 use scenario::{
     history::{Key, Kind},
     load::Load,
@@ -62,10 +62,12 @@ impl World {
             }
             let seen = store.lock(store.stripe_of(at.slot)).seen().at(at.slot, *origin);
             let claimed = times.partition_point(|(time, _)| *time <= seen).checked_sub(1).map(|last| times[last]);
-            // The base covers all that exists anywhere, and a write that was lost with its primary does not.
+            // A base covers all that exists anywhere, and a write that was lost with its primary does not. Other nodes
+            // take over what a base claims of the listed origins.
             let is_gone = |(time, written): &(Time, Duration)| {
+                let base = |store: &Store| store.lock(store.stripe_of(at.slot)).seen().of(at.slot).base();
                 self.regions[usize::from(origin.region().number()) - 1].may_have_lost(*written)
-                    && *time <= store.lock(store.stripe_of(at.slot)).seen().of(at.slot).base()
+                    && self.regions.iter().flat_map(|region| &region.processes).any(|any| *time <= base(&any.store))
             };
             let claimed = claimed.filter(|claimed| !is_gone(claimed)).map(|(time, _)| time);
             let held = self.held(process, first);
