@@ -5,7 +5,7 @@
 //! extent = 0 for changes | 4 for changes of a collection that the sender lacks a part of
 //!        | 1 if a whole copy is due and the sender has none
 //!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
-//!          then the time up to which the sender has seen all regions
+//!          then the time up to which the sender has seen all regions, and those regions
 //! ```
 //! The extent is 8 more if the sender's region has forgotten nothing in the slot itself.
 
@@ -48,6 +48,8 @@ pub(in crate::store) struct Content<'a> {
     pub(in crate::store) only_inherits: bool,
     /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
     pub(in crate::store) arrived: Time,
+    /// The regions that this is about, with one bit for each id.
+    pub(in crate::store) regions: u64,
     pub(in crate::store) head: Head,
     pub(super) leaf: Leaf<'a>,
 }
@@ -98,9 +100,10 @@ impl<'a> Piece<'a> {
             3 => Extent::Whole { from: read_place(bytes)?, to: None },
             _ => return None,
         };
-        let arrived = Time::from_ntp64(if matches!(extent, Extent::Whole { .. }) { bytes.number()? } else { 0 });
+        let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
+        let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
         let (only_inherits, head) = (number & ONLY_INHERITS != 0, Head::read_sent(bytes, self.stamp)?);
-        Some(Content { shape, extent, only_inherits, arrived, head, leaf: Leaf(bytes.0) })
+        Some(Content { shape, extent, only_inherits, arrived, regions, head, leaf: Leaf(bytes.0) })
     }
 }
 
@@ -132,7 +135,15 @@ impl<'a> Content<'a> {
     }
 
     const fn of_counter(head: Head, leaf: Leaf<'a>) -> Self {
-        Self { shape: Shape::Counter, extent: Extent::Changes, only_inherits: false, arrived: Time::ZERO, head, leaf }
+        Self {
+            shape: Shape::Counter,
+            extent: Extent::Changes,
+            only_inherits: false,
+            arrived: Time::ZERO,
+            regions: 0,
+            head,
+            leaf,
+        }
     }
 
     /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
@@ -213,6 +224,8 @@ pub(in crate::store) struct Cut<'a> {
     pub(in crate::store) settled: Time,
     /// Returns the time up to which this node has seen all regions.
     pub(in crate::store) arrived: &'a dyn Fn() -> Time,
+    /// The regions that this node knows, with one bit for each id.
+    pub(in crate::store) regions: u64,
 }
 
 /// The members that a cut has taken.
@@ -252,6 +265,7 @@ impl Cut<'_> {
         if is_copy {
             [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
             put_number(out, (self.arrived)().ntp64());
+            put_number(out, self.regions);
         }
         let only = |stamps: &Stamps, is_sent: &dyn Fn(Stamp) -> bool| {
             Stamps(stamps.iter().filter(|it| is_sent(*it)).collect())

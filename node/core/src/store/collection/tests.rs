@@ -40,6 +40,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             speaks_for: &|_| true,
             is_concerned: true,
             only_inherits: false,
+            regions: u64::MAX,
             is_lost: &|_| true,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use clock::{Now, Origin, RegionId, Stamp, Time};
+use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 
 use super::FeedItem;
 use crate::{
@@ -137,7 +137,8 @@ impl Intake {
                 stripe = store.let_others_pass(store.stripe_of(first), stripe);
             }
         }
-        self.has_taken = self.is_move() && store.owned().is_some_and(|owned| owned.contains(first));
+        let is_primary = stripe.hlc.origin().incarnation() != Incarnation::UNBORN;
+        self.has_taken = self.is_move() && is_primary && store.owned().is_some_and(|owned| owned.contains(first));
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {

@@ -16,7 +16,7 @@ use crate::{
         collection::{Cut, Piece, Place, Stored, Wanted},
         memory::Entry,
         progress::Seen,
-        records::{Reach, Record, Sabotage, State},
+        records::{Reach, Record, Sabotage, State, bit},
         stripe::{LATE_EXTENSION_MAX, Stripe},
     },
 };
@@ -170,6 +170,7 @@ impl Context<'_> {
             from: &job.next,
             is_whole: job.began.is_whole,
             is_concerned: self.other_region().is_none_or(|region| self.concerns(stripe, slot, region)),
+            regions: stripe.settings.peers() | bit(self.own),
             only_inherits: stripe.only_inherits(slot),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.is_first_copy && stamp.origin.region() != self.consumer.region(),

@@ -34,6 +34,8 @@ struct Knowledge<'a> {
     sender: Sender<'a>,
     /// The time up to which the sender has seen all regions.
     arrived: Time,
+    /// The peers that the sender did not know then, with one bit for each id.
+    unknown: u64,
     /// Whether the sender's region has forgotten nothing in the slot itself.
     only_inherits: bool,
     /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
@@ -96,7 +98,8 @@ impl Stripe {
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
         let (&Content { arrived, only_inherits, .. }, is_absent) = (content, found.is_none());
-        let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived, only_inherits, is_absent };
+        let unknown = self.settings.peers() & !content.regions;
+        let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived, unknown, only_inherits, is_absent };
         let was_lacking = found.is_some() && collection.head.is_lacking();
         let mut merged = collection.merge(content, &knowledge);
         // Copies of this node have been told of the lack.
@@ -357,7 +360,8 @@ impl Witness for Knowledge<'_> {
     }
 
     fn has_seen(&self, stamp: Stamp) -> bool {
-        self.stripe.has_seen(self.slot, stamp)
+        // A slot that moves back here has been dropped, with the writes of this origin.
+        if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
     }
 
     fn has_passed(&self, Stamp { time, origin }: Stamp) -> bool {
@@ -368,7 +372,8 @@ impl Witness for Knowledge<'_> {
 
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
-        (time <= self.arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp)
+        let has_arrived = time <= self.arrived && self.unknown & bit(origin.region()) == 0;
+        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp)
     }
 
     fn source_knows(&self, until: Time) -> bool {

@@ -198,11 +198,11 @@ fn giver_that_sends_a_taken_slot_again_changes_no_fill_of_the_new_owner() {
     write(&giver, b"{t}other", b"v", None, at_ms(1));
     delete(&giver, b"{t}other", at_ms(1));
     tend(&giver, 2);
-    [b"{t}old", b"{t}yet"].into_iter().for_each(|key| fill(&giver, key, 1_000));
-    move_slot(&giver, &taker, 1_001);
+    [b"{t}old", b"{t}yet"].into_iter().for_each(|key| fill(&giver, key, 10_000));
+    move_slot(&giver, &taker, 10_001);
     taker.set_owned(the_slot(), 2);
-    delete(&taker, b"{t}old", at_ms(1_002));
-    fill(&taker, b"{t}new", 5_000);
-    move_slot(&giver, &taker, 5_001);
-    assert_eq!([b"{t}old", b"{t}yet", b"{t}new"].map(|key| read(&taker, key, 5_002).is_some()), [false, true, true]);
+    delete(&taker, b"{t}old", at_ms(10_002));
+    fill(&taker, b"{t}new", 20_000);
+    move_slot(&giver, &taker, 20_001);
+    assert_eq!([b"{t}old", b"{t}yet", b"{t}new"].map(|key| read(&taker, key, 20_002).is_some()), [false, true, true]);
 }

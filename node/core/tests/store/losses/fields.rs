@@ -10,7 +10,7 @@ use proptest::{
     sample::select,
 };
 
-use super::{Link, run, node, replica_of, settle, tend};
+use super::{Link, node, replica_of, run, settle, tend};
 use crate::support::{at_ms, sampled};
 
 /// Too long for a lapsed field to keep.
