@@ -285,6 +285,10 @@ pub const STREAM_TRIM_BLOCKS_MAX: usize = 100;
 /// `max_drift`. Policy: a consumer group may skip an entry that is later still.
 pub const LATE_ENTRY_MARGIN: Duration = Duration::from_secs(2);
 
+/// How long a new primary without other regions records the removal of a member that it does not have. Policy: a member
+/// that its predecessor returns later is back, although it was removed.
+pub const RETURNS_AWAITED: Duration = Duration::from_secs(60);
+
 /// How long a failed primary, or another region in its place, may take to return entries of a stream. Policy: a consumer
 /// group may skip an entry that returns later.
 pub const RETURNED_ENTRY_MARGIN: Duration = Duration::from_secs(60 * 60);

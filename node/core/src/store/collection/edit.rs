@@ -14,7 +14,7 @@ use super::{
     trim::TRIMMABLE,
     view::View,
 };
-use crate::{store::records::Expiry, types::sum::Amount};
+use crate::{limits::RETURNS_AWAITED, store::records::Expiry, types::sum::Amount};
 
 /// Who else gets the changes of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
@@ -167,9 +167,10 @@ impl<'e> Edit<'e> {
         (self.sharing == Sharing::Regions || self.view().value(name) != Some(value)) && self.put(name, value)
     }
 
-    /// Removes a member, even if only another region has it. Returns whether it was here.
+    /// Removes a member, even if only another region has it, or a former primary. Returns whether it was here.
     pub fn remove(&mut self, name: &[u8]) -> bool {
-        (self.sharing >= Sharing::Notices || self.view().value(name).is_some()) && self.take(name)
+        let may_return = || self.sharing == Sharing::Copies && self.stamp.time < self.birth.after(RETURNS_AWAITED);
+        (self.sharing >= Sharing::Notices || may_return() || self.view().value(name).is_some()) && self.take(name)
     }
 
     /// Removes the member of a rank, after showing its name and its value to `look`.
