@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
+    time::Duration,
 };
 
 use clock::Time;
@@ -21,6 +22,11 @@ use crate::{
         records::{Address, Kind},
     },
 };
+
+/// How far stamps may be ahead of their node's clock after a restart or a failover: twice the default `max_drift`.
+///
+/// Policy: a change that is further ahead may find its field forgotten. The hash is then a miss until it is copied.
+const STAMP_LEAD_MAX: Duration = Duration::from_secs(1);
 
 /// The hashes of a stripe that have expired fields.
 #[derive(Debug, Default)]
@@ -68,13 +74,14 @@ impl Stripe {
     /// has to wait.
     ///
     /// A region may have changed the expiry after that time, before it heard of the earlier one. It has heard of it by
-    /// now, so such a change has arrived once the frontier has passed the present.
+    /// now, so such a change has arrived once the frontier has passed the present. A region whose stamps are ahead of
+    /// its clock may even use the field after its watermarks have passed the expiry.
     pub(super) fn await_late_expiries(&mut self, at: Address, key: &[u8], until: Time) -> bool {
         let may_expire = |handle| Entry::at(&self.heap, handle).field_expiries().is_some();
         let waits = self.find(at, key).is_some_and(may_expire) && self.sharing(key) == Sharing::Regions;
         if waits {
             self.collections.due.passed.insert(at, until);
-            self.collections.untidy.push_back((at, self.hlc.last()));
+            self.collections.untidy.push_back((at, self.hlc.last().max(until.after(STAMP_LEAD_MAX))));
         }
         waits
     }

@@ -94,9 +94,22 @@ fn regions_with_a_late_change() -> [Store; 2] {
 #[test]
 fn lapsed_field_waits_for_a_change_that_a_report_has_overtaken() {
     let regions = regions_with_a_late_change();
-    (50..54).for_each(|ms| tend(&regions[0], ms));
+    [50, 51, 5_000, 5_001].into_iter().for_each(|ms| tend(&regions[0], ms));
     assert!(regions[0].settings().frontier() > at_ms(12).wall && regions[0].settings().tombstone_bytes() > 0);
-    agree_on(&regions, 60, "v :-1");
+    agree_on(&regions, 6_000, "v :-1");
+}
+
+#[test]
+fn lapsed_field_waits_for_a_region_whose_stamps_are_ahead_of_its_clock() {
+    let regions = regions_with(&["HSET h f 1 other 1", "HPEXPIRE h 99 FIELDS 1 f"]);
+    let mut links = [0, 1].map(|from| Link::new(&regions[from], &regions[1 - from], 150));
+    for ms in 150..160 {
+        links.iter_mut().for_each(|link| link.flow(ms));
+        tend(&regions[0], ms);
+    }
+    assert_eq!(run(&regions[1], "HINCRBY h f 1", 90), [":2"]);
+    links[1].flow(160);
+    agree_on(&regions, 200, ":-2");
 }
 
 #[test]
@@ -126,14 +139,14 @@ fn increments_add_up_within_each_window() {
     agree_on(&regions, 208, "3 :90");
     // Only one region has forgotten that window when the next begins.
     let mut links = [0, 1].map(|from| Link::new(&regions[from], &regions[1 - from], 400));
-    for ms in 400..409 {
+    for ms in (400..4_000).step_by(400) {
         links.iter_mut().for_each(|link| link.flow(ms));
         tend(&regions[0], ms);
     }
     assert_eq!(regions.each_ref().map(|store| store.census().values + store.census().tombstones > 0), [false, true]);
-    run(&regions[0], "HINCRBY h f 7", 410);
-    run(&regions[0], "HPEXPIRE h 100 FIELDS 1 f", 410);
-    agree_on(&regions, 418, "7 :90");
+    run(&regions[0], "HINCRBY h f 7", 4_010);
+    run(&regions[0], "HPEXPIRE h 100 FIELDS 1 f", 4_010);
+    agree_on(&regions, 4_018, "7 :90");
 }
 
 #[test]
@@ -161,9 +174,9 @@ fn large_hash_expires_in_steps_and_leaves_nothing() {
         assert_eq!((store.counters().expired_fields, store.counters().expired), (FIELDS, 1));
         assert!(steps >= FIELDS / node_core::limits::EXPIRED_FIELDS_PER_HOLD as u64, "{steps}");
         if regions == 2 {
-            [30, 32].into_iter().for_each(|ms| settle(&[&store, &other], ms));
+            [30, 2_000].into_iter().for_each(|ms| settle(&[&store, &other], ms));
         }
-        tend(&store, 40);
+        tend(&store, 2_010);
         assert_eq!((store.census().values, store.census().tombstones, store.settings().tombstone_bytes()), (0, 0, 0));
     }
 }
@@ -230,12 +243,12 @@ proptest! {
                 _ => drop(run(&regions[region], &command.replace('@', name).replace('#', &ms.to_string()), ms)),
             }
         }
-        for ms in 1_000..1_004 {
+        for ms in [1_000, 1_001, 1_002, 3_000, 3_001] {
             links.iter_mut().flatten().for_each(|link| link.flow(ms));
             regions.iter().for_each(|store| tend(store, ms));
             to_replica.flow(ms);
         }
-        let state = |store| (["a", "b", "n"].map(|name| field(store, name, 2_000)), run(store, "HLEN h", 2_000));
+        let state = |store| (["a", "b", "n"].map(|name| field(store, name, 4_000)), run(store, "HLEN h", 4_000));
         for store in [&regions[1], &regions[2], &replica] {
             prop_assert_eq!((state(store), store.counters().refused_news), (state(&regions[0]), 0));
         }
