@@ -265,7 +265,7 @@ impl<'a> Stored<'a> {
     }
 
     /// Returns when the fields in the value of an entry expire, if any may.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn expiries_in(value: &[u8]) -> Option<Expiries> {
         value.last_chunk().filter(|_| value[0] & EXPIRING != 0).map(|bytes| Expiries::from_bytes(*bytes))
     }
@@ -284,10 +284,10 @@ impl<'a> Stored<'a> {
     }
 
     /// Returns the members that readers see at a time.
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn view_at(&self, now: Time) -> View<'a> {
         let has_expired = Self::expiries_in(self.value).is_some_and(|fields| fields.first.has_passed(now.unix_ms()));
-        if has_expired { self.view().at_time(now) } else { self.view() }
+        self.view().at_time(if has_expired { now } else { Time::ZERO })
     }
 
     pub(in crate::store) fn head(&self) -> Cow<'a, Head> {

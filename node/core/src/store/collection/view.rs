@@ -49,6 +49,7 @@ impl<'a> View<'a> {
     }
 
     /// Hides the fields that have expired at a time.
+    #[inline(always)]
     pub(super) const fn at_time(self, now: Time) -> Self {
         Self { now_ms: now.unix_ms(), ..self }
     }

@@ -416,13 +416,13 @@ impl Stripe {
     pub(super) fn find_value(&mut self, at: Address, key: &[u8], now: Time) -> Option<Handle> {
         self.drop_flushed(at);
         match self.table(at.slot).find_entry(&self.heap, at.hash, key) {
-            Some((handle, held)) if held.is_lasting() => Some(handle),
+            Some((handle, held)) if held.is_lasting() || held.is_lasting_collection() => Some(handle),
             None if !self.fills.are_used() => None,
             record => self.find_passing_value(at, key, record.map(|(handle, _)| handle), now),
         }
     }
 
-    /// The rest of [`find_value`](Self::find_value), for a collection, and a record that expires or has no value.
+    /// The rest of [`find_value`](Self::find_value), for a record in which something expires, or that has no value.
     fn find_passing_value(&mut self, at: Address, key: &[u8], record: Option<Handle>, now: Time) -> Option<Handle> {
         let value = record.and_then(|handle| self.drop_if_expired(at, handle, now));
         let value = value.and_then(|handle| self.drop_expired_fields(at, key, handle, now));

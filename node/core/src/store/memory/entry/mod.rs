@@ -302,6 +302,13 @@ impl<'a> Entry<'a> {
         self.0[0] & (KIND_MASK | EXPIRES | COLLECTION) == kind_bits(Kind::Value)
     }
 
+    /// Returns whether the entry is a collection in which nothing expires.
+    #[inline(always)]
+    pub(in crate::store) fn is_lasting_collection(self) -> bool {
+        self.0[0] & (KIND_MASK | EXPIRES | FILL | COLLECTION) == kind_bits(Kind::Value) | COLLECTION
+            && self.field_expiries().is_none()
+    }
+
     /// Returns whether the entry is a value, and another value of `length` bytes, with or without an expiry, would have
     /// the same header.
     #[inline]
