@@ -92,7 +92,7 @@ fn regions_keep_their_promises_with_fields() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 19);
 }
 
 #[test]
@@ -185,8 +185,8 @@ macro_rules! shows {
 
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
-    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 7,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 7,
+    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 10,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 12,
     register_detects_answers_of_replicas: ReplicaAnswers to "register" false 3,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
@@ -206,7 +206,7 @@ shows! {
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 1,
-    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 188,
+    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 2,
     seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 14,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
