@@ -156,7 +156,9 @@ impl Options {
 pub(crate) fn xdel(call: &mut Call<'_, '_, '_>) -> Done {
     let ids = parse_ids(call.args.from(2));
     let count = change(call, 1, |edit, _, events| {
-        let count = if Stream(edit.view()).exists() { stream::delete(edit, &ids?) } else { 0 };
+        // Another region may have the stream. Redis checks the ids only if it exists.
+        let ids = if Stream(edit.view()).exists() { ids? } else { ids.unwrap_or_default() };
+        let count = stream::delete(edit, &ids);
         events.extend((count > 0).then_some("xdel"));
         Ok(count)
     })?;

@@ -13,8 +13,9 @@ use crate::{
 pub(crate) fn xack(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
     let count = change(call, 1, |edit, _, _| {
-        let group = Group(&args[2]);
-        let ids = if group.exists(Stream(edit.view())) { parse_ids(args.from(3))? } else { Vec::new() };
+        let (group, ids) = (Group(&args[2]), parse_ids(args.from(3)));
+        // Another region may have the group. Redis checks the ids only if it exists.
+        let ids = if group.exists(Stream(edit.view())) { ids? } else { ids.unwrap_or_default() };
         Ok(ids.into_iter().filter(|id| group.acknowledge(edit, *id)).count())
     })?;
     call.reply.count(count);

@@ -73,3 +73,21 @@ fn read_without_a_result_does_not_undo_a_delete_in_another_region() {
     settle(&[&us, &eu], 200);
     assert_eq!([&us, &eu].map(|store| run(store, "EXISTS jobs", 300)), [[":0"], [":0"]]);
 }
+
+#[test]
+fn region_without_the_stream_removes_and_acknowledges_its_entries() {
+    let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+    for line in ["XADD jobs 1 job deleted", "XADD jobs 2 job done", "XGROUP CREATE jobs all 0"] {
+        run(&us, line, 1);
+    }
+    assert_eq!(take(&us, 2), ["deleted", "done"]);
+    for line in ["XDEL jobs 1", "XACK jobs all 1 2", "XDEL jobs no-id", "XACK jobs all no-id", "EXISTS jobs"] {
+        assert_eq!(run(&eu, line, 3), [":0"], "{line}");
+    }
+    settle(&[&us, &eu], 4);
+    for store in [&us, &eu] {
+        assert_eq!(run(store, "XRANGE jobs - +", 6), ["2-0", "job", "done"]);
+        assert_eq!(run(store, "XPENDING jobs all", 6), [":0"]);
+        assert!(run(store, "XPENDING jobs all - + 9 ann", 6).is_empty());
+    }
+}
