@@ -201,7 +201,7 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
     Some(id)
 }
 
-/// Removes the `TOP` of each writer whose entries are all gone, and cannot come back.
+/// Removes each `TOP` if all entries of its writer are gone, and cannot come back.
 fn remove_idle_tops(edit: &mut Edit<'_>) {
     let stream = Stream(edit.view());
     let end = stream.nth(0).map_or(Id::MAX, |first| first.id).min(settled(edit, RETURNED_ENTRY_MARGIN));

@@ -34,7 +34,7 @@ pub struct Position {
     spans: SmallVec<[Span; 3]>,
 }
 
-/// Ids of a writer whose entries were delivered.
+/// The ids of one writer's entries that were delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Span {
     writer: u64,
