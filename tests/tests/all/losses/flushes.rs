@@ -1,6 +1,8 @@
 //! A flush belongs to a database. It ends that database in every region and nothing else, whatever the region that
 //! flushes holds.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use meridian_tests::{
     KEY, Keys, Lab, Region, fail_over, members, of_one_node, operate, until, until_feeds, until_follows, with_lab,
@@ -182,6 +184,8 @@ fn flush_follows_its_slots_to_other_shards_and_replicas() {
         let after = Keys::new("after", KEYS).in_database(1);
         lab.wan.partition(&["us-east"])?;
         [&kept, &flushed].iter().try_for_each(|keys| keys.write(&lab.regions[1]))?;
+        // A new primary stamps up to `clock.max_drift` ahead, and the flush has to be later than these writes.
+        std::thread::sleep(Duration::from_millis(500));
         lab.regions[0].flush(1)?;
         after.write(&lab.regions[0])?;
         // No node that has taken the flush is left to tell eu-west.
