@@ -15,6 +15,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    ops::Range,
     time::Duration,
 };
 
@@ -257,6 +258,9 @@ pub struct History {
     /// A region that the others did not know at first, and when they all did. No delete has to cross before that.
     #[serde(skip)]
     pub joined: Option<(RegionIndex, Duration)>,
+    /// A region that was removed and added again, and for which time.
+    #[serde(skip)]
+    pub absence: Option<(RegionIndex, Range<Duration>)>,
     /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
     pub refused_news: BTreeMap<RegionIndex, u64>,
     /// Losses that faults may have caused.
@@ -387,9 +391,16 @@ impl History {
         self.regions.get(usize::from(region.0)).map_or("?", String::as_str)
     }
 
-    /// Returns whether two regions were strangers at this time: they had never been linked.
+    /// Returns whether two regions were strangers at this time: they had never been linked, or one has started empty
+    /// while the other was removed.
     pub fn are_strangers(&self, regions: [RegionIndex; 2], at: Duration) -> bool {
-        regions[0] != regions[1] && self.joined.is_some_and(|(late, joined)| regions.contains(&late) && at < joined)
+        let is_new = self.joined.is_some_and(|(late, joined)| regions.contains(&late) && at < joined);
+        let is_forgotten = self.absence.as_ref().is_some_and(|(absent, time)| {
+            let is_emptied = |loss: &&Loss| loss.whole && loss.region != *absent && regions.contains(&loss.region);
+            let mut losses = self.losses.iter().filter(is_emptied);
+            regions.contains(absent) && at < time.end && losses.any(|it| it.from <= at && time.start <= it.until)
+        });
+        regions[0] != regions[1] && (is_new || is_forgotten)
     }
 
     /// Returns whether a region may have lost an operation that it executed between these times.

@@ -95,6 +95,7 @@ impl World {
         self.steps_done = step + 1;
         self.joined_a_base = self.regions[..place].iter().flat_map(|region| &region.processes).any(has_had_base);
         self.joined = (self.plan == Plan::Joins).then_some(now);
+        self.absence.iter_mut().for_each(|absence| absence.end = now);
         let pause = if self.are_faults_suspended { 1..2 } else { PAUSE_MS };
         let pause = self.random.random_range(pause);
         self.after(Duration::from_millis(pause), Event::Membership(step + 1));
@@ -121,6 +122,7 @@ impl World {
         self.faults += 1;
         self.note(|| format!("{} is removed, and its writes since {from:?} may be lost", NAMES[place]));
         self.regions[place].is_removed = true;
+        self.absence = (self.plan == Plan::Returns).then_some(self.now..self.now);
         self.regions[place].injuries.push(PossibleLoss { from, until: None, whole: false });
     }
 
@@ -169,6 +171,7 @@ impl World {
             if !new.is_empty() {
                 // A primary may carry out the map long after it was decided.
                 self.joined = self.joined.map(|_| self.now);
+                self.absence.iter_mut().for_each(|absence| absence.end = self.now);
             }
             for id in gone {
                 self.end_links_at(region, index, place_of(id));

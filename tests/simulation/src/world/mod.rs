@@ -255,6 +255,8 @@ pub struct World {
     steps_done: usize,
     /// When it was linked for the first time, if that was after the start.
     joined: Option<Duration>,
+    /// From its removal until the others knew it again, if it returns.
+    absence: Option<std::ops::Range<Duration>>,
     /// How often the operator has found that only some of the others know it.
     looks_in_part: u32,
     /// Whether the others had forgotten incarnations by then.
@@ -404,6 +406,7 @@ impl World {
             plan,
             steps_done: 0,
             joined: None,
+            absence: None,
             looks_in_part: 0,
             joined_a_base: false,
             regions,
