@@ -32,6 +32,9 @@ pub(in crate::store) trait Witness {
     /// Returns whether the source may have forgotten something up to a time that has ended a write of the receiver, and
     /// has not arrived there.
     fn doubts(&self, until: Time) -> bool;
+    /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a stranger
+    /// has created does not have that floor itself.
+    fn floor_if_repeated(&self, sent: &Head) -> Stamp;
     /// Returns what becomes of a write that is news, but lies under the key's floor at this time. Only a source
     /// that has all of the collection `can_vouch` for it.
     fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict;
@@ -356,7 +359,11 @@ impl Collection {
     fn merge_members(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
         let (cleared, can_vouch) = (self.head.cleared, piece.can_vouch());
         let is_resent = piece.head.resent > Stamp::ZERO && !witness.has_seen(piece.head.resent);
-        let gone = if adopts || witness.is_copy() { Stamp::ZERO } else { self.head.gone };
+        let gone = match self.head.gone {
+            _ if adopts || witness.is_copy() => Stamp::ZERO,
+            gone if self.head.is_lacking() => gone,
+            gone => gone.max(witness.floor_if_repeated(&piece.head)),
+        };
         for member in piece.leaf.members() {
             if member.stamp <= cleared {
                 merged.note_if_ended(cleared, member, witness);

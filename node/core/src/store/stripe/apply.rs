@@ -73,7 +73,9 @@ impl Stripe {
         let held = entry.map(Entry::version);
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);
         let floor = if sabotaged { Stamp::ZERO } else { self.floor_for(at.slot, record.stamp) };
+        let is_repeated = |held| record.state.kind() == Kind::Value && self.has_outlived(at.slot, held, record.stamp);
         let outcome = match found.map(|handle| Entry::at(&self.heap, handle)) {
+            Some(_) if record.stamp <= floor && found.is_some_and(is_repeated) => Outcome::Refused,
             Some(entry) if entry.is_partial() => merge_where_partial(entry.stamp(), floor, record.version()),
             // A peer that does not support parts sends the whole life with the stamp of the latest change, which is
             // already here.
@@ -161,6 +163,22 @@ impl Stripe {
     /// Returns whether a stamp lies beyond what a slot has seen.
     pub(in crate::store) fn is_news(&self, slot: Slot, stamp: Stamp) -> bool {
         stamp.time > self.seen.at(slot, stamp.origin)
+    }
+
+    /// Returns whether a slot has seen a stamp by the watermark of its origin. The base may also pass lost writes.
+    pub(super) fn has_seen_by_name(&self, slot: Slot, stamp: Stamp) -> bool {
+        let seen = self.seen.at(slot, stamp.origin);
+        stamp.time <= seen && seen > self.seen.at(slot, self.rest())
+    }
+
+    /// Returns whether an entry is older than a write that has arrived and was forgotten. The entry is a stranger's
+    /// then, and the write must not come back through it.
+    pub(super) fn has_outlived(&self, slot: Slot, held: Handle, write: Stamp) -> bool {
+        let held = Entry::at(&self.heap, held).stamp();
+        write <= self.floor_for(slot, write)
+            && held < write
+            && held.origin.region() != write.origin.region()
+            && self.has_seen_by_name(slot, write)
     }
 
     /// Returns whether a write that is `held` and one that is `sent` were made in two regions without knowing of each

@@ -76,7 +76,9 @@ impl Stripe {
         let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
         let has_ended =
             |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
-        if record.is_some_and(has_ended) || self.has_flushed(at.slot, key, written) {
+        let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
+        let is_repeated = sender.source == Source::Region && found.is_some_and(is_repeated);
+        if record.is_some_and(has_ended) || is_repeated || self.has_flushed(at.slot, key, written) {
             self.disturb_fill(at, key, written, Outcome::Stale);
             return Ok(Outcome::Stale);
         }
@@ -335,6 +337,16 @@ impl Knowledge<'_> {
             && !Self::has_passed_successor(&self.stripe.seen.of(self.slot), stamp)
     }
 
+    /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
+    /// the successor has passed it before it was returned.
+    fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && to < time);
+        let lacks = |seen: &Seen| ends_before(seen) && Self::has_passed_successor(seen, stamp);
+        self.sender.source == Source::Region
+            && self.sender.seen.is_some_and(lacks)
+            && self.stripe.has_seen_by_name(self.slot, stamp)
+    }
+
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
     fn has_had(seen: &Seen, stamp: Stamp) -> bool {
         stamp.time <= seen.at(stamp.origin) || Self::has_passed_successor(seen, stamp)
@@ -373,7 +385,7 @@ impl Witness for Knowledge<'_> {
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
         let has_arrived = time <= self.arrived && self.unknown & bit(origin.region()) == 0;
-        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp)
+        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp) && !self.is_returned(stamp)
     }
 
     fn source_knows(&self, until: Time) -> bool {
@@ -435,10 +447,16 @@ impl Witness for Knowledge<'_> {
         self.stripe.are_concurrent(self.slot, held, sent, self.sender.row)
     }
 
+    fn floor_if_repeated(&self, sent: &Head) -> Stamp {
+        let Self { stripe, slot, sender, .. } = *self;
+        let is_repeated = sender.source == Source::Region
+            && sender.seen.is_none()
+            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_seen_by_name(slot, stamp));
+        if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
+    }
+
     fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict {
-        let region = stamp.origin.region();
-        let is_stranger =
-            !self.stripe.floor_counts_for(self.slot, region) && !self.stripe.has_seen_region(self.slot, region);
+        let is_stranger = !self.stripe.floor_counts_for(self.slot, stamp.origin.region());
         if is_stranger || can_vouch && self.source_knows(floor) {
             Verdict::Accepted
         } else if self.sender.source == Source::Replica {
