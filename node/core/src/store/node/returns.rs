@@ -44,7 +44,7 @@ impl Store {
         let base = self.seen_minima(NO_TIME).base();
         if seen.base_maximum() > base {
             seen.drop_covered(|_| false);
-            seen.lower_base(base);
+            seen.lower_base_and_raised(base);
         }
     }
 

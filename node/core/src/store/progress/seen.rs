@@ -281,15 +281,20 @@ impl SeenTable {
         Some(self.origins.remove(place).1)
     }
 
-    /// Withdraws the base, and the entries that it may have raised.
-    pub(in crate::store) fn withdraw_base(&mut self) {
+    /// Lowers the base to `limit`, and the entries that it may have raised.
+    pub(in crate::store) fn lower_base_and_raised(&mut self, limit: Time) {
         let base = self.base.greatest();
         for (_, times) in &mut self.origins {
-            times.change_all(|time| if time > base { time } else { Time::ZERO });
+            times.change_all(|time| if time > base { time } else { time.min(limit) });
         }
+        self.lower_base(limit);
+    }
+
+    /// Withdraws the base, and the entries that it may have raised.
+    pub(in crate::store) fn withdraw_base(&mut self) {
+        self.lower_base_and_raised(Time::ZERO);
         self.origins.retain(|(_, times)| times.greatest() > Time::ZERO);
         self.version += 1;
-        self.lower_base(Time::ZERO);
     }
 
     /// Keeps only these origins in the list, so that all others count as seen up to the base.
