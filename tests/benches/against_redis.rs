@@ -5,8 +5,9 @@
 //! pinned to a core. They take turns, and the median of the rounds counts.
 //!
 //! ```text
-//! cargo bench -p meridian-tests --bench against_redis [-- [ROUNDS] [strings] [collections] [memory]]
+//! cargo bench -p meridian-tests --bench against_redis [-- [ROUNDS] [PART…]]
 //! ```
+//! The parts are `strings`, `collections`, `streams`, `channels` and `memory`.
 //! `VALKEY_SERVER=PATH[:PATH…]` replaces redis-server, and the ratios refer to the best of these peers.
 //! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last row of strings needs `ulimit -n 20000`.
 
@@ -14,7 +15,8 @@ mod flood;
 
 use std::{
     env,
-    net::TcpListener,
+    io::{Read, Write},
+    net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{self, Command, Stdio},
     time::Duration,
@@ -77,6 +79,20 @@ const ON_COLLECTIONS: &[Row] = &[
     (Request("LPOP list", 2), 16, CONNECTIONS, 800_000),
 ];
 
+/// The reads find the entries that the first row has added.
+const ON_STREAMS: &[Row] = &[
+    (Request("XADD stream STAR field 0123456789", 2), 16, CONNECTIONS, 800_000),
+    (Request("XADD capped MAXLEN ~ 1000 STAR field 0123456789", 2), 16, CONNECTIONS, 400_000),
+    (Request("XREADGROUP GROUP group one COUNT 1 STREAMS stream >", 13), 16, CONNECTIONS, 160_000),
+    (Request("XREADGROUP GROUP group ten COUNT 10 STREAMS stream >", 85), 16, CONNECTIONS, 64_000),
+];
+
+const PUBLISH: Request = Request("PUBLISH channel 0123456789", 1);
+const SUBSCRIBED: &str = "*3\r\n$9\r\nsubscribe\r\n$7\r\nchannel\r\n:1\r\n";
+const MESSAGE: &str = "*3\r\n$7\r\nmessage\r\n$7\r\nchannel\r\n$10\r\n0123456789\r\n";
+/// The subscribers, the messages after which they read, and the messages of a round.
+const ON_CHANNELS: &[(usize, u64, u64)] = &[(1, 8_000, 800_000), (1_000, 800, 8_000)];
+
 /// What is stored, the command that writes it with how many numbers, and how often all that is sent.
 const IN_MEMORY: &[(&str, Filling, u64)] = &[
     ("hashes of 10", (HASHES_OF_TEN, MEMBERS), 1),
@@ -92,18 +108,26 @@ const IN_MEMORY: &[(&str, Filling, u64)] = &[
 
 fn main() -> Result<()> {
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(ROUNDS);
-    let parts = ["strings", "collections", "memory"].map(|part| env::args().any(|argument| argument == part));
-    let [strings, collections, memory] = if parts.contains(&true) { parts } else { [true; 3] };
+    let parts = ["strings", "collections", "streams", "channels", "memory"];
+    let parts = parts.map(|part| env::args().any(|argument| argument == part));
+    let [strings, collections, streams, channels, memory] = if parts.contains(&true) { parts } else { [true; _] };
     let peers = env::var_os("VALKEY_SERVER").unwrap_or_else(|| "redis-server".into());
     let builds = [meridian()?.into()].into_iter().chain(env::var_os("MERIDIAN_OTHER_BINARY").map(PathBuf::from));
     let programs = Programs { peers: env::split_paths(&peers).collect(), builds: builds.collect() };
     pin(process::id(), CORES[1])?;
     println!("columns: {:?}, {:?}", programs.peers, programs.builds);
+    println!("times: microseconds per command (user + kernel), median of {rounds} rounds, and ratio to the best peer");
     if strings {
-        programs.compare_times(STRINGS, ON_STRINGS, KEYS, rounds)?;
+        programs.compare_times(&programs.start_with(STRINGS)?, ON_STRINGS, KEYS, rounds)?;
     }
     if collections {
-        programs.compare_times(COLLECTIONS, ON_COLLECTIONS, MEMBERS, rounds)?;
+        programs.compare_times(&programs.start_with(COLLECTIONS)?, ON_COLLECTIONS, MEMBERS, rounds)?;
+    }
+    if streams {
+        programs.compare_streams(rounds)?;
+    }
+    if channels {
+        programs.compare_channels(rounds)?;
     }
     if memory {
         programs.compare_memory()?;
@@ -117,27 +141,55 @@ struct Programs {
 }
 
 impl Programs {
-    fn compare_times(&self, fillings: &[Filling], rows: &[Row], numbers: u64, rounds: usize) -> Result<()> {
-        let servers = self.start()?;
-        fillings.iter().try_for_each(|filling| fill(&servers, *filling))?;
-        println!("microseconds per command (user + kernel), median of {rounds} rounds, and ratio to the best peer");
+    fn compare_times(&self, servers: &[Server], rows: &[Row], numbers: u64, rounds: usize) -> Result<()> {
         for &(request, pipeline, connections, commands) in rows {
-            let (flood, mut runs) = (Flood::new(request, numbers, pipeline), vec![Vec::new(); servers.len()]);
-            for _ in 0..rounds {
-                for (server, runs) in servers.iter().zip(&mut runs) {
-                    runs.push(server.measure(&flood, connections, commands)?);
-                }
-            }
-            let medians: Vec<_> = runs.into_iter().map(median).collect();
-            let best = medians[..self.peers.len()].iter().map(|time| time.sum()).min().unwrap_or_default();
-            print!("{:<19.18}by {pipeline:<3}{connections:>5} clients", request.0);
-            for time in &medians {
-                let micros = |time: Duration| time.as_secs_f64() * 1e6 / commands as f64;
-                let [all, user, kernel] = [time.sum(), time.user, time.kernel].map(micros);
-                print!("{all:>8.2} ({user:.2}+{kernel:.2}) {:.2}", time.sum().div_duration_f64(best));
-            }
-            println!();
+            let flood = Flood::new(request, numbers, pipeline);
+            print!("{:<35.34}by {pipeline:<3}{connections:>5} clients", request.0);
+            self.compare_row(servers, commands, rounds, |server| server.measure(&flood, connections, commands))?;
         }
+        Ok(())
+    }
+
+    fn compare_streams(&self, rounds: usize) -> Result<()> {
+        let (servers, create) = (self.start()?, ["CREATE", "stream", "group", "0", "MKSTREAM"]);
+        for server in &servers {
+            redis::cmd("XGROUP").arg(&create).exec(&mut server.connect()?)?;
+        }
+        self.compare_times(&servers, ON_STREAMS, MEMBERS, rounds)
+    }
+
+    fn compare_channels(&self, rounds: usize) -> Result<()> {
+        let flood = Flood::new(PUBLISH, MEMBERS, 16);
+        for &(subscribers, burst, commands) in ON_CHANNELS {
+            print!("{:<35}by 16 {subscribers:>5} readers", PUBLISH.0);
+            let measure = |server: &Server| server.measure_messages(&flood, subscribers, burst, commands);
+            self.compare_row(&self.start()?, commands, rounds, measure)?;
+        }
+        Ok(())
+    }
+
+    /// Lets the servers take turns, and prints their times.
+    fn compare_row(
+        &self,
+        servers: &[Server],
+        commands: u64,
+        rounds: usize,
+        measure: impl Fn(&Server) -> Result<CpuTime>,
+    ) -> Result<()> {
+        let mut runs = vec![Vec::new(); servers.len()];
+        for _ in 0..rounds {
+            for (server, runs) in servers.iter().zip(&mut runs) {
+                runs.push(measure(server)?);
+            }
+        }
+        let medians: Vec<_> = runs.into_iter().map(median).collect();
+        let best = medians[..self.peers.len()].iter().map(|time| time.sum()).min().unwrap_or_default();
+        for time in &medians {
+            let micros = |time: Duration| time.as_secs_f64() * 1e6 / commands as f64;
+            let [all, user, kernel] = [time.sum(), time.user, time.kernel].map(micros);
+            print!("{all:>8.2} ({user:.2}+{kernel:.2}) {:.2}", time.sum().div_duration_f64(best));
+        }
+        println!();
         Ok(())
     }
 
@@ -155,6 +207,11 @@ impl Programs {
             println!();
         }
         Ok(())
+    }
+
+    fn start_with(&self, fillings: &[Filling]) -> Result<Vec<Server>> {
+        let servers = self.start()?;
+        fillings.iter().try_for_each(|filling| fill(&servers, *filling)).map(|()| servers)
     }
 
     fn start(&self) -> Result<Vec<Server>> {
@@ -202,6 +259,25 @@ impl Server {
         let (streams, before) = (flood::connect(self.port, connections)?, CpuTime::of(self.process.pid())?);
         flood.send_on(&streams, commands)?;
         Ok(CpuTime::of(self.process.pid())?.since(before))
+    }
+
+    /// As [`measure`](Self::measure), for a flood that publishes. The subscribers read all messages after each burst.
+    fn measure_messages(&self, flood: &Flood, subscribers: usize, burst: u64, commands: u64) -> Result<CpuTime> {
+        let subscribers = (0..subscribers).map(|_| self.subscribe()).collect::<Result<Vec<_>>>()?;
+        let mut messages = vec![0; burst as usize * MESSAGE.len()];
+        let (streams, before) = (flood::connect(self.port, CONNECTIONS)?, CpuTime::of(self.process.pid())?);
+        for _ in 0..commands / burst {
+            flood.send_on(&streams, burst)?;
+            subscribers.iter().try_for_each(|mut subscriber| subscriber.read_exact(&mut messages))?;
+        }
+        Ok(CpuTime::of(self.process.pid())?.since(before))
+    }
+
+    fn subscribe(&self) -> Result<TcpStream> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
+        stream.write_all(b"SUBSCRIBE channel\r\n")?;
+        stream.read_exact(&mut [0; SUBSCRIBED.len()])?;
+        Ok(stream)
     }
 }
 

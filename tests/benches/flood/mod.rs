@@ -31,8 +31,8 @@ const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
 
 /// The words of a command, and the number of lines of its reply.
 ///
-/// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, and `LIMITER` for the
-/// script of a rate limiter. The words after `*` come ten times, and `@` counts them.
+/// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, `LIMITER` for the
+/// script of a rate limiter, and `STAR` for an asterisk. The words after `*` come ten times, and `@` counts them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request(pub(crate) &'static str, pub(crate) usize);
 
@@ -49,6 +49,7 @@ impl Request {
             let word = match word {
                 "VALUE" => "v".repeat(VALUE_BYTES),
                 "LIMITER" => LIMITER.to_owned(),
+                "STAR" => "*".to_owned(),
                 "%" => number().to_string(),
                 _ => word.strip_suffix('#').map_or_else(|| word.to_owned(), |name| format!("{name}{:012}", number())),
             };
