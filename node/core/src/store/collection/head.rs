@@ -115,12 +115,10 @@ impl Head {
     /// Returns a stamp that no other one of the collection exceeds. It is the stamp of its entry.
     #[inline]
     pub(in crate::store) fn greatest(&self) -> Stamp {
-        self.top
-            .max(self.cleared)
-            .max(self.gone)
-            .max(self.resent)
-            .max(self.latest.greatest())
-            .max(self.lacks.greatest())
+        // `top` is nearly always the greatest, and then the times alone decide.
+        let later = |one: Stamp, other: Stamp| if other.time < one.time || other == one { one } else { one.max(other) };
+        let single = [self.cleared, self.gone, self.resent].into_iter().fold(self.top, later);
+        self.lacks.iter().fold(self.latest.iter().fold(single, later), later)
     }
 
     /// Returns the stamp of the latest write or delete.

@@ -132,8 +132,8 @@ impl Collection {
             out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
             out.extend_from_slice(leaf.0);
         } else {
-            out.push(self.members.shape as u8 | LARGE);
-            out.extend(number.unwrap_or_default().to_le_bytes());
+            let [a, b, c, d] = number.unwrap_or_default().to_le_bytes();
+            out.extend_from_slice(&[self.members.shape as u8 | LARGE, a, b, c, d]);
         }
         if let Some(expiries) = self.members.expiries() {
             out[0] |= EXPIRING;
@@ -275,7 +275,7 @@ impl<'a> Stored<'a> {
         Self::shape_in(self.value)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(in crate::store) fn view(&self) -> View<'a> {
         match self.large {
             Some(large) => large.members.view(),

@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     slot::Slot,
     store::{
-        collection::{Collection, Edit, Head, Shape, Sharing, Stored, View},
+        collection::{Collection, Edit, Expiries, Head, Shape, Sharing, Stored, View},
         eviction::access,
         memory::{Entry, Handle, HeapFull, Item, entry},
         records::{Address, Expiry, Kind, Reach, Record, Sabotage, State},
@@ -118,10 +118,11 @@ impl Stripe {
         if value.is_some() && !is_served && !replaces {
             return Err(EditError::WrongShape);
         }
-        let found = if is_served { value.map(|(handle, _)| handle) } else { self.find(at, key) };
-        let held = found.map_or(Stamp::ZERO, |handle| Entry::at(&self.heap, handle).newest());
-        let stamp = self.issue(at.slot, held, now);
-        let mut open = self.open(at.slot, key, found);
+        let entry = |handle| (handle, Entry::at(&self.heap, handle));
+        let (found, held) = if is_served { value } else { self.find(at, key).map(entry) }.unzip();
+        let number = held.and_then(number_in);
+        let stamp = self.issue(at.slot, held.map_or(Stamp::ZERO, Entry::newest), now);
+        let mut open = self.open_numbered(at.slot, key, found, number);
         if shape == Shape::Counter {
             self.begin_counter(&mut open);
         }
@@ -139,7 +140,8 @@ impl Stripe {
         written: Option<Stamp>,
         now: Time,
     ) -> Result<(), EditError> {
-        let is_new = open.found.is_none_or(|handle| !Entry::at(&self.heap, handle).is_collection());
+        let is_collection = |handle| Entry::at(&self.heap, handle).is_collection();
+        let is_new = open.number.is_none() && !open.found.is_some_and(is_collection);
         let is_refused = is_new && !self.settings.takes_collections(now);
         let Some(stamp) = written.filter(|_| !is_refused) else {
             let (is_put, found) = (!open.collection.members.view().is_empty(), open.found);
@@ -200,24 +202,32 @@ impl Stripe {
     /// Opens the collection of a key, whose entry is `found`. If that is none, it begins with what the entry, or else
     /// the slot, says about the past of the key.
     pub(super) fn open(&mut self, slot: Slot, key: &[u8], found: Option<Handle>) -> Open {
-        let Account { number, removed } =
-            found.and_then(|handle| self.account(handle)).unwrap_or(Account { number: None, removed: 0 });
+        self.open_numbered(slot, key, found, found.and_then(|handle| number_in(Entry::at(&self.heap, handle))))
+    }
+
+    /// As [`open`](Self::open), with the number that the entry has if its collection is large.
+    #[inline(always)]
+    fn open_numbered(&mut self, slot: Slot, key: &[u8], found: Option<Handle>, number: Option<u32>) -> Open {
         let mut collection = match number {
             Some(number) => self.collections.take(number),
-            None => self.collections.spare.take().unwrap_or_else(|| Box::new(Collection::new())),
+            None => self.load_small(slot, found),
         };
-        if number.is_none() {
-            let held = found.map(|handle| Entry::at(&self.heap, handle));
-            match held.and_then(|held| self.stored(held)) {
-                Some(stored) => collection.load(stored),
-                None => collection.head = self.first_head(slot, held),
-            }
-        }
+        let removed = collection.members.removed();
         collection.members.touched = self.log_end();
         if self.table(slot).flushed > Time::ZERO {
             collection.clear(self.flush_stamp(slot, key));
         }
         Open { collection, found, number, removed }
+    }
+
+    fn load_small(&mut self, slot: Slot, found: Option<Handle>) -> Box<Collection> {
+        let mut collection = self.collections.spare.take().unwrap_or_else(|| Box::new(Collection::new()));
+        let held = found.map(|handle| Entry::at(&self.heap, handle));
+        match held.and_then(|held| self.stored(held)) {
+            Some(stored) => collection.load(stored),
+            None => collection.head = self.first_head(slot, held),
+        }
+        collection
     }
 
     fn first_head(&self, slot: Slot, held: Option<Entry<'_>>) -> Head {
@@ -274,6 +284,7 @@ impl Stripe {
         let expiry = collection.head.expiry.filter(|_| kind == Kind::Value);
         let record = Record { key, stamp, state: State::Value { bytes: &value, expiry } };
         let written = self.write_collection(at, open.found, &record, kind, used);
+        let (shape, fields) = (Stored::shape_in(&value), Stored::expiries_in(&value));
         self.collections.value = value;
         let Ok(handle) = written else {
             self.collections.free_number(number.filter(|_| open.number.is_none()));
@@ -288,7 +299,10 @@ impl Stripe {
             Some(number) => self.collections.put(number, collection),
             None => self.collections.recycle(collection),
         }
-        self.note_stored(at, handle, expiry);
+        if kind == Kind::Value {
+            self.waiters.wake(key, shape);
+        }
+        self.note_stored(at, stamp.time, expiry, fields);
         // A field that has lapsed may come back. Its key is buried when that field is forgotten.
         if kind != Kind::Value && lapsed.is_none() && !self.collections.copying.contains_key(&at) {
             self.bury(at, handle);
@@ -331,6 +345,19 @@ impl Stripe {
             used.into_iter().for_each(|now| _ = self.touch(handle, now));
             return Ok(handle);
         }
+        self.write_anew(at, found, record, kind, used)
+    }
+
+    /// The rest of [`write_collection`](Self::write_collection), for an entry that changes its size or its kind.
+    #[inline(never)]
+    fn write_anew(
+        &mut self,
+        at: Address,
+        found: Option<Handle>,
+        record: &Record<'_>,
+        kind: Kind,
+        used: Option<Time>,
+    ) -> Result<Handle, HeapFull> {
         let before = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| held.kind() == Kind::Value);
         let (had_value, now) = (before.is_some(), used.unwrap_or(record.stamp.time));
         let access = match before.map(Entry::access) {
@@ -350,12 +377,7 @@ impl Stripe {
         Ok(handle)
     }
 
-    fn note_stored(&mut self, at: Address, handle: Handle, expiry: Option<Expiry>) {
-        let held = Entry::at(&self.heap, handle);
-        let (time, kind, fields) = (held.stamp().time, held.kind(), held.field_expiries());
-        if kind == Kind::Value {
-            self.waiters.wake(held.key(), Stored::shape_in(held.value()));
-        }
+    fn note_stored(&mut self, at: Address, time: Time, expiry: Option<Expiry>, fields: Option<Expiries>) {
         let table = self.table_mut(at.slot);
         table.newest = table.newest.max(time);
         self.note_due(at.slot, expiry);
@@ -371,4 +393,10 @@ impl Stripe {
 #[inline(always)]
 pub(super) fn shape_of(entry: Entry<'_>) -> Option<Shape> {
     entry.is_collection().then(|| Stored::shape_in(entry.value()))
+}
+
+/// Returns the number of an entry's collection, if that is large.
+#[inline(always)]
+pub(super) fn number_in(entry: Entry<'_>) -> Option<u32> {
+    entry.is_collection().then(|| Stored::number_in(entry.value()))?
 }

@@ -5,13 +5,13 @@ use std::mem;
 
 use clock::{Stamp, Time};
 
-use super::{EditError, Joint, Stripe};
+use super::{EditError, Joint, Stripe, collections::number_in};
 use crate::{
     database::Database,
     limits::SIFTED_MEMBERS_PER_HOLD,
     slot::{Slot, SlotRange},
     store::{
-        collection::{Edit, Members, Shape, Stored},
+        collection::{Edit, Members, Shape},
         memory::{Entry, Handle, HeapFull},
         records::{Address, Expiry, Flush},
     },
@@ -117,7 +117,6 @@ impl Stripe {
 
     /// Returns the number of an entry's collection, if that is large.
     fn number_of(&self, handle: Handle) -> Option<u32> {
-        let entry = Entry::at(&self.heap, handle);
-        entry.is_collection().then(|| Stored::number_in(entry.value()))?
+        number_in(Entry::at(&self.heap, handle))
     }
 }
