@@ -93,7 +93,7 @@ fn add(call: &mut Call<'_, '_, '_>, options: Options, pairs: Args<'_>) -> Done {
             if options.increments {
                 last = Some(Score::read(&set.add(name, Score::new(given).bytes(), Score::new(score).bytes())));
             } else if held == Some(score) {
-                set.ensure(name, Score::new(score).bytes());
+                set.confirm(name, Score::new(score).bytes());
             } else {
                 set.put(name, Score::new(score).bytes());
             }

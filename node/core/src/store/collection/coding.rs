@@ -136,6 +136,12 @@ impl<'a> Reader<'a> {
         self.number()?.try_into().ok()
     }
 
+    /// As [`length`](Self::length), for one that is so small that a sum of a few cannot overflow.
+    #[inline(always)]
+    pub(super) fn small_length(&mut self) -> Option<usize> {
+        u32::try_from(self.number()?).ok().map(|length| length as usize)
+    }
+
     /// Reads a length, and as many bytes.
     #[inline]
     pub(super) fn counted(&mut self) -> Option<&'a [u8]> {

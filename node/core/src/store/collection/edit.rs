@@ -167,6 +167,13 @@ impl<'e> Edit<'e> {
         (self.sharing == Sharing::Regions || self.view().value(name) != Some(value)) && self.put(name, value)
     }
 
+    /// As [`ensure`](Self::ensure), for a member that is known to have this value.
+    pub fn confirm(&mut self, name: &[u8], value: &[u8]) {
+        if self.sharing == Sharing::Regions {
+            self.put(name, value);
+        }
+    }
+
     /// Removes a member, even if only another region has it, or a former primary. Returns whether it was here.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         let may_return = || self.sharing == Sharing::Copies && self.stamp.time < self.birth.after(RETURNS_AWAITED);
@@ -189,8 +196,8 @@ impl<'e> Edit<'e> {
         }
         // A trim leaves the members with its own stamp.
         let rank = self.view().rank_of(&[TRIMMABLE]);
-        while self.view().at(rank).is_some_and(|(name, _)| name[1..] <= trim[1..]) {
-            self.pop(rank, |_, _| ());
+        while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name[1..] <= trim[1..]) {
+            self.take(&SmallVec::<[u8; 32]>::from_slice(name));
         }
     }
 

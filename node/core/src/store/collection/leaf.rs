@@ -22,7 +22,7 @@ use super::{
     order::{Order, Shape, number_of},
     tally::Tally,
 };
-use crate::store::records::Expiry;
+use crate::store::{cpu::same_key, records::Expiry};
 
 const CLASS_SHIFT: u32 = 5;
 const REMOVED: u8 = 1 << 4;
@@ -173,7 +173,7 @@ impl<'a> Leaf<'a> {
         }
         let mut count = 0;
         for packed in self.packed() {
-            if packed.name.last() == name.last() && packed.name == name {
+            if packed.name.last() == name.last() && same_key(packed.name, name) {
                 return (count, Ok(packed));
             }
             count += 1;
@@ -261,13 +261,16 @@ impl<'a> Iterator for Packing<'a> {
             length @ ..PUSHED => (length.into(), 0, None),
             PUSHED => (0, 0, Some(rest.number()?)),
             _ => {
-                let number = rest.length()?;
-                (number >> 1, if number & 1 == 1 { rest.length()? } else { 0 }, None)
+                let number = rest.small_length()?;
+                (number >> 1, if number & 1 == 1 { rest.small_length()? } else { 0 }, None)
             }
         };
-        let value = if tag & REMOVED == 0 { rest.length()? } else { 0 };
-        let (name, value, tally) = (rest.bytes(name)?, rest.bytes(value)?, rest.bytes(tally)?);
-        let stamp = rest.bytes(stamp_bytes(tag >> CLASS_SHIFT))?;
+        let value = if tag & REMOVED == 0 { rest.small_length()? } else { 0 };
+        // One check covers all parts, so a reader pays only for those that it uses.
+        let body = rest.bytes(name + value + tally + stamp_bytes(tag >> CLASS_SHIFT))?;
+        let (body, stamp) = body.split_at(name + value + tally);
+        let (body, tally) = body.split_at(name + value);
+        let (name, value) = body.split_at(name);
         let span = start..self.length - rest.0.len();
         Some(Packed { name, push, value: (tag & REMOVED == 0).then_some(value), tally, stamp, span })
     }

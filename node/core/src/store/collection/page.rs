@@ -9,7 +9,7 @@ use super::{
     leaf::{self, Leaf, Member, Packing, Sought},
     order::{HASH_STEP, Order, Place},
 };
-use crate::store::cpu::{LINE, prefetch};
+use crate::store::cpu::{LINE, equal_bytes, prefetch, same_key};
 
 /// A page with more members is split.
 pub(super) const PAGE_MEMBERS_MAX: usize = 59;
@@ -22,6 +22,9 @@ pub(super) struct Page {
     marks: Option<Box<Marks>>,
 }
 
+/// A page, the number of its live members, and that of all.
+pub(super) type Counted = (Page, [u32; 2]);
+
 /// What is known of each member of a leaf, by its index.
 #[derive(Debug)]
 #[repr(C)]
@@ -31,6 +34,8 @@ struct Marks {
     count: u8,
     /// The index of the member that was added last, if the page was not rebuilt since.
     added: Option<u8>,
+    /// Whether that member came right after the one that was added before it.
+    is_rising: bool,
     /// They wrap around in a leaf with very large values, and are not used then.
     offsets: [u16; MARKS],
     /// One bit for each member that is not removed.
@@ -53,7 +58,7 @@ pub(super) struct Ends {
 
 impl Marks {
     const fn new() -> Self {
-        Self { prints: [0; MARKS], count: 0, added: None, live: 0, offsets: [0; MARKS] }
+        Self { prints: [0; MARKS], count: 0, added: None, is_rising: false, live: 0, offsets: [0; MARKS] }
     }
 
     fn push(&mut self, offset: usize, print: u8, is_live: bool) {
@@ -70,8 +75,19 @@ impl Marks {
             self.offsets.copy_within(index..count, index + 1);
         }
         (self.prints[index], self.offsets[index]) = (print, offset as u16);
+        self.is_rising = self.added.is_some_and(|added| usize::from(added) + 1 == index);
         (self.count, self.added) = (self.count + 1, Some(index as u8));
         self.live = self.live & before | (self.live & !before) << 1;
+    }
+
+    /// Returns one bit for each member with this print.
+    #[inline(always)]
+    fn with_print(&self, print: u8) -> u64 {
+        let from = |at: usize| {
+            let prints = self.prints[at..].first_chunk().expect("there are 16 more prints");
+            u64::from(equal_bytes(*prints, print)) << at
+        };
+        (from(0) | from(16) | from(32) | from(MARKS - 16)) & ((1 << self.count) - 1)
     }
 
     #[inline]
@@ -95,25 +111,31 @@ impl<'a> Marked<'a> {
         let count = usize::from(marks.count);
         if order == Order::Hashed {
             marks.offsets.iter().step_by(LINE / size_of::<u16>()).for_each(prefetch);
-            for index in memchr::memchr_iter(print_of(number), &marks.prints[..count]) {
+            let mut candidates = marks.with_print(print_of(number));
+            while candidates != 0 {
+                let index = candidates.trailing_zeros() as usize;
                 let packed = self.leaf.packed_at(marks.offsets[index].into());
-                if packed.name == name {
+                if same_key(packed.name, name) {
                     return (index, Ok(packed));
                 }
+                candidates &= candidates - 1;
             }
             return (count, Err(self.leaf.0.len()));
         }
-        if order == Order::ByValue {
-            self.leaf.0.iter().step_by(LINE).for_each(prefetch);
-        }
+        // Lists and streams mostly change where they last grew, or at their ends. A stream has its groups first.
+        let added = marks.added.map_or(MARKS, usize::from);
+        let guesses = [added, added + 1, 0, count.wrapping_sub(1), 2];
+        let mut guesses = match order {
+            Order::ByName => guesses.iter(),
+            _ if marks.is_rising => guesses[..2].iter(),
+            _ => {
+                self.leaf.0.iter().step_by(LINE).for_each(prefetch);
+                [].iter()
+            }
+        };
         let (mut low, mut high, mut offset) = (0, count, self.leaf.0.len());
         while low < high {
-            // Lists mostly change at their ends.
-            let index = match (order, low, high == count) {
-                (Order::ByName, 0, true) => 0,
-                (Order::ByName, 1, true) => count - 1,
-                _ => low.midpoint(high),
-            };
+            let index = guesses.find(|guess| (low..high).contains(guess)).map_or(low.midpoint(high), |guess| *guess);
             let packed = self.leaf.packed_at(marks.offsets[index].into());
             match self.leaf.compare(&packed, order, name, number) {
                 Ordering::Less => low = index + 1,
@@ -134,7 +156,7 @@ impl<'a> Marked<'a> {
     }
 
     /// Returns the members from the live one of this rank on.
-    #[inline]
+    #[inline(always)]
     pub(super) fn packed_from(self, rank: usize) -> Packing<'a> {
         let Some(marks) = self.marks else { return self.leaf.packed().after_live(rank) };
         let first = marks.live.trailing_zeros() as usize;
@@ -189,8 +211,8 @@ impl Page {
         }
     }
 
-    /// Returns a page with some of the members, the number of the live ones, and that of all.
-    pub(super) fn select(&self, mut is_kept: impl FnMut(usize) -> bool) -> (Self, [u32; 2]) {
+    /// Returns a page with some of the members.
+    pub(super) fn select(&self, mut is_kept: impl FnMut(usize) -> bool) -> Counted {
         let mut kept = SmallVec::<[_; 64]>::new();
         if let Some(Marks { count, live, offsets, .. }) = self.read().marks {
             let offsets = &offsets[..usize::from(*count)];
@@ -219,28 +241,44 @@ impl Page {
         (Self { bytes, marks }, [live, kept.len() as u32])
     }
 
-    /// Returns where a split of the page begins its later part, and for each member whether it belongs there. Returns
-    /// `None` if all members have one place.
+    /// As [`select`](Self::select), for members that follow one another in an order that is not hashed.
+    fn select_run(&self, run: Range<usize>) -> Counted {
+        let Some(former) = self.read().marks else { return self.select(|index| run.contains(&index)) };
+        let offsets = &former.offsets[..usize::from(former.count)];
+        let [start, end] = [run.start, run.end].map(|at| offsets.get(at).map_or(self.bytes.len(), |it| (*it).into()));
+        let live = former.live >> run.start & ((1 << run.len()) - 1);
+        let mut marks = Box::new(Marks { count: run.len() as u8, live, ..Marks::new() });
+        for (offset, former) in marks.offsets.iter_mut().zip(&offsets[run.clone()]) {
+            *offset = former - (start - Stamp::SIZE) as u16;
+        }
+        let bytes = [&self.bytes[..Stamp::SIZE], &self.bytes[start..end]].concat();
+        (Self { bytes, marks: Some(marks) }, [live.count_ones(), run.len() as u32])
+    }
+
+    /// Returns where the later part of the page begins, and both parts. Returns `None` if all members have one place.
     ///
-    /// A list, or a sorted set of times, grows at one of its `ends`. Only the new member moves then, so pages are full.
-    pub(super) fn halves(&self, order: Order, count: usize, ends: Ends) -> Option<(Place, SmallVec<[bool; 64]>)> {
+    /// A list, or a sorted set of times, grows at one of its `ends`, and the pending entries of a stream grow at one
+    /// place. The page is split there, so pages are full.
+    pub(super) fn halves(&self, order: Order, count: usize, ends: Ends) -> Option<(Place, [Counted; 2])> {
         let leaf = Leaf(&self.bytes);
         if order == Order::Hashed {
             let hashes: SmallVec<[u64; 64]> = leaf.packed().map(|it| order.spot(it.name, &[]).number).collect();
             let (mut sorted, least) = (hashes.clone(), *hashes.iter().min()?);
             let (_, middle, later) = sorted.select_nth_unstable(count / 2);
             let number = later.iter().chain([&*middle]).copied().filter(|hash| *hash > least).min()?;
-            return Some((Place { number, ..Place::default() }, hashes.iter().map(|hash| *hash >= number).collect()));
+            let part = |is_later| self.select(|index| (hashes[index] >= number) == is_later);
+            return Some((Place { number, ..Place::default() }, [part(false), part(true)]));
         }
-        let middle = match self.marks.as_ref().and_then(|marks| marks.added).map(usize::from) {
-            Some(0) if ends.is_first => 1,
-            Some(added) if ends.is_last && added + 1 == count => added,
+        let middle = match self.marks.as_ref().and_then(|marks| Some((usize::from(marks.added?), marks.is_rising))) {
+            Some((0, _)) if ends.is_first => 1,
+            Some((added, is_rising)) if (ends.is_last || is_rising) && added + 1 == count => added,
+            Some((added, true)) if (count / 2..count).contains(&added) => added + 1,
             _ => count / 2,
         };
         let marked = self.read().marks.map(|marks| leaf.packed_at(marks.offsets[middle].into()));
         let first = leaf.unpack(&marked.or_else(|| leaf.packed().nth(middle))?);
         let place = order.spot(&first.name, first.value.unwrap_or_default()).into();
-        Some((place, (0..count).map(|index| index >= middle).collect()))
+        Some((place, [self.select_run(0..middle), self.select_run(middle..count)]))
     }
 
     /// Takes in the members of the next page. They have to fit.

@@ -10,7 +10,7 @@ use clock::{Stamp, Time};
 use super::{
     leaf::{Leaf, Member},
     order::{Order, Place, Spot},
-    page::{Ends, Marked, PAGE_MEMBERS_MAX, Page},
+    page::{Counted, Ends, Marked, PAGE_MEMBERS_MAX, Page},
 };
 
 /// A leaf with more bytes is split. A change moves the bytes that follow it.
@@ -96,7 +96,7 @@ impl Summary {
 
 impl Node {
     /// Returns a leaf with the live members and all members that are counted. It has the times of `former`.
-    fn of_page((page, [live, all]): (Page, [u32; 2]), first: Place, former: Summary) -> Self {
+    fn of_page((page, [live, all]): Counted, first: Place, former: Summary) -> Self {
         let oldest_removed = if live < all { former.oldest_removed } else { Time::MAX };
         let summary = Summary { live, all, bytes: page.size() + size_of::<Self>(), oldest_removed, ..former };
         Self { summary, first, body: Body::Leaf(page) }
@@ -145,7 +145,7 @@ impl Node {
             let Body::Branch(children) = &mut node.body else { break };
             node = &mut children[usize::from(*index)];
         }
-        if !(LOAD_MAX / 4..=LOAD_MAX).contains(&load) {
+        if load > LOAD_MAX || load < LOAD_MAX / 4 && after.all <= before.all {
             self.balance_along(&path[..depth], order);
             self.balance_root(order);
         }
@@ -225,11 +225,8 @@ impl Node {
         let first = self.first.clone();
         let (earlier, later) = match &mut self.body {
             Body::Leaf(page) => {
-                let (middle, are_later) = page.halves(order, self.summary.all as usize, ends)?;
-                let part = |is_later, first| {
-                    Self::of_page(page.select(|index| are_later[index] == is_later), first, self.summary)
-                };
-                (part(false, first), part(true, middle))
+                let (middle, [earlier, later]) = page.halves(order, self.summary.all as usize, ends)?;
+                (Self::of_page(earlier, first, self.summary), Self::of_page(later, middle, self.summary))
             }
             Body::Branch(children) => {
                 let later = children.split_off(children.len() / 2);
@@ -335,6 +332,7 @@ fn child_of(children: &[Node], spot: Spot<'_>) -> usize {
     let index = match later {
         [first, ..] if spot.number < first.first.number => return 0,
         [.., last] if spot.number > last.first.number => return later.len(),
+        [.., last] if spot.number == last.first.number && *spot.name >= *last.first.name => return later.len(),
         _ => later.partition_point(|child| child.first.number < spot.number),
     };
     match later.get(index) {
@@ -364,13 +362,24 @@ impl<'a> Branching<'a> {
 
     /// Returns the page in which the spots end that `is_before` holds for, and the number of live members before it.
     #[inline]
-    pub(super) fn page_after(mut self, is_before: impl Fn(Spot<'_>) -> bool) -> (Marked<'a>, usize) {
+    pub(super) fn page_after(self, is_before: impl Fn(Spot<'_>) -> bool) -> (Marked<'a>, usize) {
+        self.descend(|children| child_at(children, &is_before))
+    }
+
+    /// As [`page_of`](Self::page_of), with the number of live members before the page.
+    #[inline]
+    pub(super) fn ranked_page_of(self, spot: Spot<'_>) -> (Marked<'a>, usize) {
+        self.descend(|children| child_of(children, spot))
+    }
+
+    #[inline(always)]
+    fn descend(mut self, choose: impl Fn(&[Node]) -> usize) -> (Marked<'a>, usize) {
         let mut rank = 0;
         loop {
             match self {
                 Self::Leaf(page) => return (page, rank),
                 Self::Branch(children) => {
-                    let index = child_at(children, &is_before);
+                    let index = choose(children);
                     rank += children[..index].iter().map(|child| child.summary.live as usize).sum::<usize>();
                     self = children[index].read();
                 }
@@ -379,7 +388,7 @@ impl<'a> Branching<'a> {
     }
 
     /// Returns the page with the member of this rank among all `live` ones, and how many of them come before it there.
-    #[inline]
+    #[inline(always)]
     pub(super) fn page_at(mut self, rank: usize, live: usize) -> (Marked<'a>, usize) {
         let is_from_end = rank > live / 2 && rank < live;
         let (mut skipped, mut live) = (if is_from_end { live - 1 - rank } else { rank }, live);

@@ -55,7 +55,7 @@ impl Members {
 }
 
 fn trims(view: View<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
-    view.ascending(view.rank_of(&[TRIM])).take_while(|(name, _)| name.first() == Some(&TRIM))
+    view.iter().skip_while(|(name, _)| name.is_empty()).take_while(|(name, _)| name.first() == Some(&TRIM))
 }
 
 /// Returns whether a trim ends a member in its range. A script has one stamp, and may add a member after its trim.

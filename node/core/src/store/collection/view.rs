@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::{
     ending::{self, Expiries},
-    leaf::{Leaf, Member, Packed, Unpacking},
+    leaf::{Leaf, Member, Packed, Packing, Unpacking},
     members::{Large, digest_of},
     name::Name,
     order::{HASH_STEP, Order, Place, Shape, Spot, number_of},
@@ -96,8 +96,9 @@ impl<'a> View<'a> {
 
     /// Returns all fields, and when they expire.
     pub fn fields(&self) -> impl Iterator<Item = (Pair<'a>, Option<Expiry>)> + use<'a> {
-        let now_ms = self.now_ms;
-        self.packed_from(0).filter_map(move |packed| Some((packed.shown(now_ms)?, ending::expiry_in(packed.tally))))
+        let (now_ms, mut members) = (self.now_ms, self.walk_from(0));
+        let live = iter::from_fn(move || members.next_live());
+        live.filter_map(move |packed| Some((packed.shown(now_ms)?, ending::expiry_in(packed.tally))))
     }
 
     /// Returns the member of a rank.
@@ -114,33 +115,27 @@ impl<'a> View<'a> {
     }
 
     /// Returns all members, in the order of their ranks.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        self.ascending(0)
+        self.walk_from(0)
     }
 
     /// Returns the members from a rank on.
+    #[inline]
     pub fn ascending(&self, rank: usize) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        let now_ms = self.now_ms;
-        self.packed_from(rank).filter_map(move |packed| packed.shown(now_ms))
+        self.walk_from(rank)
     }
 
-    /// As [`ascending`](Self::ascending), with the fields that have expired.
+    /// Returns the members of a stream from a name on.
     #[inline]
-    fn packed_from(&self, mut rank: usize) -> impl Iterator<Item = Packed<'a>> + use<'a> {
-        let (ranked, end, mut members) = (self.ranked(), self.live, Leaf::default().packed());
-        iter::from_fn(move || {
-            if rank >= end {
-                return None;
-            }
-            rank += 1;
-            loop {
-                if let Some(member) = members.find(|member| member.value.is_some()) {
-                    return Some(member);
-                }
-                let (page, before) = ranked.page_at(rank - 1, end);
-                members = page.packed_from(before);
-            }
-        })
+    pub fn ascending_from(&self, name: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
+        let (rank, members) = self.locate(name);
+        Ascending { members, ..self.walk_from(rank) }
+    }
+
+    #[inline(always)]
+    fn walk_from(&self, rank: usize) -> Ascending<'a> {
+        Ascending { members: Leaf::default().packed(), tree: self.ranked(), rank, end: self.live, now_ms: self.now_ms }
     }
 
     /// Returns the members below a rank, the last one first.
@@ -169,9 +164,16 @@ impl<'a> View<'a> {
 
     /// Returns the number of members of a stream whose names come before this one.
     pub fn rank_of(&self, name: &[u8]) -> usize {
+        self.locate(name).0
+    }
+
+    /// Returns the [rank](Self::rank_of) of a name, and the rest of its leaf.
+    fn locate(&self, name: &[u8]) -> (usize, Packing<'a>) {
         let spot = Order::ByName.spot(name, &[]);
-        let (page, rank) = self.named().page_after(|first| first <= spot);
-        rank + page.live_before(page.seek(Order::ByName, name, spot.number).0)
+        let (page, rank) = self.named().ranked_page_of(spot);
+        let (index, found) = page.seek(Order::ByName, name, spot.number);
+        let offset = found.map_or_else(|offset| offset, |packed| packed.span.start);
+        (rank + page.live_before(index), page.leaf.packed_from(offset))
     }
 
     /// Visits about `count` members of a hash, a set or a sorted set. Returns the cursor of the next call. Zero begins
@@ -279,4 +281,52 @@ impl<'a> View<'a> {
     fn ranked(&self) -> Branching<'a> {
         self.large.filter(|_| self.shape == Shape::SortedSet).map_or_else(|| self.named(), |large| large.ranked.read())
     }
+}
+
+/// The members from a rank on.
+struct Ascending<'a> {
+    /// The rest of the present leaf.
+    members: Packing<'a>,
+    tree: Branching<'a>,
+    rank: usize,
+    end: usize,
+    now_ms: u64,
+}
+
+impl<'a> Ascending<'a> {
+    /// Returns the next member, even if it is a field that has expired.
+    #[inline(always)]
+    fn next_live(&mut self) -> Option<Packed<'a>> {
+        while self.rank < self.end {
+            match self.members.next() {
+                Some(member) if member.value.is_some() => {
+                    self.rank += 1;
+                    return Some(member);
+                }
+                Some(_) => {}
+                None => self.members = leaf_from(self.tree, self.rank, self.end),
+            }
+        }
+        None
+    }
+}
+
+impl<'a> Iterator for Ascending<'a> {
+    type Item = Pair<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Pair<'a>> {
+        loop {
+            if let Some(pair) = self.next_live()?.shown(self.now_ms) {
+                return Some(pair);
+            }
+        }
+    }
+}
+
+/// Returns the members of a leaf, from the one of this rank among all `live` ones on.
+#[inline(never)]
+fn leaf_from(tree: Branching<'_>, rank: usize, live: usize) -> Packing<'_> {
+    let (page, before) = tree.page_at(rank, live);
+    page.packed_from(before)
 }
