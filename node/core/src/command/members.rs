@@ -85,6 +85,7 @@ pub(super) fn at_least(least: usize, text: &[u8], error: &'static str) -> Result
 }
 
 /// Returns whether an argument is this word, in any case.
+#[inline(always)]
 pub(super) fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }

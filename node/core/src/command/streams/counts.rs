@@ -12,8 +12,8 @@ pub(super) struct Counts {
 
 impl Counts {
     pub(super) fn of(stream: Stream<'_>) -> Self {
-        let first = stream.nth(0).map_or(Id::MIN, |entry| entry.id);
-        Self { past: stream.past(), length: stream.length() as u64, first }
+        let (first, length) = stream.first_and_length();
+        Self { past: stream.past(), length: length as u64, first: first.map_or(Id::MIN, |entry| entry.id) }
     }
 
     /// Returns the number of entries in the whole life of the stream.

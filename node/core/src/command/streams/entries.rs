@@ -132,19 +132,20 @@ impl Options {
 
     /// Trims the stream, and returns the number of removed entries.
     fn trim(&self, edit: &mut Edit<'_>, block_entries: usize, events: &mut Events) -> usize {
+        let Some(keeps) = self.keeps else { return 0 };
         let stream = Stream(edit.view());
-        let mut count = match self.keeps {
-            None => return 0,
-            Some(Keeps::Last(kept)) => stream.length().saturating_sub(kept),
-            Some(Keeps::From(id)) => stream.count_before(id),
+        let (first, length) = stream.first_and_length();
+        let mut count = match keeps {
+            Keeps::Last(kept) => length.saturating_sub(kept),
+            Keeps::From(id) => stream.count_before(id),
         };
         if self.is_approximate && count > 0 {
             let limit = self.limit.unwrap_or(STREAM_TRIM_BLOCKS_MAX * block_entries);
             count = if limit == 0 { count } else { count.min(limit) };
-            let bytes = stream.nth(0).map_or(1, |first| first.bytes().max(1));
+            let bytes = first.map_or(1, |first| first.bytes().max(1));
             let block = (STREAM_BLOCK_BYTES / bytes).clamp(1, block_entries);
             let in_last_block = (stream.past().removed as usize % block + count) % block;
-            count = if count == stream.length() { count } else { count.saturating_sub(in_last_block) };
+            count = if count == length { count } else { count.saturating_sub(in_last_block) };
         }
         stream::trim(edit, count);
         events.extend((count > 0).then_some("xtrim"));

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use smallvec::SmallVec;
+
 use super::{NEW_CONSUMER, change, counts::Counts, look, no_key_or_group, now_ms, parse_id, write_all, write_entry};
 use crate::{
     command::{
@@ -161,7 +163,7 @@ impl<'a> Reading<'a> {
     /// Returns the first key that has something to reply. That is also so if a group has gone.
     pub(crate) fn first_ready(&self, keyspace: &mut Keyspace<'_>) -> Option<&'a [u8]> {
         let is_ready = |stream: Stream<'_>, id| match (self.reader, self.start(id)) {
-            (Some((group, _)), _) => group.position(stream).is_none_or(|it| it.due(stream, 1).next().is_some()),
+            (Some((group, _)), _) => group.position(stream).is_none_or(|it| !it.due(stream, 1).is_empty()),
             (None, Ok(Start::After(id))) => stream.last().is_some_and(|last| last.id > id),
             (None, start) => start == Ok(Start::Last) && stream.last().is_some(),
         };
@@ -211,7 +213,7 @@ impl<'a> Reading<'a> {
     fn deliver(&self, edit: &mut Edit<'_>, reader: (Group<'_>, &[u8]), now_ms: u64, reply: &mut Reply<'_>) -> bool {
         let (stream, (group, consumer)) = (Stream(edit.view()), reader);
         let Some(mut position) = group.position(stream) else { return false };
-        let (passed, due) = (position.last, position.due(stream, self.count).collect::<Vec<_>>());
+        let (passed, due) = (position.last, position.due(stream, self.count));
         let Some(last) = due.last().map(|entry| entry.id) else { return false };
         let counts = Counts::of(stream);
         reply.array(due.len());
@@ -223,7 +225,7 @@ impl<'a> Reading<'a> {
         if last > passed || due.len() < self.count {
             position.raise_floor(edit);
         }
-        let ids: Vec<_> = due.into_iter().map(|entry| entry.id).filter(|_| self.needs_acknowledgement).collect();
+        let ids: SmallVec<[Id; 16]> = due.into_iter().filter(|_| self.needs_acknowledgement).map(|it| it.id).collect();
         for id in ids {
             group.put_pending(edit, Pending { id, consumer, delivered_ms: now_ms, deliveries: 1 });
         }

@@ -149,6 +149,7 @@ impl<'n> Group<'n> {
         self.prefix(PENDING).id(id).raw(&[0])
     }
 
+    #[inline(always)]
     fn prefix(self, space: u8) -> Bytes {
         Bytes::within(space).counted(self.0)
     }

@@ -3,8 +3,6 @@
 //! A region with peers only generates sequence numbers that end in its own id, in decimal: 2, 102, 202 in region 2. So
 //! two regions never generate the same id.
 
-use std::io::Write;
-
 use crate::resp::Reply;
 
 /// The distance between the sequence numbers of a region.
@@ -46,11 +44,13 @@ impl Id {
 
     /// Writes the id as a reply.
     pub fn write(self, reply: &mut Reply<'_>) {
-        let (mut text, mut digits) = (std::io::Cursor::new([0; 41]), itoa::Buffer::new());
-        _ = text.write(digits.format(self.ms).as_bytes());
-        _ = text.write(b"-");
-        _ = text.write(digits.format(self.sequence).as_bytes());
-        reply.bulk(&text.get_ref()[..text.position() as usize]);
+        let (mut text, mut digits, mut length) = ([b'-'; 41], itoa::Buffer::new(), 0);
+        for number in [self.ms, self.sequence] {
+            let digits = digits.format(number).as_bytes();
+            text[length..][..digits.len()].copy_from_slice(digits);
+            length += digits.len() + 1;
+        }
+        reply.bulk(&text[..length - 1]);
     }
 
     /// Returns the least greater id from a millisecond on that a region may generate. Without one, any id will do.

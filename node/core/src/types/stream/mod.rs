@@ -105,6 +105,12 @@ impl<'a> Stream<'a> {
         Entry::of(self.0.at(self.0.rank_of(&[ENTRY]) + index)?)
     }
 
+    /// Returns the entry with the least id, and the number of entries.
+    pub fn first_and_length(self) -> (Option<Entry<'a>>, usize) {
+        let rank = self.0.rank_of(&[ENTRY]);
+        (self.0.at(rank).and_then(Entry::of), self.0.len() - rank)
+    }
+
     /// Returns the entry with the greatest id.
     pub fn last(self) -> Option<Entry<'a>> {
         Entry::of(self.0.at(self.0.len().checked_sub(1)?)?)
@@ -112,7 +118,7 @@ impl<'a> Stream<'a> {
 
     /// Returns the entries with these ids, in their order.
     pub fn range(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        let entries = self.0.ascending(self.0.rank_of(&entry_name(*ids.start()))).map_while(Entry::of);
+        let entries = self.0.ascending_from(&entry_name(*ids.start())).map_while(Entry::of);
         entries.take_while(move |entry| entry.id <= *ids.end())
     }
 
@@ -124,7 +130,7 @@ impl<'a> Stream<'a> {
 
     /// Returns the entries with a greater id.
     pub fn after(self, id: Id) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        id.next().into_iter().flat_map(move |first| self.range(first..=Id::MAX))
+        self.0.ascending_from(&entry_name(id).raw(&[0])).map_while(Entry::of)
     }
 
     /// Returns what is known beyond the entries.
@@ -146,8 +152,10 @@ impl<'a> Stream<'a> {
     }
 
     /// Returns the members whose names begin with a prefix, from a rest of the name on. The prefix is cut off.
+    #[inline(always)]
     fn within(self, prefix: Bytes, from: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        let members = self.0.ascending(self.0.rank_of(&prefix.clone().raw(from)));
+        let longer = (!from.is_empty()).then(|| prefix.clone().raw(from));
+        let members = self.0.ascending_from(longer.as_ref().unwrap_or(&prefix));
         members.map_while(move |(name, value)| Some((name.strip_prefix(&*prefix)?, value)))
     }
 }
@@ -197,7 +205,8 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
     } else {
         value = value.optional(None);
     }
-    edit.put(&*entry_name(id), &words.fold(value, Bytes::counted));
+    words.for_each(|word| value.push_counted(word));
+    edit.put(&*entry_name(id), &value);
     Some(id)
 }
 
@@ -257,6 +266,7 @@ fn settled(edit: &Edit<'_>, margin: Duration) -> Id {
     Id { ms: edit.settled().min(edit.time()).before(margin).unix_ms(), sequence: 0 }
 }
 
+#[inline(always)]
 fn entry_name(id: Id) -> Bytes {
     Bytes::within(ENTRY).id(id)
 }

@@ -58,14 +58,21 @@ impl Position {
     }
 
     /// Returns the next entries that the group has not got, at most `count`, in the order of their ids.
-    pub fn due<'a>(&self, stream: Stream<'a>, count: usize) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        self.late(stream, count).into_iter().chain(stream.after(self.last)).take(count)
+    pub fn due<'a>(&self, stream: Stream<'a>, count: usize) -> Vec<Entry<'a>> {
+        let mut due = Vec::new();
+        if self.floor < self.last {
+            self.late(stream).for_each(|entries| due.extend(entries.take(count)));
+            due.sort_unstable_by_key(|entry| entry.id);
+            due.truncate(count);
+        }
+        due.extend(stream.after(self.last).take(count - due.len()));
+        due
     }
 
     /// Returns the number of entries that the group has not got, if any can arrive late.
     pub fn backlog(&self, stream: Stream<'_>) -> Option<usize> {
         let ahead = || self.last.next().map_or(0, |next| stream.length() - stream.count_before(next));
-        stream.tops().next().map(|_| self.late(stream, usize::MAX).len() + ahead())
+        stream.tops().next().map(|_| self.late(stream).map(Iterator::count).sum::<usize>() + ahead())
     }
 
     /// Notes that the next entry that was [due](Self::due) is delivered by this write.
@@ -85,6 +92,14 @@ impl Position {
         let (stream, arrived) = (Stream(edit.view()), self.last.min(settled(edit, LATE_ENTRY_MARGIN)));
         let floor = if edit.is_alone() { self.last } else { self.last.min(settled(edit, RETURNED_ENTRY_MARGIN)) };
         let floor = self.floor.max(floor);
+        if arrived > floor {
+            self.close_gaps(stream, floor, arrived);
+        }
+        self.floor = floor;
+        self.spans.retain(|span| span.through > floor);
+    }
+
+    fn close_gaps(&mut self, stream: Stream<'_>, floor: Id, arrived: Id) {
         for (writer, top) in stream.tops().filter(|(_, top)| *top > floor) {
             let delivered = self.spans.iter().rfind(|span| span.writer == writer).map_or(floor, |span| span.through);
             let is_wide = || stream.count_before(top) > stream.count_before(delivered) + GROUP_GAP_ENTRIES_MAX;
@@ -93,8 +108,6 @@ impl Position {
                 self.cover(Span { writer, after: Id::MIN, through });
             }
         }
-        self.floor = floor;
-        self.spans.retain(|span| span.through > floor);
     }
 
     /// Returns the position that covers both.
@@ -123,19 +136,16 @@ impl Position {
         if self.floor == self.last { value } else { self.spans.iter().fold(value.id(self.floor), put) }
     }
 
-    /// Returns the first entries that are due although the group has passed their ids.
-    fn late<'a>(&self, stream: Stream<'a>, count: usize) -> Vec<Entry<'a>> {
-        let mut late = Vec::new();
-        for (writer, top) in (self.floor < self.last).then(|| stream.tops()).into_iter().flatten() {
-            let spans = self.spans.iter().filter(|span| span.writer == writer);
+    /// Returns for each writer the entries that are due although the group has passed their ids.
+    fn late<'a>(&self, stream: Stream<'a>) -> impl Iterator<Item = impl Iterator<Item = Entry<'a>>> {
+        stream.tops().map(move |(writer, top)| {
+            let spans = self.spans.iter().filter(move |span| span.writer == writer);
             let starts = [Id::MIN].into_iter().chain(spans.clone().map(|span| span.through));
             let gaps = starts.zip(spans.map(|span| span.after).chain([top]));
             let gaps = gaps.filter_map(|(after, through)| Some(after.max(self.floor).next()?..=through.min(self.last)));
-            let entries = gaps.filter(|gap| !gap.is_empty()).flat_map(|gap| stream.range(gap));
-            late.extend(entries.filter(|entry| entry.previous.is_some_and(|(of, _)| of == writer)).take(count));
-        }
-        late.sort_unstable_by_key(|entry| entry.id);
-        late
+            let entries = gaps.filter(|gap| !gap.is_empty()).flat_map(move |gap| stream.range(gap));
+            entries.filter(move |entry| entry.previous.is_some_and(|(of, _)| of == writer))
+        })
     }
 
     fn cover(&mut self, span: Span) {
