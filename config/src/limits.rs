@@ -83,3 +83,6 @@ pub const ELECTION: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_s
 
 /// The age of the proxy's copies, if it keeps any. It has to confirm each copy several times within this time.
 pub const PROXY_MAX_AGE: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_secs(60 * 60);
+
+/// The pause between two scheduled snapshots.
+pub const SNAPSHOT_INTERVAL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 60 * 60);

@@ -45,6 +45,8 @@ pub struct NodeConfig {
     pub auth: Auth,
     /// Encrypted client connections.
     pub tls: Tls,
+    /// Copies of the data on disk.
+    pub snapshot: Snapshot,
     /// How far clocks are trusted.
     pub clock: Clock,
     /// The connections between the nodes of this region.
@@ -571,6 +573,31 @@ pub struct Slowlog {
 impl Default for Slowlog {
     fn default() -> Self {
         Self { log_slower_than: Threshold::from(Duration::from_millis(10)), max_len: 128 }
+    }
+}
+
+/// `[snapshot]`: copies of the data in the state directory.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Snapshot {
+    /// Whether one is written at a clean stop.
+    pub at_stop: bool,
+    /// The pause between two scheduled ones.
+    pub interval: Threshold,
+    /// Whether one is served although later changes may be lost.
+    pub accept_loss: bool,
+}
+
+impl Snapshot {
+    /// Returns whether one is written at a clean stop. As in Redis, a schedule implies that.
+    pub const fn is_written_at_stop(&self) -> bool {
+        self.at_stop || self.interval.duration().is_some()
+    }
+}
+
+impl Default for Snapshot {
+    fn default() -> Self {
+        Self { at_stop: false, interval: Threshold::OFF, accept_loss: false }
     }
 }
 

@@ -22,6 +22,7 @@ impl NodeConfig {
         }
         check_limits(&self.limits, problems);
         check_memory(&self.memory, problems);
+        check_snapshot(self, problems);
         check_auth(self, problems);
         check_tls(&self.tls, problems);
         within_durations("clock.max_drift", self.clock.max_drift, &limits::MAX_DRIFT, problems);
@@ -124,6 +125,19 @@ fn check_memory(section: &Memory, problems: &mut Problems) {
             .at("memory.lfu_decay_time")
             .label(format!("must be at most {}", duration::display(most)))
             .help("write \"0s\" if the counters should never fall")
+    });
+}
+
+fn check_snapshot(config: &NodeConfig, problems: &mut Problems) {
+    let section = &config.snapshot;
+    if let Some(interval) = section.interval.duration() {
+        within_durations("snapshot.interval", interval, &limits::SNAPSHOT_INTERVAL, problems);
+    }
+    problems.require(!section.is_written_at_stop() || config.node.dir.is_some(), || {
+        Problem::new("snapshots need a state directory")
+            .at(if section.at_stop { "snapshot.at_stop" } else { "snapshot.interval" })
+            .label("`node.dir` is not set")
+            .help("set `dir` in [node], such as dir = \"state\"")
     });
 }
 

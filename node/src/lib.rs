@@ -34,6 +34,7 @@ pub mod resp_client;
 mod scripts;
 pub mod server;
 mod slowlog;
+pub mod snapshots;
 mod stats;
 pub mod status;
 pub mod ticks;

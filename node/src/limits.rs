@@ -196,6 +196,9 @@ pub const TURN_CHECKS: usize = 64;
 /// How long that task then sleeps between two checks. Turns do not signal their end.
 pub const TURN_PAUSE: Duration = Duration::from_millis(1);
 
+/// The pause between two looks of SAVE at whether its snapshot has ended.
+pub(crate) const SNAPSHOT_PAUSE: Duration = Duration::from_millis(20);
+
 /// Maximum duration of `DEBUG SLEEP`.
 pub const DEBUG_SLEEP_MAX: Duration = Duration::from_secs(60);
 

@@ -71,6 +71,12 @@ pub const REPLICA_LAG_SECONDS: &str = "meridian_replica_lag_seconds";
 /// By `replica`.
 pub const REPLICA_UP: &str = "meridian_replica_up";
 pub const SLOTS_HELD_SECONDS: &str = "meridian_slots_held_seconds";
+/// By `outcome`: `saved`, `failed`.
+pub const SNAPSHOTS_TOTAL: &str = "meridian_snapshots_total";
+pub const SNAPSHOT_BYTES: &str = "meridian_snapshot_bytes";
+pub const SNAPSHOT_DURATION_SECONDS: &str = "meridian_snapshot_duration_seconds";
+pub const SNAPSHOT_TIMESTAMP_SECONDS: &str = "meridian_snapshot_timestamp_seconds";
+pub const SNAPSHOT_LOADED_KEYS: &str = "meridian_snapshot_loaded_keys";
 pub const TOMBSTONES: &str = "meridian_tombstones";
 pub const TOMBSTONE_BYTES: &str = "meridian_tombstone_bytes";
 /// By `max_bytes`, cumulative.

@@ -22,7 +22,8 @@ use std::{
 use clock::{Correction, limits::REANCHOR_INTERVAL};
 use meridian_node::{pause::Paused, rates::Traffic, server::Server};
 
-use self::{disk::Disk, lone::Lone, sweeper::Sweeper};
+pub(crate) use self::disk::Disk;
+use self::{lone::Lone, sweeper::Sweeper};
 use crate::{
     certificates::Certificates,
     limits::{CERTIFICATES_INTERVAL, HOUSEKEEPING_INTERVAL, JUMP_WARN_MIN, RATES_INTERVAL},
@@ -52,6 +53,11 @@ impl Housekeeping {
         let housekeeping = Self { server, disk, certificates, reanchored, certificates_at: reanchored, measured };
         housekeeping.keep_mark();
         (housekeeping, sweeper)
+    }
+
+    /// Returns the state directory, which stays locked for as long as the caller keeps it.
+    pub(crate) fn disk(&self) -> Option<Arc<Disk>> {
+        self.disk.clone()
     }
 
     /// Runs rounds until the node stops.

@@ -17,4 +17,5 @@ pub mod logging;
 pub mod node;
 mod reload;
 mod service;
+mod snapshots;
 mod state;

@@ -4,6 +4,15 @@ use std::time::Duration;
 
 use meridian_node::limits::{DRAIN_MAX, FILES_FOR_NODE, FILES_RESERVED};
 
+/// The pause between two looks at whether a scheduled snapshot is due.
+pub(crate) const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How many blocks of a snapshot may wait for one loading thread. Policy: the file is read more slowly.
+pub(crate) const SNAPSHOT_BLOCKS_WAITING: usize = 16;
+
+/// How much of a snapshot is written between two syncs. A sync of the state file may have to wait for that much.
+pub(crate) const SNAPSHOT_SYNC_BYTES: u64 = 4 << 20;
+
 /// Accepted connections that wait for their worker. At the limit the acceptor waits, and the kernel's queue fills.
 pub(crate) const ACCEPT_QUEUE: usize = 1_024;
 

@@ -2,7 +2,8 @@
 //!
 //! # Threads
 //! N workers with the connections of clients, one for long scripts, one acceptor, one admin server, two for
-//! housekeeping, one gateway with all links. Each ends when `stopping` is cancelled, and each is joined.
+//! housekeeping, one for snapshots, one gateway with all links. Each ends when `stopping` is cancelled, and each is
+//! joined.
 //!
 //! # Shutdown order
 //! 1. `ending` is cancelled: /health/ready returns 503. A primary hands over to a replica while clients are still
@@ -12,6 +13,7 @@
 //!    [`DRAIN_MAX`](meridian_node::limits::DRAIN_MAX) is disconnected.
 //! 4. The workers end, then housekeeping, which persists the mark as long as writes are possible.
 //! 5. The admin server ends last, and responds until then.
+//! 6. The snapshot is written, if one is wanted. That has no time limit; another signal gives it up.
 //!
 //! A script that has written is never stopped. If it outlasts `STOP_MAX`, the process exits while it holds its stripes.
 //!
@@ -64,10 +66,11 @@ use crate::{
     admin,
     certificates::Certificates,
     cluster::start,
-    housekeeping::Housekeeping,
+    housekeeping::{Disk, Housekeeping},
     limits::{ACCEPT_QUEUE, CERTIFICATES_INTERVAL, LEAVE_MAX, SERVICE_CHECK_INTERVAL, STOP_MAX},
     reload::Reloading,
     service::{self, Service},
+    snapshots::{self, Found},
     state::StateDir,
 };
 
@@ -79,6 +82,8 @@ pub struct Node {
     workers: Vec<JoinHandle<()>>,
     housekeeping: JoinHandle<()>,
     sweeper: JoinHandle<()>,
+    snapshots: Option<JoinHandle<()>>,
+    disk: Option<Arc<Disk>>,
     cluster: Option<start::Running>,
     admin: Option<(JoinHandle<()>, CancellationToken)>,
 }
@@ -149,13 +154,35 @@ pub fn run(
             }
         };
         tracing::info!(reason, "stopping");
+        // A part that has failed may have left half of a change.
+        let is_orderly = !server.stopping.is_cancelled();
         service::notify_stopping();
         tokio::select! {
             () = leave(&server) => {}
             _ = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
         }
-        stop_in_time(node).await
+        let disk = node.disk.clone().filter(|_| is_orderly);
+        if stop_in_time(node).await? {
+            save_at_stop(server, disk, &mut signals).await?;
+            tracing::info!("stopped");
+        }
+        Ok(())
     })
+}
+
+/// Writes the snapshot of a node that has stopped, unless a signal comes first.
+async fn save_at_stop(server: Arc<Server>, disk: Option<Arc<Disk>>, signals: &mut StopSignals) -> anyhow::Result<()> {
+    let Some((disk, dir)) = disk.zip(server.config.node.dir.clone()) else { return Ok(()) };
+    let (saved, has_saved) = oneshot::channel();
+    spawn("snapshots", move || _ = saved.send(snapshots::save_at_stop(&server, &dir, disk.state())))?;
+    tokio::select! {
+        biased;
+        outcome = has_saved => outcome?,
+        _ = signals.next() => {
+            tracing::warn!("another stop signal: this node does not wait for a snapshot");
+            Ok(())
+        }
+    }
 }
 
 /// Opens the gateway of a reloaded configuration, if the node has none yet. Returns its certificates.
@@ -176,21 +203,21 @@ fn open_gateway(server: &Arc<Server>, loaded: &NodeConfig) -> Option<Certificate
     Some(certificates)
 }
 
-/// Stops a node, unless that takes too long.
-async fn stop_in_time(node: Node) -> anyhow::Result<()> {
+/// Stops a node, unless that takes too long. Returns whether it has stopped.
+async fn stop_in_time(node: Node) -> anyhow::Result<bool> {
     let patience = if node.server.abandons_scripts.load(Relaxed) { FAREWELL } else { STOP_MAX };
     let (stopped, has_stopped) = oneshot::channel();
     let thread = spawn("stop", move || {
         node.stop();
         _ = stopped.send(());
     })?;
-    if timeout(patience, has_stopped).await.is_ok() {
+    let has_stopped = timeout(patience, has_stopped).await.is_ok();
+    if has_stopped {
         join(thread);
-        tracing::info!("stopped");
     } else {
         tracing::warn!(after = ?patience, "a script or a thread does not end: the process exits without it");
     }
-    Ok(())
+    Ok(has_stopped)
 }
 
 /// Lets the node hand over before it stops, if that is possible within the time limit.
@@ -242,15 +269,18 @@ impl Node {
     pub fn start(config: NodeConfig, config_file: Option<String>) -> anyhow::Result<Self> {
         let max_memory = memory::prepare(&config.memory)?;
         let clock = Arc::new(OsClock::with_offset(Offset::from_nanos(config.clock.offset.as_nanos())));
-        let dir = config.node.dir.as_deref().map(|dir| StateDir::open(dir, config.node.disk_delay)).transpose()?;
+        let mut dir = config.node.dir.as_deref().map(|dir| StateDir::open(dir, config.node.disk_delay)).transpose()?;
         // In a cluster, the cluster map has the changes that operators made to the other regions.
         let said = match (&dir, config.cluster.listen) {
             (Some(dir), Listen::Off) => dir.regions()?,
             _ => Regions::new(),
         };
         let regions = OtherRegions::new(links::peers(&config.peers), &said);
-        let store = Arc::new(build_store(&config, max_memory, &regions, dir.as_ref(), clock.now().wall));
         let membership = Membership::of(&config, dir.as_ref())?;
+        let found = dir.as_mut().map(|dir| find_snapshot(&config, dir, &regions)).transpose()?.flatten();
+        let state = dir.as_ref().map_or(State::FIRST, StateDir::state);
+        let incarnation = ShardIncarnation::of_lone_node(config.region.id, state, clock.now().wall);
+        let store = Arc::new(build_store(&config, max_memory, &regions, incarnation, found.is_some()));
         let recorder = admin::install_recorder()?;
         let (listening, mut addresses) = bind_client_sockets(&config)?;
         let admin = open_admin(&config)?;
@@ -269,9 +299,18 @@ impl Node {
 
         let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
         let credentials = meridian_node::credentials::of_node(&server.config)?;
+        memory::note_start();
+        let is_warm = found.is_some();
+        if let Some((found, dir)) = found.zip(dir.as_mut()) {
+            found.load(&server, dir)?;
+            server.store.begin_incarnation(incarnation.origin, incarnation.birth, incarnation.birth);
+        }
+        server.snapshots.status().changes = server.store.log_end();
         let certificates =
             certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
         let (housekeeping, sweeper) = Housekeeping::new(server.clone(), dir, certificates);
+        let disk = housekeeping.disk();
+        let snapshots = path.clone().map(|path| start_snapshots(&server, path)).transpose()?;
         let sweeper = spawn("sweeper", move || sweeper.run())?;
         let housekeeping = spawn("housekeeping", move || housekeeping.run())?;
         server.mark.kept_by(housekeeping.thread().clone());
@@ -279,7 +318,10 @@ impl Node {
         addresses.gateway = Links::start(&server)?;
         let cluster =
             membership.zip(path).map(|(own, path)| own.start(&server, &path, credentials, &addresses)).transpose()?;
-        memory::note_start();
+        if !is_warm {
+            // The loaded keys must not count as what an empty process holds.
+            memory::note_start();
+        }
         let acceptor = start_acceptor(&server, listening, queues)?;
 
         if let Some((key, address)) = server.config.open_to_all() {
@@ -303,7 +345,7 @@ impl Node {
             gateway = addresses.gateway.map(tracing::field::display),
             "node is up"
         );
-        Ok(Self { server, addresses, acceptor, workers, housekeeping, sweeper, cluster, admin })
+        Ok(Self { server, addresses, acceptor, workers, housekeeping, sweeper, snapshots, disk, cluster, admin })
     }
 
     /// Returns the addresses on which the node listens.
@@ -323,6 +365,10 @@ impl Node {
         self.workers.into_iter().for_each(join);
         if let Some(cluster) = self.cluster {
             cluster.join();
+        }
+        if let Some(snapshots) = self.snapshots {
+            snapshots.thread().unpark();
+            join(snapshots);
         }
         self.housekeeping.thread().unpark();
         join(self.housekeeping);
@@ -410,19 +456,36 @@ fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluste
     }
 }
 
-/// Creates the store of a new incarnation.
+/// Opens the snapshot in a state directory, if there is one to load.
+fn find_snapshot(config: &NodeConfig, dir: &mut StateDir, regions: &OtherRegions) -> anyhow::Result<Option<Found>> {
+    let start = snapshot::Start {
+        region: config.region.id,
+        state: dir.state(),
+        is_alone: !config.cluster.listen.is_on() && regions.all().is_empty(),
+        accepts_loss: config.snapshot.accept_loss,
+    };
+    Found::open(dir, &start)
+}
+
+fn start_snapshots(server: &Arc<Server>, dir: std::path::PathBuf) -> anyhow::Result<JoinHandle<()>> {
+    let shared = server.clone();
+    let thread = spawn("snapshots", move || snapshots::run(&shared, &dir))?;
+    server.snapshots.written_by(thread.thread().clone());
+    Ok(thread)
+}
+
+/// Creates an empty store. That of a lone node begins its `incarnation` at once, unless it `loads` a snapshot first.
 fn build_store(
     config: &NodeConfig,
     max_memory: usize,
     regions: &OtherRegions,
-    dir: Option<&StateDir>,
-    now: Time,
+    incarnation: ShardIncarnation,
+    loads: bool,
 ) -> Store {
-    let incarnation = ShardIncarnation::of_lone_node(config.region.id, dir.map_or(State::FIRST, StateDir::state), now);
     // With a Raft group, the map decides which nodes stamp writes, and under which incarnation.
     let unborn = Origin::new(config.region.id, Incarnation::UNBORN);
     let store = Store::new(&StoreOptions {
-        origin: if config.cluster.listen.is_on() { unborn } else { incarnation.origin },
+        origin: if config.cluster.listen.is_on() || loads { unborn } else { incarnation.origin },
         start: incarnation.birth,
         peers: regions.all().iter().map(|peer| peer.id).collect(),
         stripes: config.memory.stripes as usize,

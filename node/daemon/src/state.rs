@@ -9,6 +9,7 @@
 //! - `run` counts the node's starts.
 //! - `regions` has the changes that operators made to the other regions, as JSON, in a region of one node.
 //! - `libraries` has the libraries of functions, as MessagePack.
+//! - `snapshot` is a copy of the data, if one was saved: see `snapshots`.
 //! - `lock` is empty. An operating system lock on it keeps out a second process, which would issue stamps under the
 //!   same origin.
 //!

@@ -226,14 +226,12 @@ const PARAMETERS: &[Parameter] = &[
     Parameter { name: "appendonly", read: |_| "no".to_owned(), change: Only(false) },
     Parameter {
         name: "save",
-        read: |_| String::new(),
+        read: |server| {
+            server.config.snapshot.interval.duration().map(|it| format!("{} 1", it.as_secs())).unwrap_or_default()
+        },
         change: Text(
             |text| {
-                if text.is_empty() {
-                    Ok(())
-                } else {
-                    Err("nothing is saved to disk; the other regions have the copies")
-                }
+                if text.is_empty() { Ok(()) } else { Err("the schedule is set in the section [snapshot] of the file") }
             },
             |_, _| {},
         ),

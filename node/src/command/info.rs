@@ -231,16 +231,22 @@ fn memory(text: &mut Text<'_>) {
 }
 
 fn persistence(text: &mut Text<'_>) {
-    let started = text.server.started.unix_ms() / 1_000;
+    let (server, status) = (text.server, text.server.snapshots.status().clone());
+    let seconds = |time: Option<std::time::Duration>| time.map_or(-1, |time| time.as_secs().cast_signed());
+    // Without snapshots the number would only grow, and alerts on it would fire.
+    let is_used = server.config.snapshot.interval.duration().is_some() || status.last.is_some();
+    let changes = if is_used { text.counts.log_end.saturating_sub(status.changes) } else { 0 };
     text.lines(&[
         ("loading", &0),
         ("async_loading", &0),
-        ("rdb_changes_since_last_save", &0),
-        ("rdb_bgsave_in_progress", &0),
-        ("rdb_last_save_time", &started),
-        ("rdb_last_bgsave_status", &"ok"),
-        ("rdb_last_bgsave_time_sec", &-1),
-        ("rdb_current_bgsave_time_sec", &-1),
+        ("rdb_changes_since_last_save", &changes),
+        ("rdb_bgsave_in_progress", &u8::from(status.is_wanted || status.running_since.is_some())),
+        ("rdb_last_save_time", &super::save::last_save_time(server)),
+        ("rdb_last_bgsave_status", &if status.failure.is_some() { "err" } else { "ok" }),
+        ("rdb_last_bgsave_time_sec", &seconds(status.took)),
+        ("rdb_current_bgsave_time_sec", &seconds(status.running_since.map(|since| text.now.saturating_sub(since)))),
+        ("rdb_saves", &status.saved),
+        ("rdb_last_load_keys_loaded", &status.keys_loaded),
         ("aof_enabled", &0),
         ("aof_rewrite_in_progress", &0),
         ("aof_last_rewrite_time_sec", &-1),

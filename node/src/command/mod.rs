@@ -16,6 +16,7 @@ mod latency;
 mod memory;
 mod region;
 mod replication;
+mod save;
 mod script;
 mod server;
 mod slowlog;
@@ -251,6 +252,9 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::Waitaof => replication::waitaof(call),
         C::Monitor => server::monitor(call),
         C::Lolwut => server::lolwut(call),
+        C::Save => save::save(call),
+        C::Bgsave => save::bgsave(call),
+        C::Lastsave => save::lastsave(call),
         C::Shutdown => server::shutdown(call),
         C::DebugSleep => server::debug_sleep(call),
         C::DebugObject => server::debug_object(call),

@@ -67,14 +67,15 @@ pub(super) fn lolwut(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
-/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. Stops the node like a signal. Nothing is ever saved. With
-/// an option it does not wait for a long script.
+/// `SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]`. Stops the node like a signal. With an option it does not wait
+/// for a long script.
 pub(super) fn shutdown(call: Context<'_, '_, '_>) -> Done {
-    let mut aborts = false;
+    let (mut aborts, mut saves) = (false, None);
     for word in call.args.from(1).iter() {
         match word.to_ascii_lowercase().as_slice() {
-            b"nosave" | b"now" | b"force" => {}
-            b"save" => return Err(Failure::text("ERR Errors trying to SHUTDOWN. Check logs.")),
+            b"now" | b"force" => {}
+            b"nosave" if saves != Some(true) => saves = Some(false),
+            b"save" if saves != Some(false) => saves = Some(true),
             b"abort" => aborts = true,
             _ => return Err(Failure::SYNTAX),
         }
@@ -82,6 +83,11 @@ pub(super) fn shutdown(call: Context<'_, '_, '_>) -> Done {
     if aborts {
         return Err(Failure::text("ERR No shutdown in progress."));
     }
+    if let (Some(true), Err(reason)) = (saves, call.server().may_save()) {
+        tracing::warn!(reason, "SHUTDOWN SAVE is refused");
+        return Err(Failure::text("ERR Errors trying to SHUTDOWN. Check logs."));
+    }
+    call.server().snapshots.status().at_stop = saves;
     tracing::info!(client = call.session.client.id, "a client requested a shutdown");
     call.session.closing = true;
     let server = call.server();

@@ -67,6 +67,7 @@ use crate::{
     regions::OtherRegions,
     scripts::Scripts,
     slowlog::Slowlog,
+    snapshots::Snapshots,
     stats::Stats,
     tracking::Tracking,
 };
@@ -99,6 +100,8 @@ pub struct Server {
     pub(crate) scripts: Scripts,
     /// The exchange of two databases that is under way.
     pub(crate) swap: Swap,
+    /// The copies of the data on disk.
+    pub snapshots: Snapshots,
     /// The libraries of functions.
     pub functions: Functions,
     /// The clients that track keys.
@@ -200,6 +203,7 @@ impl Server {
             pause: Pause::default(),
             scripts: Scripts::default(),
             swap: Swap::default(),
+            snapshots: Snapshots::default(),
             functions: Functions::default(),
             rates: Rates::default(),
             peak_bytes: AtomicU64::new(0),
@@ -221,6 +225,11 @@ impl Server {
             regions,
             address,
         }
+    }
+
+    /// Returns whether SWAPDB is being carried out.
+    pub fn is_swapping(&self) -> bool {
+        self.swap.is_running()
     }
 
     /// Returns the turns that are under way.

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::worker::Worker;
 use crate::{
     command::{Blocked, Confirmation, FillWait},
-    limits::TURN_PAUSE,
+    limits::{SNAPSHOT_PAUSE, TURN_PAUSE},
 };
 
 /// The wait of a client's next request.
@@ -51,6 +51,8 @@ pub(crate) enum Asked {
     Fill(Box<FillWait>),
     /// Members of a list or a sorted set: BLPOP and related commands.
     Members(Box<Blocked>),
+    /// The end of this many snapshots: SAVE.
+    Snapshot(u64),
 }
 
 impl Wait {
@@ -101,6 +103,7 @@ impl Wait {
             (Reason::Asked, Some(Asked::Members(blocked))) => blocked.until_changed().await,
             (Reason::Asked, None) | (Reason::Node, _) => server.until_writable().await,
             (Reason::Script | Reason::Aside, _) => server.scripts.until_next_look().await,
+            (Reason::Asked, Some(Asked::Snapshot(_))) => sleep(SNAPSHOT_PAUSE).await,
             (Reason::Swap, _) => sleep(TURN_PAUSE).await,
             (Reason::Pause, _) => server.pause.until_over(now).await,
         }

@@ -374,7 +374,8 @@ impl Settings {
         self.peers() != 0
     }
 
-    pub(super) fn has_known_peers(&self) -> bool {
+    /// Returns whether the store has had another region at any time since its start.
+    pub fn has_known_peers(&self) -> bool {
         self.has_known_peers.load(Relaxed)
     }
 

@@ -97,6 +97,7 @@ fn publish_own(server: &Server, now: Now) {
     let (store, settings) = (&server.store, server.store.settings());
     let (census, counters, totals) = (store.census(), store.counters(), server.stats.since_start());
     publish_process();
+    publish_snapshots(server);
     gauge!(names::COMPLETE).set(f64::from(u8::from(server.links.is_complete())));
     gauge!(names::KEYS).set(census.values as f64);
     for bits in (4..census.sizes.len()).step_by(2) {
@@ -143,6 +144,16 @@ fn publish_own(server: &Server, now: Now) {
     }
 }
 
+fn publish_snapshots(server: &Server) {
+    let status = server.snapshots.status().clone();
+    counter!(names::SNAPSHOTS_TOTAL, "outcome" => "saved").absolute(status.saved);
+    counter!(names::SNAPSHOTS_TOTAL, "outcome" => "failed").absolute(status.failed);
+    gauge!(names::SNAPSHOT_BYTES).set(status.last.map_or(0, |last| last.bytes) as f64);
+    gauge!(names::SNAPSHOT_TIMESTAMP_SECONDS).set(status.last.map_or(0, |last| last.at.unix_seconds()));
+    gauge!(names::SNAPSHOT_DURATION_SECONDS).set(status.took.unwrap_or_default().as_secs_f64());
+    gauge!(names::SNAPSHOT_LOADED_KEYS).set(status.keys_loaded as f64);
+}
+
 /// Updates the gauges that every process has.
 pub(crate) fn publish_process() {
     gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
@@ -154,6 +165,11 @@ pub(crate) fn publish_process() {
 }
 
 fn describe() {
+    describe_counter!(names::SNAPSHOTS_TOTAL, "snapshots that were saved or have failed");
+    describe_gauge!(names::SNAPSHOT_BYTES, "the size of the last snapshot that this process has saved");
+    describe_gauge!(names::SNAPSHOT_TIMESTAMP_SECONDS, "when this process last saved a snapshot; 0 if it never has");
+    describe_gauge!(names::SNAPSHOT_DURATION_SECONDS, "how long the last snapshot took");
+    describe_gauge!(names::SNAPSHOT_LOADED_KEYS, "keys that were loaded from a snapshot at the start");
     describe_gauge!(names::BUILD_INFO, "1, with the version as a label");
     describe_gauge!(
         names::CERTIFICATE_END_TIMESTAMP_SECONDS,

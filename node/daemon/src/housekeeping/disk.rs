@@ -11,7 +11,7 @@ use meridian_node::{mark::Failure, process::SpareFiles, server::Server};
 use crate::state::{StateDir, StateDirError};
 
 /// The state directory, shared by both threads of housekeeping. Neither waits for a stripe while it holds the lock.
-pub(super) struct Disk(Mutex<Kept>);
+pub(crate) struct Disk(Mutex<Kept>);
 
 /// What the lock protects.
 pub(super) struct Kept {
@@ -27,6 +27,11 @@ impl Disk {
     pub(super) fn new(dir: StateDir) -> Self {
         let marks = HighWater::resume(dir.state().mark);
         Self(Mutex::new(Kept { dir, marks, goes_back: false, spares: SpareFiles::new() }))
+    }
+
+    /// Returns the state that was written last.
+    pub(crate) fn state(&self) -> State {
+        self.lock().dir.state()
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Kept> {

@@ -35,6 +35,14 @@ pub(super) struct Spans {
     sent: u64,
     /// Whether the feed has given up since.
     is_behind: bool,
+    /// Whether the feed keeps changes whole in a region of one node, too.
+    is_always: bool,
+}
+
+impl Spans {
+    pub(super) fn always() -> Self {
+        Self { is_always: true, ..Self::default() }
+    }
 }
 
 impl Feed {
@@ -59,10 +67,10 @@ impl Feed {
             });
             let after = store.spans();
             if is_drained && (after == before || locking == Locking::All) {
-                self.spans = Spans { sent: before, is_behind: false };
+                (self.spans.sent, self.spans.is_behind) = (before, false);
                 return true;
             }
-            if after == self.spans.sent || store.owned().is_none() {
+            if after == self.spans.sent || !self.spans.is_always && store.owned().is_none() {
                 return is_drained;
             }
             unfinished += usize::from(!is_drained);

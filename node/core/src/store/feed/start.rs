@@ -14,7 +14,7 @@ use std::{
 
 use clock::{Incarnation, Origin, RegionId, Time};
 
-use super::{Feed, Scope, context::is_stamped_by, lane::Lane};
+use super::{Feed, Scope, context::is_stamped_by, lane::Lane, spans::Spans};
 use crate::{
     slot::{SlotRange, SlotSet},
     store::{node::Store, progress::SeenTable},
@@ -87,6 +87,12 @@ impl Feed {
         }
         feed.slots = Some(slots);
         feed
+    }
+
+    /// As [`of_slots`](Self::of_slots), for a snapshot: a poll that drains the feed ends within no change of several
+    /// slots, even on a lone node.
+    pub fn of_snapshot(store: &Store, slots: SlotSet) -> Self {
+        Self { spans: Spans::always(), ..Self::of_slots(store, slots) }
     }
 
     /// Sends everything, for a consumer that starts from nothing.

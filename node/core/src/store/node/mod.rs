@@ -491,6 +491,11 @@ impl Store {
         appended.sum::<u64>() + self.matrix().changes()
     }
 
+    /// Returns how many changes the log has recorded since the start.
+    pub fn log_end(&self) -> u64 {
+        (0..self.stripes()).map(|index| self.lock(index).log_end()).sum()
+    }
+
     /// Returns the amount of data held, over all stripes.
     pub fn census(&self) -> Census {
         let mut sum = Census::default();

@@ -106,6 +106,12 @@ rows! { $ server:
         "1.0.0" "O(1)" "" "Refused: `meridian cluster` manages replicas" in shell;
     Role "role" 1 [NOSCRIPT LOADING STALE FAST] [ADMIN DANGEROUS] Server NO_KEYS NO_TIPS
         "2.8.12" "O(1)" "" "Returns whether the node is a primary or a replica, and its replicas or primary" in shell;
+    Bgsave "bgsave" -1 [ADMIN NOSCRIPT NO_ASYNC_LOADING] [] Server NO_KEYS NO_TIPS
+        "1.0.0" "O(1)" "[SCHEDULE]" "Begins to write a snapshot" in shell;
+    Lastsave "lastsave" 1 [LOADING STALE FAST] [ADMIN DANGEROUS] Server NO_KEYS VARIES
+        "1.0.0" "O(1)" "" "Returns when the last snapshot was saved" in shell;
+    Save "save" 1 [ADMIN NOSCRIPT NO_ASYNC_LOADING NO_MULTI] [] Server NO_KEYS NO_TIPS
+        "1.0.0" "O(N), where N is the number of keys" "" "Writes a snapshot, and waits for its end" in shell;
     Shutdown "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Server NO_KEYS NO_TIPS
         "1.0.0" "O(1)" "[save=(NOSAVE | SAVE)] [NOW] [FORCE] [ABORT]" "Stops the server" in shell;
     Slowlog "slowlog" -2 [] [] Server NO_KEYS NO_TIPS

@@ -1,0 +1,230 @@
+//! The snapshot in the state directory: loads it at the start, and writes it on request, on a schedule and at the stop.
+//!
+//! - `snapshot` is always complete. A new one is written to `snapshot.new`, synced, and renamed over it.
+//! - A file that cannot be loaded becomes `snapshot.refused.N`, with the first free number, and stays.
+//! - All checksums are checked before the store gets any key, so a damaged file leaves the store untouched.
+
+use std::{
+    fs::{self, File},
+    io::{self, BufReader, Write},
+    path::{Path, PathBuf},
+    sync::{Arc, mpsc},
+    thread,
+};
+
+use anyhow::{Context as _, bail};
+use clock::{Now, State, limits::MARK_ABOVE_STAMPS};
+use meridian_node::{server::Server, snapshots::Saved};
+use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Writer};
+
+use crate::{
+    limits::{SNAPSHOT_BLOCKS_WAITING, SNAPSHOT_CHECK_INTERVAL, SNAPSHOT_SYNC_BYTES},
+    state::StateDir,
+};
+
+const FILE: &str = "snapshot";
+const NEW: &str = "snapshot.new";
+
+/// A snapshot that a starting node has a use for.
+pub(crate) struct Found {
+    dir: PathBuf,
+    reader: Reader<BufReader<File>>,
+    header: Header,
+}
+
+impl Found {
+    /// Opens the snapshot in a directory, if there is one that is intact and fits.
+    ///
+    /// # Errors
+    /// If a file that cannot be loaded cannot be set aside either, or the state cannot be written.
+    pub(crate) fn open(state_dir: &mut StateDir, start: &Start) -> anyhow::Result<Option<Self>> {
+        let dir = state_dir.path().to_owned();
+        // What a crash has left only takes space.
+        _ = fs::remove_file(dir.join(NEW));
+        let open = || {
+            let file = File::open(dir.join(FILE))?;
+            let size = file.metadata()?.len();
+            Reader::open(BufReader::new(file), size)
+        };
+        let (reader, header) = match open().and_then(|(reader, _)| reader.verify()).and_then(|()| open()) {
+            Ok(opened) => opened,
+            Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => {
+                let kept = set_aside(&dir, &error)?;
+                let kept = kept.display();
+                tracing::error!(reason = %error, %kept, "the snapshot is refused: this node starts empty");
+                return Ok(None);
+            }
+        };
+        if let Err(reason) = header.check(start) {
+            tracing::warn!(%reason, "the snapshot is not loaded: this node starts empty");
+            return Ok(None);
+        }
+        if let Some(state) = header.state_after(start.state) {
+            state_dir.write(state)?;
+        }
+        Ok(Some(Self { dir, reader, header }))
+    }
+
+    /// Loads the snapshot into the empty store of a server that serves no clients yet.
+    ///
+    /// # Errors
+    /// If the file cannot be loaded in spite of its checksums. The store then has a part of it, and must not be used.
+    pub(crate) fn load(mut self, server: &Server, state_dir: &mut StateDir) -> anyhow::Result<()> {
+        let (store, began) = (&server.store, server.clock.now());
+        self.header.prepare(store);
+        if let Err(error) = self.load_parts(server) {
+            let kept = set_aside(&self.dir, &error)?;
+            bail!("the snapshot is refused, and is kept as {}: {error}. The next start is empty", kept.display());
+        }
+        // From here on the snapshot is not the last state. A client can be faster than the first round of housekeeping.
+        let state = state_dir.state();
+        state_dir.write(State { mark: state.mark.after(MARK_ABOVE_STAMPS), ..state })?;
+        let (keys, evicted) = (store.census().values, store.counters().evicted);
+        let (took, age) = (server.clock.now().monotonic - began.monotonic, began.wall.since(self.header.began));
+        server.snapshots.status().keys_loaded = keys;
+        tracing::info!(keys, evicted, ?took, age_seconds = age.as_secs(), "the snapshot is loaded");
+        Ok(())
+    }
+
+    /// Reads on this thread, and applies each part on one of several others.
+    fn load_parts(&mut self, server: &Server) -> Result<(), ReadError> {
+        let threads = server.config.node.worker_count().min(PARTS);
+        thread::scope(|scope| {
+            let (mut queues, mut loading) = (Vec::new(), Vec::new());
+            for _ in 0..threads {
+                let (queue, blocks) = mpsc::sync_channel::<Block>(SNAPSHOT_BLOCKS_WAITING);
+                let mut loaders = Loader::all();
+                let apply = move |block: Block| loaders[block.part()].apply(&block, &server.store, server.clock.now());
+                let thread = thread::Builder::new().name("load".to_owned());
+                loading.push(thread.spawn_scoped(scope, move || blocks.into_iter().try_for_each(apply))?);
+                queues.push(queue);
+            }
+            // A thread that takes no more blocks has an error.
+            while let Some(block) = self.reader.next_block()?
+                && queues[block.part() % threads].send(block).is_ok()
+            {}
+            drop(queues);
+            let outcomes: Vec<_> = loading.into_iter().map(thread::ScopedJoinHandle::join).collect();
+            outcomes
+                .into_iter()
+                .try_for_each(|outcome| outcome.map_err(|_| io::Error::other("a thread has panicked"))?)
+        })
+    }
+}
+
+/// Renames a file that cannot be loaded, so that no later snapshot replaces it. Returns its new path.
+fn set_aside(dir: &Path, reason: &ReadError) -> anyhow::Result<PathBuf> {
+    let mut names = (1_u32..).map(|number| dir.join(format!("{FILE}.refused.{number}")));
+    let kept = names.find(|path| path.symlink_metadata().is_err()).context("no name is free")?;
+    fs::rename(dir.join(FILE), &kept)
+        .with_context(|| format!("the snapshot in {} is refused, and cannot be renamed: {reason}", dir.display()))?;
+    Ok(kept)
+}
+
+/// Writes the snapshots that are asked for or due, until the node stops.
+pub(crate) fn run(server: &Arc<Server>, dir: &Path) {
+    let interval = server.config.snapshot.interval.duration();
+    let mut schedule = interval.map(|interval| Schedule::new(interval, server.clock.now().monotonic));
+    if let (true, Err(reason)) = (server.config.snapshot.is_written_at_stop(), server.may_save()) {
+        tracing::warn!(reason, "the section [snapshot] has no effect");
+    }
+    while !server.stopping.is_cancelled() {
+        let (now, status) = (server.clock.now().monotonic, server.snapshots.status().clone());
+        let is_due = schedule.is_some_and(|schedule| schedule.is_due(now))
+            && server.may_save().is_ok()
+            && (status.last.is_none() || server.store.log_end() != status.changes);
+        if status.is_wanted || is_due {
+            let is_saved = save(server, dir, None).is_ok();
+            schedule.iter_mut().for_each(|schedule| schedule.handle_end(server.clock.now().monotonic, is_saved));
+        } else if schedule.is_some() {
+            thread::park_timeout(SNAPSHOT_CHECK_INTERVAL);
+        } else {
+            thread::park();
+        }
+    }
+}
+
+/// Writes the last snapshot of a node that has stopped and leaves this `state`, if one is wanted.
+///
+/// # Errors
+/// If it cannot be written.
+pub(crate) fn save_at_stop(server: &Server, dir: &Path, state: State) -> anyhow::Result<()> {
+    let is_wanted = server.snapshots.status().at_stop.unwrap_or_else(|| server.config.snapshot.is_written_at_stop());
+    match server.may_save() {
+        _ if !is_wanted => {}
+        Ok(()) => save(server, dir, Some(state)).context("cannot save the snapshot of this stop")?,
+        Err(reason) => tracing::warn!(reason, "no snapshot is written at this stop"),
+    }
+    Ok(())
+}
+
+/// Writes a snapshot, and records the outcome.
+fn save(server: &Server, dir: &Path, stop: Option<State>) -> anyhow::Result<()> {
+    let began = server.clock.now();
+    let mut status = server.snapshots.status();
+    (status.is_wanted, status.running_since) = (false, Some(began.monotonic));
+    drop(status);
+    let outcome = write(server, dir, stop, began);
+    let took = server.clock.now().monotonic.saturating_sub(began.monotonic);
+    match &outcome {
+        Ok((saved, _)) => tracing::info!(bytes = saved.bytes, ?took, "a snapshot is saved"),
+        Err(error) => {
+            // The state file needs the space.
+            _ = fs::remove_file(dir.join(NEW));
+            tracing::warn!(%error, "cannot save a snapshot: the previous one stays");
+        }
+    }
+    let mut status = server.snapshots.status();
+    (status.running_since, status.took) = (None, Some(took));
+    status.failure = outcome.as_ref().err().map(ToString::to_string);
+    status.failed += u64::from(outcome.is_err());
+    let (saved, changes) = outcome?;
+    (status.saved, status.last, status.changes) = (status.saved + 1, Some(saved), changes);
+    Ok(())
+}
+
+/// Replaces the file. Returns the new one, and the changes of the store that it covers at least.
+fn write(server: &Server, dir: &Path, stop: Option<State>, began: Now) -> anyhow::Result<(Saved, u64)> {
+    server.may_save().map_err(anyhow::Error::msg)?;
+    let (store, has_stopped) = (&server.store, stop.is_some());
+    let header = Header::of(store, began.wall, stop);
+    let (mut file, mut out) = (create_private(&dir.join(NEW))?, Vec::new());
+    let (mut writer, mut bytes, mut synced) = (Writer::begin(store, &header, &mut out), 0, 0);
+    let (now, changes) = loop {
+        // The mark does not move after the stop, so neither does the time.
+        let now = if has_stopped { began } else { server.clock.now() };
+        let is_drained = writer.poll(store, now, &mut out)?;
+        file.write_all(&out)?;
+        bytes += out.len() as u64;
+        out.clear();
+        if is_drained && (has_stopped || !server.is_swapping()) {
+            let changes = store.log_end();
+            if writer.poll(store, now, &mut out)? {
+                break (now, changes);
+            }
+        } else if is_drained {
+            thread::sleep(SNAPSHOT_CHECK_INTERVAL);
+        }
+        if !has_stopped && server.stopping.is_cancelled() {
+            bail!("the node stops");
+        }
+        if bytes >= synced + SNAPSHOT_SYNC_BYTES {
+            file.sync_data()?;
+            synced = bytes;
+        }
+    };
+    writer.finish(now, &mut out);
+    file.write_all(&out)?;
+    file.sync_data()?;
+    fs::rename(dir.join(NEW), dir.join(FILE))?;
+    // The rename is durable only after the directory is synced.
+    File::open(dir)?.sync_all()?;
+    Ok((Saved { at: now.wall, bytes: bytes + out.len() as u64 }, changes))
+}
+
+/// Creates a file that only this user can read.
+fn create_private(path: &Path) -> io::Result<File> {
+    use std::os::unix::fs::OpenOptionsExt as _;
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+}

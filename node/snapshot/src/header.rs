@@ -1,0 +1,108 @@
+//! The header: what a snapshot is a copy of, and whether a node that starts may load it.
+//!
+//! A snapshot is *final* if it was written at a clean stop, and no process has used the state directory since. It then
+//! has the last state of every key. Any other snapshot may hold keys that were deleted later.
+
+use clock::{Incarnation, Origin, RegionId, State, Time};
+use node_core::store::Store;
+use serde::{Deserialize, Serialize};
+
+/// What a snapshot says about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Header {
+    /// The origin of the node that has written it.
+    pub source: Origin,
+    /// The birth of that origin.
+    pub birth: Time,
+    /// When it was begun.
+    pub began: Time,
+    /// The clock's mark in the state directory, if it was written at a clean stop. Every process moves the mark when it
+    /// starts, also those of versions without snapshots.
+    pub stop: Option<Time>,
+}
+
+/// A node that starts.
+#[derive(Clone, Copy, Debug)]
+pub struct Start {
+    /// Its region.
+    pub region: RegionId,
+    /// The state that it has found in its directory, in the next incarnation.
+    pub state: State,
+    /// Whether it has neither a cluster nor other regions.
+    pub is_alone: bool,
+    /// Whether its operator accepts a snapshot that is not final.
+    pub accepts_loss: bool,
+}
+
+/// Why a node does not load a snapshot that is intact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unfit {
+    /// Stamps and progress only have a meaning in their own region.
+    #[error("it is of the region with the id {0}")]
+    OtherRegion(RegionId),
+    /// Other nodes may have deleted its keys.
+    #[error("a node with a cluster or with other regions gets its keys from those")]
+    NotAlone,
+    /// It is not final.
+    #[error("keys may have changed after it was written, and snapshot.accept_loss is not set")]
+    NotFinal,
+}
+
+/// The header in a file. New fields need a default.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    source: u16,
+    birth: Time,
+    began: Time,
+    stop: Option<Time>,
+}
+
+impl Header {
+    /// Returns the header for a snapshot of `store`. `stop` is the state that a node leaves at a clean stop.
+    pub fn of(store: &Store, began: Time, stop: Option<State>) -> Self {
+        let source = store.origin();
+        Self { source, birth: store.matrix().birth(source), began, stop: stop.map(|state| state.mark) }
+    }
+
+    /// Checks whether a node may load this snapshot.
+    ///
+    /// # Errors
+    /// [`Unfit`].
+    pub fn check(&self, start: &Start) -> Result<(), Unfit> {
+        if self.source.region() != start.region {
+            Err(Unfit::OtherRegion(self.source.region()))
+        } else if !start.is_alone {
+            Err(Unfit::NotAlone)
+        } else if !start.accepts_loss && self.stop != Some(start.state.mark) {
+            Err(Unfit::NotFinal)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the state in which a node continues with this snapshot, if that is not the one that it has `found`. A
+    /// backup from another directory may be of a later incarnation, and none may be used twice.
+    pub fn state_after(&self, found: State) -> Option<State> {
+        let source = self.source.incarnation();
+        let mark = found.mark.max(self.birth).max(self.stop.unwrap_or(self.began));
+        (!found.incarnation.is_after(source)).then(|| State { incarnation: source.next(), mark })
+    }
+
+    /// Makes an empty store ready for the [loaders](crate::Loader). Afterwards it has to begin an incarnation.
+    pub fn prepare(&self, store: &Store) {
+        store.follow(self.source, self.birth);
+    }
+
+    /// Returns the payload of the first block.
+    pub fn encode(&self) -> Vec<u8> {
+        let Self { source, birth, began, stop } = *self;
+        let stored = Stored { source: source.bits(), birth, began, stop };
+        rmp_serde::to_vec_named(&stored).expect("numbers can be written to memory")
+    }
+
+    pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
+        let Stored { source, birth, began, stop } = rmp_serde::from_slice(payload).ok()?;
+        let source = Origin::from_bits(source).ok().filter(|source| source.incarnation() != Incarnation::UNBORN)?;
+        Some(Self { source, birth, began, stop })
+    }
+}
