@@ -52,6 +52,8 @@ pub enum Broken {
     FillsWithoutToken,
     /// Nodes have no rules for prefixes.
     IgnoresReach,
+    /// A lone node starts empty in spite of the snapshot of its clean stop.
+    LoadsNoSnapshot,
     /// New expiries do not reach other regions.
     LosesExpiries,
     /// A primary forgets stamps at once, and does not count that as early.

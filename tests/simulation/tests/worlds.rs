@@ -26,6 +26,8 @@ const SEEDS_WITH_COLLECTIONS: u64 = 32;
 const SEEDS_WITH_STREAMS: u64 = 12;
 /// How many worlds with fields that expire one run has.
 const SEEDS_WITH_FIELDS: u64 = 16;
+/// How many worlds with warm restarts one run has.
+const SEEDS_WITH_WARM_RESTARTS: u64 = 9;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
@@ -33,6 +35,7 @@ const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../seeds/streams.txt");
+const ONCE_FAILED_WARM: &str = include_str!("../../seeds/warm.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -88,6 +91,24 @@ fn regions_keep_their_promises_with_fields() {
         readings += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["fields"];
     }
     println!("{readings} readings of fields were judged");
+}
+
+#[test]
+fn regions_keep_their_promises_with_warm_restarts() {
+    let mut starts = 0;
+    for options in Seeds::choose(ONCE_FAILED_WARM, SEEDS_WITH_WARM_RESTARTS).all().map(WorldOptions::with_warm_restarts)
+    {
+        let mut world = World::new(options);
+        world.run().unwrap_or_else(|wrong| fail(options, &wrong));
+        assert!(options.is_stormy || world.warm_starts() > 0, "world {} has loaded no snapshot", options.seed);
+        starts += world.warm_starts();
+    }
+    println!("{starts} snapshots were loaded");
+}
+
+#[test]
+fn bystanders_detects_a_snapshot_that_is_not_loaded() {
+    shows(Broken::LoadsNoSnapshot, "bystanders", WorldOptions::with_warm_restarts, 1);
 }
 
 #[test]
@@ -159,6 +180,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_warm_restarts: true, .. } => (seed, "with_warm_restarts"),
         WorldOptions { seed, has_fields: true, .. } => (seed, "with_fields"),
         WorldOptions { seed, has_streams: true, .. } => (seed, "with_streams"),
         WorldOptions { seed, has_collections: true, .. } => (seed, "with_collections"),

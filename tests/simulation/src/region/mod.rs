@@ -188,6 +188,10 @@ pub struct Region {
     pub(crate) are_faults_suspended: bool,
     /// The disk contents of a region without a cluster map, once it has run.
     disk: Option<State>,
+    /// The snapshot on that disk.
+    snapshot: Option<Vec<u8>>,
+    /// How many starts have loaded it.
+    pub(crate) warm_starts: u64,
 }
 
 impl Region {
@@ -280,6 +284,8 @@ impl Region {
             are_faults_suspended: false,
             known: Cell::default(),
             disk: None,
+            snapshot: None,
+            warm_starts: 0,
             random,
         };
         for node in nodes {

@@ -8,11 +8,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use clock::{HighWater, Incarnation, State, Time};
+use clock::{HighWater, Incarnation, Now, State, Time};
 use node_core::cluster::{ClusterMap, Routing, ShardIncarnation};
 use rand::RngExt;
+use snapshot::{Header, Reader, Start, Writer};
 
-use super::{Process, Region, What, weather::ProcessFault};
+use super::{Process, Region, What, members::peers, weather::ProcessFault};
+use crate::Broken;
 
 /// How often the node updates its clock mark and forgets stamps.
 const HOUSEKEEPING_MS: u64 = 100;
@@ -26,7 +28,9 @@ impl Region {
         let (state, now) =
             (self.disk.map_or(State::FIRST, State::next_incarnation), self.processes[0].clock.at(self.now));
         let incarnation = ShardIncarnation::of_lone_node(self.make.id, state, now.wall);
-        self.reasons.is_behind |= self.disk.is_some();
+        let is_warm = self.load_snapshot(state, now);
+        self.warm_starts += u64::from(is_warm);
+        self.reasons.is_behind |= self.disk.is_some() && !is_warm;
         self.lead(0, incarnation, incarnation.birth);
         let process = &mut self.processes[0];
         process.store.set_owned(self.load.slots().clone(), 1);
@@ -40,6 +44,36 @@ impl Region {
         self.has_changed = true;
         self.keep_mark(incarnation.birth);
         self.soon(0, HOUSEKEEPING_MS, What::Tick);
+    }
+
+    /// Stops the node in order with a snapshot, and starts it again after this time. That excuses no loss. Does nothing
+    /// if the node has a fault or has had other regions.
+    pub(crate) fn restart_warm(&mut self, time: Duration) {
+        let process = &self.processes[0];
+        if !self.is_well_alone() || process.store.settings().has_known_peers() {
+            return;
+        }
+        let now = process.clock.at(self.now);
+        let header = Header::of(&process.store, now.wall, self.disk);
+        let file = Writer::write_all(&process.store, &header, now).expect("nothing changes meanwhile");
+        note!(self, "the node saves a snapshot of {} bytes", file.len());
+        self.snapshot = Some(file);
+        let injuries = self.injuries.len();
+        self.fail_with(0, ProcessFault::Ends, time);
+        self.injuries.truncate(injuries);
+    }
+
+    /// Loads the snapshot into the new process, if there is one that fits. Returns whether it has.
+    fn load_snapshot(&self, state: State, now: Now) -> bool {
+        let (Some(file), store) = (&self.snapshot, &self.processes[0].store) else { return false };
+        let (reader, header) = Reader::open(&file[..], file.len() as u64).expect("the disk damages nothing");
+        let is_alone = peers(&self.make.peers, self.raft.map().regions()).is_empty();
+        let fits = header.check(&Start { region: self.make.id, state, is_alone, accepts_loss: false }).is_ok();
+        if fits && self.make.broken != Some(Broken::LoadsNoSnapshot) {
+            header.prepare(store);
+            reader.load(store, now).expect("the disk damages nothing");
+        }
+        fits
     }
 
     /// Does the periodic work of the node.

@@ -64,8 +64,8 @@ impl World {
     /// Schedules the first step.
     pub(super) fn begin_plan(&mut self) {
         if !self.plan.steps().is_empty() {
-            let pause = self.random.random_range(PAUSE_MS);
-            self.after(Duration::from_millis(pause), Event::Membership(0));
+            let pause = self.plan_warm_restarts() + Duration::from_millis(self.random.random_range(PAUSE_MS));
+            self.after(pause, Event::Membership(0));
         }
     }
 

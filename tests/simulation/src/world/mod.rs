@@ -16,6 +16,7 @@
 //! replays    records and batches that arrive twice
 //! strain     links under strain: bursts of writes, further welcomes, and a cut that lasts
 //! members    regions that are added and removed
+//! warm       restarts of a lone node from its snapshot
 //! workers    the clients of the shared load
 //! misrule    rules that are broken on purpose
 //! verdict    the final state, and the judgement of the oracles
@@ -37,6 +38,7 @@ mod outgoing;
 mod replays;
 mod strain;
 mod verdict;
+mod warm;
 mod wires;
 mod workers;
 
@@ -136,6 +138,8 @@ pub struct WorldOptions {
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
     /// That must cost the other regions nothing.
     pub is_cramped: bool,
+    /// Whether the first of two regions is a lone node that restarts from snapshots, before the second joins it.
+    pub has_warm_restarts: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -164,6 +168,7 @@ impl WorldOptions {
             has_streams: false,
             has_fields: false,
             is_cramped: false,
+            has_warm_restarts: false,
             time,
             pace: None,
             broken: None,
@@ -188,6 +193,13 @@ impl WorldOptions {
     /// As [`with_collections`](Self::with_collections), for a world that also has hashes whose fields expire.
     pub const fn with_fields(seed: u64) -> Self {
         Self { has_fields: true, ..Self::with_collections(seed) }
+    }
+
+    /// Returns the options of a world with warm restarts. The seed also decides its weather and its types of values.
+    pub const fn with_warm_restarts(seed: u64) -> Self {
+        let (has_collections, has_streams, has_fields) = (!seed.is_multiple_of(4), seed % 4 == 2, seed % 4 == 3);
+        let plain = Self::new(seed, seed.is_multiple_of(3));
+        Self { has_warm_restarts: true, has_collections, has_streams, has_fields, pace: Some(1), ..plain }
     }
 
     fn pace(&self) -> u32 {
@@ -309,6 +321,8 @@ enum Event {
     /// A fault starts or ends.
     Fault,
     Mend(faults::Fault),
+    /// The first region restarts from a snapshot.
+    WarmRestart,
     /// A sender asks for a further welcome.
     Ask,
     /// A record or batch is applied again.
@@ -325,7 +339,13 @@ impl World {
         let mut random = Pcg64Mcg::seed_from_u64(options.seed);
         let drawn = (random.random_range(2..=3), 2, 1 + u16::from(random.random_ratio(1, 5)));
         let (count, shards, replicas) = options.shape.unwrap_or(drawn);
-        let count = if options.is_cramped { 3 } else { count };
+        let count = if options.is_cramped {
+            3
+        } else if options.has_warm_restarts {
+            2
+        } else {
+            count
+        };
         let ids: Vec<RegionId> = (1..=count).filter_map(|id| RegionId::new(id).ok()).collect();
         // In a few worlds one region evicts, or forgets stamps early.
         let pressed = (random.random_range(0..12_usize), random.random_range(0..2));
@@ -339,10 +359,12 @@ impl World {
         let journal = Rc::new(Journal::new(load, count, options.watched.and_then(Watch::new)));
         let stays = options.shape.is_some() || options.is_strained || options.is_cramped;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
+        let plan = if options.has_warm_restarts { Plan::Joins } else { plan };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
         let single = (options.shape.is_none() && options.seed.is_multiple_of(3))
             .then(|| if options.is_strained { 0 } else { (options.seed / 3 % u64::from(count)) as usize });
+        let single = if options.has_warm_restarts { Some(0) } else { single };
         let make = |random: &mut Pcg64Mcg, (place, id): (usize, &RegionId)| Make {
             id: *id,
             peers: ids.iter().copied().filter(|other| other != id && Some(*other) != late).collect(),
@@ -596,6 +618,7 @@ impl World {
                 self.regions[region].now = self.now;
                 self.regions[region].rebalance();
             }
+            Event::WarmRestart => self.restart_warm(),
             Event::Fault => self.fault(),
             Event::Mend(fault) => self.mend(fault),
             Event::Ask => self.ask_for_welcome(),

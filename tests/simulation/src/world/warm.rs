@@ -1,0 +1,40 @@
+//! Warm restarts: a lone node stops in order, and starts again from its snapshot while its clients go on.
+//!
+//! Only a node without other regions loads a snapshot. So the restarts come first, and then the second region joins and
+//! must get all that the former incarnations have written. A crash in between finds an old snapshot on the disk.
+
+use std::{ops::Range, time::Duration};
+
+use rand::RngExt;
+
+use super::{Event, World};
+
+const RESTARTS: u32 = 4;
+/// Each restart begins within the first half of its own period of this length.
+const PERIOD: Duration = Duration::from_millis(300);
+/// How long the node is down, in milliseconds.
+const DOWN_MS: Range<u64> = 1..140;
+
+impl World {
+    /// Returns how many starts have loaded a snapshot.
+    pub fn warm_starts(&self) -> u64 {
+        self.regions.iter().map(|region| region.warm_starts).sum()
+    }
+
+    /// Schedules the restarts, if this world has any. Returns the time after which all are over.
+    pub(super) fn plan_warm_restarts(&mut self) -> Duration {
+        let restarts = if self.options.has_warm_restarts { RESTARTS } else { 0 };
+        for number in 0..restarts {
+            let delay = self.random.random_range(Duration::ZERO..PERIOD / 2);
+            self.after(PERIOD * number + delay, Event::WarmRestart);
+        }
+        PERIOD * restarts
+    }
+
+    pub(super) fn restart_warm(&mut self) {
+        let time = Duration::from_millis(self.random.random_range(DOWN_MS));
+        self.regions[0].now = self.now;
+        self.regions[0].restart_warm(time);
+        self.follow_incarnations(0);
+    }
+}
