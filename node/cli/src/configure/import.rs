@@ -1,6 +1,11 @@
 //! `meridian config import`: translates a redis.conf or valkey.conf, and names the settings that have no counterpart.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, process::ExitCode};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use clap::Args;
 use config::NodeConfig;
@@ -58,7 +63,8 @@ const ADVICE: &[(&[&str], &str)] = &[
     (&["include"], "not read; add its lines to the file"),
     (&["user", "aclfile", "rename-command"], "restricts nothing here: there is one user, who may run all commands"),
     (&["loadmodule"], "modules are not supported"),
-    (&["save", "append", "aof-", "auto-aof-", "rdb", "dbfilename"], "keys are kept in memory"),
+    (&["append", "aof-", "auto-aof-"], "there is no log of writes on disk, only snapshots"),
+    (&["rdb", "dbfilename"], "snapshots have a format of their own; `meridian import` reads an RDB file"),
     (
         &["cluster-", "repl", "slave", "master", "primary", "min-"],
         "`meridian config new` writes the files of a cluster",
@@ -82,10 +88,16 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
 fn translate(text: &str) -> Result<String, String> {
     // Redis's default, which differs from ours. As in Redis, the last line with a name wins.
     let mut settings = BTreeMap::from([("protected-mode".to_owned(), vec!["yes".to_owned()])]);
+    let mut save_points = Vec::new();
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#')) {
         match &words(line).ok_or(format!("line {number} has an open quote or an invalid escape"))?[..] {
             [] => {}
             [name] => return Err(format!("line {number}: {name} has no value")),
+            // These lines add up, until one is empty.
+            [name, values @ ..] if name.eq_ignore_ascii_case("save") => match values {
+                [only] if only.is_empty() => save_points.clear(),
+                _ => save_points.extend_from_slice(values),
+            },
             [name, values @ ..] => _ = settings.insert(name.to_lowercase(), values.to_vec()),
         }
     }
@@ -106,6 +118,17 @@ fn translate(text: &str) -> Result<String, String> {
     if let Some(level) = take("loglevel") {
         let levels = [("debug", "trace"), ("verbose", "debug"), ("warning", "warn"), ("nothing", "error")];
         set("log", "level", levels.iter().find(|(name, _)| *name == level).map_or("info", |(_, ours)| ours).into());
+    }
+    let (dir, interval) = (take("dir"), snapshot_interval(&save_points)?);
+    if dir.is_some() || interval.is_some() {
+        // The files of Redis stay apart, since both may run side by side during a migration.
+        set("node", "dir", Path::new(&dir.unwrap_or_default()).join("meridian").display().to_string().into());
+    }
+    if let Some(seconds) = interval {
+        set("snapshot", "interval", format!("{seconds}s").into());
+        let note = "save: the shortest time is used. Only a node without a cluster and other regions has snapshots; \
+                    after a crash it loads one only with accept_loss = true";
+        notes.push(note.to_owned());
     }
     for &(name, section, key, form) in COUNTERPARTS {
         let Some(value) = take(name).filter(|value| !value.is_empty()) else { continue };
@@ -142,6 +165,13 @@ impl Form {
             Self::Time(unit) => format!("{}{unit}", value.parse::<u64>().ok()?).into(),
         })
     }
+}
+
+/// Returns the shortest time in pairs of seconds and changes, if there is any pair.
+fn snapshot_interval(save_points: &[String]) -> Result<Option<u64>, String> {
+    let numbers = save_points.iter().flat_map(|words| words.split_whitespace()).map(|word| word.parse().ok());
+    let numbers = numbers.collect::<Option<Vec<u64>>>().filter(|numbers| numbers.len().is_multiple_of(2));
+    Ok(numbers.ok_or("the value of save is not valid")?.into_iter().step_by(2).min())
 }
 
 /// Returns where to listen. Without `bind`, Redis listens on all addresses.
@@ -189,7 +219,8 @@ mod tests {
             "level = \"warn\"",
             "#   bind: only the first address is used",
             "#   hz",
-            "#   save: keys are kept in memory",
+            "interval = \"60s\"",
+            "dir = \"meridian\"",
         ] {
             assert!(translated.lines().any(|given| given == line), "{line} is not in:\n{translated}");
         }
@@ -197,8 +228,15 @@ mod tests {
     }
 
     #[test]
+    fn lines_of_save_add_up_until_one_is_empty() {
+        let translated = translate("dir /var/lib/redis\nsave 10 1\nsave \"\"\nsave 900 1 300 10\nsave 600 5").unwrap();
+        assert!(translated.contains("interval = \"300s\"") && translated.contains("\"/var/lib/redis/meridian\""));
+        assert!(!translate("save 60 1\nsave \"\"").unwrap().contains("snapshot"));
+    }
+
+    #[test]
     fn what_redis_refuses_is_refused() {
-        for text in ["requirepass \"open", "port", "maxclients many", "protected-mode perhaps"] {
+        for text in ["requirepass \"open", "port", "maxclients many", "protected-mode perhaps", "save 60"] {
             translate(text).unwrap_err();
         }
     }
