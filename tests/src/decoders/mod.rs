@@ -7,6 +7,7 @@
 
 mod lua;
 mod seeds;
+mod snapshots;
 
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ use sim_wan::topology::Topology;
 pub use self::{
     lua::{lua_cjson, lua_cmsgpack, lua_patterns, lua_struct},
     seeds::seeds,
+    snapshots::snapshots,
 };
 
 /// A fuzz target: its name, and the function that takes the bytes.
@@ -55,6 +57,7 @@ pub const TARGETS: &[Target] = &[
     ("link_sender", link_sender),
     ("link_frames", link_frames),
     ("batch_body", batch_body),
+    ("snapshots", snapshots),
     ("tunnel_greetings", tunnel_greetings),
     ("gossip", gossip),
     ("map_commands", map_commands),

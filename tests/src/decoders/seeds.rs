@@ -61,6 +61,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
             [&[0, 0, 0, 10], &b"\xa9Connected"[..]].concat(),
             [&[0, 0, 0, 15], &b"\x81\xa7Refused\xa4Full"[..]].concat(),
         ],
+        "snapshots" => super::snapshots::seeds(),
         "gossip" => packets(),
         "map_commands" => vec![commands().iter().flat_map(encoded).collect()],
         "reports" => vec![encoded(&report())],

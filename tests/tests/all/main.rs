@@ -41,6 +41,7 @@ mod restamp;
 mod restart;
 mod scenarios;
 mod scripts;
+mod snapshots;
 mod told_to_end;
 mod upgrade;
 mod wire;
