@@ -127,9 +127,10 @@ impl<'a> Order<'a> {
             return first < second;
         }
         // A flush promises to remove what its region has seen, however late it is called. So does a delete in a region
-        // that was never linked with the other one.
-        let ends_only_seen =
-            second.action == Action::Flush || are_strangers && (second.action == Action::Delete || has_members);
+        // that was never linked with the other one, and a write that it may have evicted before they met.
+        let may_leave_no_trace =
+            second.action == Action::Delete || has_members || self.history.evicted.contains(&second.region);
+        let ends_only_seen = second.action == Action::Flush || are_strangers && may_leave_no_trace;
         let is_earlier = || !ends_only_seen && self.is_earlier_by_clocks(first, second);
         self.is_before_in_region(first, second) || self.was_seen_before(first, second) || is_earlier()
     }

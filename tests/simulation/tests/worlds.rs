@@ -27,7 +27,7 @@ const SEEDS_WITH_STREAMS: u64 = 12;
 /// How many worlds with fields that expire one run has.
 const SEEDS_WITH_FIELDS: u64 = 16;
 /// How many worlds with warm restarts one run has.
-const SEEDS_WITH_WARM_RESTARTS: u64 = 9;
+const SEEDS_WITH_WARM_RESTARTS: u64 = 16;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
