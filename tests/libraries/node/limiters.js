@@ -6,6 +6,7 @@ const { rateLimit: expressRateLimit } = require('express-rate-limit');
 const fastify = require('fastify');
 const { RateLimiterRedis } = require('rate-limiter-flexible');
 const { RedisStore } = require('rate-limit-redis');
+const { createCluster } = require('redis');
 const { feature, serve, statuses } = require('./features');
 
 const HOUR_MS = 3_600_000;
@@ -38,9 +39,18 @@ feature('@fastify/rate-limit', async (server) => {
   deepEqual(await statuses(1, () => visit('bob')), [200]);
 });
 
-feature('rate-limit-redis', async (server) => {
+/** Returns how rate-limit-redis sends commands. In a cluster, it must load its script at the owner of the key. */
+async function senderOf(server) {
+  if (server.isCluster) {
+    const cluster = await createCluster(server.clusterOptions()).connect();
+    return { sendCommandCluster: ({ key, isReadOnly, command }) => cluster.sendCommand(key, isReadOnly, command) };
+  }
   const client = server.ioredis();
-  const store = new RedisStore({ prefix: server.prefix, sendCommand: (...words) => client.call(...words) });
+  return { sendCommand: (...words) => client.call(...words) };
+}
+
+feature('rate-limit-redis', async (server) => {
+  const store = new RedisStore({ prefix: server.prefix, ...(await senderOf(server)) });
   const application = express();
   const keyGenerator = (request) => request.query.user;
   application.use(expressRateLimit({ windowMs: HOUR_MS, limit: 3, store, keyGenerator }));
