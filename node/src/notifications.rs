@@ -55,7 +55,7 @@ mod tests {
         lines.chunks(9).map(|lines| (lines[6].to_owned(), lines[8].to_owned())).collect()
     }
 
-    /// The expected events are those of Valkey 9.1.
+    /// The expected events are those of Valkey 9.1. For an expiry in the past they are those of Redis 8.8.
     #[test]
     fn commands_report_the_events_of_redis_in_its_order() {
         let worker = lone_worker();
@@ -90,6 +90,10 @@ mod tests {
             ("ZINCRBY z 1 x", "z zincr"),
             ("ZUNIONSTORE t 1 z", "t zunionstore"),
             ("ZPOPMAX z", "z zpopmax, z del"),
+            ("HSETEX h EX 0 FIELDS 1 f 1", "h new, h hset, h hdel, h del"),
+            ("HSET h f 1 g 2", "h new, h hset"),
+            ("HSETEX h EX 0 FIELDS 1 f 1", "h hset, h hdel"),
+            ("EXPIRE h 0", "h del"),
             ("SETBIT b 0 0", "b new, b setbit"),
             ("SETBIT b 0 0", ""),
             ("LPUSH b 1", ""),

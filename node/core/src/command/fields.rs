@@ -1,8 +1,8 @@
 //! The expiry of the fields of a hash: HEXPIRE, HTTL and their variants, HPERSIST, HGETEX, HSETEX and HGETDEL.
 //!
-//! Each command ends with `FIELDS count field…`, and all but HSETEX reply with one element for each field. An expiry in
-//! the past removes a field, as HDEL does. Errors, events and rounding are those of Redis. Options that only Valkey has
-//! are accepted too.
+//! Each command has `FIELDS count field…`, and all but HSETEX reply with one element for each field. Options may stand
+//! before the fields or after them. An expiry in the past removes a field, as HDEL does. Errors, events and rounding are
+//! those of Redis 8.8. Options that only Valkey has are accepted too.
 
 use super::{
     Call, CommandError, Done,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     keyspace::Key,
-    resp::Args,
+    resp::{Args, ArgsBuf},
     store::{Class, Edit, Expiry, Shape::Hash},
 };
 
@@ -22,9 +22,6 @@ const NEVER_ENDS: i64 = -1;
 /// The latest expiry that Redis accepts for a field.
 const EXPIRY_MAX: Expiry = Expiry::at_unix_ms((1 << 46) - 1);
 
-const NO_FIELDS: CommandError =
-    CommandError::Other("Mandatory argument FIELDS is missing or not at the right position");
-const NOT_POSITIVE: &str = "Number of fields must be a positive integer";
 const BAD_COUNT: &str = "invalid number of fields";
 
 /// What a command does to the expiry of fields.
@@ -58,17 +55,20 @@ pub(super) fn hpexpireat(call: &mut Call<'_, '_, '_>) -> Done {
 }
 
 fn expire(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static str) -> Done {
-    let (options, now_ms) = (call.args.from(3), call.keyspace.now().unix_ms());
+    let (now_ms, mut flags) = (call.keyspace.now().unix_ms(), ArgsBuf::default());
     let expiry = parse_expiry(form, &call.args[2], command, now_ms)?;
-    let count = options.iter().take_while(|word| ["nx", "xx", "gt", "lt"].iter().any(|flag| is(word, flag))).count();
-    let conditions = Conditions::parse(options.until(count))?;
-    let fields = parse_fields(options.from(count), "Parameter `numFields` should be greater than 0")?;
+    let fields = parse_options(call.args.from(3), 1, "Parameter `numFields` should be greater than 0", |rest| {
+        let is_flag = ["nx", "xx", "gt", "lt"].iter().any(|flag| is(&rest[0], flag));
+        is_flag.then(|| flags.push(&rest[0])).map(|()| 1).ok_or_else(|| unknown(&rest[0]))
+    })?;
+    let conditions =
+        Conditions::parse(flags.as_args()).map_err(|_| CommandError::Other("Multiple condition flags specified"))?;
     change_each(call, fields, Change::to(expiry, now_ms), |held| (!conditions.allow(held, expiry)).then_some(0))
 }
 
 /// `HPERSIST key FIELDS count field…`
 pub(super) fn hpersist(call: &mut Call<'_, '_, '_>) -> Done {
-    let fields = parse_fields(call.args.from(2), NOT_POSITIVE)?;
+    let fields = parse_fields(call.args.from(2))?;
     change_each(call, fields, Change::Persist, |held| held.is_none().then_some(NEVER_ENDS))
 }
 
@@ -116,7 +116,7 @@ pub(super) fn hpexpiretime(call: &mut Call<'_, '_, '_>) -> Done {
 
 /// Replies with the time from `since_ms` to each expiry, rounded up to whole units.
 fn reply_expiries(call: &mut Call<'_, '_, '_>, since_ms: u64, unit_ms: u64) -> Done {
-    let fields = parse_fields(call.args.from(2), NOT_POSITIVE)?;
+    let fields = parse_fields(call.args.from(2))?;
     let measure = |expiry: Expiry| expiry.min(EXPIRY_MAX).unix_ms().saturating_sub(since_ms).div_ceil(unit_ms) as i64;
     read(call, Hash, |hash, reply| {
         reply.array(fields.len());
@@ -128,16 +128,19 @@ fn reply_expiries(call: &mut Call<'_, '_, '_>, since_ms: u64, unit_ms: u64) -> D
 
 /// `HGETDEL key FIELDS count field…`
 pub(super) fn hgetdel(call: &mut Call<'_, '_, '_>) -> Done {
-    get_and_change(call, parse_fields(call.args.from(2), NOT_POSITIVE)?, Change::Remove)
+    get_and_change(call, parse_fields(call.args.from(2))?, Change::Remove)
 }
 
 /// `HGETEX key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] FIELDS count field…`
 pub(super) fn hgetex(call: &mut Call<'_, '_, '_>) -> Done {
-    let (mut rest, mut to) = (call.args.from(2), None);
-    while let Some(option) = parse_change(&mut rest, ("persist", Change::Persist), "hgetex", call)? {
-        set_once(&mut to, option, "Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified")?;
-    }
-    get_and_change(call, parse_fields(rest, NOT_POSITIVE)?, to.unwrap_or(Change::Keep))
+    let (now_ms, mut to) = (call.keyspace.now().unix_ms(), None);
+    let fields = parse_options(call.args.from(2), 1, BAD_COUNT, |rest| {
+        let option = parse_change(rest, ("persist", Change::Persist), "hgetex", now_ms)?;
+        let (change, words) = option.ok_or_else(|| unknown(&rest[0]))?;
+        set_once(&mut to, change, "Only one of EX, PX, EXAT, PXAT or PERSIST arguments can be specified")?;
+        Ok(words)
+    })?;
+    get_and_change(call, fields, to.unwrap_or(Change::Keep))
 }
 
 fn get_and_change(call: &mut Call<'_, '_, '_>, fields: Args<'_>, to: Change) -> Done {
@@ -157,24 +160,23 @@ fn get_and_change(call: &mut Call<'_, '_, '_>, fields: Args<'_>, to: Change) -> 
 ///
 /// NX and XX require that the key is absent or present. FNX and FXX require that of all fields.
 pub(super) fn hsetex(call: &mut Call<'_, '_, '_>) -> Done {
-    let (mut rest, mut to, mut has_key, mut has_fields) = (call.args.from(2), None, None, None);
-    while let Some(word) = rest.get(0).filter(|word| !is(word, "fields")) {
-        if let Some(option) = parse_change(&mut rest, ("keepttl", Change::Keep), "hsetex", call)? {
-            set_once(&mut to, option, "Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified")?;
-            continue;
+    let (now_ms, mut to, mut has_key, mut has_fields) = (call.keyspace.now().unix_ms(), None, None, None);
+    let pairs = parse_options(call.args.from(2), 2, BAD_COUNT, |rest| {
+        if let Some((change, words)) = parse_change(rest, ("keepttl", Change::Keep), "hsetex", now_ms)? {
+            set_once(&mut to, change, "Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified")?;
+            return Ok(words);
         }
+        let word = &rest[0];
         match &*word.to_ascii_lowercase() {
             b"nx" | b"xx" => set_once(&mut has_key, is(word, "xx"), "Only one of NX or XX arguments can be specified"),
             b"fnx" | b"fxx" => {
                 set_once(&mut has_fields, is(word, "fxx"), "Only one of FXX or FNX arguments can be specified")
             }
-            _ => Err(CommandError::Composed(format!("unknown argument: {}", String::from_utf8_lossy(word)))),
+            _ => Err(unknown(word)),
         }?;
-        rest = rest.from(1);
-    }
-    let count = at_least(1, rest.get(1).ok_or(NO_FIELDS)?, BAD_COUNT)?;
-    let pairs = Some(rest.from(2)).filter(|pairs| Some(pairs.len()) == count.checked_mul(2));
-    let (pairs, to) = (pairs.ok_or(CommandError::WrongArity("hsetex"))?, to.unwrap_or(Change::Persist));
+        Ok(1)
+    })?;
+    let to = to.unwrap_or(Change::Persist);
     let is_set = call.keyspace.with(&call.args[1], |mut key| {
         let hash = key.peek_collection(Hash)?;
         let is_met = has_key.is_none_or(|has| has != hash.is_empty())
@@ -186,6 +188,7 @@ pub(super) fn hsetex(call: &mut Call<'_, '_, '_>) -> Done {
 }
 
 fn set(key: &mut Key<'_>, pairs: Args<'_>, to: Change) -> Done {
+    let is_fleeting = to == Change::Remove && key.probe().is_none();
     key.edit_collection(Hash, |hash| {
         for (field, value) in pairs.iter().step_by(2).zip(pairs.iter().skip(1).step_by(2)) {
             match to {
@@ -196,6 +199,10 @@ fn set(key: &mut Key<'_>, pairs: Args<'_>, to: Change) -> Done {
             }
         }
     })?;
+    if is_fleeting {
+        // Redis creates the key before it removes the fields. Here it never exists, so the store does not report it.
+        key.notify(Class::New, "new");
+    }
     key.notify(Class::Hash, "hset");
     if matches!(to, Change::Expire(_) | Change::Remove) {
         key.notify_removal(Class::Hash, to.event());
@@ -229,30 +236,53 @@ impl Change {
     }
 }
 
-/// Parses `FIELDS count field…`. A count that is not positive fails with this text.
-fn parse_fields<'a>(args: Args<'a>, error: &'static str) -> Result<Args<'a>, CommandError> {
-    let count = args.get(1).filter(|_| is(&args[0], "fields")).ok_or(NO_FIELDS)?;
-    if at_least(1, count, error)? != args.len() - 2 {
+/// Parses `FIELDS count field…` for a command without options.
+fn parse_fields(args: Args<'_>) -> Result<Args<'_>, CommandError> {
+    let misplaced = CommandError::Other("Mandatory argument FIELDS is missing or not at the right position");
+    let count = args.get(1).filter(|_| is(&args[0], "fields")).ok_or(misplaced)?;
+    if at_least(1, count, "Number of fields must be a positive integer")? != args.len() - 2 {
         return Err(CommandError::Other("The `numfields` parameter must match the number of arguments"));
     }
     Ok(args.from(2))
 }
 
-/// Takes an expiry, or else the word that stands for `other`, from the start of the arguments.
+/// Parses options around `FIELDS count …`, and returns the words after the count: `width` for each field. A count that
+/// is not positive fails with `bad_count`. `option` takes one option from the start of the rest, and returns its length.
+fn parse_options<'a>(
+    mut rest: Args<'a>,
+    width: usize,
+    bad_count: &'static str,
+    mut option: impl FnMut(Args<'a>) -> Result<usize, CommandError>,
+) -> Result<Args<'a>, CommandError> {
+    const TOO_FEW: CommandError = CommandError::Other("wrong number of arguments");
+    let mut fields = None;
+    while let Some(word) = rest.get(0) {
+        if !is(word, "fields") {
+            rest = rest.from(option(rest)?);
+            continue;
+        }
+        let words = at_least(1, rest.get(1).ok_or(TOO_FEW)?, bad_count)?.checked_mul(width);
+        let end = 2 + words.filter(|words| *words <= rest.len() - 2).ok_or(TOO_FEW)?;
+        set_once(&mut fields, rest.until(end).from(2), "FIELDS keyword specified multiple times")?;
+        rest = rest.from(end);
+    }
+    fields.ok_or(CommandError::Other("missing FIELDS argument"))
+}
+
+/// Parses an expiry, or else the word that stands for `other`, at the start of the arguments. Also returns its length.
 fn parse_change(
-    args: &mut Args<'_>,
+    args: Args<'_>,
     (word, other): (&str, Change),
     command: &'static str,
-    call: &Call<'_, '_, '_>,
-) -> Result<Option<Change>, CommandError> {
-    let (first, now_ms) = (args.get(0).unwrap_or_default(), call.keyspace.now().unix_ms());
-    let (change, words) = match ExpiryForm::from_option(first).zip(args.get(1)) {
-        Some((form, time)) => (Change::to(parse_expiry(form, time, command, now_ms)?, now_ms), 2),
-        None if is(first, word) => (other, 1),
-        None => return Ok(None),
-    };
-    *args = args.from(words);
-    Ok(Some(change))
+    now_ms: u64,
+) -> Result<Option<(Change, usize)>, CommandError> {
+    let Some(form) = ExpiryForm::from_option(&args[0]) else { return Ok(is(&args[0], word).then_some((other, 1))) };
+    let time = args.get(1).ok_or(CommandError::Other("missing expire time"))?;
+    Ok(Some((Change::to(parse_expiry(form, time, command, now_ms)?, now_ms), 2)))
+}
+
+fn unknown(word: &[u8]) -> CommandError {
+    CommandError::Composed(format!("unknown argument: {}", String::from_utf8_lossy(word)))
 }
 
 fn parse_expiry(form: ExpiryForm, text: &[u8], command: &'static str, now_ms: u64) -> Result<Expiry, CommandError> {
@@ -363,20 +393,38 @@ mod tests {
     }
 
     #[test]
+    fn options_may_follow_the_fields() {
+        Server::new().gives(&[
+            ("HSETEX h FIELDS 2 a 1 nx 2 FNX EX 10", "1"),
+            ("HSETEX h KEEPTTL FIELDS 1 a 3 FNX", "0"),
+            ("HEXPIRE h 5 FIELDS 1 a GT", "[0]"),
+            ("HEXPIRE h 20 XX FIELDS 2 a nx GT", "[1, 1]"),
+            ("HGETEX h FIELDS 1 a PERSIST", "['1']"),
+            ("HGETEX h FIELDS 1 nx EX 30", "['2']"),
+            ("HTTL h FIELDS 2 a nx", "[-1, 30]"),
+        ]);
+    }
+
+    #[test]
     fn errors_are_those_of_redis() {
         let mismatch = "-ERR The `numfields` parameter must match the number of arguments";
         Server::new().gives(&[
             ("HEXPIRE h -1 FIELDS 1 a", "-ERR invalid expire time, must be >= 0"),
             ("HPEXPIREAT h 70368744177664 FIELDS 1 a", "-ERR invalid expire time in 'hpexpireat' command"),
             ("HPEXPIREAT h 70368744177663 FIELDS 1 a", "[-2]"),
-            ("HEXPIRE h 1 NX FIELD 1 a", "-ERR Mandatory argument FIELDS is missing or not at the right position"),
+            ("HEXPIRE h 1 NX FIELD 1 a", "-ERR unknown argument: FIELD"),
+            ("HTTL h FIELD 1 a", "-ERR Mandatory argument FIELDS is missing or not at the right position"),
+            ("HEXPIRE h 1 NX NX NX", "-ERR missing FIELDS argument"),
+            ("HEXPIRE h 1 NX FIELDS 1 a XX", "-ERR Multiple condition flags specified"),
+            ("HGETEX h FIELDS 1 a FIELDS 1 b", "-ERR FIELDS keyword specified multiple times"),
+            ("HGETEX h FIELDS 1 a EX", "-ERR missing expire time"),
             ("HEXPIRE h 1 FIELDS 0 a", "-ERR Parameter `numFields` should be greater than 0"),
             ("HTTL h FIELDS x a", "-ERR Number of fields must be a positive integer"),
             ("HTTL h FIELDS 2 a", mismatch),
             ("HGETDEL h FIELDS 1 a b", mismatch),
             ("HSETEX h FNX FXX FIELDS 1 a 1", "-ERR Only one of FXX or FNX arguments can be specified"),
             ("HSETEX h GT FIELDS 1 a 1", "-ERR unknown argument: GT"),
-            ("HSETEX h FIELDS 2 a 1", "-ERR wrong number of arguments for 'hsetex' command"),
+            ("HSETEX h FIELDS 2 a 1", "-ERR wrong number of arguments"),
         ]);
     }
 }
