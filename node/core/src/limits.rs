@@ -303,6 +303,10 @@ pub const IDLE_CONSUMER_NOTED_EVERY: Duration = Duration::from_secs(15);
 /// Policy: the narrowest gap counts as delivered. Nearly all gaps are entries that were deleted.
 pub const GROUP_SPANS_MAX: usize = 128;
 
+/// The most entries that XINFO looks at to count those that a group has passed, and not got. Policy: beyond that, its
+/// `lag` follows from the numbers of added and read entries, as in Redis.
+pub const LAG_STEPS_MAX: usize = 512;
+
 /// The most members that HRANDFIELD, SRANDMEMBER or ZRANDMEMBER picks with repetitions. Policy: an error.
 pub const RANDOM_MEMBERS_MAX: i64 = 10_000_000;
 

@@ -36,7 +36,7 @@ pub(super) fn put(edit: &mut Edit<'_>, stream: &serialized::Stream<'_>) {
 
 fn take_group<'a>(stream: Stream<'a>, group: Group<'a>) -> Option<serialized::Group<'a>> {
     let position = group.position(stream)?;
-    let consumers = group.consumers(stream).map(|(name, times)| serialized::Consumer {
+    let consumers = group.consumers(stream).into_iter().map(|(name, times)| serialized::Consumer {
         name: name.into(),
         seen_ms: times.seen_ms,
         active_ms: times.active_ms,

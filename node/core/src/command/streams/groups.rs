@@ -77,7 +77,7 @@ pub(crate) fn destroy(call: &mut Call<'_, '_, '_>) -> Done {
 pub(crate) fn createconsumer(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now_ms) = (call.args, now_ms(call));
     change_group(call, NEW_CONSUMER, |edit, group, reply| {
-        let is_absent = group.consumer(Stream(edit.view()), &args[4]).is_none();
+        let is_absent = !group.has_consumer(Stream(edit.view()), &args[4]);
         let is_new = is_absent && group.note_consumer(edit, &args[4], now_ms, false);
         reply.integer(is_new.into());
         Ok(is_new)

@@ -59,7 +59,7 @@ pub(crate) fn groups(call: &mut Call<'_, '_, '_>) -> Done {
         write_all(reply, Group::all(stream).into_iter(), |reply, group| {
             reply.map(6);
             field(reply, "name").bulk(group.0);
-            field(reply, "consumers").count(group.consumers(stream).count());
+            field(reply, "consumers").count(group.consumers(stream).len());
             field(reply, "pending").count(group.pending_count(stream));
             write_position(reply, stream, group);
         });
@@ -77,7 +77,7 @@ pub(crate) fn consumers(call: &mut Call<'_, '_, '_>) -> Done {
             return Ok(());
         }
         let pending = group.pending_counts(stream);
-        write_all(reply, group.consumers(stream), |reply, (name, consumer)| {
+        write_all(reply, group.consumers(stream).into_iter(), |reply, (name, consumer)| {
             reply.map(4);
             field(reply, "name").bulk(name);
             field(reply, "pending").count(pending.get(name).copied().unwrap_or(0));
@@ -101,7 +101,7 @@ fn write_full(reply: &mut Reply<'_>, stream: Stream<'_>, group: Group<'_>, count
     write_position(reply, stream, group);
     field(reply, "pel-count").count(group.pending_count(stream));
     write_all(field(reply, "pending"), all.take(count), |reply, pending| write_pending(reply, &pending, true));
-    write_all(field(reply, "consumers"), group.consumers(stream), |reply, (name, consumer)| {
+    write_all(field(reply, "consumers"), group.consumers(stream).into_iter(), |reply, (name, consumer)| {
         let own = group.pending_of(stream, name, Id::MIN..=Id::MAX);
         reply.map(5);
         field(reply, "name").bulk(name);
@@ -115,7 +115,9 @@ fn write_full(reply: &mut Reply<'_>, stream: Stream<'_>, group: Group<'_>, count
 /// Writes three fields about how far a group has come.
 fn write_position(reply: &mut Reply<'_>, stream: Stream<'_>, group: Group<'_>) {
     let position = group.position(stream).unwrap_or_default();
-    let lag = position.backlog(stream).map(|count| count as i64).or_else(|| Counts::of(stream).lag(&position));
+    let counted = Counts::of(stream).lag(&position);
+    let backlog = position.backlog(stream, counted.and_then(|lag| lag.try_into().ok()));
+    let lag = backlog.map(|count| count as i64).or(counted);
     position.last.write(field(reply, "last-delivered-id"));
     for (name, number) in [("entries-read", position.read.map(u64::cast_signed)), ("lag", lag)] {
         match number {

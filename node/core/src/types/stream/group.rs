@@ -2,9 +2,13 @@
 //!
 //! Each consumer and each pending entry is one member, so the later delivery, claim or acknowledgement wins. A large
 //! stream also has them in the order of their [consumers](owner_of). Each node derives that index for itself.
+//!
+//! One region may remove a consumer while another gives it an entry. The pending entry then outlives the member of its
+//! consumer. It must stay, or nobody would claim it. So a consumer also exists as long as it has a pending entry.
 
 use std::{
     collections::BTreeMap,
+    iter,
     ops::{Range, RangeInclusive},
 };
 
@@ -67,14 +71,19 @@ impl<'n> Group<'n> {
         stream.within(self.prefix(GROUP), &[]).next().is_some()
     }
 
-    /// Returns the times of a consumer, if it exists.
-    pub fn consumer(self, stream: Stream<'_>, name: &[u8]) -> Option<Consumer> {
-        stream.0.value(&self.prefix(CONSUMER).raw(name)).map(Consumer::read)
+    /// Returns whether a consumer exists.
+    pub fn has_consumer(self, stream: Stream<'_>, name: &[u8]) -> bool {
+        self.noted(stream, name).is_some() || self.pending_of(stream, name, Id::MIN..=Id::MAX).next().is_some()
     }
 
-    /// Returns the consumers, in the order of their names.
-    pub fn consumers<'a>(self, stream: Stream<'a>) -> impl Iterator<Item = (&'a [u8], Consumer)> + use<'a> {
-        stream.within(self.prefix(CONSUMER), &[]).map(|(name, value)| (name, Consumer::read(value)))
+    /// Returns the consumers by their names. One that only its pending entries name has the time of the last of them.
+    pub fn consumers(self, stream: Stream<'_>) -> BTreeMap<&[u8], Consumer> {
+        let noted = stream.within(self.prefix(CONSUMER), &[]).map(|(name, value)| (name, Consumer::read(value)));
+        let mut consumers: BTreeMap<_, _> = noted.collect();
+        for (name, (_, seen_ms)) in self.holders(stream) {
+            consumers.entry(name).or_insert(Consumer { seen_ms, active_ms: Some(seen_ms) });
+        }
+        consumers
     }
 
     /// Returns the pending entry with this id.
@@ -124,17 +133,37 @@ impl<'n> Group<'n> {
 
     /// Returns the number of pending entries of each consumer that has any.
     pub fn pending_counts(self, stream: Stream<'_>) -> BTreeMap<&[u8], usize> {
-        let mut counts = BTreeMap::new();
-        if let Some(index) = stream.0.by_owner() {
-            let count = |(name, _)| (name, self.ranks_of(index, name, &(Id::MIN..=Id::MAX)).len());
-            counts.extend(self.consumers(stream).map(count).filter(|(_, count)| *count > 0));
+        self.holders(stream).into_iter().map(|(name, (count, _))| (name, count)).collect()
+    }
+
+    /// Returns the consumers that have pending entries: how many, and when the last one was delivered.
+    fn holders(self, stream: Stream<'_>) -> BTreeMap<&[u8], (usize, u64)> {
+        let mut holders = BTreeMap::new();
+        let Some(index) = stream.0.by_owner() else {
+            for pending in self.pending_in(stream, Id::MIN..=Id::MAX) {
+                let holder: &mut (usize, u64) = holders.entry(pending.consumer).or_default();
+                *holder = (holder.0 + 1, pending.delivered_ms);
+            }
+            return holders;
+        };
+        let pending_at = |rank| Some(Pending::read(Id::MIN, stream.0.value(index.at(rank)?.0)?));
+        let holder = |name| {
+            let ranks = self.ranks_of(index, name, &(Id::MIN..=Id::MAX));
+            Some((name, (ranks.len(), pending_at(ranks.clone().next_back()?)?.delivered_ms)))
+        };
+        holders.extend(stream.within(self.prefix(CONSUMER), &[]).filter_map(|(name, _)| holder(name)));
+        if holders.values().map(|(count, _)| count).sum::<usize>() != self.pending_count(stream) {
+            // The index has the consumers of all groups. Each takes one step, however many entries it has.
+            let next = |it: &Pending<'_>| pending_at(index.count_before(|owner, _| owner <= xxh3_64(it.consumer)));
+            let all = iter::successors(pending_at(0), next).take(index.len());
+            holders.extend(all.filter_map(|pending| holder(pending.consumer)));
         }
-        // A small stream has no index, and another region may have removed a consumer while it got entries here.
-        if counts.values().sum::<usize>() != self.pending_count(stream) {
-            counts.clear();
-            self.pending_in(stream, Id::MIN..=Id::MAX).for_each(|it| *counts.entry(it.consumer).or_default() += 1);
-        }
-        counts
+        holders
+    }
+
+    /// Returns the times of a consumer that has a member.
+    fn noted(self, stream: Stream<'_>, name: &[u8]) -> Option<Consumer> {
+        stream.0.value(&self.prefix(CONSUMER).raw(name)).map(Consumer::read)
     }
 
     /// Returns where the pending entries of a consumer with these ids are in the index.
@@ -188,7 +217,7 @@ impl Group<'_> {
 
     /// Notes that a consumer has asked for entries, and whether it `has_got` any. Returns whether it is new.
     pub fn note_consumer(self, edit: &mut Edit<'_>, name: &[u8], now_ms: u64, has_got: bool) -> bool {
-        let before = self.consumer(Stream(edit.view()), name);
+        let before = self.noted(Stream(edit.view()), name);
         let active_ms = if has_got { Some(now_ms) } else { before.and_then(|before| before.active_ms) };
         // Each write may undo a delete in another region, and costs a message on every link.
         let pause = if edit.is_shared() && !has_got { IDLE_CONSUMER_NOTED_EVERY.as_millis() as u64 } else { 1 };

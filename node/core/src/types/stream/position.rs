@@ -10,6 +10,8 @@
 //!
 //! Each writer has a position of its own. The group has got what any of them covers, so it never goes back.
 
+use std::ops::RangeInclusive;
+
 use smallvec::SmallVec;
 
 use super::{
@@ -18,7 +20,7 @@ use super::{
     settled,
 };
 use crate::{
-    limits::{GROUP_GAP_ENTRIES_MAX, GROUP_SPANS_MAX, LATE_ENTRY_MARGIN, RETURNED_ENTRY_MARGIN},
+    limits::{GROUP_GAP_ENTRIES_MAX, GROUP_SPANS_MAX, LAG_STEPS_MAX, LATE_ENTRY_MARGIN, RETURNED_ENTRY_MARGIN},
     store::Edit,
 };
 
@@ -70,9 +72,20 @@ impl Position {
     }
 
     /// Returns the number of entries that the group has not got, if any can arrive late.
-    pub fn backlog(&self, stream: Stream<'_>) -> Option<usize> {
-        let ahead = || self.last.next().map_or(0, |next| stream.length() - stream.count_before(next));
-        stream.tops().next().map(|_| self.late(stream).map(Iterator::count).sum::<usize>() + ahead())
+    ///
+    /// Only a walk tells which entries below the last id are due. Where [`LAG_STEPS_MAX`] steps do not end it, the result
+    /// is the `estimate`, within the limits that are known.
+    pub fn backlog(&self, stream: Stream<'_>, estimate: Option<usize>) -> Option<usize> {
+        stream.tops().next()?;
+        let (mut least, mut unseen, mut steps) = (stream.length() - count_through(stream, self.last), 0, LAG_STEPS_MAX);
+        for (writer, top) in stream.tops() {
+            for gap in self.gaps(writer, top) {
+                let (found, rest) = count_of_writer(stream, writer, gap, &mut steps);
+                (least, unseen) = (least + found, unseen + rest);
+            }
+        }
+        let most = (least + unseen).min(stream.length()).max(least);
+        Some(estimate.map_or(most, |estimate| estimate.clamp(least, most)))
     }
 
     /// Notes that the next entry that was [due](Self::due) is delivered by this write.
@@ -139,13 +152,18 @@ impl Position {
     /// Returns for each writer the entries that are due although the group has passed their ids.
     fn late<'a>(&self, stream: Stream<'a>) -> impl Iterator<Item = impl Iterator<Item = Entry<'a>>> {
         stream.tops().map(move |(writer, top)| {
-            let spans = self.spans.iter().filter(move |span| span.writer == writer);
-            let starts = [Id::MIN].into_iter().chain(spans.clone().map(|span| span.through));
-            let gaps = starts.zip(spans.map(|span| span.after).chain([top]));
-            let gaps = gaps.filter_map(|(after, through)| Some(after.max(self.floor).next()?..=through.min(self.last)));
-            let entries = gaps.filter(|gap| !gap.is_empty()).flat_map(move |gap| stream.range(gap));
+            let entries = self.gaps(writer, top).flat_map(move |gap| stream.range(gap));
             entries.filter(move |entry| entry.previous.is_some_and(|(of, _)| of == writer))
         })
+    }
+
+    /// Returns the ids that the group has passed, and in which the entries of this writer are due all the same.
+    fn gaps(&self, writer: u64, top: Id) -> impl Iterator<Item = RangeInclusive<Id>> {
+        let spans = self.spans.iter().filter(move |span| span.writer == writer);
+        let starts = [Id::MIN].into_iter().chain(spans.clone().map(|span| span.through));
+        let gaps = starts.zip(spans.map(|span| span.after).chain([top]));
+        let gaps = gaps.filter_map(|(after, through)| Some(after.max(self.floor).next()?..=through.min(self.last)));
+        gaps.filter(|gap| !gap.is_empty())
     }
 
     fn cover(&mut self, span: Span) {
@@ -165,4 +183,28 @@ impl Position {
             }
         }
     }
+}
+
+/// Counts the entries of a writer with these ids, from the last one down, while there are `steps` left. Also returns how
+/// many entries of any writer lie in the part that it has not reached.
+fn count_of_writer(stream: Stream<'_>, writer: u64, ids: RangeInclusive<Id>, steps: &mut usize) -> (usize, usize) {
+    let ((start, mut end), mut count) = (ids.into_inner(), 0);
+    while start <= end {
+        let Some(left) = steps.checked_sub(1) else {
+            return (count, count_through(stream, end) - stream.count_before(start));
+        };
+        *steps = left;
+        let Some(entry) = stream.entry(end).or_else(|| stream.reversed(start..=end).next()) else { break };
+        // An entry of this writer names the one before it, so those of other writers in between take no step.
+        let previous = entry.previous.filter(|(of, _)| *of == writer).map(|(_, id)| id);
+        count += usize::from(previous.is_some());
+        let Some(next) = previous.filter(|id| *id < entry.id).or_else(|| entry.id.previous()) else { break };
+        end = next;
+    }
+    (count, 0)
+}
+
+/// Returns the number of entries up to an id.
+fn count_through(stream: Stream<'_>, id: Id) -> usize {
+    id.next().map_or(stream.length(), |next| stream.count_before(next))
 }

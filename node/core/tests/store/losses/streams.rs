@@ -1,7 +1,10 @@
 //! A consumer group gets every entry once, also if the entry returns after a restart or a failover.
 
 use clock::Time;
-use node_core::store::{Store, StoreOptions};
+use node_core::{
+    limits::LAG_STEPS_MAX,
+    store::{Store, StoreOptions},
+};
 
 use super::{Link, node, run, settle};
 use crate::support::{at_ms, options, origin, region};
@@ -89,5 +92,57 @@ fn region_without_the_stream_removes_and_acknowledges_its_entries() {
         assert_eq!(run(store, "XRANGE jobs - +", 6), ["2-0", "job", "done"]);
         assert_eq!(run(store, "XPENDING jobs all", 6), [":0"]);
         assert!(run(store, "XPENDING jobs all - + 9 ann", 6).is_empty());
+    }
+}
+
+#[test]
+fn consumer_that_is_removed_while_another_region_gives_it_entries_stays_until_they_are_done() {
+    // A stream has an index once it is large.
+    for count in [2, 400] {
+        let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+        (1..=count + 1).for_each(|id| _ = run(&us, &format!("XADD jobs {id} job 1"), 1));
+        for group in ["all", "other"] {
+            run(&us, &format!("XGROUP CREATE jobs {group} 0"), 1);
+            run(&us, &format!("XREADGROUP GROUP {group} bob COUNT 1 STREAMS jobs >"), 1);
+        }
+        run(&us, "XREADGROUP GROUP other eve STREAMS jobs >", 1);
+        run(&us, "XGROUP CREATECONSUMER jobs all ann", 1);
+        settle(&[&us, &eu], 2);
+        assert_eq!(take(&us, 10).len(), count);
+        assert_eq!(run(&eu, "XGROUP DELCONSUMER jobs all ann", 20), [":0"]);
+        settle(&[&us, &eu], 30);
+        for store in [&us, &eu] {
+            let ask = |line| run(store, line, 50).join(" ");
+            let consumers =
+                format!("name ann pending :{count} idle :40 inactive :40 name bob pending :1 idle :49 inactive :49");
+            assert_eq!(ask("XINFO CONSUMERS jobs all"), consumers);
+            assert_eq!(ask("XPENDING jobs all"), format!(":{0} 1-0 {0}-0 ann {count} bob 1", count + 1));
+            assert!(ask("XINFO GROUPS jobs").starts_with("name all consumers :2 "));
+            assert_eq!(ask("XGROUP CREATECONSUMER jobs all ann"), ":0");
+        }
+        run(&eu, "XAUTOCLAIM jobs all bob 0 0 COUNT 999", 60);
+        assert!(run(&eu, "XINFO GROUPS jobs", 61).join(" ").starts_with("name all consumers :1 "));
+    }
+}
+
+#[test]
+fn lag_counts_late_entries_within_the_limit_of_its_walk_and_beyond_it() {
+    let many = 2 * LAG_STEPS_MAX as u64;
+    // The start `$` of a stream with entries leaves the count of read entries unknown.
+    for (late, start) in [(2, "0"), (2, "$"), (many, "0")] {
+        let (us, eu) = (node(1, 2, 1_000), node(2, 2, 1_000));
+        add(&us, "first", 1);
+        run(&us, &format!("XGROUP CREATE jobs all {start}"), 1);
+        settle(&[&us, &eu], 2);
+        (0..late).for_each(|number| add(&eu, "late", 10 + number * many / late));
+        (0..=many).for_each(|number| add(&us, "early", 10 + number));
+        take(&us, 5_000);
+        add(&us, "ahead", 5_001);
+        settle(&[&us, &eu], 5_002);
+        let lag = |ms| run(&us, "XINFO GROUPS jobs", ms).pop().unwrap();
+        assert_eq!(lag(5_004), format!(":{}", late + 1), "from {start}");
+        run(&us, "XREADGROUP GROUP all ann COUNT 1 STREAMS jobs >", 5_005);
+        assert_eq!(lag(5_006), format!(":{late}"), "from {start}");
+        assert_eq!((take(&us, 5_007).len() as u64, &*lag(5_008)), (late, ":0"));
     }
 }
