@@ -22,6 +22,17 @@ pub(crate) fn decode<'a>(input: &mut Input<'a>, kind: u8) -> Result<Stream<'a>> 
         (stream.deleted_max, stream.added) = (id(input)?, input.length()?.max(length));
     }
     stream.groups = input.list(|input| group(input, kind))?;
+    if kind < codes::STREAM_2 {
+        // The format has no count of read entries. As in Redis, it follows for a group at either end.
+        let first = stream.entries.first().map(|entry| entry.id);
+        for group in &mut stream.groups {
+            group.read = match first {
+                Some(first) if group.last <= first => Some((group.last == first).into()),
+                Some(_) if group.last != last => None,
+                _ => Some(length),
+            };
+        }
+    }
     if kind >= codes::STREAM_4 {
         input.skip_lengths(2)?;
         let request = |input: &mut Input<'a>| input.string().and_then(|_| input.skip_lengths(2));
@@ -104,4 +115,28 @@ fn group<'a>(input: &mut Input<'a>, kind: u8) -> Result<Group<'a>> {
 
 fn id(input: &mut Input<'_>) -> Result<Id> {
     Ok(Id { ms: input.length()?, sequence: input.length()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Input, codes, decode};
+    use crate::{
+        Dialect,
+        stream::{Entry, Id, Stream, encode},
+    };
+
+    #[test]
+    fn group_in_the_first_format_has_a_count_of_read_entries_if_it_is_at_either_end() {
+        let entry = |ms| Entry { id: Id { ms, sequence: 0 }, words: vec![b"a"[..].into(); 2] };
+        let stream = Stream { entries: [2, 3, 4].map(entry).into(), last: entry(4).id, ..Stream::default() };
+        let mut bytes = Vec::new();
+        encode(&mut bytes, &stream, Dialect::Redis70);
+        // Two ids and a count that the first format lacks, and the number of groups.
+        bytes.truncate(bytes.len() - 6);
+        bytes.push(4);
+        // A name, an id, no pending entries and no consumers.
+        (1..=4).for_each(|ms| bytes.extend([1, b'a' + ms, ms, 0, 0, 0]));
+        let groups = decode(&mut Input::new(&bytes, usize::MAX), codes::STREAM_1).unwrap().groups;
+        assert_eq!(groups.iter().map(|group| group.read).collect::<Vec<_>>(), [Some(0), Some(1), None, Some(3)]);
+    }
 }
