@@ -106,7 +106,7 @@ impl Clients {
     /// Returns a client by its id, unless it is being closed.
     pub(crate) fn find(&self, id: u64) -> Option<Arc<Client>> {
         let by_id = self.by_id.lock().unwrap_or_else(PoisonError::into_inner);
-        by_id.get(&id).filter(|client| !client.is_closing()).cloned()
+        by_id.get(&id).filter(|client| !client.is_closing() && !client.has_quit.load(Relaxed)).cloned()
     }
 
     /// Returns how many clients are connected.
@@ -262,6 +262,8 @@ pub(crate) struct Client {
     buffers: Arc<Buffers>,
     pub(crate) no_evict: AtomicBool,
     pub(crate) no_touch: AtomicBool,
+    /// Whether it has sent QUIT. It may have the reply before its connection has ended here.
+    pub(crate) has_quit: AtomicBool,
     /// Whether the client has a request that [waits](crate::server::wait).
     pub(crate) blocked: AtomicBool,
     /// Ends its wait for members, while it has one.
@@ -320,6 +322,7 @@ impl Client {
             buffers,
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
+            has_quit: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
             signal: Mutex::default(),
             labels: Mutex::new(Labels::default()),

@@ -58,6 +58,7 @@ pub(super) fn select(call: Context<'_, '_, '_>) -> Done {
 
 /// `QUIT`
 pub(super) fn quit(call: Context<'_, '_, '_>) -> Done {
+    call.session.client.has_quit.store(true, Relaxed);
     call.session.closing = true;
     call.reply.ok();
     Ok(())

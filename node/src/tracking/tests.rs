@@ -101,7 +101,7 @@ fn client_of_resp2_takes_the_messages_on_a_channel() {
 #[test]
 fn client_is_told_when_it_cannot_be_told_any_more() {
     let worker = lone_worker();
-    let (mut reader, receiver) = (Client::of_resp3(&worker), Client::of_resp3(&worker));
+    let (mut reader, mut receiver) = (Client::of_resp3(&worker), Client::of_resp3(&worker));
     reader.gives(&[("CLIENT TRACKING ON", "+OK")]);
     [true, false]
         .into_iter()
@@ -109,6 +109,9 @@ fn client_is_told_when_it_cannot_be_told_any_more() {
     assert_eq!(mail(&reader), ["2 $10 invalidate _"], "another node may take writes");
     let id = receiver.session.client.id;
     reader.gives(&[(&format!("CLIENT TRACKING ON REDIRECT {id}"), "+OK"), ("GET k", "_")]);
+    receiver.turn("QUIT");
+    reader.gives(&[("SET k 1", "+OK"), ("GET k", "$1 1")]);
+    assert_eq!(mail(&reader), [format!("2 $21 tracking-redir-broken :{id}")]);
     drop(receiver);
     reader.gives(&[("SET k 1", "+OK")]);
     assert_eq!(mail(&reader), [format!("2 $21 tracking-redir-broken :{id}")]);
