@@ -129,6 +129,8 @@ impl Connection {
             }
         }
         (self.requests.pending, self.requests.session.wait.asked) = Default::default();
+        // The farewell may take seconds, in which PUBLISH must not count the client.
+        self.requests.session.subscriptions = None;
         self.requests.note_pending();
         Box::pin(self.wire.end(&worker, next == Next::Refuse)).await
     }

@@ -407,6 +407,24 @@ fn a_waiting_connection_continues_when_the_map_changes() {
 }
 
 #[test]
+fn subscriber_that_is_closed_does_not_count_while_it_keeps_its_socket() {
+    let worker = Rc::new(worker_of(primary()));
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default()).unwrap();
+    runtime.block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        let session = Client::of(&worker).session;
+        let serving = spawn_local(Connection::new(ClientSocket::Plain(stream), session).serve(worker.clone()));
+        client.write_all(b"SUBSCRIBE news\r\n*x\r\n").await.unwrap();
+        timeout(PATIENCE, client.read_to_end(&mut Vec::new())).await.expect("the end").unwrap();
+        Client::of(&worker).gives(&[("PUBSUB NUMSUB news", "*2 $4 news :0")]);
+        drop(client);
+        serving.await.unwrap().unwrap();
+    });
+}
+
+#[test]
 fn publisher_of_a_routing_waits_for_turns_under_the_former_one() {
     let worker = worker_of(primary());
     let client = Client::of(&worker);
