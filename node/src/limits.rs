@@ -302,6 +302,9 @@ pub(crate) const SCAN_COUNT_MAX: usize = 32 * 1024;
 /// How long after the end of a wait the answer of another primary may arrive. Policy: its slots count as not confirmed.
 pub(crate) const WAIT_OVERRUN_MAX: Duration = Duration::from_secs(1);
 
+/// How many failed primaries a client of the proxy remembers between two waits. Policy: its next wait returns 0.
+pub(crate) const FAILED_PRIMARIES_MAX: usize = 16;
+
 /// How often a node that waits for the answer of a primary checks whether that is still the primary.
 pub(crate) const PRIMARY_RECHECK: Duration = Duration::from_millis(100);
 

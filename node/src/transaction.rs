@@ -25,7 +25,7 @@ use node_core::{
 use crate::{
     command::{self, Context, Done, Failure},
     monitor::Source,
-    server::{call, session::Session, worker::Worker},
+    server::{call, proxy::Postponed, session::Session, worker::Worker},
 };
 
 /// The queued commands and watched keys of a client.
@@ -293,13 +293,23 @@ fn run(call: Context<'_, '_, '_>) -> Done {
         call.reply.null_array();
         return Ok(());
     }
+    let (start, mut postponed) = (call.reply.buffered(), Postponed::default());
     call.reply.array(transaction.queue.len());
     let Context { worker, session, keyspace, reply, .. } = call;
     for (command, args) in &transaction.queue {
         worker.server.show(session, command, args.as_args(), Source::Client);
-        call::inner(command, Context { worker, session, args: args.as_args(), keyspace, reply });
+        let before = reply.buffered();
+        let is_postponed = postponed.take(worker, session, (command, args.as_args()), before.saturating_sub(start));
+        // A setting holds for the rest of the transaction.
+        if !is_postponed || command.id == CommandId::ConfigSet {
+            call::inner(command, Context { worker, session, args: args.as_args(), keyspace, reply });
+        }
+        if is_postponed {
+            reply.truncate(before);
+        }
         reply.drop_excess();
     }
+    postponed.hand_over(session, reply, start);
     Ok(())
 }
 

@@ -241,7 +241,10 @@ impl Connection {
             wire.client.close_at(Limit::Output);
             return Ok((Vec::new(), Next::Close));
         }
-        Ok((if next == Next::Close { Vec::new() } else { output }, next))
+        if next == Next::Close {
+            return Ok((Vec::new(), next));
+        }
+        Ok((output, if session.closing { Next::Close } else { next }))
     }
 }
 

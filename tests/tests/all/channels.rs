@@ -53,11 +53,26 @@ fn subscribers_at_all_nodes_get_messages_in_order_through_a_failover_and_are_lis
         let list = writer.ask("CLIENT LIST")?;
         let line = |name| list.lines().find(|line| line.contains(&format!(" name={name} ")));
         ensure!(["plain", "pattern", "sharded", "writer"].into_iter().all(|name| line(name).is_some()), "{list}");
+        // The first transaction runs at the proxy's node, the second at the owner of its key.
+        for (request, reply) in [("ECHO 1", "$1 1"), ("GET key", "$1 1")] {
+            writer.send(&["MULTI", "PUBSUB NUMSUB news", request, "CLIENT LIST TYPE pubsub", "EXEC", "PING"])?;
+            (0..4).try_for_each(|_| writer.receive().map(drop))?;
+            let replies = writer.receive()?.1;
+            ensure!(replies.starts_with(&format!("*3 *2 $4 news :1 {reply} $")), "{replies}");
+            ensure!(replies.matches(" name=").count() == 3 && writer.receive()?.1 == "+PONG", "{replies}");
+        }
+        let mut killer = named(&lab.proxy_of(first)?, "killer", "WATCH key")?;
+        ensure!(writer.ask("SET key 1")? == "+OK" && killer.ask("MULTI")? == "+OK");
+        ensure!(killer.ask("CLIENT KILL TYPE pubsub")? == "+QUEUED" && killer.ask("EXEC")? == "*-1");
         let id = line("pattern").and_then(|line| line.split(' ').find_map(|field| field.strip_prefix("id=")));
-        ensure!(
-            writer.ask(&format!("CLIENT KILL ID {}", id.unwrap_or_default()))? == ":1" && pattern.receive().is_err()
-        );
+        ensure!(writer.ask("MULTI")? == "+OK");
+        writer.ask(&format!("CLIENT KILL ID {}", id.unwrap_or_default()))?;
+        ensure!(writer.ask("EXEC")? == "*1 :1" && pattern.receive().is_err());
         ensure!(writer.ask("CLIENT KILL TYPE normal")?.starts_with(':') && writer.ask("GET key")? == "$1 1");
+        killer = named(&lab.proxy_of(first)?, "killer", "PING")?;
+        ensure!(killer.ask("CLIENT KILL TYPE normal SKIPME no")?.starts_with(':'));
+        ensure!(killer.receive().is_err() && writer.receive().is_err());
+        writer = Wire::connect(&lab.proxy_of(third)?)?;
 
         lab.regions[0].nodes[0].kill()?;
         until(

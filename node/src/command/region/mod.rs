@@ -21,7 +21,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-use clock::RegionId;
+use clock::{RegionId, Stamp};
 use node_core::{
     cluster::{Access, Route},
     command_table::CommandId,
@@ -100,10 +100,14 @@ fn reply_to_wait(call: Context<'_, '_, '_>, id: CommandId) -> Done {
 }
 
 /// `REGION CONFIRM what argument timeout`, after the wait is over. Returns integers: the count,
-/// the regions as bits, and the first and the last slot of each run that the answer is about.
+/// the regions as bits, and the first and the last slot of each run that the answer is about. STAMP does not wait.
 pub(super) fn confirm(call: Context<'_, '_, '_>) -> Done {
-    Question::parse(CommandId::RegionConfirm, call.args)?;
-    let confirmed = call.session.wait.take_confirmation().map(|waiting| waiting.confirmed(&call.worker.server));
+    let confirmed = if words::is(&call.args[2], "stamp") {
+        Some((Reached::of_count(1), slots_with(&call, stamp(&call.args[3])?)))
+    } else {
+        Question::parse(CommandId::RegionConfirm, call.args)?;
+        call.session.wait.take_confirmation().map(|waiting| waiting.confirmed(&call.worker.server))
+    };
     let (reached, slots) = confirmed.unwrap_or((Reached::NONE, SlotSet::new()));
     call.reply.array(2 + 2 * slots.ranges().len());
     call.reply.count(reached.count());
@@ -112,6 +116,16 @@ pub(super) fn confirm(call: Context<'_, '_, '_>) -> Done {
         call.reply.integer(slot.number().into());
     }
     Ok(())
+}
+
+/// Returns the slots that have all writes of a former primary up to a stamp.
+fn slots_with(call: &Context<'_, '_, '_>, Stamp { time, origin }: Stamp) -> SlotSet {
+    let seen = call.server().store.seen_table_at_home(call.keyspace.now());
+    // The base also covers writes that are lost for good.
+    if seen.base_runs().any(|(_, base)| base >= time) {
+        return SlotSet::new();
+    }
+    SlotRange::ALL.iter().filter(|slot| seen.at(*slot, origin) >= time).collect()
 }
 
 /// Refuses the command on a replica, which issues no stamps and does not track other regions.

@@ -11,6 +11,8 @@
 //! the meantime, the subrequest was not carried out. Then it is divided by slot, and each of the pieces finds its own
 //! way. That is impossible with watched keys, or with a command that needs several slots at once.
 
+use std::{iter, ops::Range};
+
 use clock::Stamp;
 use node_core::{
     cluster::{ClusterMap, ShardId, common_slot},
@@ -229,6 +231,17 @@ pub(super) fn join(subrequests: &[Subrequest], joins: &[Join], output: &mut Vec<
         }
     }
     Some(())
+}
+
+/// Returns where the elements of an array lie in its bytes. Any other reply has none.
+pub(super) fn spans_of_elements(reply: &[u8]) -> Vec<Range<usize>> {
+    let header = reply.iter().position(|byte| *byte == b'\n').filter(|_| reply.starts_with(b"*"));
+    let mut rest = header.map_or(&[][..], |header| &reply[header + 1..]);
+    let span = || {
+        let start = reply.len() - rest.len();
+        next_element(&mut rest).map(|element| start..start + element.bytes.len())
+    };
+    iter::from_fn(span).collect()
 }
 
 /// Removes the first element from the bytes of an array, and returns it.

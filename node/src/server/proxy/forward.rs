@@ -12,7 +12,9 @@
 //! after the node's last write get no answer, and are sent again when the client has the replies before them.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -28,6 +30,7 @@ use super::{
     plan::{Join, Request, Subrequest, Target},
     spans::APART,
     upstream::{Batch, Broken, UpstreamReply},
+    written::Written,
 };
 use crate::{
     command::stamp,
@@ -76,10 +79,11 @@ impl Worker {
                 *join = Join::Known(reply);
             }
         }
-        self.carry_out(&mut run, session.protocol).await;
-        if has_written || run.iter().flat_map(|request| &request.subrequests).any(|subrequest| subrequest.writes) {
-            proxied.written.note_done(|| self.server.cluster.map());
+        if has_written {
+            let map = self.server.cluster.map();
+            proxied.written.note_done(&map, map.shards().map(|(shard, _)| shard), self.server.clock.now().wall);
         }
+        self.carry_out(&mut run, session.protocol, Some(&mut proxied.written)).await;
         let is_written = |slot| has_written || run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
         let answered = run.iter().take_while(|request| request.is_answered()).count();
@@ -87,15 +91,21 @@ impl Worker {
         let answers =
             run.iter().flat_map(|request| &request.subrequests).filter_map(|subrequest| subrequest.answer.as_ref());
         proxied.note_replies(run.len(), answers.map(|answer| answer.bytes.len()).sum());
-        for request in &run {
+        for request in &mut run {
             request.watch_keys(session);
             request.select_database(session);
-            request.reply(output, session.protocol);
+            session.closing |= request.closes;
+            if request.later.is_empty() {
+                request.reply(output, session.protocol);
+            } else {
+                Box::pin(self.complete(request, session, output)).await;
+            }
         }
     }
 
     /// Sends the subrequests of a run until each has its answer, or the run is cut short after its first request.
-    pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol) {
+    /// Notes in `written` who has acknowledged writes.
+    pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol, mut written: Option<&mut Written>) {
         let cluster = &self.server.cluster;
         let deadline = run.iter().filter_map(Request::waits_until).fold(Instant::now(), Instant::max) + FORWARD_MAX;
         let (mut redirections, mut hops) = (Redirections::new(), 0);
@@ -104,8 +114,12 @@ impl Worker {
             run.iter_mut().for_each(|request| request.leave_out_failed(&map, cluster.me));
             let needed = run.iter_mut().take(1).flat_map(Request::due_subrequests).count();
             let mut open: Vec<&mut Subrequest> = run.iter_mut().flat_map(Request::due_subrequests).collect();
+            let is_redirected = !redirections.is_empty();
             let is_cut_short;
             (redirections, is_cut_short) = self.round(&mut open, needed, &map, redirections, protocol).await;
+            if let Some(written) = written.as_deref_mut() {
+                self.note_writes(written, &open, &map, is_redirected);
+            }
             keep_order(&mut open);
             let has_advanced = open.iter().any(|subrequest| subrequest.answer.is_some());
             let mut is_split = false;
@@ -128,6 +142,21 @@ impl Worker {
             let rest = if hops < FORWARD_HOPS_MAX && !redirections.is_empty() { Duration::ZERO } else { FORWARD_PAUSE };
             sleep(rest).await;
             run.iter_mut().for_each(Request::keep_blocking);
+        }
+    }
+
+    /// Notes the writes that a round has carried out. After one that got UNCERTAIN, waits say no until the next.
+    fn note_writes(&self, written: &mut Written, sent: &[&mut Subrequest], map: &Arc<ClusterMap>, is_redirected: bool) {
+        let now = LazyCell::new(|| self.server.clock.now().wall);
+        for write in sent.iter().filter(|subrequest| subrequest.writes && subrequest.answer.is_some()) {
+            match write.target {
+                _ if write.is_given_up() => written.note_lost(),
+                // The map does not tell which shard has answered.
+                _ if is_redirected => written.note_done(map, map.shards().map(|(shard, _)| shard), *now),
+                Target::Slot(slot) => written.note_done(map, map.owner(slot), *now),
+                Target::Shard(shard) => written.note_done(map, [shard], *now),
+                Target::Node(_) => {}
+            }
         }
     }
 
@@ -305,6 +334,11 @@ impl Subrequest {
                 self.refusal = why;
             }
         }
+    }
+
+    /// Returns whether its answer is its refusal.
+    fn is_given_up(&self) -> bool {
+        matches!(&self.answer, Some(UpstreamReply { value: Value::Error(why), .. }) if why == self.refusal.as_bytes())
     }
 
     /// Answers the subrequest with its refusal.

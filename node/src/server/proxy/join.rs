@@ -46,6 +46,9 @@ impl Request {
         if let Some(error) = answers.iter().find(|answer| matches!(answer.value, Value::Error(_))) {
             return output.extend_from_slice(&error.bytes);
         }
+        // The client that closes its own connection is not among those that the nodes count.
+        let itself = UpstreamReply { bytes: Vec::new(), value: Value::Integer(1) };
+        answers.extend(self.closes.then_some(&itself));
         let start = output.len();
         if self.join.write(&answers, output, protocol).is_err() {
             output.truncate(start);

@@ -66,6 +66,7 @@ mod spans;
 mod survey;
 mod upstream;
 mod waits;
+mod written;
 
 use std::time::Duration;
 
@@ -77,11 +78,11 @@ use node_core::{
     slot::{Slot, SlotRange, SlotSet},
 };
 
-pub(crate) use self::{copies::Copies, upstream::Upstreams};
+pub(crate) use self::{copies::Copies, everyone::Postponed, upstream::Upstreams};
 use self::{
     plan::{Join, Request, Subrequest, Target},
     spans::{APART, together},
-    waits::Written,
+    written::Written,
 };
 use super::{
     execute::{Admission, NO_SWAP},
@@ -216,8 +217,10 @@ impl Worker {
             _ if proxied.has_run() => Some(Admission::BehindRun),
             Plan::Forward { .. } => unreachable!("an empty run has room"),
             Plan::Here => {
-                if writes {
-                    proxied.written.note_done(|| routed.map());
+                if writes && routed.leads() {
+                    let map = routed.map();
+                    let own = map.shard_of(self.server.cluster.me).map(|(shard, _)| shard);
+                    proxied.written.note_done(&map, own, self.server.clock.now().wall);
                 }
                 None
             }
@@ -374,7 +377,7 @@ impl Worker {
             Ok(Some(request)) if watched.next().is_some() && request.subrequests.len() > 1 => {
                 Plan::No(Failure::text(WATCHES_SEVERAL))
             }
-            Ok(Some(request)) => Plan::Forward { alone: request.is_transaction(), request },
+            Ok(Some(request)) => Plan::Forward { alone: request.is_alone(), request },
             Ok(None) => Plan::No(Failure::text(NOT_ON_KEYS)),
             Err(failure) => Plan::No(failure),
         }
@@ -389,7 +392,14 @@ impl Worker {
     ) -> Result<Option<Request>, Failure> {
         use CommandId as C;
         let (mut selects, mut finders) = (None, Vec::<Option<(ArgsBuf, Database)>>::new());
-        for (command, args) in transaction::queued(session) {
+        let mut later = Vec::new();
+        for (place, (command, args)) in transaction::queued(session).enumerate() {
+            if let Some(request) = self.ask_everyone(session, command, args) {
+                later.push((place, request));
+                // The owner gets a command that only keeps the place.
+                finders.push(Some((["PING"].into_iter().collect(), Database::FIRST)));
+                continue;
+            }
             let runs_anywhere =
                 matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch | C::Publish | C::Spublish);
             if !runs_anywhere && !finds_keys(command) && command.keys_of(args).next().is_none() {
@@ -407,7 +417,7 @@ impl Worker {
             None => (command, args, Database::FIRST),
         });
         let request = Request::transaction(queued, transaction::watched(session), writes, &routed.map())?;
-        Ok(Some(Request { selects, ..request }))
+        Ok(Some(Request { selects, later, ..request }))
     }
 }
 

@@ -39,6 +39,11 @@ pub(super) struct Request {
     pub(super) selects: Option<Database>,
     /// A command on several slots that has not been split.
     pub(super) whole: Option<Box<(&'static Command, ArgsBuf)>>,
+    /// The commands of a transaction that [cover all nodes](super::everyone), each with the place of its reply. That is
+    /// an offset in bytes if the reply is [known](Join::Known), and otherwise the number of an element to replace.
+    pub(super) later: Vec<(usize, Self)>,
+    /// Whether the connection is closed after the reply.
+    pub(super) closes: bool,
 }
 
 /// What one node gets of a request.
@@ -175,7 +180,18 @@ impl Subrequest {
 
 impl Request {
     pub(super) fn new(subrequests: Vec<Subrequest>, join: Join) -> Self {
-        Self { subrequests, join, answers: true, patience: None, blocking: None, selects: None, whole: None }
+        let (later, closes) = (Vec::new(), false);
+        Self {
+            subrequests,
+            join,
+            answers: true,
+            patience: None,
+            blocking: None,
+            selects: None,
+            whole: None,
+            later,
+            closes,
+        }
     }
 
     pub(super) fn answering(self, answers: bool) -> Self {
@@ -200,6 +216,7 @@ impl Request {
     /// Returns whether no other request may share its run, because it concerns more than single slots, or waits.
     pub(super) fn is_alone(&self) -> bool {
         self.is_transaction()
+            || !self.later.is_empty()
             || self.waits_until().is_some()
             || matches!(self.join, Join::Watched(_) | Join::Waited(_) | Join::Surveyed(_))
             || self.subrequests.iter().any(|subrequest| !matches!(subrequest.target, Target::Slot(_)))

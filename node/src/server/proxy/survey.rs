@@ -216,7 +216,7 @@ impl Rounds<'_> {
             subrequest.preceded(&WHICH_SLOTS).followed(&WHICH_SLOTS)
         };
         let mut run = [Request::new(shards.into_iter().map(subrequest).collect(), Join::Same)];
-        self.worker.carry_out(&mut run, self.protocol).await;
+        self.worker.carry_out(&mut run, self.protocol, None).await;
         let [request] = run;
         request.subrequests.into_iter().map(|subrequest| Sample::of(subrequest, &map)).collect()
     }

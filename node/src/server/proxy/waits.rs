@@ -6,13 +6,13 @@
 //! A node of an earlier version names no slots. It gets the command of clients, and its answer counts for the slots
 //! that the map gives it.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use node_core::{
-    cluster::{ClusterMap, Epoch, ShardId},
+    cluster::{ClusterMap, ShardId},
     command_table::Command,
-    resp::{Args, Protocol, Value},
+    resp::{Args, ArgsBuf, Protocol, Value},
     slot::{Slot, SlotRange, SlotSet},
     store::Reached,
 };
@@ -22,10 +22,11 @@ use super::{
     forward::primary_of,
     plan::{Join, Request, encode},
     upstream::Batch,
+    written::{Doubt, Written},
 };
 use crate::{
     command::Question,
-    limits::{FORWARD_PAUSE, PRIMARY_RECHECK, WAIT_OVERRUN_MAX},
+    limits::{FORWARD_MAX, FORWARD_PAUSE, PRIMARY_RECHECK, WAIT_OVERRUN_MAX},
     server::worker::Worker,
 };
 
@@ -34,41 +35,6 @@ pub(super) struct Asked {
     question: Question,
     /// Zero for none.
     timeout: Duration,
-}
-
-/// The writes of a client of the proxy.
-#[derive(Default)]
-pub(super) struct Written {
-    /// Their slots. WAIT refers to them.
-    slots: SlotSet,
-    /// The epoch of the map at the first write that no wait has confirmed.
-    since: Option<Epoch>,
-    /// Whether a wait has found that some may be lost. That holds until the client writes again.
-    is_in_doubt: bool,
-}
-
-impl Written {
-    /// Notes that the client is about to write to these slots.
-    pub(super) fn note(&mut self, slots: impl IntoIterator<Item = Slot>) {
-        self.slots.extend(slots);
-    }
-
-    /// Notes that a write was carried out under this map.
-    pub(super) fn note_done(&mut self, map: impl FnOnce() -> Arc<ClusterMap>) {
-        self.is_in_doubt = false;
-        self.since.get_or_insert_with(|| map().epoch());
-    }
-
-    /// Returns whether a primary may have failed with some of the writes. A client of that primary would have lost its
-    /// connection.
-    fn may_be_lost(&mut self, map: &ClusterMap) -> bool {
-        let Some(since) = self.since else { return self.is_in_doubt };
-        let mut shards = owners(map, &self.slots).into_iter().filter_map(|shard| map.shard(shard));
-        if shards.any(|shard| shard.since > since && !shard.has_all) {
-            (self.since, self.is_in_doubt) = (None, true);
-        }
-        self.is_in_doubt
-    }
 }
 
 impl Request {
@@ -85,20 +51,43 @@ impl Worker {
         let deadline = (!timeout.is_zero()).then(|| self.server.clock.now().monotonic + *timeout);
         let (map, is_about_writes) = (self.server.cluster.map(), !matches!(question, Question::Token(_)));
         let mut slots = served(&map);
-        if matches!(question, Question::Replicas(_)) && !written.slots.is_empty() {
-            slots = slots.intersection(&written.slots);
+        if matches!(question, Question::Replicas(_)) && !written.slots().is_empty() {
+            slots = slots.intersection(written.slots());
         }
-        if slots.is_empty() || is_about_writes && written.may_be_lost(&map) {
+        if slots.is_empty() || is_about_writes && self.may_be_lost(written, deadline).await {
             return 0;
         }
         let count = self.confirm(question, &slots, deadline).await.count();
-        if is_about_writes && written.may_be_lost(&self.server.cluster.map()) {
+        if is_about_writes && self.may_be_lost(written, deadline).await {
             return 0;
         }
         if is_about_writes && count > 0 {
-            written.since = None;
+            written.note_confirmed();
         }
         count
+    }
+
+    /// Returns whether a primary may have failed with some of a client's writes.
+    async fn may_be_lost(&self, written: &mut Written, deadline: Option<Duration>) -> bool {
+        let map = self.server.cluster.map();
+        let doubts = written.take_doubts(&map, self.server.config.clock.max_drift);
+        if join_all(doubts.iter().map(|doubt| self.is_kept(&map, doubt, deadline))).await.contains(&false) {
+            written.note_lost();
+        }
+        written.may_be_lost()
+    }
+
+    /// Returns whether the present primary of a shard says that it has what a former one has written.
+    async fn is_kept(&self, map: &ClusterMap, doubt: &Doubt, deadline: Option<Duration>) -> bool {
+        let Ok(address) = primary_of(map, Some(doubt.shard)) else { return false };
+        let left = deadline.map_or(FORWARD_MAX, |deadline| deadline.saturating_sub(self.server.clock.now().monotonic));
+        let mut batch =
+            Batch { replies: 1, silence_max: Some(left + WAIT_OVERRUN_MAX), waits: true, ..Batch::default() };
+        let request: ArgsBuf = ["REGION", "CONFIRM", "STAMP", &doubt.until.to_string(), "0"].into_iter().collect();
+        encode(request.as_args(), &mut batch.bytes);
+        let mut answers = Vec::new();
+        _ = self.exchange(&address, Protocol::Resp2, &batch, &mut answers).await;
+        answers.pop().and_then(|answer| confirmed(&answer.value)).is_some_and(|(_, kept)| kept.has_all(&doubt.slots))
     }
 
     /// Asks the owners of `slots` until their answers are enough, or until `deadline` in monotonic time.

@@ -2,7 +2,10 @@
 //! writes are there.
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Frozen, Lab, Node, Region, fail_over, key_of, members, operate, until, until_follows, with_lab};
+use clock::{Stamp, Time};
+use meridian_tests::{
+    Frozen, Lab, Node, Region, fail_over, key_of, kill, members, operate, until, until_feeds, until_follows, with_lab,
+};
 use node_core::slot::Slot;
 use redis::{Connection, cmd};
 use serde_json::json;
@@ -104,6 +107,30 @@ fn wait_counts_the_replicas_of_the_shard_that_has_the_write() {
         operate(lab, &giver.name, &["remove-node", &member(replica)?.id, "--yes"])?;
         until("the taker has no replica", || Ok((wait(&mut taker.connect()?, &["WAIT", "1"], 1)? == 0).then_some(())))?;
         ensure!(wait(&mut late, &["WAIT", "1"], BRIEFLY)? == 0, "no replica has the write");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn first_wait_after_a_kill_counts_replicas_if_the_new_primary_has_the_earlier_writes() {
+    with_lab(&["--regions=us-east", "--primaries=1", "--replicas=2", LAB[2]], |lab| {
+        let [primary, replicas @ ..] = &lab.regions[0].nodes[..] else { panic!("three nodes") };
+        replicas.iter().try_for_each(|replica| until_feeds(primary, replica))?;
+        let mut client = lab.connect_to_proxy(&replicas[0])?;
+        write(&mut client, "1")?;
+        let (seconds, _): (u64, u64) = cmd("TIME").query(&mut client)?;
+        let token: String = primary.run(&["REGION", "TOKEN"])?;
+        // Beyond three times `max_drift`.
+        let (time, origin) = (Time::from_unix_ms((seconds + 3) * 1_000), token.split('@').next().context("no origin")?);
+        let stamp = Stamp { time, origin: origin.parse()? }.to_string();
+        for replica in replicas {
+            let has_seen = || Ok(replica.run::<Vec<i64>>(&["REGION", "CONFIRM", "STAMP", &stamp, "0"])?.len() > 2);
+            until("the replica has seen well beyond the writes", || has_seen().map(|it| it.then_some(())))?;
+        }
+        kill(primary.pid)?;
+        until("a new primary takes writes", || Ok(write(&mut client, "2").ok()))?;
+        ensure!(wait(&mut client, &["WAIT", "1"], PATIENTLY)? == 1);
         Ok(())
     });
 }

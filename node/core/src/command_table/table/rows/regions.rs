@@ -124,7 +124,7 @@ rows! { $ regions:
         "0.1.0" "O(1)" "token timeout:integer"
         "Waits until this region has seen all writes that a token from another region covers" in shell;
     RegionConfirm "region|confirm" 5 [NOSCRIPT] [CONNECTION] Region NO_KEYS VARIES
-        "0.3.0" "O(1)" "what=(REPLICAS | REGIONS | REGION | TOKEN) argument timeout:integer"
+        "0.3.0" "O(1)" "what=(REPLICAS | REGIONS | REGION | TOKEN | STAMP) argument timeout:integer"
         "Waits like WAIT, REGION WAIT or REGION AWAIT, but only for the slots of this node, and names these" in shell;
     RegionConflicts "region|conflicts" -2 [LOADING STALE] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of entries" "[what=(count:integer | RESET)]"
