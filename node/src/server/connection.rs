@@ -129,6 +129,8 @@ impl Connection {
             }
         }
         (self.requests.pending, self.requests.session.wait.asked) = Default::default();
+        // The farewell may take seconds, in which PUBLISH must not count the client.
+        self.requests.session.subscriptions = None;
         self.requests.note_pending();
         Box::pin(self.wire.end(&worker, next == Next::Refuse)).await
     }
@@ -239,7 +241,10 @@ impl Connection {
             wire.client.close_at(Limit::Output);
             return Ok((Vec::new(), Next::Close));
         }
-        Ok((if next == Next::Close { Vec::new() } else { output }, next))
+        if next == Next::Close {
+            return Ok((Vec::new(), next));
+        }
+        Ok((output, if session.closing { Next::Close } else { next }))
     }
 }
 
