@@ -305,9 +305,7 @@ fn connection_ends_if_its_write_cannot_be_acknowledged() {
     let worker = Rc::new(worker_of(cluster.clone()));
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default()).unwrap();
     runtime.block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (stream, _) = listener.accept().await.unwrap();
+        let (mut client, stream) = sockets().await;
         let connection = Connection::new(ClientSocket::Plain(stream), Client::of(&worker).session);
         let serving = spawn_local(connection.serve(worker.clone()));
         // The replies of a turn are sent after all ready tasks have run, so this runs between the write and its reply.
@@ -386,9 +384,7 @@ fn a_waiting_connection_continues_when_the_map_changes() {
     let worker = Rc::new(worker_of(cluster.clone()));
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default()).unwrap();
     runtime.block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (stream, _) = listener.accept().await.unwrap();
+        let (mut client, stream) = sockets().await;
         let session = Client::of(&worker).session;
         let shared = session.client.clone();
         let serving = spawn_local(Connection::new(ClientSocket::Plain(stream), session).serve(worker.clone()));
@@ -411,9 +407,7 @@ fn subscriber_that_is_closed_does_not_count_while_it_keeps_its_socket() {
     let worker = Rc::new(worker_of(primary()));
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default()).unwrap();
     runtime.block_on(async {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (stream, _) = listener.accept().await.unwrap();
+        let (mut client, stream) = sockets().await;
         let session = Client::of(&worker).session;
         let serving = spawn_local(Connection::new(ClientSocket::Plain(stream), session).serve(worker.clone()));
         client.write_all(b"SUBSCRIBE news\r\n*x\r\n").await.unwrap();
@@ -445,4 +439,11 @@ fn publisher_of_a_routing_waits_for_turns_under_the_former_one() {
 fn test_keys_lie_in_the_expected_slots() {
     let slot = |key: &str| Slot::of(key.as_bytes()).number();
     assert_eq!((slot(OURS), slot(THEIRS)), (3_300, 15_495));
+}
+
+/// Returns the client's end of a new connection, and the server's end.
+async fn sockets() -> (TcpStream, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    (client, listener.accept().await.unwrap().0)
 }
