@@ -104,7 +104,7 @@ impl Worker {
     }
 
     /// Sends the subrequests of a run until each has its answer, or the run is cut short after its first request.
-    /// Notes in `written` who has acknowledged writes.
+    /// Notes in `written` which primaries have acknowledged writes.
     pub(super) async fn carry_out(&self, run: &mut [Request], protocol: Protocol, mut written: Option<&mut Written>) {
         let cluster = &self.server.cluster;
         let deadline = run.iter().filter_map(Request::waits_until).fold(Instant::now(), Instant::max) + FORWARD_MAX;

@@ -4,7 +4,7 @@
 //! stream also has them in the order of their [consumers](owner_of). Each node derives that index for itself.
 //!
 //! One region may remove a consumer while another gives it an entry. The pending entry then outlives the member of its
-//! consumer. It must stay, or nobody would claim it. So a consumer also exists as long as it has a pending entry.
+//! consumer. The entry must stay, so that it can be claimed. So a consumer also exists while it has a pending entry.
 
 use std::{
     collections::BTreeMap,
