@@ -7,7 +7,8 @@
 //! In a cluster a stream covers the slots that this node owned when it welcomed the sender, limited to those that the
 //! splitting gateway sends here. Statements about a slot are valid only if its records arrived here as well. So when
 //! slots have moved ([`owned_slots_changed`](Incoming::owned_slots_changed)), nothing more is applied; the stream ends,
-//! and a new one begins.
+//! and a new one begins. The gateway may not know of the move yet, so the welcome leaves out the slots that it sends
+//! here in vain.
 
 use std::{sync::Arc, time::Duration};
 
@@ -173,9 +174,11 @@ impl Incoming {
         let speaks = &admitted.slots;
         let of = about.as_ref().map_or(speaks.len(), |about| about.intersection(speaks).len());
         self.scanned = CloneProgress { slots: 0, of };
+        let mut foreign = self.slots.clone().unwrap_or_default();
+        foreign.subtract(about.as_ref().unwrap_or(&SlotSet::new()));
         (self.intake, self.counted) =
             (Intake::of_region(about).sent_by(admitted.id.region()), OutcomeCounts::default());
-        receiver.welcome(now, admitted.wish.want(store, now));
+        receiver.welcome(now, admitted.wish.want(store, now).without(&foreign, admitted.id.origin));
     }
 
     /// Returns the slots that the last welcome covers; `None` means all.
@@ -293,7 +296,7 @@ mod tests {
     use super::{CloneProgress, Incoming};
     use crate::{
         link::{LinkId, Wish},
-        stream::{Malformed, Receiver, ReceiverOptions},
+        stream::{Inbox, Malformed, Receiver, ReceiverOptions, Welcome},
     };
 
     const NOW: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(1) };
@@ -431,6 +434,14 @@ mod tests {
         assert_eq!(stream.scanned(), CloneProgress { slots: 0, of: 1 });
         stream.take(&receiver, &store, &end_of("b"), NOW).unwrap();
         assert_eq!(stream.scanned(), CloneProgress { slots: 1, of: 1 });
+    }
+
+    #[test]
+    fn welcome_tells_the_gateway_which_of_its_slots_are_not_owned() {
+        let (mut receiver, mut inbox) = (stream(&store()).1, Inbox::new(1 << 20));
+        receiver.poll_transmit(NOW, inbox.buffer());
+        let want = Welcome::read(inbox.next_frame().unwrap().unwrap().1).unwrap().want;
+        assert_eq!(["b", "c"].map(|key| want.covers(&slots(&[key]), origin(2))), [true, false]);
     }
 
     #[test]

@@ -189,6 +189,21 @@ impl Want {
             Self::Later => Self::Later,
         }
     }
+
+    /// Returns the same wish without `slots`: the writes of `sender` count as seen there, up to the end of time.
+    #[must_use]
+    pub(crate) fn without(mut self, slots: &SlotSet, sender: Origin) -> Self {
+        if let Self::Clone(seen) | Self::Resume(seen) = &mut self {
+            seen.advance_all(slots.ranges(), sender, Time::MAX);
+        }
+        self
+    }
+
+    /// Returns whether the writes of `sender` are wanted in all of `slots`.
+    pub(crate) fn covers(&self, slots: &SlotSet, sender: Origin) -> bool {
+        let (Self::Clone(seen) | Self::Resume(seen)) = self else { return false };
+        slots.iter().all(|slot| seen.at(slot, sender) < Time::MAX)
+    }
 }
 
 /// The answer of a receiver to a greeting or a question.

@@ -8,11 +8,8 @@ use std::{
     time::Duration,
 };
 
-use clock::{Now, Origin, RegionId, Time};
-use node_core::{
-    slot::SlotSet,
-    store::{FeedItem, Polled, Seen, SeenTable},
-};
+use clock::{Now, Origin, RegionId};
+use node_core::store::{FeedItem, Polled, Seen, SeenTable};
 
 use super::Owner;
 use crate::{
@@ -38,6 +35,8 @@ pub struct Branch {
     want: Option<Want>,
     /// The sender's current round covers what the owner wants, so items are forwarded.
     is_in: bool,
+    /// The owner has wanted the writes of all its slots for this round. Otherwise it acknowledges some that it ignores.
+    wants_all: bool,
     /// Items were pushed that are not sealed yet.
     has_items: bool,
     /// One of those is not a watermark.
@@ -88,6 +87,7 @@ impl Branch {
             is_connected: false,
             want: None,
             is_in: false,
+            wants_all: false,
             has_items: false,
             is_urgent: false,
             watermarks_at: Duration::ZERO,
@@ -110,6 +110,11 @@ impl Branch {
     /// Returns whether items are forwarded.
     pub const fn is_in(&self) -> bool {
         self.is_in
+    }
+
+    /// Returns whether the owner has applied every write that it acknowledges.
+    pub(super) const fn applies_all(&self) -> bool {
+        self.is_in && self.wants_all
     }
 
     /// Returns whether the owner has said what it wants and the sender has not been told.
@@ -177,9 +182,10 @@ impl Branch {
         self.sender.tell(&audit.of(&self.owner.slots));
     }
 
-    /// Joins a new round of the sender. Returns whether the owner wants a clone, and what it has seen.
-    pub(super) fn join_round(&mut self) -> Option<(bool, SeenTable)> {
+    /// Joins a new round of `sender`. Returns whether the owner wants a clone, and what it has seen.
+    pub(super) fn join_round(&mut self, sender: Origin) -> Option<(bool, SeenTable)> {
         self.is_in = self.want.is_some();
+        self.wants_all = self.want.as_ref().is_some_and(|want| want.covers(&self.owner.slots, sender));
         self.parts.clear();
         match self.want.take()? {
             Want::Clone(seen) => Some((true, seen)),
@@ -307,11 +313,4 @@ impl Branch {
         let of_sender = self.sender.poll_timeout(has_room && self.sender.phase() == Phase::Waiting);
         of_sender.into_iter().chain(self.has_items.then_some(self.watermarks_at)).min()
     }
-}
-
-/// Marks all slots except the `served` ones as seen, since no owner is available that wants their records.
-pub(super) fn count_as_seen(table: &mut SeenTable, served: &SlotSet, origin: Origin) {
-    let mut unserved = SlotSet::all();
-    unserved.subtract(served);
-    table.advance_all(unserved.ranges(), origin, Time::MAX);
 }

@@ -10,7 +10,7 @@ use node_core::{
 
 use super::{
     Owner, Owners,
-    branch::{Branch, BranchEnd, BranchId, count_as_seen},
+    branch::{Branch, BranchEnd, BranchId},
 };
 use crate::{
     limits::{FRAME_BYTES_MAX, OWNERS_PATIENCE, ROUND_INTERVAL},
@@ -222,7 +222,7 @@ impl Split {
     /// Forwards the oldest parcel to the first owner, once the others have applied what came before it. Returns whether
     /// a branch has something to send; then call this again afterwards.
     pub fn forward_parcel(&mut self, now: Now) -> bool {
-        let awaited = self.receiver.awaited_by_parcel(now).filter(|_| self.branches.iter().all(Branch::is_in));
+        let awaited = self.receiver.awaited_by_parcel(now).filter(|_| self.branches.iter().all(Branch::applies_all));
         let (Some(awaited), [first, others @ ..]) = (awaited, &mut self.branches[..]) else { return false };
         let (mut is_ready, mut has_hurried) = (first.sender().takes_parcel(), false);
         for branch in others {
@@ -336,19 +336,20 @@ impl Split {
         let (mut is_clone, mut seen, mut served) = (false, SeenTable::new(SlotRange::ALL), SlotSet::new());
         for branch in &mut self.branches {
             let slots = branch.owner().slots.clone();
-            if let Some((clones, theirs)) = branch.join_round() {
+            if let Some((clones, theirs)) = branch.join_round(stream.hello.origin) {
                 is_clone |= clones;
                 slots.ranges().iter().for_each(|slots| seen.join_range(slots, &theirs));
                 served.add(&slots);
             }
         }
-        count_as_seen(&mut seen, &served, stream.hello.origin);
+        let mut unserved = SlotSet::all();
+        unserved.subtract(&served);
         let want = match (served.is_empty(), is_clone) {
             (true, _) => Want::Later,
             (false, true) => Want::Clone(seen),
             (false, false) => Want::Resume(seen),
         };
-        self.receiver.welcome(now, want);
+        self.receiver.welcome(now, want.without(&unserved, stream.hello.origin));
         (self.welcomed, self.asked) = (Some(now.monotonic), None);
         Some((served.len(), is_clone))
     }

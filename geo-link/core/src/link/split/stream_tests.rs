@@ -73,10 +73,17 @@ fn sent(split: &mut Split, now: Now, owner: usize) -> Vec<FrameKind> {
 
 /// Lets an owner say that it has seen everything up to this many milliseconds after the start.
 fn says(split: &mut Split, now: Now, owner: usize, milliseconds: u64) {
-    let branch = split.branches().nth(owner).unwrap().id();
+    wants(split, now, owner, resume(milliseconds));
+}
+
+fn resume(milliseconds: u64) -> Want {
     let mut seen = SeenTable::new(SlotRange::ALL);
     seen.advance(&SlotRange::ALL, origin(1), after(milliseconds).wall);
-    let want = Want::Resume(seen);
+    Want::Resume(seen)
+}
+
+fn wants(split: &mut Split, now: Now, owner: usize, want: Want) {
+    let branch = split.branches().nth(owner).unwrap().id();
     let welcome = Welcome { origin: origin(2), birth: Time::ZERO, frame_bytes_max: 1 << 20, round: 1, want };
     for (kind, payload) in frames(|out| welcome.put(out)) {
         split.handle_branch_frame(now, branch, kind, &payload).unwrap();
@@ -115,11 +122,16 @@ fn batch(split: &mut Split, sequence: u64, slot: Slot) {
 /// Returns a stream with a message that follows an item for the second owner.
 fn with_message() -> Split {
     let mut split = welcomed();
-    batch(&mut split, 1, PARTS[1].first);
-    let parcel = Parcel::of(Message { is_sharded: false, channel: b"news", payload: b"changed" });
-    split.handle_frame(after(1), FrameKind::Parcel, &frames(|out| parcel.put(out))[0].1).unwrap();
+    announce(&mut split);
     (0..2).for_each(|owner| assert_eq!(sent(&mut split, after(1), owner), [FrameKind::Batch]));
     split
+}
+
+/// Passes in an item for the second owner, and a message.
+fn announce(split: &mut Split) {
+    batch(split, 1, PARTS[1].first);
+    let parcel = Parcel::of(Message { is_sharded: false, channel: b"news", payload: b"changed" });
+    split.handle_frame(after(1), FrameKind::Parcel, &frames(|out| parcel.put(out))[0].1).unwrap();
 }
 
 /// Returns a stream whose owners have both said what they want, and whose sender was told.
@@ -214,6 +226,23 @@ fn message_goes_to_one_owner_after_the_others_have_applied_the_writes_before_it(
     assert_eq!((sent(&mut split, now, 0), sent(&mut split, now, 1)), (vec![FrameKind::Parcel], vec![]));
     split.handle_branch_lost(now, split.branches[0].id(), 0);
     assert_eq!(split.take_dropped_messages(), 1, "the owner has not confirmed it");
+}
+
+#[test]
+fn message_waits_although_an_owner_acknowledges_a_write_that_it_ignores() {
+    let moved = resume(0).without(&[PARTS[1].first].into_iter().collect(), origin(1));
+    for (want, goes) in [(resume(0), true), (moved, false), (Want::Later, false)] {
+        let (mut split, now) = (stream(), after(2));
+        says(&mut split, START, 0, 0);
+        wants(&mut split, START, 1, want);
+        split.begin_round(START).unwrap();
+        announce(&mut split);
+        (0..2).for_each(|owner| _ = sent(&mut split, now, owner));
+        let (kind, payload) = &frames(|out| Ack { sequence: 1, ..Ack::default() }.put(out))[0];
+        split.handle_branch_frame(now, split.branches[1].id(), *kind, payload).unwrap();
+        split.forward_parcel(now);
+        assert_eq!(sent(&mut split, now, 0).contains(&FrameKind::Parcel), goes);
+    }
 }
 
 #[test]
