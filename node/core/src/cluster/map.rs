@@ -153,6 +153,9 @@ pub struct Shard {
     /// The epoch at which the shard last began an incarnation because other regions refused it; zero if it never did.
     #[serde(default)]
     pub outlived: Epoch,
+    /// The epoch of the last promotion without [`has_all`](Self::has_all); zero if none is known.
+    #[serde(default)]
+    pub failed_over: Epoch,
 }
 
 /// The state of a slot that is moving to another shard.
@@ -464,6 +467,9 @@ impl ClusterMap {
         let shard = self.shards.get_mut(&id).ok_or(Refused::UnknownShard(id))?;
         (shard.primary, shard.run, shard.incarnation) = (node, run, incarnation);
         (shard.birth, shard.since, shard.has_all) = (at.max(shard.birth), since, has_all);
+        if !has_all {
+            shard.failed_over = since;
+        }
         // The promoted node has already dropped records from the future as a replica, or does not know of the
         // restamping.
         shard.is_restamped = false;
@@ -563,10 +569,19 @@ impl ClusterMap {
         let next_shard = self.next_shard.checked_add(1).ok_or(Refused::TooManyShards)?;
         self.new_node(primary, id)?;
         self.next_shard = next_shard;
-        let (incarnation, since) = (self.take_incarnation(), self.epoch.next());
-        let (run, has_all, outlived) = (primary.run, false, Epoch::default());
-        let (primary, birth, is_restamped) = (primary.id, at, false);
-        let shard = Shard { label, primary, run, incarnation, birth, since, has_all, weight, is_restamped, outlived };
+        let shard = Shard {
+            label,
+            primary: primary.id,
+            run: primary.run,
+            incarnation: self.take_incarnation(),
+            birth: at,
+            since: self.epoch.next(),
+            has_all: false,
+            weight,
+            is_restamped: false,
+            outlived: Epoch::default(),
+            failed_over: Epoch::default(),
+        };
         self.shards.insert(id, shard);
         Ok(id)
     }

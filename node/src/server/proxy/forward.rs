@@ -84,6 +84,10 @@ impl Worker {
             proxied.written.note_done(&map, map.shards().map(|(shard, _)| shard), self.server.clock.now().wall);
         }
         self.carry_out(&mut run, session.protocol, Some(&mut proxied.written)).await;
+        if run.iter().flat_map(|request| &request.subrequests).any(Subrequest::is_write_given_up) {
+            // Waits say no until a later run has a write.
+            proxied.written.note_lost();
+        }
         let is_written = |slot| has_written || run.iter().any(|request| request.may_write(slot));
         self.server.copies.note_writes(is_written, self.server.clock.now().monotonic);
         let answered = run.iter().take_while(|request| request.is_answered()).count();
@@ -145,12 +149,12 @@ impl Worker {
         }
     }
 
-    /// Notes the writes that a round has carried out. After one that got UNCERTAIN, waits say no until the next.
+    /// Notes the writes that a round has carried out.
     fn note_writes(&self, written: &mut Written, sent: &[&mut Subrequest], map: &Arc<ClusterMap>, is_redirected: bool) {
         let now = LazyCell::new(|| self.server.clock.now().wall);
         for write in sent.iter().filter(|subrequest| subrequest.writes && subrequest.answer.is_some()) {
             match write.target {
-                _ if write.is_given_up() => written.note_lost(),
+                _ if write.is_write_given_up() => {}
                 // The map does not tell which shard has answered.
                 _ if is_redirected => written.note_done(map, map.shards().map(|(shard, _)| shard), *now),
                 Target::Slot(slot) => written.note_done(map, map.owner(slot), *now),
@@ -336,9 +340,10 @@ impl Subrequest {
         }
     }
 
-    /// Returns whether its answer is its refusal.
-    fn is_given_up(&self) -> bool {
-        matches!(&self.answer, Some(UpstreamReply { value: Value::Error(why), .. }) if why == self.refusal.as_bytes())
+    /// Returns whether it writes, and its answer is its refusal, such as UNCERTAIN.
+    fn is_write_given_up(&self) -> bool {
+        let is_refusal = |why: &[u8]| self.writes && why == self.refusal.as_bytes();
+        matches!(&self.answer, Some(UpstreamReply { value: Value::Error(why), .. }) if is_refusal(why))
     }
 
     /// Answers the subrequest with its refusal.

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use clock::{Stamp, Time};
 use node_core::{
-    cluster::{ClusterMap, ShardId},
+    cluster::{ClusterMap, Shard, ShardId},
     limits::RESTAMP_DRIFTS,
     slot::{Slot, SlotSet},
 };
@@ -121,7 +121,9 @@ impl Written {
 impl Write {
     /// Returns whether the shard has another primary by a later map, which may lack some of what the former one had.
     fn has_lost_primary(&self, shard: ShardId, map: &ClusterMap) -> bool {
-        map.shard(shard).is_some_and(|shard| shard.since > self.map.epoch() && !shard.has_all)
+        // A map that has passed through a node before 0.3.0 only tells of the last promotion.
+        let failed_over = |shard: &Shard| if shard.has_all { shard.failed_over } else { shard.since };
+        map.shard(shard).is_some_and(|shard| failed_over(shard) > self.map.epoch())
     }
 
     /// Returns the greatest stamp that the write can have. Returns `None` if the present primary was no replica at the
@@ -171,6 +173,16 @@ mod tests {
             }
             assert!(written.take_doubts(&promoted(&before, has_all), DRIFT).is_empty() && !written.may_be_lost());
         }
+    }
+
+    #[test]
+    fn hand_over_does_not_hide_the_failure_before_it() {
+        let (before, mut written) = (Arc::new(two_shards()), writer());
+        let failed = promoted(&before, false);
+        written.note_done(&before, [FIRST], Time::ZERO);
+        assert_eq!(written.take_doubts(&promoted(&failed, true), DRIFT).len(), 1);
+        written.note_done(&failed, [FIRST], Time::ZERO);
+        assert!(written.take_doubts(&promoted(&failed, true), DRIFT).is_empty());
     }
 
     #[test]
