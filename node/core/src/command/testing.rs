@@ -15,6 +15,7 @@ use crate::{
     keyspace::Keyspace,
     limits::VALUE_BYTES_MAX,
     resp::{Args, ArgsBuf, Protocol, Reply, Value, value::Decoder},
+    slot::SlotSet,
     store::{EvictionPolicy, Store, StoreOptions},
 };
 
@@ -51,6 +52,14 @@ impl Server {
             random: 0,
             value_bytes_max: VALUE_BYTES_MAX,
             database: Database::FIRST,
+        }
+    }
+
+    /// Continues as the primary of all slots of a cluster, in the next incarnation.
+    pub(super) fn promote(&self) {
+        for store in [&self.single, &self.held] {
+            store.set_owned(SlotSet::all(), 1);
+            store.outlive(Origin::new(RegionId::MIN, store.origin().incarnation().next()));
         }
     }
 

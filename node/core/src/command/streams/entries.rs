@@ -144,7 +144,7 @@ impl Options {
             count = if limit == 0 { count } else { count.min(limit) };
             let bytes = first.map_or(1, |first| first.bytes().max(1));
             let block = (STREAM_BLOCK_BYTES / bytes).clamp(1, block_entries);
-            let in_last_block = (stream.past().removed as usize % block + count) % block;
+            let in_last_block = (stream.removed() as usize % block + count) % block;
             count = if count == length { count } else { count.saturating_sub(in_last_block) };
         }
         stream::trim(edit, count);

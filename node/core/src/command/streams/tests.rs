@@ -13,6 +13,19 @@ fn lone_node_generates_ids_as_redis_does_and_keeps_an_empty_stream() {
 }
 
 #[test]
+fn new_primary_leaps_over_the_ids_that_it_may_lack_while_they_are_ahead_of_the_clock() {
+    let mut server = Server::new();
+    server.promote();
+    server.gives(&[("XADD s 9000000000000 a 1", "'9000000000000-0'"), ("XADD s * a 2", "'9000000000000-1'")]);
+    for expected in [170_000_000_100_000_000_u64, 170_000_000_200_000_000] {
+        server.wait_ms(1_000);
+        server.promote();
+        let next = |step| format!("'9000000000000-{}'", expected + step);
+        server.gives(&[("XADD s * a 3", &next(1)), ("XADD s * a 4", &next(2))]);
+    }
+}
+
+#[test]
 fn approximate_trim_removes_whole_blocks_which_are_short_if_entries_are_large() {
     let mut server = Server::new();
     (0..1_000).for_each(|_| _ = server.send("XADD s MAXLEN ~ 555 * a 1"));

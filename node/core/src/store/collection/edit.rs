@@ -85,6 +85,11 @@ impl<'e> Edit<'e> {
         self.stamp
     }
 
+    /// Returns whether the origin of this write has last changed a member.
+    pub fn is_own(&self, name: &[u8]) -> bool {
+        self.view().member(name).is_some_and(|member| member.stamp.origin == self.stamp.origin)
+    }
+
     /// Returns whether other regions write to the key, too.
     pub fn is_shared(&self) -> bool {
         self.sharing >= Sharing::Notices
@@ -135,7 +140,7 @@ impl<'e> Edit<'e> {
     fn set(&mut self, member: Member<'_>) -> bool {
         let members = &mut self.collection.members;
         let is_hidden = members.has_endings && members.view_at(self.now).value(&member.name).is_none();
-        members.set(member) && !is_hidden
+        members.set_latest(member) && !is_hidden
     }
 
     /// Adds an amount to the number in a member, so that the increments of other regions count as well. `sum` is the
@@ -191,9 +196,12 @@ impl<'e> Edit<'e> {
 
     /// Removes the members of a stream that the trim with this name ends, even those that only another region has.
     pub fn trim(&mut self, trim: &[u8]) {
-        if self.sharing != Sharing::Alone {
-            self.put(trim, b"");
+        if self.sharing == Sharing::Alone {
+            self.begin_write();
+            self.collection.head.gone = self.stamp;
+            return self.collection.members.forget_through(TRIMMABLE, &trim[1..], |_| true);
         }
+        self.put(trim, b"");
         // A trim leaves the members with its own stamp.
         let rank = self.view().rank_of(&[TRIMMABLE]);
         while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name[1..] <= trim[1..]) {

@@ -295,12 +295,8 @@ pub(super) fn append(leaf: &mut Vec<u8>, member: &Member<'_>) {
     encoded.pieces().into_iter().for_each(|piece| leaf.extend_from_slice(piece));
 }
 
-/// Puts a member, or nothing, in the place of these bytes of a leaf. The capacity grows in small steps.
-pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: Option<&Member<'_>>) {
-    let Some(member) = member else {
-        leaf.drain(if span.len() + Stamp::SIZE == leaf.len() { 0..span.end } else { span });
-        return;
-    };
+/// Puts a member in the place of these bytes of a leaf. The capacity grows in small steps.
+pub(super) fn splice(leaf: &mut Vec<u8>, mut span: Range<usize>, member: &Member<'_>) {
     if leaf.is_empty() {
         leaf.extend_from_slice(&member.stamp.to_bytes());
         span = Stamp::SIZE..Stamp::SIZE;

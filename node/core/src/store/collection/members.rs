@@ -16,6 +16,7 @@ use super::{
     page::Page,
     tally::Tally,
     tree::{Node, Summary, purge_page},
+    trim::TRIM,
     view::{Pair, View},
 };
 use crate::{
@@ -63,6 +64,13 @@ struct Sifted {
     /// Where the next step begins.
     next: Option<Place>,
     kept: Members,
+}
+
+impl Sifted {
+    fn forget(&mut self, name: &[u8], touched: u64) {
+        self.kept.touched = touched;
+        self.kept.forget(name);
+    }
 }
 
 /// Nodes that wait to be freed, so that dropping a large collection takes no time at once.
@@ -207,6 +215,42 @@ impl Members {
         (self.shape != Shape::Stream || self.make_way(&member)) && self.replace(&member.name, Some(&member))
     }
 
+    /// As [`set`](Self::set), for a plain write with the greatest stamp. No trim ends that.
+    #[inline]
+    pub(super) fn set_latest(&mut self, member: Member<'_>) -> bool {
+        let is_trim = self.shape == Shape::Stream && member.name.first() == Some(&TRIM);
+        if is_trim { self.set(member) } else { self.replace(&member.name, Some(&member)) }
+    }
+
+    /// Forgets the member of a stream with this name, and the live ones after it in its leaf, for as long as `goes`
+    /// holds for their names and stamps. Returns how many were forgotten. None may be a pending entry.
+    pub(super) fn forget_run(&mut self, first: &[u8], goes: impl Fn(&[u8], Stamp) -> bool) -> usize {
+        let (spot, touched) = (Order::ByName.spot(first, &[]), self.touched);
+        let lifted = self.large.as_ref().and_then(|large| large.lifted).unwrap_or(Stamp::ZERO);
+        let mut sifted = self.large.as_mut().and_then(|large| large.sifted.take());
+        let mut cut = |page: &mut Page, summary: &mut Summary| {
+            let (index, Ok(found)) = page.read().seek(Order::ByName, first, spot.number) else { return (0, 0) };
+            let (leaf, mut span, mut count, mut digest) = (Leaf(&page.bytes), found.span, 0, 0_u64);
+            for packed in leaf.packed_from(span.start) {
+                let stamp = leaf.unpack(&packed).stamp.max(lifted);
+                let Some(value) = packed.value.filter(|_| goes(packed.name, stamp)) else { break };
+                digest = digest.wrapping_add(digest_of((packed.name, value), None));
+                (span.end, count) = (packed.span.end, count + 1);
+                sifted.iter_mut().for_each(|sifted| sifted.forget(packed.name, touched));
+            }
+            if count > 0 {
+                page.cut(index..index + count, span);
+                (summary.all, summary.live) = (summary.all - count as u32, summary.live - count as u32);
+                summary.touched = touched;
+            }
+            (count, digest)
+        };
+        let Some(large) = &mut self.large else { return cut(&mut self.packed.0, &mut self.packed.1).0 };
+        let (count, digest) = large.named.change(Order::ByName, spot, cut);
+        (large.digest, large.sifted) = (large.digest.wrapping_sub(digest), sifted);
+        count
+    }
+
     /// Removes a member without a trace. Returns whether it was live.
     #[inline]
     pub(super) fn forget(&mut self, name: &[u8]) -> bool {
@@ -249,10 +293,9 @@ impl Members {
             former.into_iter().for_each(|number| rank(number, None));
             new.into_iter().for_each(|number| rank(number, Some(&ranked)));
         }
-        if let Some(Sifted { after, kept, .. }) = &mut large.sifted {
-            kept.touched = touched;
-            kept.forget(name);
-            member.into_iter().for_each(|member| kept.set_after(*member, *after));
+        if let Some(sifted) = &mut large.sifted {
+            sifted.forget(name, touched);
+            member.into_iter().for_each(|member| sifted.kept.set_after(*member, sifted.after));
         }
         before.is_some()
     }

@@ -91,11 +91,19 @@ impl Marks {
     }
 
     #[inline]
-    fn remove(&mut self, index: usize) {
-        let (count, before) = (usize::from(self.count), (1 << index) - 1);
-        self.prints.copy_within(index + 1..count, index);
-        self.offsets.copy_within(index + 1..count, index);
-        (self.count, self.live) = (self.count - 1, self.live & before | self.live >> 1 & !before);
+    fn remove(&mut self, run: Range<usize>) {
+        let (count, before) = (usize::from(self.count), (1 << run.start) - 1);
+        self.prints.copy_within(run.end..count, run.start);
+        self.offsets.copy_within(run.end..count, run.start);
+        (self.count, self.live) = (self.count - run.len() as u8, self.live & before | self.live >> run.len() & !before);
+    }
+
+    /// Moves the offsets from an index on. `growth` wraps around if the leaf has shrunk.
+    #[inline]
+    fn shift(&mut self, index: usize, growth: u16) {
+        if growth != 0 {
+            self.offsets[index..self.count.into()].iter_mut().for_each(|offset| *offset = offset.wrapping_add(growth));
+        }
     }
 }
 
@@ -191,24 +199,27 @@ impl Page {
     /// Puts a member, or nothing, in the place of the bytes that were [sought](Marked::seek) with this number.
     #[inline]
     pub(super) fn splice(&mut self, (index, span): (usize, Range<usize>), number: u64, member: Option<&Member<'_>>) {
+        let Some(member) = member else { return self.cut(index..index + 1, span) };
         let (before, is_new, offset) = (self.bytes.len(), span.is_empty(), span.start.max(Stamp::SIZE));
         leaf::splice(&mut self.bytes, span, member);
         // Members with one hash cannot be split up, however many they are.
         self.marks.take_if(|marks| is_new && usize::from(marks.count) == MARKS);
         let Some(marks) = &mut self.marks else { return };
-        match member {
-            None => marks.remove(index),
-            Some(_) if is_new => marks.insert(index, offset, print_of(number)),
-            Some(_) => {}
+        if is_new {
+            marks.insert(index, offset, print_of(number));
         }
-        if let Some(member) = member {
-            marks.live = marks.live & !(1 << index) | u64::from(member.value.is_some()) << index;
+        marks.live = marks.live & !(1 << index) | u64::from(member.value.is_some()) << index;
+        marks.shift(index + 1, self.bytes.len().wrapping_sub(before) as u16);
+    }
+
+    /// Removes the members with these indexes, which have these bytes.
+    #[inline]
+    pub(super) fn cut(&mut self, run: Range<usize>, span: Range<usize>) {
+        if let Some(marks) = &mut self.marks {
+            marks.remove(run.clone());
+            marks.shift(run.start, (span.len() as u16).wrapping_neg());
         }
-        let growth = self.bytes.len().wrapping_sub(before) as u16;
-        if growth != 0 {
-            let later = &mut marks.offsets[index + usize::from(member.is_some())..marks.count.into()];
-            later.iter_mut().for_each(|offset| *offset = offset.wrapping_add(growth));
-        }
+        self.bytes.drain(if span.len() + Stamp::SIZE == self.bytes.len() { 0..span.end } else { span });
     }
 
     /// Returns a page with some of the members.

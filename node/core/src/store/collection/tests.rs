@@ -10,8 +10,13 @@ use proptest::{
 };
 
 use super::{
-    Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, TRIM, TRIMMABLE, Wanted, coding::Reader,
-    ending::Ending, leaf::Member, members::Members, number_of, tally::Tally,
+    Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, TRIM, TRIMMABLE, Wanted,
+    coding::Reader,
+    ending::Ending,
+    leaf::Member,
+    members::{Members, digest_of},
+    number_of,
+    tally::Tally,
 };
 use crate::store::Expiry;
 
@@ -154,6 +159,7 @@ proptest! {
         let mut members = Members::new(Shape::Stream);
         for (write, time) in &writes {
             members.set(Member::plain(&name_of(*write), Some(&[7; 30]), stamp(*time, 1)));
+            members.sift(stamp(0, 1), 5);
         }
         let stays = |(write, time): &&((bool, u8), u64)| {
             let is_later = |trim: u64| trim > *time || trim == *time && write.0;
@@ -161,6 +167,12 @@ proptest! {
         };
         let mut expected: Vec<_> = writes.iter().filter(stays).map(|(write, _)| name_of(*write)).collect();
         expected.sort_unstable();
+        let digest = expected.iter().map(|name| digest_of((name, &[7; 30]), None)).fold(0, u64::wrapping_add);
+        prop_assert_eq!(members.view().digest(), digest);
+        prop_assert_eq!(members.view().iter().map(|(name, _)| name).collect::<Vec<_>>(), expected.clone());
+        // The trims have also reached what was sifted.
+        members.keep_after(stamp(0, 1));
+        expected.retain(|name| writes.iter().any(|(write, time)| name_of(*write) == *name && *time > 0));
         prop_assert_eq!(members.view().iter().map(|(name, _)| name).collect::<Vec<_>>(), expected);
     }
 

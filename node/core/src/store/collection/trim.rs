@@ -28,7 +28,9 @@ impl Members {
             return false;
         }
         if space == TRIM {
-            [TRIM, TRIMMABLE].into_iter().for_each(|space| self.forget_through(space, own, member.stamp));
+            for space in [TRIM, TRIMMABLE] {
+                self.forget_through(space, own, |stamp| ends(member.stamp, space, stamp));
+            }
         }
         true
     }
@@ -39,17 +41,13 @@ impl Members {
         names.iter().for_each(|name| _ = self.forget(name));
     }
 
-    fn forget_through(&mut self, space: u8, last: &[u8], trim: Stamp) {
+    /// Forgets the live members of a name space up to a rest of the name, if their stamps say that they have `ended`.
+    pub(super) fn forget_through(&mut self, space: u8, last: &[u8], ended: impl Fn(Stamp) -> bool) {
+        let is_within = |name: &[u8]| name.split_first().is_some_and(|(first, rest)| *first == space && rest <= last);
         let mut rank = self.view().rank_of(&[space]);
-        while let Some((name @ [first, rest @ ..], _)) = self.view().at(rank)
-            && (*first == space && rest <= last)
-        {
-            if self.view().member(name).is_some_and(|member| ends(trim, space, member.stamp)) {
-                let name = SmallVec::<[u8; 32]>::from_slice(name);
-                self.forget(&name);
-            } else {
-                rank += 1;
-            }
+        while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| is_within(name)) {
+            let name = SmallVec::<[u8; 32]>::from_slice(name);
+            rank += usize::from(self.forget_run(&name, |name, stamp| is_within(name) && ended(stamp)) == 0);
         }
     }
 }

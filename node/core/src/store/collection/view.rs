@@ -129,8 +129,14 @@ impl<'a> View<'a> {
     /// Returns the members of a stream from a name on.
     #[inline]
     pub fn ascending_from(&self, name: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
+        self.ranked_from(name).1
+    }
+
+    /// Returns the [rank](Self::rank_of) of a name in a stream, and the members from there on.
+    #[inline]
+    pub fn ranked_from(&self, name: &[u8]) -> (usize, impl Iterator<Item = Pair<'a>> + use<'a>) {
         let (rank, members) = self.locate(name);
-        Ascending { members, ..self.walk_from(rank) }
+        (rank, Ascending { members, ..self.walk_from(rank) })
     }
 
     #[inline(always)]

@@ -7,6 +7,8 @@ use crate::resp::Reply;
 
 /// The distance between the sequence numbers of a region.
 const REGION_STEP: u64 = 100;
+/// More entries than a stream can get in a millisecond.
+const ENTRIES_PER_MS_MAX: u64 = 1_000;
 
 /// The id of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,6 +63,12 @@ impl Id {
             Some(sequence) => Some(Self { sequence, ..least }),
             None => Some(Self { ms: least.ms.checked_add(1)?, sequence: region }),
         }
+    }
+
+    /// Returns an id of the same millisecond that lies beyond all that another writer can have generated up to `now_ms`.
+    /// While the milliseconds are ahead of the clock, they do not keep a new primary from repeating ids that it lacks.
+    pub(super) fn leap(self, now_ms: u64) -> Self {
+        Self { sequence: self.sequence.max(now_ms.saturating_mul(ENTRIES_PER_MS_MAX * REGION_STEP)), ..self }
     }
 
     /// Returns the region that has generated the id, if one with peers has.

@@ -107,8 +107,8 @@ impl<'a> Stream<'a> {
 
     /// Returns the entry with the least id, and the number of entries.
     pub fn first_and_length(self) -> (Option<Entry<'a>>, usize) {
-        let rank = self.0.rank_of(&[ENTRY]);
-        (self.0.at(rank).and_then(Entry::of), self.0.len() - rank)
+        let (rank, mut members) = self.0.ranked_from(&[ENTRY]);
+        (members.next().and_then(Entry::of), self.0.len() - rank)
     }
 
     /// Returns the entry with the greatest id.
@@ -137,13 +137,16 @@ impl<'a> Stream<'a> {
     pub fn past(self) -> Past {
         let mut past = Past { last: self.last().map_or(Id::MIN, |entry| entry.id), ..Past::default() };
         for (name, value) in self.0.iter().take_while(|(name, _)| name.first() <= Some(&TOP)) {
-            let value = &mut Reader(value);
-            past.last = past.last.max(value.id());
-            if name == [PAST] {
-                (past.deleted_max, past.removed) = (value.id(), value.number());
-            }
+            let stored = if name == [PAST] { Past::read(value) } else { Past { last: Reader(value).id(), ..past } };
+            past = Past { last: past.last.max(stored.last), ..stored };
         }
         past
+    }
+
+    /// Returns the number of entries that were deleted or trimmed. It costs less than all of the [past](Self::past).
+    pub fn removed(self) -> u64 {
+        let past = self.0.iter().find(|(name, _)| name.first() >= Some(&PAST)).filter(|(name, _)| *name == [PAST]);
+        past.map_or(0, |(_, value)| Past::read(value).removed)
     }
 
     /// Returns the last id that each writer has generated.
@@ -157,6 +160,14 @@ impl<'a> Stream<'a> {
         let longer = (!from.is_empty()).then(|| prefix.clone().raw(from));
         let members = self.0.ascending_from(longer.as_ref().unwrap_or(&prefix));
         members.map_while(move |(name, value)| Some((name.strip_prefix(&*prefix)?, value)))
+    }
+}
+
+impl Past {
+    #[inline]
+    fn read(value: &[u8]) -> Self {
+        let value = &mut Reader(value);
+        Self { last: value.id(), deleted_max: value.id(), removed: value.number() }
     }
 }
 
@@ -188,7 +199,11 @@ impl<'a> Entry<'a> {
 pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &'w [u8]>) -> Option<Id> {
     let (last, region) = (Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
     let id = match wanted {
-        NewId::Generated => last.generate_after(edit.time().unix_ms(), region),
+        NewId::Generated => {
+            let now = edit.time().unix_ms();
+            let may_lack_later = last.ms > now && !edit.is_alone() && !edit.is_own(&entry_name(last));
+            if may_lack_later { last.leap(now) } else { last }.generate_after(now, region)
+        }
         NewId::Within(ms) => last.generate_after(ms, region).filter(|id| id.ms == ms),
         NewId::Given(id) => Some(id).filter(|id| *id > last),
     }?;
