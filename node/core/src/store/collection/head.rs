@@ -142,7 +142,13 @@ impl Head {
     /// Returns whether a creation has arrived, or none is to come.
     #[inline]
     pub(in crate::store) fn has_begun(&self, has_seen: impl FnOnce(Stamp) -> bool) -> bool {
-        self.born > self.cleared || self.named <= self.cleared || has_seen(self.named)
+        let may_have_come = || !self.is_hollow() || self.named <= self.gone;
+        self.born > self.cleared || self.named <= self.cleared || may_have_come() && has_seen(self.named)
+    }
+
+    /// Returns whether no write has arrived, although pieces may have named some.
+    pub(super) fn is_hollow(&self) -> bool {
+        self.latest.0.is_empty()
     }
 
     /// Returns the stamp up to which the expiry ends everything.

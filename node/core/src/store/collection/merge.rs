@@ -21,6 +21,10 @@ pub(in crate::store) trait Witness {
     fn is_copy(&self) -> bool;
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     fn has_seen(&self, stamp: Stamp) -> bool;
+    /// As [`has_seen`](Self::has_seen), unless only the base says so. That also passes regions that are unknown here.
+    fn has_seen_by_name(&self, stamp: Stamp) -> bool;
+    /// Returns whether this is a write of the receiver's region that no other region than the source's can have.
+    fn is_only_at_source(&self, stamp: Stamp) -> bool;
     /// Returns whether the receiver has seen the region of a write beyond it, perhaps in a later origin.
     fn has_passed(&self, stamp: Stamp) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
@@ -146,12 +150,7 @@ impl Collection {
         if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
             merged.note_if_concurrent(Clash::Expiry, before.top, sent.expiry_stamp, witness);
         }
-        let is_here = |stamp: Stamp| {
-            // A creation arrives with all that its origin has written before.
-            let is_born = stamp.origin == before.born.origin && stamp <= before.born;
-            witness.has_seen(stamp) || is_born || before.latest.covers(stamp) && witness.has_passed(stamp)
-        };
-        sent.lacks.iter().filter(|stamp| !is_here(*stamp)).for_each(|stamp| self.head.lack(stamp));
+        self.take_lacks(sent, &before, witness);
         // Copies of this node have to learn of a lack before they count its write as seen.
         self.head.lacks.iter().filter(|stamp| !lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
         self.take_lost(sent.lost, witness, &mut merged);
@@ -279,6 +278,24 @@ impl Collection {
         if is_awaited && born < sent.named && !witness.has_seen(sent.named) {
             self.head.born = Stamp::ZERO;
         }
+    }
+
+    /// Notes the writes that the source has dropped, unless they were here `before` its piece.
+    fn take_lacks(&mut self, sent: &Head, before: &Head, witness: &impl Witness) {
+        let is_here = |stamp: Stamp| {
+            // A creation arrives with all that its origin has written before.
+            let is_born = stamp.origin == before.born.origin && stamp <= before.born;
+            // A write that has arrived has left a trace, or else a floor.
+            let may_have_come = !before.is_hollow() || stamp <= before.gone || witness.has_seen_by_name(stamp);
+            witness.has_seen(stamp) && may_have_come
+                || is_born
+                || before.latest.covers(stamp) && witness.has_passed(stamp)
+        };
+        // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
+        let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
+        let is_given_up = |stamp: Stamp| is_whole && before.born < stamp && witness.is_only_at_source(stamp);
+        let lacked = sent.lacks.iter().filter(|stamp| !is_here(*stamp) && !is_given_up(*stamp));
+        lacked.for_each(|stamp| self.head.lack(stamp));
     }
 
     /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.

@@ -161,6 +161,11 @@ impl Scan {
         // here.
         let mut reached = stripe.heard.of(slot);
         reached.join(&seen);
+        let floor = stripe.floor(slot).time;
+        if floor > Time::ZERO && floor <= seen.base() {
+            // The origin of what was forgotten may no longer be listed, and this node may never have heard its record.
+            reached.advance(stripe.rest(), floor);
+        }
         let origins = since.iter().chain(reached.iter()).map(|(origin, _)| origin);
         let is_behind = |origin| reached.listed(origin).is_some_and(|reached| since.at(origin) < reached);
         let counts = |origin: &Origin| context.matrix.speaks(*origin, slot) || is_behind(*origin);

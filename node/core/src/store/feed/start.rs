@@ -68,6 +68,7 @@ impl Feed {
         self.relayed.clone_from(regions);
         self.covers.clear();
         self.followed = None;
+        self.forget_minima();
         true
     }
 

@@ -16,7 +16,7 @@ use crate::{
     slot::{SlotRange, SlotSet},
     store::{
         node::{Store, same},
-        progress::Matrix,
+        progress::{Matrix, Seen},
     },
 };
 
@@ -115,6 +115,7 @@ impl Feed {
             Scope::Everything => true,
             Scope::Region(_) => *origin != rest && self.relayed.contains(&origin.region()),
         });
+        let mut has_changed = false;
         for origin in told_of {
             let slots = matrix.cover(origin, about.as_deref());
             let before = self.covers.get(&origin);
@@ -124,8 +125,17 @@ impl Feed {
                 let cover = Cover { slots: Arc::new(slots), is_told, epoch };
                 self.covers.insert(origin, cover);
                 self.told = self.told.iter().filter(|(told, _)| *told != origin).collect();
-                self.lanes.iter_mut().for_each(|lane| lane.minima.0 = u64::MAX);
+                has_changed = true;
             }
         }
+        if has_changed {
+            self.forget_minima();
+        }
+    }
+
+    /// Forgets what was seen of other origins, because the slots that it is about have changed.
+    pub(super) fn forget_minima(&mut self) {
+        self.lanes.iter_mut().for_each(|lane| lane.minima = (u64::MAX, Seen::new()));
+        self.minima = None;
     }
 }

@@ -7,7 +7,7 @@
 //! predecessors count. The latest of them is enough, since a successor sends the records that it has of its
 //! predecessors before its own watermark.
 
-use clock::{Now, Origin, RegionId, Time};
+use clock::{Incarnation, Now, Origin, RegionId, Time};
 
 use super::Store;
 use crate::{
@@ -24,7 +24,10 @@ impl Store {
             let mut stripe = self.lock(index);
             table.join_table(stripe.seen());
             let (slots, watermark) = (stripe.slots().clone(), stripe.watermark(now.wall));
-            table.advance(&slots, self.origin(), watermark);
+            // The origin of a replica stands for all unlisted origins, which are seen only up to the base.
+            if self.origin().incarnation() != Incarnation::UNBORN {
+                table.advance(&slots, self.origin(), watermark);
+            }
         }
         table
     }

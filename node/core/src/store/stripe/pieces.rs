@@ -376,6 +376,15 @@ impl Witness for Knowledge<'_> {
         if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
     }
 
+    fn has_seen_by_name(&self, stamp: Stamp) -> bool {
+        stamp.origin == self.stripe.hlc.origin() || self.stripe.has_seen_by_name(self.slot, stamp)
+    }
+
+    fn is_only_at_source(&self, stamp: Stamp) -> bool {
+        let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
+        is_only_peer && stamp.origin.region() == self.stripe.hlc.origin().region()
+    }
+
     fn has_passed(&self, Stamp { time, origin }: Stamp) -> bool {
         let (stripe, region) = (self.stripe, origin.region());
         let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;

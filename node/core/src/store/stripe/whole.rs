@@ -22,7 +22,7 @@ use crate::{
     slot::Slot,
     store::{
         memory::{Entry, Handle, Item},
-        progress::{Forgotten, Matrix, Seen},
+        progress::{Forgotten, Matrix, Seen, all_of},
         records::{Address, Kind, Part, Reach, Sabotage, bit},
     },
 };
@@ -111,7 +111,8 @@ impl Stripe {
             has_local: source != Source::Region,
             lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
         };
-        let doubts = judge.others;
+        let (doubts, own) = (judge.others, self.hlc.origin().region());
+        let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
         let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
         has_changed |= self.doubt_collections(slot, &whole.kept, &judge, end, forgotten.lost.min(doubts.fills));
         if source == Source::Original {
@@ -120,12 +121,12 @@ impl Stripe {
             }
         } else if doubts.fills > Time::ZERO {
             // The readers of a slot that has started empty have all come after what other regions have forgotten.
-            let own = self.hlc.origin().region();
-            let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
             let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
             has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
         }
-        if doubts.records > Time::ZERO {
+        // A predecessor that has started empty has passed on nothing of the incarnations before it.
+        let is_refilled = is_empty && source == Source::Region && forgotten.latest.at(all_of(own)) > Time::ZERO;
+        if doubts.records > Time::ZERO || is_refilled {
             let before = self.forgotten(slot);
             self.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
