@@ -34,6 +34,7 @@ const SEEDS_TO_SHOW: u64 = 200;
 const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt");
+const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../seeds/fields.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../seeds/streams.txt");
 const ONCE_FAILED_WARM: &str = include_str!("../../seeds/warm.txt");
 
@@ -87,7 +88,7 @@ fn streams_detects_lost_pieces() {
 #[test]
 fn regions_keep_their_promises_with_fields() {
     let mut readings = 0;
-    for options in Seeds::choose("", SEEDS_WITH_FIELDS).all().map(WorldOptions::with_fields) {
+    for options in Seeds::choose(ONCE_FAILED_WITH_FIELDS, SEEDS_WITH_FIELDS).all().map(WorldOptions::with_fields) {
         readings += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["fields"];
     }
     println!("{readings} readings of fields were judged");

@@ -437,7 +437,8 @@ impl Intake {
                 let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
                 // The incarnation was forgotten here before a replica there returned its last records.
                 let base = stripe.seen().of(slot).base();
-                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(|to| to > base);
+                let is_untold = |to| to > base || to < record.stamp.time;
+                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
                 let is_wanted =
                     is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
                 *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
