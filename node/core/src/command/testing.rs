@@ -60,6 +60,7 @@ impl Server {
         for store in [&self.single, &self.held] {
             store.set_owned(SlotSet::all(), 1);
             store.outlive(Origin::new(RegionId::MIN, store.origin().incarnation().next()));
+            store.advance_frontier(Now { wall: Time::from_unix_ms(self.now_ms), monotonic: Duration::ZERO });
         }
     }
 

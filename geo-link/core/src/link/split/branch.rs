@@ -113,8 +113,8 @@ impl Branch {
     }
 
     /// Returns whether the owner has applied every write that it acknowledges.
-    pub(super) const fn applies_all(&self) -> bool {
-        self.is_in && self.wants_all
+    pub(super) fn applies_all(&self) -> bool {
+        self.is_in && self.wants_all && self.sender.phase() == Phase::Streaming
     }
 
     /// Returns whether the owner has said what it wants and the sender has not been told.

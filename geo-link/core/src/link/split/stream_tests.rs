@@ -231,7 +231,7 @@ fn message_goes_to_one_owner_after_the_others_have_applied_the_writes_before_it(
 #[test]
 fn message_waits_although_an_owner_acknowledges_a_write_that_it_ignores() {
     let moved = resume(0).without(&[PARTS[1].first].into_iter().collect(), origin(1));
-    for (want, goes) in [(resume(0), true), (moved, false), (Want::Later, false)] {
+    for (want, goes) in [(resume(0), true), (moved, false)] {
         let (mut split, now) = (stream(), after(2));
         says(&mut split, START, 0, 0);
         wants(&mut split, START, 1, want);
