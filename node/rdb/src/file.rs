@@ -173,6 +173,11 @@ impl Writer {
         true
     }
 
+    /// Returns the size of the next piece so far, in bytes.
+    pub const fn buffered(&self) -> usize {
+        self.output.len()
+    }
+
     /// Returns the next piece of the file: all that was added since the last one.
     pub fn take(&mut self) -> Vec<u8> {
         self.sum.update(&self.output);

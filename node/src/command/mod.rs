@@ -3,6 +3,7 @@
 //! Commands on keys are pure functions in [`node_core::command`]. The commands here also need the session, the
 //! configuration or the statistics. [`execute`] is the one place that tells the two kinds apart.
 
+mod backup;
 mod blocking;
 mod cache;
 mod channels;
@@ -35,6 +36,7 @@ use node_core::{
 
 use self::cluster::in_cluster;
 pub(crate) use self::{
+    backup::{BackupWish, Download},
     blocking::{Blocked, Signal, UNBLOCKED},
     cache::{FILLING, FillWait},
     channels::refusal_to_subscriber,
@@ -288,7 +290,9 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         | C::ClusterSaveconfig
         | C::ClusterSetConfigEpoch
         | C::ClusterSetslot => in_cluster(call, |_, _| cluster::orders::refused(command)),
-        C::Failover | C::Psync | C::Replconf | C::Replicaof | C::Slaveof | C::Sync => {
+        C::Replconf => backup::replconf(call),
+        C::Sync => backup::sync(call),
+        C::Failover | C::Psync | C::Replicaof | C::Slaveof => {
             let name = command.name.to_uppercase();
             Err(Failure::from(format!("ERR {name} is refused: replicas are managed by `meridian cluster`")))
         }

@@ -9,7 +9,12 @@ use node_core::{database::Database, resp::Protocol};
 
 use super::{proxy::Proxied, wait::Wait};
 use crate::{
-    channels::Subscriptions, clients::Client, cluster::Cluster, command::Failure, monitor::Monitoring, tracking::Mode,
+    channels::Subscriptions,
+    clients::Client,
+    cluster::Cluster,
+    command::{BackupWish, Failure},
+    monitor::Monitoring,
+    tracking::Mode,
     transaction::Transaction,
 };
 
@@ -74,6 +79,7 @@ pub(crate) struct Session {
     pub(crate) refusal: Option<Failure>,
     /// What the next request waits for.
     pub(crate) wait: Wait,
+    pub(crate) backup: BackupWish,
     pub(crate) replies: Replies,
     pub(crate) over_tls: bool,
     pub(crate) cluster: ClusterSession,
@@ -98,6 +104,7 @@ impl Session {
             caching: None,
             refusal: None,
             wait: Wait::default(),
+            backup: BackupWish::default(),
             replies: Replies::default(),
             over_tls: false,
             cluster: ClusterSession::default(),

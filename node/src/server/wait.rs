@@ -6,11 +6,11 @@
 
 use std::{mem, time::Duration};
 
-use tokio::time::sleep;
+use tokio::{task::yield_now, time::sleep};
 
 use super::worker::Worker;
 use crate::{
-    command::{Blocked, Confirmation, FillWait},
+    command::{Blocked, Confirmation, Download, FillWait},
     limits::{SNAPSHOT_PAUSE, TURN_PAUSE},
 };
 
@@ -53,6 +53,8 @@ pub(crate) enum Asked {
     Members(Box<Blocked>),
     /// The end of this many snapshots: SAVE.
     Snapshot(u64),
+    /// The next step of a backup: SYNC.
+    Backup(Box<Download>),
 }
 
 impl Wait {
@@ -104,6 +106,7 @@ impl Wait {
             (Reason::Asked, None) | (Reason::Node, _) => server.until_writable().await,
             (Reason::Script | Reason::Aside, _) => server.scripts.until_next_look().await,
             (Reason::Asked, Some(Asked::Snapshot(_))) => sleep(SNAPSHOT_PAUSE).await,
+            (Reason::Asked, Some(Asked::Backup(_))) => yield_now().await,
             (Reason::Swap, _) => sleep(TURN_PAUSE).await,
             (Reason::Pause, _) => server.pause.until_over(now).await,
         }

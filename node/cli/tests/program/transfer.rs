@@ -155,6 +155,30 @@ fn file_of_a_region_is_loaded_by_redis_and_its_file_is_imported() {
 }
 
 #[test]
+fn backup_of_redis_cli_is_loaded_by_redis_and_valkey() {
+    let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+    let mut region = Client::at(server.address());
+    region.fill();
+    region.run("SETRANGE large 3000000 x; INCR counter");
+    redis::cmd("FUNCTION").arg("LOAD").arg(LIBRARY).exec(&mut region.0).unwrap();
+    assert!(region.try_ask::<()>("SYNC").unwrap_err().to_string().contains("use `meridian export`"));
+    for (program, option) in [("redis", "--rdb"), ("valkey", "--rdb"), ("redis", "--functions-rdb")] {
+        let mut cli = Command::new(format!("{program}-cli"));
+        cli.args(["-u", &format!("redis://{}", server.address()), option]).arg(folder.path().join("dump.rdb"));
+        let made = cli.output();
+        let Some(peer) = Peer::start(&format!("{program}-server"), folder.path(), &[]) else { continue };
+        let (made, mut loaded) = (made.unwrap(), Client::at(peer.address));
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        assert_eq!(loaded.ask::<u8>("FCALL one 0"), 1);
+        if option == "--rdb" {
+            assert_same(&mut region, &mut loaded);
+        } else {
+            assert_eq!(loaded.ask::<u64>("DBSIZE"), 0);
+        }
+    }
+}
+
+#[test]
 fn keys_go_from_redis_through_two_clusters_and_back() {
     let folder = TempDir::new().unwrap();
     let [Some(old), Some(new)] = [(); 2].map(|()| Peer::start("redis-server", folder.path(), &[])) else { return };

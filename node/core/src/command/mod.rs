@@ -61,6 +61,7 @@ pub mod swap;
 mod testing;
 pub mod ttl;
 
+pub use dump::{Backup, BackupError};
 pub use error::CommandError;
 
 use crate::{

@@ -64,6 +64,11 @@ impl Server {
         }
     }
 
+    /// Returns the keys, for what is no command.
+    pub(super) const fn keyspace(&self) -> Keyspace<'_> {
+        Keyspace::new(&self.single, Now { wall: Time::from_unix_ms(self.now_ms), monotonic: Duration::ZERO })
+    }
+
     /// Sends each command and compares its reply.
     #[track_caller]
     pub(super) fn gives(&mut self, expected: &[(&str, &str)]) {

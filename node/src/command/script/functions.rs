@@ -37,7 +37,7 @@ pub(in crate::command) fn fcall(call: Context<'_, '_, '_>) -> Done {
     run(call, &mut runtime, &Program::Function(function), &given)
 }
 
-fn loaded(call: &Context<'_, '_, '_>) -> Arc<Loaded> {
+pub(in crate::command) fn loaded(call: &Context<'_, '_, '_>) -> Arc<Loaded> {
     call.worker.scripts.borrow_mut().functions(&call.worker.server.functions)
 }
 

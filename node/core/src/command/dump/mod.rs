@@ -8,10 +8,12 @@
 //! A payload has no stamps. RESTORE is a new write that replaces the whole key, as the destination of COPY is. IDLETIME
 //! and FREQ are checked, and have no effect: for eviction, a restored key is a new key.
 
+mod backup;
 mod streams;
 
 use rdb::{Dialect, Field, payload};
 
+pub use self::backup::{Backup, BackupError};
 use super::{Call, CommandError, Done, integer, members::is};
 use crate::{
     keyspace::{Key, Value},
@@ -28,11 +30,8 @@ use crate::{
 /// `DUMP key`
 pub(super) fn dump(call: &mut Call<'_, '_, '_>) -> Done {
     let payload = call.keyspace.with(&call.args[1], |mut key| {
-        let value = match key.read()? {
-            Value::String(found) => rdb::Value::String(found.value.into()),
-            Value::Collection(shape) => collection(key.peek_collection(shape).ok()?)?,
-        };
-        payload::dump(&value, Dialect::Redis74)
+        key.read()?;
+        payload::dump(&serializable(&mut key)?, Dialect::Redis74)
     });
     call.reply.bulk_or_null(payload.as_deref());
     Ok(())
@@ -60,6 +59,14 @@ pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
     })?;
     call.reply.ok();
     Ok(())
+}
+
+/// Returns the value of a key. Records no access.
+fn serializable<'k>(key: &'k mut Key<'_>) -> Option<rdb::Value<'k>> {
+    match key.peek()? {
+        Value::Collection(shape) => collection(key.peek_collection(shape).ok()?),
+        Value::String(_) => Some(rdb::Value::String(key.peek_string().ok()??.value.into())),
+    }
 }
 
 fn collection<'a>(view: View<'a>) -> Option<rdb::Value<'a>> {

@@ -180,6 +180,11 @@ impl Stripe {
         self.collections.stored(entry)
     }
 
+    /// Returns whether a field of a hash may have an expiry.
+    pub const fn may_have_expiring_fields(&self) -> bool {
+        self.collections.due.are_expected
+    }
+
     /// Returns whether the entry of a key has a collection, if there is an entry.
     pub fn holds_collection(&self, at: Address, key: &[u8]) -> Option<bool> {
         self.find(at, key).map(|handle| Entry::at(&self.heap, handle).is_collection())

@@ -97,13 +97,13 @@ rows! { $ server:
     Psync "psync" -3 [ADMIN NOSCRIPT NO_ASYNC_LOADING NO_MULTI] [] Server NO_KEYS NO_TIPS
         "2.8.0" "O(1)" "replicationid offset:integer" "Refused: `meridian cluster` manages replicas" in shell;
     Replconf "replconf" -1 [ADMIN NOSCRIPT LOADING STALE ALLOW_BUSY] [] Server NO_KEYS NO_TIPS
-        "3.0.0" "O(1)" "[option]..." "Refused: `meridian cluster` manages replicas" in shell;
+        "3.0.0" "O(1)" "[option]..." "Prepares a backup by `redis-cli --rdb`" in shell;
     Replicaof "replicaof" 3 [ADMIN NOSCRIPT STALE NO_ASYNC_LOADING] [] Server NO_KEYS NO_TIPS
         "5.0.0" "O(1)" "host port" "Refused: `meridian cluster` manages replicas" in shell;
     Slaveof "slaveof" 3 [ADMIN NOSCRIPT STALE NO_ASYNC_LOADING] [] Server NO_KEYS NO_TIPS
         "1.0.0" "O(1)" "host port" "Refused: `meridian cluster` manages replicas" in shell;
     Sync "sync" 1 [ADMIN NOSCRIPT NO_ASYNC_LOADING NO_MULTI] [] Server NO_KEYS NO_TIPS
-        "1.0.0" "O(1)" "" "Refused: `meridian cluster` manages replicas" in shell;
+        "1.0.0" "O(N) for N keys" "" "Sends a backup to `redis-cli --rdb`" in shell;
     Role "role" 1 [NOSCRIPT LOADING STALE FAST] [ADMIN DANGEROUS] Server NO_KEYS NO_TIPS
         "2.8.12" "O(1)" "" "Returns whether the node is a primary or a replica, and its replicas or primary" in shell;
     Bgsave "bgsave" -1 [ADMIN NOSCRIPT NO_ASYNC_LOADING] [] Server NO_KEYS NO_TIPS
