@@ -1,7 +1,7 @@
 //! REPLCONF and SYNC, as far as `redis-cli --rdb` uses them. Servers that want to become replicas are refused.
 //!
 //! ```text
-//! REPLCONF capa eof    REPLCONF rdb-only 1    [REPLCONF rdb-filter-only functions]
+//! [REPLCONF capa eof]  [REPLCONF rdb-only 1]  [REPLCONF rdb-filter-only functions]
 //! SYNC                 $EOF:<mark> CRLF, the file, and the mark again
 //! ```
 //!
@@ -21,7 +21,8 @@ const SEVERAL_SHARDS: &str =
 /// What a client has asked for with REPLCONF.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BackupWish {
-    is_only_file: bool,
+    /// Whether the client has named its port, as a replica does. That would try SYNC after PSYNC, again and again.
+    is_replica: bool,
     is_without_keys: bool,
 }
 
@@ -37,11 +38,10 @@ pub(super) fn replconf(call: Context<'_, '_, '_>) -> Done {
     let (mut words, wish) = (call.args.from(1).iter(), &mut call.session.backup);
     while let Some(option) = words.next() {
         let value = words.next().ok_or(Failure::SYNTAX)?;
-        if is(option, "rdb-only") {
-            wish.is_only_file = value == b"1";
-        } else if is(option, "rdb-filter-only") && is(value, "functions") {
+        wish.is_replica |= is(option, "listening-port");
+        if is(option, "rdb-filter-only") && is(value, "functions") {
             wish.is_without_keys = true;
-        } else if !is(option, "capa") {
+        } else if !is(option, "capa") && !is(option, "rdb-only") {
             return Err(Failure::text(NO_REPLICAS));
         }
     }
@@ -75,7 +75,7 @@ pub(super) fn sync(mut call: Context<'_, '_, '_>) -> Done {
 fn begin(call: &mut Context<'_, '_, '_>) -> Result<Box<Download>, Failure> {
     let wish = call.session.backup;
     let owned = call.server().store.owned().map_or_else(SlotSet::all, |owned| SlotSet::clone(&owned));
-    if !wish.is_only_file {
+    if wish.is_replica {
         return Err(Failure::text(NO_REPLICAS));
     }
     if call.session.proxied.is_some() && !wish.is_without_keys && owned != SlotSet::all() {

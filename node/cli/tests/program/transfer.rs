@@ -161,7 +161,9 @@ fn backup_of_redis_cli_is_loaded_by_redis_and_valkey() {
     region.fill();
     region.run("SETRANGE large 3000000 x; INCR counter");
     redis::cmd("FUNCTION").arg("LOAD").arg(LIBRARY).exec(&mut region.0).unwrap();
-    assert!(region.try_ask::<()>("SYNC").unwrap_err().to_string().contains("use `meridian export`"));
+    for of_replica in ["REPLCONF listening-port 6380", "SYNC"] {
+        assert!(region.try_ask::<()>(of_replica).unwrap_err().to_string().contains("use `meridian export`"));
+    }
     for (program, option) in [("redis", "--rdb"), ("valkey", "--rdb"), ("redis", "--functions-rdb")] {
         let mut cli = Command::new(format!("{program}-cli"));
         cli.args(["-u", &format!("redis://{}", server.address()), option]).arg(folder.path().join("dump.rdb"));
