@@ -13,7 +13,7 @@ pub const VALUE_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Policy: the command is refused.
 pub const RESTORED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
-/// The most bytes of a backup that its client gets in one turn. Encoding them takes about 0.2 ms.
+/// The most bytes of a backup that its client gets in one turn. Policy: the rest follows in later turns.
 pub const BACKUP_STEP_BYTES: usize = 64 << 10;
 
 /// Entries that a scan visits while it holds a stripe's lock. Then it releases the lock for others before it continues.

@@ -19,8 +19,8 @@
 //! - **Unavailable owners delay no other.** Their slots count as seen in the meantime, so that the sender does not scan
 //!   them unnecessarily.
 //! - **A message overtakes no write.** One owner gets it, and passes it to all nodes, when every owner has applied its
-//!   parts of the batches before it. So messages do wait, for a bounded time, for an owner that is unavailable, that wants
-//!   nothing yet, or that does not own all the slots that this gateway's map gives it.
+//!   parts of the batches before it. So messages do wait, for a bounded time, for an owner that is unavailable, that
+//!   wants nothing yet, or that does not own all the slots that this gateway's map gives it.
 //!
 //! The sender may speak only for the region in its certificate. The owners check its statements about origins, since
 //! they hold this region's knowledge.

@@ -65,8 +65,8 @@ impl Id {
         }
     }
 
-    /// Returns an id of the same millisecond that lies beyond all that another writer can have generated up to `now_ms`.
-    /// While the milliseconds are ahead of the clock, they do not keep a new primary from repeating ids that it lacks.
+    /// Returns an id of the same millisecond, beyond all that another writer can have generated up to `now_ms`. While
+    /// that millisecond is ahead of the clock, a new primary would otherwise repeat the ids that it lacks.
     pub(super) fn leap(self, now_ms: u64) -> Self {
         Self { sequence: self.sequence.max(now_ms.saturating_mul(ENTRIES_PER_MS_MAX * REGION_STEP)), ..self }
     }
