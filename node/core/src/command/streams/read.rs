@@ -226,9 +226,7 @@ impl<'a> Reading<'a> {
             position.raise_floor(edit);
         }
         let ids: SmallVec<[Id; 16]> = due.into_iter().filter(|_| self.needs_acknowledgement).map(|it| it.id).collect();
-        for id in ids {
-            group.put_pending(edit, Pending { id, consumer, delivered_ms: now_ms, deliveries: 1 });
-        }
+        group.put_delivered(edit, &ids, consumer, now_ms);
         group.advance(edit, &position);
         true
     }

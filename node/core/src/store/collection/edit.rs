@@ -167,6 +167,12 @@ impl<'e> Edit<'e> {
         std::iter::from_fn(|| words.next().zip(words.next())).filter(|(name, value)| self.put(*name, value)).count()
     }
 
+    /// Puts pending entries of a stream that have one value. Their names ascend. Most need no search of their own.
+    pub fn put_pending(&mut self, names: &[&[u8]], value: &[u8]) {
+        self.begin_put();
+        self.collection.members.set_pending(names, value, self.stamp);
+    }
+
     /// As [`put`](Self::put), but a member that has this value is only written if another region may have changed it.
     pub fn ensure(&mut self, name: &[u8], value: &[u8]) -> bool {
         (self.sharing == Sharing::Regions || self.view().value(name) != Some(value)) && self.put(name, value)

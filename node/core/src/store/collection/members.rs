@@ -56,6 +56,22 @@ pub(super) struct Large {
     sifted: Option<Sifted>,
 }
 
+impl Large {
+    /// As [`Node::add_run`], for pending entries of a stream.
+    fn add_pending(&mut self, names: &[&[u8]], first: Member<'_>, touched: u64) -> usize {
+        let value = first.value.unwrap_or_default();
+        let Some(owner) = owner_of((&first.name, value)).map(u64::to_be_bytes) else { return 0 };
+        let added = &names[..self.named.add_run(Order::ByName, names, first, touched)];
+        self.digest = added.iter().fold(self.digest, |sum, name| sum.wrapping_add(digest_of((name, value), None)));
+        self.oldest = self.oldest.min(first.stamp.time);
+        let (ranked, mut rest) = (Member::plain(first.name, Some(&owner), Stamp::ZERO), added);
+        while !rest.is_empty() {
+            rest = &rest[self.ranked.add_run(Order::ByValue, rest, ranked, 0).max(1)..];
+        }
+        added.len()
+    }
+}
+
 /// The members that will outlast a delete. They are collected in steps while the collection is served as before, and
 /// follow its changes.
 #[derive(Debug)]
@@ -222,6 +238,19 @@ impl Members {
         if is_trim { self.set(member) } else { self.replace(&member.name, Some(&member)) }
     }
 
+    /// As [`set_latest`](Self::set_latest), for pending entries of a stream with one value. Their names ascend.
+    pub(super) fn set_pending(&mut self, mut names: &[&[u8]], value: &[u8], stamp: Stamp) {
+        while let [first, ..] = *names {
+            let member = Member::plain(first, Some(value), stamp);
+            let large = self.large.as_mut().filter(|large| large.sifted.is_none());
+            let added = large.map_or(0, |large| large.add_pending(names, member, self.touched));
+            if added == 0 {
+                self.set_latest(member);
+            }
+            names = &names[added.max(1)..];
+        }
+    }
+
     /// Forgets the member of a stream with this name, and the live ones after it in its leaf, for as long as `goes`
     /// holds for their names and stamps. Returns how many were forgotten. None may be a pending entry.
     pub(super) fn forget_run(&mut self, first: &[u8], goes: impl Fn(&[u8], Stamp) -> bool) -> usize {
@@ -246,7 +275,7 @@ impl Members {
             (count, digest)
         };
         let Some(large) = &mut self.large else { return cut(&mut self.packed.0, &mut self.packed.1).0 };
-        let (count, digest) = large.named.change(Order::ByName, spot, cut);
+        let (count, digest) = large.named.change(Order::ByName, spot, |page, summary, _| cut(page, summary));
         (large.digest, large.sifted) = (large.digest.wrapping_sub(digest), sifted);
         count
     }
@@ -272,7 +301,7 @@ impl Members {
             };
             (number, seeded_digest(seed, value, expiry))
         };
-        let before = large.named.change(order, spot, |page, summary| {
+        let before = large.named.change(order, spot, |page, summary, _| {
             summary.touched = touched;
             replace_in((page, summary), order, (name, spot.number), member, look)
         });
@@ -284,7 +313,7 @@ impl Members {
         let [former, new] = [before, after].map(|it| it.and_then(|(number, _)| number));
         if former != new {
             let mut rank = |number: u64, member| {
-                large.ranked.change(Order::ByValue, Spot { number, name }, |page, summary| {
+                large.ranked.change(Order::ByValue, Spot { number, name }, |page, summary, _| {
                     replace_in((page, summary), Order::ByValue, (name, number), member, |_, _| ())
                 });
             };

@@ -6,7 +6,7 @@ use clock::Stamp;
 use smallvec::SmallVec;
 
 use super::{
-    leaf::{self, Leaf, Member, Packing, Sought},
+    leaf::{self, Leaf, Member, Packed, Packing, Sought},
     order::{HASH_STEP, Order, Place},
 };
 use crate::store::cpu::{LINE, equal_bytes, prefetch, same_key};
@@ -161,6 +161,13 @@ impl<'a> Marked<'a> {
             Some(marks) => (marks.live & ((1 << index) - 1)).count_ones() as usize,
             None => self.leaf.packed().take(index).filter(|packed| packed.value.is_some()).count(),
         }
+    }
+
+    /// Returns the last member that is not removed.
+    #[inline(always)]
+    pub(super) fn last_live(self) -> Option<Packed<'a>> {
+        let Some(marks) = self.marks else { return self.leaf.packed().filter(|it| it.value.is_some()).last() };
+        Some(self.leaf.packed_at(marks.offsets[marks.live.checked_ilog2()? as usize].into()))
     }
 
     /// Returns the members from the live one of this rank on.

@@ -176,6 +176,37 @@ proptest! {
         prop_assert_eq!(members.view().iter().map(|(name, _)| name).collect::<Vec<_>>(), expected);
     }
 
+    /// Some of the entries are pending already, or were. A long name of a consumer makes leaves overflow at once.
+    #[test]
+    fn run_of_pending_entries_equals_single_writes(
+        runs in vec((0..3_000_u16, 1..200_u16, 1..4_usize, select(&[1, 2, 9_000][..]), 0..4_u8), 1..20),
+    ) {
+        const PENDING: u8 = 5;
+        let [mut single, mut joined] = [(); 2].map(|()| Members::new(Shape::Stream));
+        for (time, (first, count, step, consumer, what)) in (1..).zip(runs) {
+            let names: Vec<_> = (first..first + count).step_by(step).map(u16::to_be_bytes).collect();
+            let names: Vec<_> = names.into_iter().map(|[high, low]| [PENDING, high, low]).collect();
+            let (value, stamp) = (vec![7; 2 + consumer], stamp(time, 1));
+            let members = names.iter().map(|name| Member::plain(name, (what > 0).then_some(&value), stamp));
+            members.clone().for_each(|member| _ = single.set(member));
+            match what {
+                0 => members.for_each(|member| _ = joined.set(member)),
+                _ => joined.set_pending(&names.iter().map(|name| &name[..]).collect::<Vec<_>>(), &value, stamp),
+            }
+            prop_assert!(names.iter().all(|name| joined.view().member(name).is_some_and(|it| it.stamp == stamp)));
+        }
+        let [single, joined] = [&single, &joined].map(|members| {
+            let (view, mut latest) = (members.view(), Vec::new());
+            view.changes(&Place::default(), (stamp(9, 1).time, 0), |members| {
+                latest.extend(members.filter(|it| it.stamp >= stamp(9, 1)).map(|it| it.name.to_vec()));
+                true
+            });
+            let (all, index) = (Vec::from_iter(view.iter()), view.by_owner().map(|it| Vec::from_iter(it.iter())));
+            (view.digest(), members.removed(), view.last(), all, index, latest)
+        });
+        prop_assert!(single == joined && joined.2 == joined.3.last().copied());
+    }
+
     /// Changes arrive between the steps.
     #[test]
     fn sifting_keeps_the_later_members(

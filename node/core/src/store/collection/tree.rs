@@ -9,6 +9,7 @@ use clock::{Stamp, Time};
 
 use super::{
     leaf::{Leaf, Member},
+    name::Name,
     order::{Order, Place, Spot},
     page::{Counted, Ends, Marked, PAGE_MEMBERS_MAX, Page},
 };
@@ -116,25 +117,28 @@ impl Node {
     }
 
     /// Changes the leaf of a spot below this root. `change` keeps the counts and times of the leaf's summary true.
+    /// It also gets the place where the next leaf begins.
     pub(super) fn change<T>(
         &mut self,
         order: Order,
         spot: Spot<'_>,
-        change: impl FnOnce(&mut Page, &mut Summary) -> T,
+        change: impl FnOnce(&mut Page, &mut Summary, Option<&Place>) -> T,
     ) -> T {
-        let (mut path, mut depth, mut node) = ([0; DEPTH_MAX], 0, &mut *self);
+        let (mut path, mut depth, mut end, mut node) = ([0; DEPTH_MAX], 0, None, &mut *self);
         let (page, summary) = loop {
             match &mut node.body {
                 Body::Leaf(page) => break (page, &mut node.summary),
                 Body::Branch(children) => {
                     let index = child_of(children, spot);
-                    (path[depth], depth, node) = (index as u8, depth + 1, &mut children[index]);
+                    let (child, later) = children[index..].split_first_mut().expect("a branch has children");
+                    end = later.first().map(|next| &next.first).or(end);
+                    (path[depth], depth, node) = (index as u8, depth + 1, child);
                 }
             }
         };
         let before = *summary;
         page.mark_if_empty();
-        let result = change(page, summary);
+        let result = change(page, summary, end);
         if 2 * page.bytes.len() + SPARE_BYTES < page.bytes.capacity() {
             page.bytes.shrink_to_fit();
         }
@@ -150,6 +154,29 @@ impl Node {
             self.balance_root(order);
         }
         result
+    }
+
+    /// Adds members below this root that differ only in their names. These ascend, in an order that is not hashed.
+    /// It takes one search, and adds those that belong between the same neighbours in one leaf. Returns their number,
+    /// which is zero if the first one is there already.
+    pub(super) fn add_run(&mut self, order: Order, names: &[&[u8]], like: Member<'_>, touched: u64) -> usize {
+        let spot = |name| order.spot(name, like.value.unwrap_or_default());
+        let Some(first) = names.first().map(|name| spot(name)) else { return 0 };
+        self.change(order, first, |page, summary, end| {
+            let (start, Err(offset)) = page.read().seek(order, first.name, first.number) else { return 0 };
+            let next = Leaf(&page.bytes).packed_from(offset).next();
+            let end = next.map(|next| order.spot(next.name, next.value.unwrap_or_default())).or(end.map(Place::spot));
+            let room = names.len().min(PAGE_MEMBERS_MAX.saturating_sub(summary.all as usize) + 1);
+            let count = 1 + names[1..room].partition_point(|name| end.is_none_or(|end| spot(name) < end));
+            let behind = page.bytes.len() - offset;
+            for (index, name) in (start..).zip(&names[..count]) {
+                let (member, offset) = (Member { name: Name::Bytes(name), ..like }, page.bytes.len() - behind);
+                page.splice((index, offset..offset), 0, Some(&member));
+                summary.add(&member);
+            }
+            summary.touched = touched;
+            count
+        })
     }
 
     /// Balances the nodes on a path, from its leaf on. Returns whether that has changed any.
@@ -358,6 +385,16 @@ impl<'a> Branching<'a> {
                 Self::Branch(children) => self = children[child_of(children, spot)].read(),
             }
         }
+    }
+
+    /// Returns the last page with a member that is not removed.
+    #[inline(always)]
+    pub(super) fn last_page(mut self) -> Marked<'a> {
+        while let Self::Branch(children) = self {
+            let Some(child) = children.iter().rfind(|child| child.summary.live > 0) else { break };
+            self = child.read();
+        }
+        if let Self::Leaf(page) = self { page } else { Marked::default() }
     }
 
     /// Returns the page in which the spots end that `is_before` holds for, and the number of live members before it.

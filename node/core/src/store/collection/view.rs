@@ -107,6 +107,12 @@ impl<'a> View<'a> {
         page.packed_from(before).next()?.shown(self.now_ms)
     }
 
+    /// Returns the member of the last rank.
+    #[inline]
+    pub fn last(&self) -> Option<Pair<'a>> {
+        self.ranked().last_page().last_live()?.shown(self.now_ms)
+    }
+
     /// As [`at`](Self::at), with the name even if it is a position in a list.
     pub fn element_at(&self, rank: usize) -> Option<(Name<'a>, &'a [u8])> {
         let (page, before) = self.ranked().page_at(rank, self.live);

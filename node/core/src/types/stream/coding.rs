@@ -14,10 +14,10 @@ use super::Id;
 use crate::store::number_of;
 
 const SHORT_MAX: u8 = 0xf7;
-/// With this many, [`Bytes`] is still moved without a call.
+/// Most names and values have fewer bytes.
 const INLINE_BYTES: usize = 96;
 
-/// A name or a value that is being written.
+/// A name or a value that is being written. It is built in place, since each move would copy all of it.
 #[derive(Clone, Debug)]
 pub(super) struct Bytes {
     length: usize,
@@ -30,68 +30,53 @@ impl Bytes {
     /// Begins a name in a name space.
     #[inline(always)]
     pub(super) fn within(space: u8) -> Self {
-        Self::default().raw(&[space])
+        let mut name = Self { length: 1, ..Self::default() };
+        name.inline[0] = space;
+        name
     }
 
     #[inline(always)]
-    pub(super) fn number(mut self, number: u64) -> Self {
-        self.push_number(number);
-        self
+    pub(super) fn number(&mut self, number: u64) -> &mut Self {
+        if number <= SHORT_MAX.into() { self.raw(&[number as u8]) } else { self.long(number) }
     }
 
     /// Writes a number that may be absent.
     #[inline(always)]
-    pub(super) fn optional(self, number: Option<u64>) -> Self {
+    pub(super) fn optional(&mut self, number: Option<u64>) -> &mut Self {
         self.number(number.map_or(0, |number| number.saturating_add(1)))
     }
 
     #[inline(always)]
-    pub(super) fn id(mut self, id: Id) -> Self {
-        self.push_number(id.ms);
-        self.push_number(id.sequence);
-        self
+    pub(super) fn id(&mut self, id: Id) -> &mut Self {
+        self.number(id.ms).number(id.sequence)
     }
 
     #[inline(always)]
-    pub(super) fn counted(mut self, bytes: &[u8]) -> Self {
-        self.push_counted(bytes);
-        self
+    pub(super) fn counted(&mut self, bytes: &[u8]) -> &mut Self {
+        self.number(bytes.len() as u64).raw(bytes)
     }
 
     #[inline(always)]
-    pub(super) fn raw(mut self, bytes: &[u8]) -> Self {
-        self.push(bytes);
-        self
-    }
-
-    #[inline(always)]
-    pub(super) fn push_counted(&mut self, bytes: &[u8]) {
-        self.push_number(bytes.len() as u64);
-        self.push(bytes);
-    }
-
-    #[inline(always)]
-    fn push_number(&mut self, number: u64) {
-        if number <= SHORT_MAX.into() { self.push(&[number as u8]) } else { self.push_long(number) }
-    }
-
-    fn push_long(&mut self, number: u64) {
-        let zeros = number.leading_zeros() as usize / 8;
-        self.push(&[u8::MAX - zeros as u8]);
-        // Eight bytes are one store. Those beyond the number are overwritten or never read.
-        match self.inline.get_mut(self.length..).and_then(<[u8]>::first_chunk_mut) {
-            Some(room) => (*room, self.length) = ((number << (8 * zeros)).to_be_bytes(), self.length + 8 - zeros),
-            None => self.push(&number.to_be_bytes()[zeros..]),
-        }
-    }
-
-    #[inline(always)]
-    fn push(&mut self, bytes: &[u8]) {
+    pub(super) fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         match self.inline.get_mut(self.length..self.length + bytes.len()) {
             Some(room) => room.copy_from_slice(bytes),
             None => self.spill(bytes),
         }
         self.length += bytes.len();
+        self
+    }
+
+    #[inline(always)]
+    fn long(&mut self, number: u64) -> &mut Self {
+        let (zeros, mut bytes) = (number.leading_zeros() as usize / 8, [0; 9]);
+        bytes[0] = u8::MAX - zeros as u8;
+        bytes[1..].copy_from_slice(&(number << (8 * zeros)).to_be_bytes());
+        // A fixed length needs no call. The bytes beyond the number are overwritten or never read.
+        let Some(room) = self.inline.get_mut(self.length..).and_then(<[u8]>::first_chunk_mut) else {
+            return self.raw(&bytes[..9 - zeros]);
+        };
+        (*room, self.length) = (bytes, self.length + 9 - zeros);
+        self
     }
 
     #[inline(never)]
@@ -130,8 +115,9 @@ impl<'a> Reader<'a> {
         match self.0.split_off_first().copied().unwrap_or(0) {
             short @ ..=SHORT_MAX => short.into(),
             long => {
-                let bytes = self.take((long - SHORT_MAX).into());
-                number_of(bytes).unbounded_shr(u64::BITS - 8 * bytes.len() as u32)
+                let (rest, bytes) = (self.0, self.take((long - SHORT_MAX).into()));
+                // More bytes are quicker to read.
+                number_of(rest).unbounded_shr(u64::BITS - 8 * bytes.len() as u32)
             }
         }
     }
@@ -176,13 +162,14 @@ mod tests {
     proptest! {
         #[test]
         fn ids_come_back_and_their_bytes_keep_their_order(one in id(), other in id()) {
-            let [first, second] = [one, other].map(|id| Bytes::default().id(id));
+            let [first, second] = [one, other].map(|id| Bytes::default().id(id).to_vec());
             assert_eq!((Reader(&first).id(), first.cmp(&second)), (one, one.cmp(&other)));
         }
 
         #[test]
         fn parts_come_back_whatever_their_total_length(parts in vec((id(), vec(any::<u8>(), 0..40)), 0..8)) {
-            let bytes = parts.iter().fold(Bytes::default(), |bytes, (id, word)| bytes.id(*id).counted(word));
+            let mut bytes = Bytes::default();
+            parts.iter().for_each(|(id, word)| _ = bytes.id(*id).counted(word));
             let mut rest = Reader(&bytes);
             assert!(parts.iter().all(|(id, word)| rest.id() == *id && rest.counted() == word) && rest.0.is_empty());
         }

@@ -88,7 +88,7 @@ impl<'n> Group<'n> {
 
     /// Returns the pending entry with this id.
     pub fn pending(self, stream: Stream<'_>, id: Id) -> Option<Pending<'_>> {
-        stream.0.value(&self.prefix(PENDING).id(id)).map(|value| Pending::read(id, value))
+        stream.0.value(self.prefix(PENDING).id(id)).map(|value| Pending::read(id, value))
     }
 
     /// Returns the pending entries with these ids, in their order.
@@ -97,7 +97,7 @@ impl<'n> Group<'n> {
         stream: Stream<'a>,
         ids: RangeInclusive<Id>,
     ) -> impl Iterator<Item = Pending<'a>> + use<'a> {
-        let members = stream.within(self.prefix(PENDING), &Bytes::default().id(*ids.start()));
+        let members = stream.within(self.prefix(PENDING), Bytes::default().id(*ids.start()));
         members.map(|(id, value)| Pending::read(Reader(id).id(), value)).take_while(move |it| it.id <= *ids.end())
     }
 
@@ -163,24 +163,28 @@ impl<'n> Group<'n> {
 
     /// Returns the times of a consumer that has a member.
     fn noted(self, stream: Stream<'_>, name: &[u8]) -> Option<Consumer> {
-        stream.0.value(&self.prefix(CONSUMER).raw(name)).map(Consumer::read)
+        stream.0.value(self.prefix(CONSUMER).raw(name)).map(Consumer::read)
     }
 
     /// Returns where the pending entries of a consumer with these ids are in the index.
     fn ranks_of(self, index: View<'_>, consumer: &[u8], ids: &RangeInclusive<Id>) -> Range<usize> {
         let owner = xxh3_64(consumer);
-        let rank = |bound: Bytes| index.count_before(|number, name| (number, name) < (owner, &*bound));
-        rank(self.prefix(PENDING).id(*ids.start()))..rank(self.beyond(*ids.end()))
+        let rank = |bound: &[u8]| index.count_before(|number, name| (number, name) < (owner, bound));
+        rank(self.prefix(PENDING).id(*ids.start()))..rank(&self.beyond(*ids.end()))
     }
 
     /// Returns the first name after that of a pending entry.
     fn beyond(self, id: Id) -> Bytes {
-        self.prefix(PENDING).id(id).raw(&[0])
+        let mut name = self.prefix(PENDING);
+        name.id(id).raw(&[0]);
+        name
     }
 
     #[inline(always)]
     fn prefix(self, space: u8) -> Bytes {
-        Bytes::within(space).counted(self.0)
+        let mut name = Bytes::within(space);
+        name.counted(self.0);
+        name
     }
 }
 
@@ -205,8 +209,8 @@ impl Group<'_> {
     pub fn advance(self, edit: &mut Edit<'_>, position: &Position) {
         let writers = Stream(edit.view()).within(self.prefix(GROUP), &[]).map(|(writer, _)| Reader(writer).number());
         let former: Vec<_> = writers.filter(|it| *it != edit.writer() && region_in(*it) == region_of(edit)).collect();
-        edit.put(&*self.prefix(GROUP).number(edit.writer()), &position.write());
-        former.into_iter().for_each(|writer| _ = edit.remove(&self.prefix(GROUP).number(writer)));
+        edit.put(&**self.prefix(GROUP).number(edit.writer()), position.write(&mut Bytes::default()));
+        former.into_iter().for_each(|writer| _ = edit.remove(self.prefix(GROUP).number(writer)));
     }
 
     /// Stores any position, in the place of those of all regions.
@@ -222,7 +226,7 @@ impl Group<'_> {
         // Each write may undo a delete in another region, and costs a message on every link.
         let pause = if edit.is_shared() && !has_got { IDLE_CONSUMER_NOTED_EVERY.as_millis() as u64 } else { 1 };
         if before.is_none_or(|before| before.active_ms != active_ms || before.seen_ms.abs_diff(now_ms) >= pause) {
-            edit.put(&*self.prefix(CONSUMER).raw(name), &Bytes::default().number(now_ms).optional(active_ms));
+            edit.put(&**self.prefix(CONSUMER).raw(name), Bytes::default().number(now_ms).optional(active_ms));
         }
         before.is_none()
     }
@@ -232,18 +236,30 @@ impl Group<'_> {
         let own = self.pending_of(Stream(edit.view()), name, Id::MIN..=Id::MAX);
         let ids: Vec<_> = own.map(|pending| pending.id).collect();
         let count = ids.into_iter().filter(|id| self.acknowledge(edit, *id)).count();
-        (edit.remove(&self.prefix(CONSUMER).raw(name)) || count > 0).then_some(count)
+        (edit.remove(self.prefix(CONSUMER).raw(name)) || count > 0).then_some(count)
     }
 
     /// Makes an entry pending, or changes it.
     pub fn put_pending(self, edit: &mut Edit<'_>, pending: Pending<'_>) {
-        let value = Bytes::default().number(pending.delivered_ms).number(pending.deliveries).raw(pending.consumer);
-        edit.put(&*self.prefix(PENDING).id(pending.id), &value);
+        edit.put(&**self.prefix(PENDING).id(pending.id), pending.write(&mut Bytes::default()));
+    }
+
+    /// Makes entries pending that are delivered for the first time. Their ids ascend.
+    pub fn put_delivered(self, edit: &mut Edit<'_>, ids: &[Id], consumer: &[u8], delivered_ms: u64) {
+        const RUN: usize = 16;
+        let (prefix, value) = (self.prefix(PENDING), &mut Bytes::default());
+        let value = Pending { id: Id::MIN, consumer, delivered_ms, deliveries: 1 }.write(value);
+        for ids in ids.chunks(RUN) {
+            let (mut bytes, mut bounds, mut names) = (Bytes::default(), [0; RUN + 1], [&[][..]; RUN]);
+            bounds[1..].iter_mut().zip(ids).for_each(|(end, id)| *end = bytes.raw(&prefix).id(*id).len());
+            (0..ids.len()).for_each(|at| names[at] = &bytes[bounds[at]..bounds[at + 1]]);
+            edit.put_pending(&names[..ids.len()], value);
+        }
     }
 
     /// Ends a pending entry, even if only another region knows it. Returns whether it was pending here.
     pub fn acknowledge(self, edit: &mut Edit<'_>, id: Id) -> bool {
-        edit.remove(&self.prefix(PENDING).id(id))
+        edit.remove(self.prefix(PENDING).id(id))
     }
 
     fn remove_all(self, edit: &mut Edit<'_>, space: u8) {
@@ -272,6 +288,10 @@ impl<'a> Pending<'a> {
     /// Returns the milliseconds since the delivery. The clock of another region may be ahead.
     pub const fn idle_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.delivered_ms)
+    }
+
+    fn write<'b>(&self, value: &'b mut Bytes) -> &'b [u8] {
+        value.number(self.delivered_ms).number(self.deliveries).raw(self.consumer)
     }
 
     fn read(id: Id, value: &'a [u8]) -> Self {

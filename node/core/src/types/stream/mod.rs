@@ -113,7 +113,7 @@ impl<'a> Stream<'a> {
 
     /// Returns the entry with the greatest id.
     pub fn last(self) -> Option<Entry<'a>> {
-        Entry::of(self.0.at(self.0.len().checked_sub(1)?)?)
+        Entry::of(self.0.last()?)
     }
 
     /// Returns the entries with these ids, in their order.
@@ -130,12 +130,13 @@ impl<'a> Stream<'a> {
 
     /// Returns the entries with a greater id.
     pub fn after(self, id: Id) -> impl Iterator<Item = Entry<'a>> + use<'a> {
-        self.0.ascending_from(&entry_name(id).raw(&[0])).map_while(Entry::of)
+        self.0.ascending_from(entry_name(id).raw(&[0])).map_while(Entry::of)
     }
 
     /// Returns what is known beyond the entries.
     pub fn past(self) -> Past {
-        let mut past = Past { last: self.last().map_or(Id::MIN, |entry| entry.id), ..Past::default() };
+        let last = self.0.last().and_then(|(name, _)| name.strip_prefix(&[ENTRY]));
+        let mut past = Past { last: last.map_or(Id::MIN, |id| Reader(id).id()), ..Past::default() };
         for (name, value) in self.0.iter().take_while(|(name, _)| name.first() <= Some(&TOP)) {
             let stored = if name == [PAST] { Past::read(value) } else { Past { last: Reader(value).id(), ..past } };
             past = Past { last: past.last.max(stored.last), ..stored };
@@ -156,10 +157,9 @@ impl<'a> Stream<'a> {
 
     /// Returns the members whose names begin with a prefix, from a rest of the name on. The prefix is cut off.
     #[inline(always)]
-    fn within(self, prefix: Bytes, from: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
-        let longer = (!from.is_empty()).then(|| prefix.clone().raw(from));
-        let members = self.0.ascending_from(longer.as_ref().unwrap_or(&prefix));
-        members.map_while(move |(name, value)| Some((name.strip_prefix(&*prefix)?, value)))
+    fn within(self, mut prefix: Bytes, from: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
+        let (length, members) = (prefix.len(), self.0.ascending_from(prefix.raw(from)));
+        members.map_while(move |(name, value)| Some((name.strip_prefix(&prefix[..length])?, value)))
     }
 }
 
@@ -209,18 +209,18 @@ pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &
     }?;
     let mut value = Bytes::default();
     if wanted == NewId::Generated && !edit.is_alone() {
-        let top = Bytes::within(TOP).number(edit.writer());
-        let previous = edit.view().value(&top).map(|id| Reader(id).id());
+        let top = &mut Bytes::within(TOP);
+        let previous = edit.view().value(top.number(edit.writer())).map(|id| Reader(id).id());
         let previous = previous.unwrap_or_else(|| {
             remove_idle_tops(edit);
             Id::MIN
         });
-        value = value.optional(Some(id.ms - previous.ms)).number(previous.sequence).number(edit.writer());
-        edit.put(&*top, &Bytes::default().id(id));
+        value.optional(Some(id.ms - previous.ms)).number(previous.sequence).number(edit.writer());
+        edit.put(&**top, Bytes::default().id(id));
     } else {
-        value = value.optional(None);
+        value.optional(None);
     }
-    words.for_each(|word| value.push_counted(word));
+    words.for_each(|word| _ = value.counted(word));
     edit.put(&*entry_name(id), &value);
     Some(id)
 }
@@ -230,16 +230,16 @@ fn remove_idle_tops(edit: &mut Edit<'_>) {
     let stream = Stream(edit.view());
     let end = stream.nth(0).map_or(Id::MAX, |first| first.id).min(settled(edit, RETURNED_ENTRY_MARGIN));
     let idle: Vec<_> = stream.tops().filter(|(_, top)| *top < end).collect();
-    idle.into_iter().for_each(|(writer, _)| _ = edit.remove(&Bytes::within(TOP).number(writer)));
+    idle.into_iter().for_each(|(writer, _)| _ = edit.remove(Bytes::within(TOP).number(writer)));
 }
 
 /// Removes this many entries from the start.
 pub fn trim(edit: &mut Edit<'_>, count: usize) {
     let stream = Stream(edit.view());
     let Some(last) = count.checked_sub(1).and_then(|index| stream.nth(index)) else { return };
-    let (past, trim) = (stream.past(), Bytes::within(TRIM).id(last.id));
+    let (past, last) = (stream.past(), last.id);
     write_past(edit, Past { removed: past.removed.saturating_add(count as u64), ..past });
-    edit.trim(&trim);
+    edit.trim(Bytes::within(TRIM).id(last));
 }
 
 /// Removes entries, even those that only another region has. Returns how many were here.
@@ -266,13 +266,13 @@ pub fn may_arrive(edit: &Edit<'_>, id: Id) -> bool {
 pub fn set_past(edit: &mut Edit<'_>, past: Past) {
     let beyond: Vec<_> = Stream(edit.view()).tops().filter(|(_, top)| *top > past.last).collect();
     for (writer, _) in beyond {
-        edit.put(&*Bytes::within(TOP).number(writer), &Bytes::default().id(past.last));
+        edit.put(&**Bytes::within(TOP).number(writer), Bytes::default().id(past.last));
     }
     write_past(edit, past);
 }
 
 fn write_past(edit: &mut Edit<'_>, past: Past) {
-    edit.put(&[PAST], &Bytes::default().id(past.last).id(past.deleted_max).number(past.removed));
+    edit.put(&[PAST], Bytes::default().id(past.last).id(past.deleted_max).number(past.removed));
 }
 
 /// Returns the id up to which the generated entries of all regions are here, less a margin. No such id is earlier than
@@ -283,7 +283,9 @@ fn settled(edit: &Edit<'_>, margin: Duration) -> Id {
 
 #[inline(always)]
 fn entry_name(id: Id) -> Bytes {
-    Bytes::within(ENTRY).id(id)
+    let mut name = Bytes::within(ENTRY);
+    name.id(id);
+    name
 }
 
 fn region_of(edit: &Edit<'_>) -> u64 {

@@ -61,7 +61,7 @@ impl Position {
 
     /// Returns the next entries that the group has not got, at most `count`, in the order of their ids.
     pub fn due<'a>(&self, stream: Stream<'a>, count: usize) -> Vec<Entry<'a>> {
-        let mut due = Vec::new();
+        let mut due = Vec::with_capacity(count.min(16));
         if self.floor < self.last {
             self.late(stream).for_each(|entries| due.extend(entries.take(count)));
             due.sort_unstable_by_key(|entry| entry.id);
@@ -143,10 +143,13 @@ impl Position {
         position
     }
 
-    pub(super) fn write(&self) -> Bytes {
-        let value = Bytes::default().id(self.last).optional(self.read);
-        let put = |value: Bytes, span: &Span| value.number(span.writer).id(span.after).id(span.through);
-        if self.floor == self.last { value } else { self.spans.iter().fold(value.id(self.floor), put) }
+    pub(super) fn write<'b>(&self, value: &'b mut Bytes) -> &'b [u8] {
+        value.id(self.last).optional(self.read);
+        if self.floor != self.last {
+            value.id(self.floor);
+            self.spans.iter().for_each(|span| _ = value.number(span.writer).id(span.after).id(span.through));
+        }
+        value
     }
 
     /// Returns for each writer the entries that are due although the group has passed their ids.
