@@ -106,6 +106,7 @@ impl World {
         matches!(self.plan, Plan::Leaves | Plan::Returns)
             || self.looks_in_part > LOOKS_IN_PART_MAX
             || self.joined_a_base
+            || self.regions.iter().flat_map(|region| &region.processes).any(|process| process.has_met_outsider)
     }
 
     /// Returns whether all steps are done.
