@@ -33,9 +33,9 @@ pub(in crate::store) trait Witness {
     fn source_knows(&self, until: Time) -> bool;
     /// Returns whether the source has seen some region further than the receiver, up to a time.
     fn is_behind(&self, until: Time) -> bool;
-    /// Returns whether the source may have forgotten something up to a time that has ended a write of the receiver, and
+    /// Returns whether the source may have forgotten something up to a stamp that has ended a write of the receiver, and
     /// has not arrived there.
-    fn doubts(&self, until: Time) -> bool;
+    fn doubts(&self, gone: Stamp) -> bool;
     /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a stranger
     /// has created does not have that floor itself.
     fn floor_if_repeated(&self, sent: &Head) -> Stamp;
@@ -138,7 +138,7 @@ impl Collection {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, &mut merged),
-            Extent::Unsure if self.members.has_any_until(sent.gone.time) && witness.doubts(sent.gone.time) => {
+            Extent::Unsure if self.members.has_any_until(sent.gone.time) && witness.doubts(sent.gone) => {
                 merged.has_doubted = true;
             }
             _ => {}
@@ -269,7 +269,7 @@ impl Collection {
             Extent::Whole { to: Some(_), .. } => {
                 let may_be_deleted = born <= sent.gone && self.members.has_any_until(sent.gone.time);
                 let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
-                may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone.time)
+                may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone)
             }
             // The original does not serve the collection either.
             Extent::Partial | Extent::Unsure => witness.is_copy(),
@@ -354,7 +354,7 @@ impl Collection {
                 let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
                 let is_known = |term: &Stamp| witness.is_copy() || knows_expiry && witness.source_has_seen(*term);
                 let removed = terms.iter().copied().filter(is_known).max();
-                merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone.time);
+                merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone);
                 if let Some(removed) = removed {
                     tally.remove_until(removed);
                     let is_left = member.stamp > gone || tally.terms().next().is_some();

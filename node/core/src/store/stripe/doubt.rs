@@ -27,7 +27,7 @@ impl Stripe {
     }
 
     /// Returns whether what a slot has forgotten may have replaced records of a region.
-    pub(in crate::store) fn floor_counts_for(&self, slot: Slot, region: RegionId) -> bool {
+    pub fn floor_counts_for(&self, slot: Slot, region: RegionId) -> bool {
         self.table(slot).floor_regions & bit(region) != 0
     }
 

@@ -337,6 +337,14 @@ impl Knowledge<'_> {
             && !Self::has_passed_successor(&self.stripe.seen.of(self.slot), stamp)
     }
 
+    /// As [`is_overlapped`](Self::is_overlapped), for the receiver and a write of another region.
+    fn has_missed(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let here = self.stripe.seen.of(self.slot);
+        origin.region() != self.stripe.hlc.origin().region()
+            && !Self::has_had(&here, stamp)
+            && here.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to)
+    }
+
     /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
     /// the successor has passed it before it was returned.
     fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
@@ -443,13 +451,14 @@ impl Witness for Knowledge<'_> {
         }
     }
 
-    fn doubts(&self, until: Time) -> bool {
+    fn doubts(&self, gone: Stamp) -> bool {
         let own = self.stripe.hlc.origin().region();
         // What a stranger has forgotten says nothing about the writes of this region.
         let knows_region = |seen: &Seen| {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
-        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(until) && knows_region(seen))
+        let is_behind = || self.is_behind(gone.time) || !self.only_inherits && self.has_missed(gone);
+        self.sender.seen.map_or(self.is_copy(), |seen| is_behind() && knows_region(seen))
     }
 
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
