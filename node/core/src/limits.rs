@@ -126,6 +126,9 @@ pub const LACK_VISITS_PER_POLL: usize = 4 * 1_024;
 /// three.
 pub const FEED_LOOKS_PER_POLL: usize = 32 * 1_024;
 
+/// How long a link may have something left to send and no new watermark. It then makes one for what it has sent so far.
+pub const ROUNDS_EVERY: Duration = Duration::from_millis(500);
+
 /// Keys that are prefetched together: about as many loads as current processors keep in flight.
 pub const PREFETCHED_KEYS: usize = 16;
 

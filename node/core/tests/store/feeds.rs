@@ -372,6 +372,30 @@ fn node_repeats_its_claim_for_each_newer_map() {
 }
 
 #[test]
+fn link_that_never_drains_sends_watermarks_for_what_has_arrived() {
+    // The small log overtakes its reader, and the large one holds all that is missing.
+    for log_records in [16, 100_000] {
+        let store = |id, peer| {
+            Store::new(&StoreOptions { origin: origin(id, 1), peers: vec![region(peer)], ..options(4, log_records) })
+        };
+        let (source, peer, mut intake) = (store(1, 2), store(2, 1), Intake::default());
+        let mut feed = Feed::resume(&source, Scope::Region(region(1)), peer.origin(), peer.seen_table(at_ms(0)));
+        let (mut random, mut unconfirmed) = (Pcg64Mcg::seed_from_u64(1), Vec::new());
+        for now in (1..=400).map(|step| at_ms(10 * step)) {
+            for key in (0..20).map(|_| random.random_range(0..200).to_string().into_bytes()) {
+                unconfirmed.push((write(&source, &key, b"value", None, now), key));
+            }
+            assert!(!pump(&mut feed, &source, &peer, &mut intake, now, 1));
+            let seen = peer.seen_table(now).at(Slot::of(b"never written"), source.origin());
+            for (stamp, key) in unconfirmed.extract_if(.., |(stamp, _)| stamp.time <= seen) {
+                assert!(held(&peer, &key).is_some_and(|(held, ..)| held >= stamp), "{key:?} at {now:?}");
+            }
+        }
+        assert!(unconfirmed[0].0.time > at_ms(1_000).wall, "{:?}, log of {log_records}", unconfirmed[0]);
+    }
+}
+
+#[test]
 fn watermark_is_repeated_only_for_the_same_slots_and_while_records_follow() {
     let ([source, peer], mut intake) = ([1, 2].map(|id| a_region(id, 100)), Intake::default());
     let [a, b] = [b"a", b"b"].map(|key| Slot::of(key));

@@ -7,7 +7,7 @@ use std::{
 
 use clock::{Origin, Stamp, Time};
 
-use super::{FeedItem, answers::Asked, context::Context, pieces::Jobs, scan::Scan};
+use super::{FeedItem, answers::Asked, context::Context, pieces::Jobs, rounds::Round, scan::Scan};
 use crate::{
     slot::{Slot, SlotRange, SlotSet},
     store::{
@@ -44,6 +44,7 @@ pub(super) struct Lane {
     pub(super) caught_up: Time,
     /// Everything that this stripe has stamped up to here was sent.
     pub(super) watermark: Option<Stamp>,
+    pub(super) round: Option<Round>,
     /// What this stripe has seen of others in the covered slots, and the version of `seen` that this was computed from.
     pub(super) minima: (u64, Seen),
 }
@@ -65,6 +66,7 @@ impl Lane {
             jobs: Jobs::default(),
             caught_up: Time::ZERO,
             watermark: None,
+            round: None,
             minima: (u64::MAX, Seen::new()),
         }
     }
@@ -82,7 +84,7 @@ impl Lane {
     pub(super) fn settle(&mut self, stripe: &mut Stripe, least: Time) -> Time {
         let time = stripe.watermark(least);
         self.caught_up = stripe.settings.frontier();
-        self.watermark = Some(Stamp { time, origin: stripe.hlc.origin() });
+        (self.watermark, self.round) = (Some(Stamp { time, origin: stripe.hlc.origin() }), None);
         time
     }
 
@@ -121,6 +123,12 @@ impl Lane {
     /// Returns the slots whose scan is not complete.
     pub(super) fn unscanned(&self) -> impl Iterator<Item = Slot> {
         self.scan.iter().map(|scan| scan.slot).chain(self.waiting.iter().copied()).chain(self.jobs.slots())
+    }
+
+    /// Returns whether a slot is one of the [unscanned](Self::unscanned) ones.
+    pub(super) fn is_unscanned(&self, slot: Slot) -> bool {
+        self.queued.contains(slot)
+            || self.scan.iter().map(|scan| scan.slot).chain(self.jobs.slots()).any(|it| it == slot)
     }
 
     pub(super) fn queue(&mut self, slot: Slot) {

@@ -34,6 +34,7 @@
 //! pieces     does so for collections, in several steps if they are large
 //! spans      keeps a change of several slots in one poll
 //! watermarks says how far everything was sent, and for which slots
+//! rounds     makes watermarks for a link that never sends everything
 //! backlog    says what is left to send
 //! ```
 
@@ -47,6 +48,7 @@ mod items;
 mod lane;
 mod pieces;
 mod poll;
+mod rounds;
 mod scan;
 mod spans;
 mod start;
@@ -57,6 +59,7 @@ mod watermarks;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use clock::{Origin, RegionId, Time};
@@ -132,6 +135,8 @@ pub struct Feed {
     has_begun: bool,
     /// Whether it has had nothing left to send.
     has_drained: bool,
+    /// Since when a link has had something left to send and no new watermark, in monotonic time.
+    behind_since: Option<Duration>,
     /// The lane that is next.
     turn: usize,
     /// The request for a wake-up after which the logs last had no news, and whether it was for own writes only.
@@ -179,6 +184,7 @@ impl Feed {
             is_watermark_due: false,
             has_begun: false,
             has_drained: false,
+            behind_since: None,
             turn: 0,
             quiet: None,
             slots_scanned: 0,

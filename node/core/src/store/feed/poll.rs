@@ -81,7 +81,10 @@ impl Feed {
         });
         self.is_watermark_due = is_watermark_due && !is_drained;
         match (is_drained, is_watermark_due) {
-            (false, _) => Polled::More,
+            (false, _) => {
+                self.fall_behind(store, now, &mut emit);
+                Polled::More
+            }
             (true, true) => {
                 self.emit_watermarks(store.origin(), &mut emit);
                 Polled::Drained
@@ -106,6 +109,7 @@ impl Feed {
         });
         self.is_watermark_due |= has_emitted;
         if !is_drained {
+            self.fall_behind(store, now, &mut emit);
             return Polled::More;
         }
         let origin = store.origin();
@@ -158,7 +162,7 @@ impl Feed {
         if walk == Walk::Records {
             self.prefetch(store, visited);
         }
-        let (mut idle, mut is_level, mut looks) = (0, walk == Walk::Records, 0);
+        let (mut idle, mut is_level, mut looks, needs_rounds) = (0, walk == Walk::Records, 0, self.needs_rounds(now));
         let mut held = (locking == Locking::All).then(|| HeldStripes::lock(store, 0, visited));
         while idle < self.lanes.len() {
             if visited >> self.turn & 1 == 0 {
@@ -193,6 +197,9 @@ impl Feed {
             if self.scope == Scope::Everything && lane.is_drained(stripe) {
                 lane.queue_unreported(stripe, &self.told, &mut self.seen);
             }
+            if needs_rounds {
+                lane.continue_round(stripe, &self.seen, now.wall);
+            }
             idle = if lane.is_drained(stripe) { idle + 1 } else { 0 };
             if idle > 0 && walk == Walk::Settling {
                 if lane.update_minima(stripe, &context) {
@@ -223,6 +230,7 @@ impl Feed {
             emit(&FeedItem::Owed { slots: self.owed.clone() });
         }
         self.has_drained |= is_all;
+        self.behind_since.take_if(|_| is_all);
         is_all
     }
 }

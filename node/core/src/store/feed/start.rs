@@ -135,7 +135,10 @@ impl Feed {
     /// ended.
     pub fn queue_orphans(&mut self, store: &Store) {
         let matrix = store.matrix();
-        self.ended_as_of = Some(matrix.changes());
+        if self.ended_as_of.replace(matrix.changes()) != Some(matrix.changes()) {
+            // A watermark also says that these records were sent.
+            self.lanes.iter_mut().for_each(|lane| (lane.watermark, lane.round) = (None, None));
+        }
         // The report may be that of a former incarnation, which had more. That only matters until everything was sent.
         let is_current = self.has_drained && self.consumer.region() != store.origin().region();
         let base = matrix.base_of(self.consumer.region()).filter(|_| is_current);

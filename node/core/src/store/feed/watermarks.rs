@@ -48,27 +48,37 @@ impl Feed {
             minima
         });
         let mut settled = minima.clone();
-        let least = others.iter().fold(first.watermark, |least, lane| {
-            // The stripes begin a new incarnation one after the other.
-            least.zip(lane.watermark).and_then(|(one, other)| (one.origin == other.origin).then(|| one.min(other)))
-        });
         // This also holds if the node owns no slot: it tells the consumer that it has everything.
-        least.into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
-        let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(self.consumer, *origin) && *time < Time::MAX;
+        self.least_watermark().into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
+        let consumer = self.consumer;
+        let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(consumer, *origin) && *time < Time::MAX;
         self.told = self.told.with(|origin, time| settled.listed(origin).map(|_| time));
         for (origin, time) in settled.iter().filter(is_said) {
             if origin == own || time > self.told.at(origin) {
-                self.told.advance(origin, time);
-                match self.covers.get(&origin) {
-                    Some(cover) if origin.incarnation() == Incarnation::UNBORN => {
-                        cover.slots.ranges().iter().for_each(|slots| self.seen.advance_base(slots, time));
-                    }
-                    Some(cover) => self.seen.advance_all(cover.slots.ranges(), origin, time),
-                    None => self.seen.advance(&SlotRange::ALL, origin, time),
-                }
-                emit(&FeedItem::Watermark { origin, time });
+                self.tell(Stamp { time, origin }, emit);
             }
         }
+    }
+
+    /// Returns the watermark of this node's own origin that holds for all stripes.
+    pub(super) fn least_watermark(&self) -> Option<Stamp> {
+        self.lanes.iter().map(|lane| lane.watermark).reduce(|least, next| {
+            // The stripes begin a new incarnation one after the other.
+            least.zip(next).and_then(|(one, other)| (one.origin == other.origin).then(|| one.min(other)))
+        })?
+    }
+
+    /// Emits a watermark.
+    pub(super) fn tell(&mut self, Stamp { time, origin }: Stamp, emit: &mut impl FnMut(&FeedItem<'_>) -> usize) {
+        self.told.advance(origin, time);
+        match self.covers.get(&origin) {
+            Some(cover) if origin.incarnation() == Incarnation::UNBORN => {
+                cover.slots.ranges().iter().for_each(|slots| self.seen.advance_base(slots, time));
+            }
+            Some(cover) => self.seen.advance_all(cover.slots.ranges(), origin, time),
+            None => self.seen.advance(&SlotRange::ALL, origin, time),
+        }
+        emit(&FeedItem::Watermark { origin, time });
     }
 
     /// Stops covering the slots that this node has given up, and announces the slots that watermarks are about from
