@@ -1,6 +1,6 @@
 //! A region of one node, without a cluster map. It begins its incarnations by itself.
 //!
-//! This works as in a real node (`node.rs`, `housekeeping.rs`, `mark.rs`). Each start begins an incarnation that is
+//! This works as in a real node (`assembly.rs`, `housekeeping.rs`, `mark.rs`). Each start begins an incarnation that is
 //! younger than the one in the state file, with stamps above the clock mark in that file. There is no leader, no lease
 //! and no replica. A node that is told that its incarnation has ended writes the younger incarnation to the file,
 //! exits, and is started again. A real node also keeps the other regions on its disk. Here a map holds them, which
