@@ -244,6 +244,11 @@ impl Region {
         })
     }
 
+    /// Returns whether the store is complete, and some region has sent it everything.
+    pub fn has_caught_up(&self) -> bool {
+        self.links(|links| links.has_caught_up())
+    }
+
     /// Returns whether the store is complete and has evicted nothing.
     pub(crate) fn has_everything(&self) -> bool {
         self.is_complete() && self.links(|links| links.has_everything(&self.store))

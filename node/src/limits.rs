@@ -133,6 +133,12 @@ pub const REFILL_CONTACT_MAX: Duration = Duration::from_secs(3);
 /// How long it waits while other regions send its data. Policy: it is ready, and the rest arrives later.
 pub const REFILL_MAX: Duration = Duration::from_secs(600);
 
+/// How long clients wait while other regions send what a snapshot lacks. Policy: the node starts empty.
+pub const CATCH_UP_MAX: Duration = Duration::from_secs(60);
+
+/// How often the node looks whether that is done.
+pub const CATCH_UP_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
 /// Invalidations that wait for one client. Policy: an invalidation of all keys replaces them.
 pub const OUTBOX_BYTES_MAX: usize = 8 << 20;
 

@@ -12,6 +12,7 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    thread,
     time::Duration,
 };
 
@@ -26,7 +27,7 @@ use node_core::cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
 use tokio::sync::Notify;
 
 use crate::{
-    limits::{REFILL_CONTACT_MAX, REFILL_MAX},
+    limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX},
     server::Server,
 };
 
@@ -171,9 +172,23 @@ impl Links {
         }
     }
 
+    /// Waits until other regions have sent all that a loaded snapshot lacks. Returns `false` if none can be reached, or
+    /// if that takes too long.
+    pub fn wait_until_caught_up(&self, server: &Server) -> bool {
+        let mut wait = Refilling::default();
+        while self.with(Region::has_caught_up) != Some(true) {
+            let now = server.clock.now();
+            wait.handle_traffic(now.monotonic, self.traffic(now), refilling_options(server, CATCH_UP_MAX));
+            if wait.is_over() {
+                return false;
+            }
+            thread::sleep(CATCH_UP_CHECK_INTERVAL);
+        }
+        true
+    }
+
     fn note_traffic(&self, server: &Server, now: Now, traffic: Traffic) {
-        let (contact, redial) = (REFILL_CONTACT_MAX, Self::settings(server).reconnect_max);
-        self.refilling().handle_traffic(now.monotonic, traffic, RefillingOptions { contact, redial, most: REFILL_MAX });
+        self.refilling().handle_traffic(now.monotonic, traffic, refilling_options(server, REFILL_MAX));
     }
 
     fn traffic(&self, now: Now) -> Traffic {
@@ -221,6 +236,10 @@ impl Links {
     pub(crate) fn with<T>(&self, act: impl FnOnce(&Region) -> T) -> Option<T> {
         self.ends().as_ref().map(|ends| act(ends.streams.region()))
     }
+}
+
+fn refilling_options(server: &Server, most: Duration) -> RefillingOptions {
+    RefillingOptions { contact: REFILL_CONTACT_MAX, redial: Links::settings(server).reconnect_max, most }
 }
 
 /// This node, from the point of view of its gateway.

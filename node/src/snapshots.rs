@@ -87,8 +87,6 @@ impl Server {
     pub fn may_save(&self) -> Result<(), &'static str> {
         if self.cluster.is_enabled {
             Err("a node of a cluster has no snapshots")
-        } else if self.store.settings().has_known_peers() || !self.regions.all().is_empty() {
-            Err("a node that has had other regions since its start has no snapshots")
         } else if self.config.node.dir.is_none() {
             Err("this node has no state directory, see dir in its file")
         } else {

@@ -5,6 +5,7 @@
 //! - All checksums are checked before the store gets any key, so a damaged file leaves the store untouched.
 
 use std::{
+    fmt::Display,
     fs::{self, File},
     io::{self, BufReader, Write},
     path::{Path, PathBuf},
@@ -30,6 +31,8 @@ pub(crate) struct Found {
     dir: PathBuf,
     reader: Reader<BufReader<File>>,
     header: Header,
+    /// See [`Header::needs_catch_up`].
+    pub(crate) needs_catch_up: bool,
 }
 
 impl Found {
@@ -63,7 +66,7 @@ impl Found {
         if let Some(state) = header.state_after(start.state) {
             state_dir.write(state)?;
         }
-        Ok(Some(Self { dir, reader, header }))
+        Ok(Some(Self { dir, reader, needs_catch_up: header.needs_catch_up(start), header }))
     }
 
     /// Loads the snapshot into the empty store of a server that serves no clients yet.
@@ -113,8 +116,28 @@ impl Found {
     }
 }
 
+/// Waits until other regions have sent what the loaded snapshot lacks. Returns whether its keys may be served. If not,
+/// the file is set aside, and the store must not be used.
+///
+/// # Errors
+/// If the file cannot be renamed.
+pub(crate) fn catch_up(server: &Server, dir: &Path) -> anyhow::Result<bool> {
+    const REASON: &str = "no other region has said in time which keys were deleted meanwhile";
+    let began = server.clock.now().monotonic;
+    if server.links.wait_until_caught_up(server) {
+        tracing::info!(took = ?server.clock.now().monotonic - began, "the snapshot has caught up with other regions");
+    } else if server.config.snapshot.accept_loss {
+        tracing::warn!(reason = REASON, "the snapshot is served, although it may be outdated");
+    } else {
+        let kept = set_aside(dir, &REASON)?;
+        tracing::warn!(reason = REASON, kept = %kept.display(), "the snapshot is refused: this node starts empty");
+        return Ok(false);
+    }
+    Ok(true)
+}
+
 /// Renames a file that cannot be loaded, so that no later snapshot replaces it. Returns its new path.
-fn set_aside(dir: &Path, reason: &ReadError) -> anyhow::Result<PathBuf> {
+fn set_aside(dir: &Path, reason: &dyn Display) -> anyhow::Result<PathBuf> {
     let mut names = (1_u32..).map(|number| dir.join(format!("{FILE}.refused.{number}")));
     let kept = names.find(|path| path.symlink_metadata().is_err()).context("no name is free")?;
     fs::rename(dir.join(FILE), &kept)

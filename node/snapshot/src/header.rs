@@ -1,7 +1,8 @@
 //! The header: what a snapshot is a copy of, and whether a node that starts may load it.
 //!
 //! A snapshot is *final* if it was written at a clean stop, and no process has used the state directory since. It then
-//! has the last state of every key. Any other snapshot may hold keys that were deleted later.
+//! has the last state that every key had in this region. Any other snapshot may hold keys that were deleted later. So
+//! may a final one if other regions have run meanwhile, until the node has caught up with them.
 
 use clock::{Incarnation, Origin, RegionId, State, Time};
 use node_core::store::Store;
@@ -19,6 +20,8 @@ pub struct Header {
     /// The clock's mark in the state directory, if it was written at a clean stop. Every process moves the mark when it
     /// starts, also those of versions without snapshots.
     pub stop: Option<Time>,
+    /// Whether other regions may have had its keys.
+    pub is_linked: bool,
 }
 
 /// A node that starts.
@@ -28,8 +31,10 @@ pub struct Start {
     pub region: RegionId,
     /// The state that it has found in its directory, in the next incarnation.
     pub state: State,
-    /// Whether it has neither a cluster nor other regions.
-    pub is_alone: bool,
+    /// Whether it belongs to a cluster.
+    pub is_in_cluster: bool,
+    /// Whether it has other regions.
+    pub has_peers: bool,
     /// Whether its operator accepts a snapshot that is not final.
     pub accepts_loss: bool,
 }
@@ -40,9 +45,9 @@ pub enum Unfit {
     /// Stamps and progress only have a meaning in their own region.
     #[error("it is of the region with the id {0}")]
     OtherRegion(RegionId),
-    /// Other nodes may have deleted its keys.
-    #[error("a node with a cluster or with other regions gets its keys from those")]
-    NotAlone,
+    /// The cluster map decides which node has the keys of a slot.
+    #[error("a node of a cluster gets its keys from its primary or from other regions")]
+    InCluster,
     /// It is not final.
     #[error("keys may have changed after it was written, and snapshot.accept_loss is not set")]
     NotFinal,
@@ -55,13 +60,15 @@ struct Stored {
     birth: Time,
     began: Time,
     stop: Option<Time>,
+    #[serde(default)]
+    is_linked: bool,
 }
 
 impl Header {
     /// Returns the header for a snapshot of `store`. `stop` is the state that a node leaves at a clean stop.
     pub fn of(store: &Store, began: Time, stop: Option<State>) -> Self {
-        let source = store.origin();
-        Self { source, birth: store.matrix().birth(source), began, stop: stop.map(|state| state.mark) }
+        let (source, is_linked) = (store.origin(), store.settings().has_known_peers());
+        Self { source, birth: store.matrix().birth(source), began, stop: stop.map(|state| state.mark), is_linked }
     }
 
     /// Checks whether a node may load this snapshot.
@@ -71,13 +78,23 @@ impl Header {
     pub fn check(&self, start: &Start) -> Result<(), Unfit> {
         if self.source.region() != start.region {
             Err(Unfit::OtherRegion(self.source.region()))
-        } else if !start.is_alone {
-            Err(Unfit::NotAlone)
-        } else if !start.accepts_loss && self.stop != Some(start.state.mark) {
+        } else if start.is_in_cluster {
+            Err(Unfit::InCluster)
+        } else if !start.accepts_loss && !self.is_final(start) {
             Err(Unfit::NotFinal)
         } else {
             Ok(())
         }
+    }
+
+    /// Returns whether a node has to catch up with other regions before it serves this snapshot.
+    pub fn needs_catch_up(&self, start: &Start) -> bool {
+        start.has_peers && (self.is_linked || !self.is_final(start))
+    }
+
+    /// Returns whether no process has used the state directory since this snapshot was written.
+    pub fn is_final(&self, start: &Start) -> bool {
+        self.stop == Some(start.state.mark)
     }
 
     /// Returns the state in which a node continues with this snapshot, if that is not the one that it has `found`. A
@@ -95,14 +112,14 @@ impl Header {
 
     /// Returns the payload of the first block.
     pub fn encode(&self) -> Vec<u8> {
-        let Self { source, birth, began, stop } = *self;
-        let stored = Stored { source: source.bits(), birth, began, stop };
+        let Self { source, birth, began, stop, is_linked } = *self;
+        let stored = Stored { source: source.bits(), birth, began, stop, is_linked };
         rmp_serde::to_vec_named(&stored).expect("numbers can be written to memory")
     }
 
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
-        let Stored { source, birth, began, stop } = rmp_serde::from_slice(payload).ok()?;
+        let Stored { source, birth, began, stop, is_linked } = rmp_serde::from_slice(payload).ok()?;
         let source = Origin::from_bits(source).ok().filter(|source| source.incarnation() != Incarnation::UNBORN)?;
-        Some(Self { source, birth, began, stop })
+        Some(Self { source, birth, began, stop, is_linked })
     }
 }

@@ -5,8 +5,8 @@
 //! [`Reader`] checks the file, and each [`Loader`] applies a part of it as a replica would.
 //!
 //! A snapshot is an old copy, and any of its keys may have been deleted since. The [`Header`] decides whether a node
-//! may load it. Only a node without a cluster and without other regions ever does: no other node can have changed its
-//! keys.
+//! may load it. A node of a cluster never does. A snapshot also says what its node had seen of other regions, so these
+//! send only the rest.
 //!
 //! # The file
 //! ```text

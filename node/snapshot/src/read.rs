@@ -15,7 +15,7 @@ use crate::{
     block::{Chain, END, HEAD_BYTES, HEADER, MAGIC, PARTS, VERSION, slots_of},
 };
 
-/// The longest header. It has four numbers, and room for the fields of later versions.
+/// The longest header. It has a few numbers, and room for the fields of later versions.
 const HEADER_BYTES_MAX: usize = 1 << 20;
 
 /// The longest batch, before and after compression: the largest key and value, and the run that they end.

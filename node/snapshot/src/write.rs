@@ -30,7 +30,7 @@ const SPARE_BYTES: u64 = 1 << 30;
 /// Why a snapshot cannot be completed. What was written of it is of no use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// The node has got another region or another incarnation since the beginning.
+    /// The node has got its first other region, or another incarnation, since the beginning.
     #[error("this node has got another region or incarnation meanwhile")]
     Changed,
     /// The feed does not come to an end.
@@ -47,6 +47,8 @@ pub struct Writer {
     frame: Vec<u8>,
     /// The origin of the store at the beginning.
     origin: Origin,
+    /// See [`Header::is_linked`].
+    is_linked: bool,
     /// The slots that were not scanned to their end yet.
     unscanned: SlotSet,
     /// The bytes of items up to the end of the first scan of their slot, and those of later ones.
@@ -80,7 +82,8 @@ impl Writer {
         let unscanned = store.owned().map_or_else(SlotSet::all, |owned| SlotSet::clone(&owned));
         let feed = Feed::of_snapshot(store, unscanned.clone());
         let parts = (0..PARTS).map(|_| Part::default()).collect();
-        Self { feed, parts, chain, frame: Vec::new(), origin: header.source, unscanned, bytes: [0; 2] }
+        let (origin, is_linked) = (header.source, header.is_linked);
+        Self { feed, parts, chain, frame: Vec::new(), origin, is_linked, unscanned, bytes: [0; 2] }
     }
 
     /// Appends the next bytes to `out`, if there are any yet. Returns whether the snapshot has the present state of the
@@ -116,7 +119,7 @@ impl Writer {
     fn check(&self, store: &Store) -> Result<(), WriteError> {
         let [first, again] = self.bytes;
         let size = first.max(store.settings().used_bytes() as u64);
-        if store.origin() != self.origin || store.settings().has_known_peers() {
+        if store.origin() != self.origin || store.settings().has_known_peers() && !self.is_linked {
             Err(WriteError::Changed)
         } else if again > size.saturating_mul(GROWTH_MAX) + SPARE_BYTES {
             Err(WriteError::Outrun)

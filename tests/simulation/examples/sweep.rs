@@ -4,8 +4,8 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields` or `warm`. With the name of an oracle or invariant,
-//! only that one judges; `all` stands for all.
+//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `warm` or `linked`. With the name of an oracle or
+//! invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
 
@@ -15,13 +15,14 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+const KINDS: [&str; 7] = ["calm", "stormy", "collections", "streams", "fields", "warm", "linked"];
+
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
     let number = |index: usize| words.get(index).and_then(|word| word.parse::<u64>().ok());
-    let (Some(first), Some(count), Some(kind @ ("calm" | "stormy" | "collections" | "streams" | "fields" | "warm"))) =
-        (number(0), number(1), words.get(2).map(String::as_str))
-    else {
-        eprintln!("usage: sweep FIRST COUNT calm|stormy|collections|streams|fields|warm [ORACLE [KEY]]");
+    let kind = KINDS.into_iter().find(|kind| words.get(2).is_some_and(|word| word == kind));
+    let (Some(first), Some(count), Some(kind)) = (number(0), number(1), kind) else {
+        eprintln!("usage: sweep FIRST COUNT {} [ORACLE [KEY]]", KINDS.join("|"));
         return ExitCode::from(2);
     };
     let [only, watched] = [3, 4].map(|index| words.get(index).map(|word| &*word.clone().leak()));
@@ -31,6 +32,7 @@ fn main() -> ExitCode {
         "streams" => WorldOptions { only, ..WorldOptions::with_streams(seed) },
         "fields" => WorldOptions { only, ..WorldOptions::with_fields(seed) },
         "warm" => WorldOptions { only, ..WorldOptions::with_warm_restarts(seed) },
+        "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
         _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
     };
     if count == 0 {

@@ -37,6 +37,7 @@ const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../seeds/fields.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../seeds/streams.txt");
 const ONCE_FAILED_WARM: &str = include_str!("../../seeds/warm.txt");
+const ONCE_FAILED_LINKED: &str = include_str!("../../seeds/linked.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -102,6 +103,19 @@ fn regions_keep_their_promises_with_warm_restarts() {
         let mut world = World::new(options);
         world.run().unwrap_or_else(|wrong| fail(options, &wrong));
         assert!(options.is_stormy || world.warm_starts() > 0, "world {} has loaded no snapshot", options.seed);
+        starts += world.warm_starts();
+    }
+    println!("{starts} snapshots were loaded");
+}
+
+#[test]
+fn regions_keep_their_promises_with_linked_restarts() {
+    let mut starts = 0;
+    for seed in Seeds::choose(ONCE_FAILED_LINKED, SEEDS_WITH_WARM_RESTARTS).all() {
+        let options = WorldOptions::with_linked_restarts(seed);
+        let mut world = World::new(options);
+        world.run().unwrap_or_else(|wrong| fail(options, &wrong));
+        assert!(options.is_stormy || world.warm_starts() > 0, "world {seed} has loaded no snapshot");
         starts += world.warm_starts();
     }
     println!("{starts} snapshots were loaded");
@@ -181,6 +195,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, restarts_linked: true, .. } => (seed, "with_linked_restarts"),
         WorldOptions { seed, has_warm_restarts: true, .. } => (seed, "with_warm_restarts"),
         WorldOptions { seed, has_fields: true, .. } => (seed, "with_fields"),
         WorldOptions { seed, has_streams: true, .. } => (seed, "with_streams"),

@@ -47,7 +47,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn header() -> Header {
-    Header { source: origin(1), birth: Time::ZERO, began: NOW.wall, stop: Some(NOW.wall) }
+    Header { source: origin(1), birth: Time::ZERO, began: NOW.wall, stop: Some(NOW.wall), is_linked: false }
 }
 
 fn store(origin: Origin) -> Store {

@@ -122,6 +122,12 @@ impl<E> Links<E> {
         self.refill.is_complete()
     }
 
+    /// Returns whether the store is complete, and some region has sent it everything. It then lacks no more than the
+    /// clone of that region would.
+    pub const fn has_caught_up(&self) -> bool {
+        self.refill.has_caught_up()
+    }
+
     /// Returns whether a greeting recommends this node for a clone. The clone of a node that has evicted, or is owed
     /// values, would have gaps.
     pub fn has_everything(&self, store: &Store) -> bool {

@@ -106,6 +106,8 @@ pub(crate) struct Refill {
     owed: Owed,
     /// Whether streams that are not connected keep the store from being complete.
     awaits_all: bool,
+    /// Whether some region has sent all that it had of the wanted slots.
+    has_source: bool,
     is_complete: bool,
 }
 
@@ -196,6 +198,7 @@ impl Refill {
             chosen: Duration::ZERO,
             owed: Owed::default(),
             awaits_all: false,
+            has_source: false,
             is_complete: peers == 0,
         }
     }
@@ -240,6 +243,11 @@ impl Refill {
     /// Returns whether the store has everything that the other regions had.
     pub(crate) const fn is_complete(&self) -> bool {
         self.is_complete
+    }
+
+    /// Returns whether the store is complete, and not only because no region could be reached.
+    pub(crate) const fn has_caught_up(&self) -> bool {
+        self.is_complete && self.has_source
     }
 
     /// Returns the region that is being cloned.
@@ -302,10 +310,9 @@ impl Refill {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
         stream.is_settled = true;
         self.owed.note_sent(id.region(), &stream.brings.intersection(&stream.slots));
-        if self.stage == Stage::Cloning(id.region())
-            && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0
-        {
-            self.stage = Stage::Through;
+        let is_cloned = self.stage == Stage::Cloning(id.region());
+        if (is_cloned || !self.has_source) && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0 {
+            (self.has_source, self.stage) = (true, if is_cloned { Stage::Through } else { self.stage });
         }
         if self.awaits_all {
             let has_sent = |it: &&Candidate| self.missing(it.region, wanted, LinkStream::is_heard) == 0;

@@ -47,7 +47,8 @@ use crate::{
 };
 
 impl Node {
-    /// Assembles a node from its configuration and starts it. When this returns, the node serves clients.
+    /// Assembles a node from its configuration and starts it. When this returns, the node serves clients. If it has
+    /// loaded a snapshot that it must not serve, it starts once more, with an empty store.
     ///
     /// # Errors
     /// Any error that prevents the start: the state directory, an address in use, certificates, threads.
@@ -76,7 +77,17 @@ impl Node {
         let address = addresses.redis.or(addresses.tls);
         let workers = config.node.worker_count();
         let cluster = Arc::new(build_cluster(&config, membership.as_ref()));
-        let parts = ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address };
+        let parts = ServerParts {
+            config,
+            config_file: config_file.clone(),
+            store,
+            clock,
+            cluster,
+            mark,
+            parameters,
+            regions,
+            address,
+        };
         let server = Arc::new(Server::new(parts));
         server.apply_prefixes(Some(&server.config.prefixes));
         server.functions.restore(dir.as_ref().map(StateDir::libraries).unwrap_or_default());
@@ -85,7 +96,7 @@ impl Node {
         let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
         let credentials = meridian_node::credentials::of_node(&server.config)?;
         memory::note_start();
-        let is_warm = found.is_some();
+        let (is_warm, needs_catch_up) = (found.is_some(), found.as_ref().is_some_and(|found| found.needs_catch_up));
         if let Some((found, dir)) = found.zip(dir.as_mut()) {
             found.load(&server, dir)?;
             server.store.begin_incarnation(incarnation.origin, incarnation.birth, incarnation.birth);
@@ -101,14 +112,32 @@ impl Node {
         server.mark.kept_by(housekeeping.thread().clone());
         let (queues, workers) = start_workers(&server, workers)?;
         addresses.gateway = Links::start(&server)?;
-        let cluster =
-            membership.zip(path).map(|(own, path)| own.start(&server, &path, credentials, &addresses)).transpose()?;
+        let cluster = membership
+            .zip(path.as_ref())
+            .map(|(own, path)| own.start(&server, path, credentials, &addresses))
+            .transpose()?;
         if !is_warm {
             // The loaded keys must not count as what an empty process holds.
             memory::note_start();
         }
-        let acceptor = start_acceptor(&server, listening, queues)?;
+        let mut node =
+            Self { server, addresses, acceptor: None, workers, housekeeping, sweeper, snapshots, disk, cluster, admin };
+        if let Some(path) = path.filter(|_| needs_catch_up)
+            && !snapshots::catch_up(&node.server, &path)?
+        {
+            let config = node.server.config.clone();
+            drop((listening, queues));
+            node.stop();
+            return Self::start(config, config_file);
+        }
+        node.acceptor = Some(start_acceptor(&node.server, listening, queues)?);
+        node.announce();
+        Ok(node)
+    }
 
+    /// Marks the node as ready, and logs where it listens.
+    fn announce(&self) {
+        let Self { server, addresses, .. } = self;
         if let Some((key, address)) = server.config.open_to_all() {
             tracing::warn!(
                 key,
@@ -130,7 +159,6 @@ impl Node {
             gateway = addresses.gateway.map(tracing::field::display),
             "node is up"
         );
-        Ok(Self { server, addresses, acceptor, workers, housekeeping, sweeper, snapshots, disk, cluster, admin })
     }
 }
 
@@ -197,7 +225,8 @@ fn find_snapshot(config: &NodeConfig, dir: &mut StateDir, regions: &OtherRegions
     let start = snapshot::Start {
         region: config.region.id,
         state: dir.state(),
-        is_alone: !config.cluster.listen.is_on() && regions.all().is_empty(),
+        is_in_cluster: config.cluster.listen.is_on(),
+        has_peers: !regions.all().is_empty(),
         accepts_loss: config.snapshot.accept_loss,
     };
     Found::open(dir, &start)

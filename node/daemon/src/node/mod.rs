@@ -54,7 +54,7 @@ use crate::{
 pub struct Node {
     server: Arc<Server>,
     addresses: Addresses,
-    acceptor: JoinHandle<()>,
+    acceptor: Option<JoinHandle<()>>,
     workers: Vec<JoinHandle<()>>,
     housekeeping: JoinHandle<()>,
     sweeper: JoinHandle<()>,
@@ -246,7 +246,7 @@ impl Node {
     /// Stops the node in the order that the module documentation describes, and waits for the end.
     pub fn stop(self) {
         self.server.stopping.cancel();
-        join(self.acceptor);
+        self.acceptor.into_iter().for_each(join);
         self.server.clients.close_all();
         // It might start the links again.
         self.sweeper.thread().unpark();

@@ -111,6 +111,8 @@ pub(crate) struct Make {
     pub(crate) may_miss: bool,
     /// Whether the region is a single node without a cluster map, which begins its incarnations by itself.
     pub(crate) is_single: bool,
+    /// Whether such a node loads an old snapshot after a crash.
+    pub(crate) accepts_loss: bool,
     /// A factor for the pauses of clients, the operator and faults.
     pub(crate) pace: u64,
 }
@@ -227,6 +229,7 @@ impl Region {
             max_memory: None,
             may_miss: false,
             is_single: false,
+            accepts_loss: false,
             pace: 1,
         };
         Self::new(make, random)

@@ -28,9 +28,9 @@ impl Region {
         let (state, now) =
             (self.disk.map_or(State::FIRST, State::next_incarnation), self.processes[0].clock.at(self.now));
         let incarnation = ShardIncarnation::of_lone_node(self.make.id, state, now.wall);
-        let is_warm = self.load_snapshot(state, now);
-        self.warm_starts += u64::from(is_warm);
-        self.reasons.is_behind |= self.disk.is_some() && !is_warm;
+        let is_final = self.load_snapshot(state, now);
+        self.warm_starts += u64::from(is_final.is_some());
+        self.reasons.is_behind |= self.disk.is_some() && is_final != Some(true);
         self.lead(0, incarnation, incarnation.birth);
         let process = &mut self.processes[0];
         process.store.set_owned(self.load.slots().clone(), 1);
@@ -47,10 +47,13 @@ impl Region {
     }
 
     /// Stops the node in order with a snapshot, and starts it again after this time. That excuses no loss. Does nothing
-    /// if the node has a fault or has had other regions.
+    /// if the node has a fault.
+    ///
+    /// A real node lets its clients wait until it has caught up with other regions. Here they go on at once, which is
+    /// harder.
     pub(crate) fn restart_warm(&mut self, time: Duration) {
         let process = &self.processes[0];
-        if !self.is_well_alone() || process.store.settings().has_known_peers() {
+        if !self.is_well_alone() {
             return;
         }
         let now = process.clock.at(self.now);
@@ -63,17 +66,19 @@ impl Region {
         self.injuries.truncate(injuries);
     }
 
-    /// Loads the snapshot into the new process, if there is one that fits. Returns whether it has.
-    fn load_snapshot(&self, state: State, now: Now) -> bool {
-        let (Some(file), store) = (&self.snapshot, &self.processes[0].store) else { return false };
+    /// Loads the snapshot into the new process, if there is one that fits. Returns whether that is final.
+    fn load_snapshot(&self, state: State, now: Now) -> Option<bool> {
+        let (file, store) = (self.snapshot.as_ref()?, &self.processes[0].store);
         let (reader, header) = Reader::open(&file[..], file.len() as u64).expect("the disk damages nothing");
-        let is_alone = peers(&self.make.peers, self.raft.map().regions()).is_empty();
-        let fits = header.check(&Start { region: self.make.id, state, is_alone, accepts_loss: false }).is_ok();
-        if fits && self.make.broken != Some(Broken::LoadsNoSnapshot) {
+        let has_peers = !peers(&self.make.peers, self.raft.map().regions()).is_empty();
+        let accepts_loss = self.make.accepts_loss;
+        let start = Start { region: self.make.id, state, is_in_cluster: false, has_peers, accepts_loss };
+        header.check(&start).ok()?;
+        if self.make.broken != Some(Broken::LoadsNoSnapshot) {
             header.prepare(store);
             reader.load(store, now).expect("the disk damages nothing");
         }
-        fits
+        Some(header.is_final(&start))
     }
 
     /// Does the periodic work of the node.

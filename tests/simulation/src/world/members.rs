@@ -63,8 +63,9 @@ impl Plan {
 impl World {
     /// Schedules the first step.
     pub(super) fn begin_plan(&mut self) {
+        let restarts = self.plan_warm_restarts();
         if !self.plan.steps().is_empty() {
-            let pause = self.plan_warm_restarts() + Duration::from_millis(self.random.random_range(PAUSE_MS));
+            let pause = restarts + Duration::from_millis(self.random.random_range(PAUSE_MS));
             self.after(pause, Event::Membership(0));
         }
     }

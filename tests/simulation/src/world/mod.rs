@@ -138,8 +138,10 @@ pub struct WorldOptions {
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
     /// That must cost the other regions nothing.
     pub is_cramped: bool,
-    /// Whether the first of two regions is a lone node that restarts from snapshots, before the second joins it.
+    /// Whether the first region is a lone node that restarts from snapshots.
     pub has_warm_restarts: bool,
+    /// Whether it is linked meanwhile. Otherwise a second region joins it afterwards.
+    pub restarts_linked: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -169,6 +171,7 @@ impl WorldOptions {
             has_fields: false,
             is_cramped: false,
             has_warm_restarts: false,
+            restarts_linked: false,
             time,
             pace: None,
             broken: None,
@@ -200,6 +203,15 @@ impl WorldOptions {
         let (has_collections, has_streams, has_fields) = (!seed.is_multiple_of(4), seed % 4 == 2, seed % 4 == 3);
         let plain = Self::new(seed, seed.is_multiple_of(3));
         Self { has_warm_restarts: true, has_collections, has_streams, has_fields, pace: Some(1), ..plain }
+    }
+
+    /// As [`with_warm_restarts`](Self::with_warm_restarts), while other regions go on. Most of these worlds are stormy.
+    pub const fn with_linked_restarts(seed: u64) -> Self {
+        Self { restarts_linked: true, is_stormy: !seed.is_multiple_of(3), ..Self::with_warm_restarts(seed) }
+    }
+
+    const fn restarts_alone(&self) -> bool {
+        self.has_warm_restarts && !self.restarts_linked
     }
 
     fn pace(&self) -> u32 {
@@ -343,7 +355,7 @@ impl World {
         let (count, shards, replicas) = options.shape.unwrap_or(drawn);
         let count = if options.is_cramped {
             3
-        } else if options.has_warm_restarts {
+        } else if options.restarts_alone() {
             2
         } else {
             count
@@ -361,7 +373,7 @@ impl World {
         let journal = Rc::new(Journal::new(load, count, options.watched.and_then(Watch::new)));
         let stays = options.shape.is_some() || options.is_strained || options.is_cramped;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
-        let plan = if options.has_warm_restarts { Plan::Joins } else { plan };
+        let plan = if options.restarts_alone() { Plan::Joins } else { plan };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
         let single = (options.shape.is_none() && options.seed.is_multiple_of(3))
@@ -387,6 +399,7 @@ impl World {
             // A value that is evicted before it was sent is missing everywhere.
             may_miss: if options.is_cramped { place == pressed.0 } else { pressed.0 < usize::from(count) },
             is_single: single == Some(place),
+            accepts_loss: options.restarts_linked && options.seed.is_multiple_of(5),
             pace: u64::from(options.pace()),
         };
         let regions: Vec<Region> = ids

@@ -1,7 +1,7 @@
 //! Warm restarts: a lone node stops in order, and starts again from its snapshot while its clients go on.
 //!
-//! Only a node without other regions loads a snapshot. So the restarts come first, and then the second region joins and
-//! must get all that the former incarnations have written. A crash in between finds an old snapshot on the disk.
+//! In some worlds the restarts come first. Then a second region joins, and must get all that the former incarnations have
+//! written. In the others, the node is linked and has to catch up each time. A crash finds an old snapshot on the disk.
 
 use std::{ops::Range, time::Duration};
 
@@ -12,6 +12,7 @@ use super::{Event, World};
 const RESTARTS: u32 = 4;
 /// Each restart begins within the first half of its own period of this length.
 const PERIOD: Duration = Duration::from_millis(300);
+const PERIOD_LINKED: Duration = Duration::from_millis(700);
 /// How long the node is down, in milliseconds.
 const DOWN_MS: Range<u64> = 1..140;
 
@@ -21,14 +22,15 @@ impl World {
         self.regions.iter().map(|region| region.warm_starts).sum()
     }
 
-    /// Schedules the restarts, if this world has any. Returns the time after which all are over.
+    /// Schedules the restarts, if this world has any. Returns how long a change of regions has to wait for them.
     pub(super) fn plan_warm_restarts(&mut self) -> Duration {
         let restarts = if self.options.has_warm_restarts { RESTARTS } else { 0 };
+        let period = if self.options.restarts_linked { PERIOD_LINKED } else { PERIOD };
         for number in 0..restarts {
-            let delay = self.random.random_range(Duration::ZERO..PERIOD / 2);
-            self.after(PERIOD * number + delay, Event::WarmRestart);
+            let delay = self.random.random_range(Duration::ZERO..period / 2);
+            self.after(period * number + delay, Event::WarmRestart);
         }
-        PERIOD * restarts
+        if self.options.restarts_alone() { period * restarts } else { Duration::ZERO }
     }
 
     pub(super) fn restart_warm(&mut self) {

@@ -88,7 +88,7 @@ fn file_of_version_1_is_loaded() -> Result<()> {
 fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     let state = State { mark: NOW.wall, incarnation: Incarnation::FIRST.next() };
     let header = Header::of(&store(Incarnation::FIRST, 16), NOW.wall, Some(state));
-    let start = Start { region: RegionId::MIN, state, is_alone: true, accepts_loss: false };
+    let start = Start { region: RegionId::MIN, state, is_in_cluster: false, has_peers: false, accepts_loss: false };
     let later = Start { state: State { mark: NOW.wall.after(Duration::from_millis(1)), ..state }, ..start };
     let other = RegionId::new(2).unwrap();
     assert_eq!(header.check(&start), Ok(()));
@@ -96,8 +96,13 @@ fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     assert_eq!(Header { stop: None, ..header.clone() }.check(&start), Err(Unfit::NotFinal));
     let lenient = Start { accepts_loss: true, ..later };
     assert_eq!(header.check(&lenient), Ok(()));
-    assert_eq!(header.check(&Start { is_alone: false, ..lenient }), Err(Unfit::NotAlone));
+    assert_eq!(header.check(&Start { is_in_cluster: true, ..lenient }), Err(Unfit::InCluster));
     assert_eq!(header.check(&Start { region: other, ..lenient }), Err(Unfit::OtherRegion(RegionId::MIN)));
+
+    let linked = Header { is_linked: true, ..header.clone() };
+    assert!(!linked.needs_catch_up(&start) && linked.needs_catch_up(&Start { has_peers: true, ..start }));
+    assert!(!header.needs_catch_up(&Start { has_peers: true, ..start }), "no other region has had its keys");
+    assert!(header.needs_catch_up(&Start { has_peers: true, ..lenient }), "it may have been linked since");
 }
 
 /// Writes or deletes a random key.

@@ -114,25 +114,59 @@ fn damaged_file_is_refused_with_its_reason_and_never_overwritten() {
 }
 
 #[test]
-fn keys_of_a_warm_start_reach_a_new_region_and_a_linked_node_starts_empty() {
-    with_lab(&of_one_node(&["--regions=a,b", "--wan=none", AT_STOP, ACCEPT_LOSS]), |lab| {
-        let error = format!("{:#}", run(first(lab), "SAVE").expect_err("the node has another region"));
-        ensure!(error.contains("other regions"), "{error}");
+fn keys_of_a_warm_start_reach_a_new_region() {
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none", AT_STOP]), |lab| {
         operate_regions(&lab.regions[..1], &["remove", "b", "--yes"])?;
         stop_and_start(first(lab))?;
         run(first(lab), WRITES)?;
         let written = run(first(lab), READS)?;
         stop_and_start(first(lab))?;
         operate_regions(&lab.regions[..1], &["add", "b", "--id", &lab.regions[1].id.to_string(), "--yes"])?;
-        until("b has all keys", || Ok((run(&lab.regions[1].nodes[0], READS)? == written).then_some(())))?;
-
-        first(lab).terminate()?;
-        run(&lab.regions[1].nodes[0], "DEL string")?;
-        first(lab).restart()?;
-        ensure!(!has(first(lab), "string")?, "a key that was deleted meanwhile is back");
-        ensure!(has_logged(first(lab), "the snapshot is not loaded")?, "the log does not say why the node is empty");
-        first(lab).until_result(&["GET", "counter"], &Some(5))
+        until("b has all keys", || Ok((run(second(lab), READS)? == written).then_some(())))
     });
+}
+
+#[test]
+fn linked_node_gets_only_what_its_snapshot_lacks_before_it_serves() {
+    const KEYS: usize = 2_000;
+    with_lab(&of_one_node(&["--regions=a,b", AT_STOP]), |lab| {
+        run(second(lab), WRITES)?;
+        run(second(lab), &(0..KEYS).map(|key| format!("SET key{key} 1")).collect::<Vec<_>>().join(";"))?;
+        lab.until_caught_up()?;
+        lab.wan.partition(&["a"])?;
+        run(first(lab), "SET unsent 1")?;
+        first(lab).terminate()?;
+        run(second(lab), "DEL string; HDEL hash b; INCR counter; SET missed 1; SELECT 1; FLUSHDB")?;
+        lab.wan.heal()?;
+        first(lab).restart()?;
+        ensure!(!has(first(lab), "string")?, "a key that was deleted meanwhile is served");
+        ensure!(has(first(lab), "missed")? && has(first(lab), "unsent")?, "a key is missing");
+        let received = first(lab).metric("meridian_link_records_total")?;
+        ensure!(received < 50.0, "{received} records were sent again");
+        second(lab).until_result(&["GET", "unsent"], &Some(1))?;
+        ensure!(run(first(lab), READS)? == run(second(lab), READS)?, "the regions differ");
+        lab.check_no_counted_loss()
+    });
+}
+
+#[test]
+fn node_that_is_cut_off_serves_its_snapshot_only_if_that_is_accepted() {
+    for flags in [&[AT_STOP][..], &[AT_STOP, ACCEPT_LOSS]] {
+        with_lab(&of_one_node(&[&["--regions=a,b"], flags].concat()), |lab| {
+            run(second(lab), "MSET {1}deleted 1 {1}kept 1")?;
+            lab.until_caught_up()?;
+            lab.wan.partition(&["a"])?;
+            run(second(lab), "DEL {1}deleted")?;
+            stop_and_start(first(lab))?;
+            let is_accepted = flags.contains(&ACCEPT_LOSS);
+            ensure!(has(first(lab), "{1}deleted")? == is_accepted, "the snapshot is used wrongly with {flags:?}");
+            ensure!(first(lab).state_dir().join("snapshot.refused.1").exists() != is_accepted, "the file is lost");
+            run(first(lab), "SET {1}new 1")?;
+            lab.wan.heal()?;
+            let all = ["MGET", "{1}deleted", "{1}kept", "{1}new"];
+            lab.regions.iter().try_for_each(|region| region.nodes[0].until_result(&all, &[None, Some(1), Some(1)]))
+        });
+    }
 }
 
 #[test]
@@ -155,6 +189,10 @@ fn with_node(flags: &[&'static str], test: impl FnOnce(&mut Node) -> Result<()>)
 
 fn first(lab: &mut Lab) -> &mut Node {
     &mut lab.regions[0].nodes[0]
+}
+
+fn second(lab: &Lab) -> &Node {
+    &lab.regions[1].nodes[0]
 }
 
 /// Runs commands, separated by semicolons, on one connection.
