@@ -391,7 +391,16 @@ impl Collection {
             let is_undone = |held: Member<'_>| {
                 witness.is_copy() && held.value.is_none() && held.stamp <= piece.head.gone && member.value.is_some()
             };
-            let is_accepted = match self.members.view().member(&member.name) {
+            // A later removal may be forgotten, although this one is not.
+            let says_nothing = |held: &Member<'_>| {
+                let are_plain = held.tally.is_empty() && member.tally.is_empty();
+                are_plain
+                    && held.value.is_none()
+                    && member.value.is_some()
+                    && held.stamp < member.stamp
+                    && member.stamp <= gone
+            };
+            let is_accepted = match self.members.view().member(&member.name).filter(|held| !says_nothing(held)) {
                 held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
                     if let Some(held) = held {
                         merged.note_field(held, member, witness);

@@ -7,7 +7,8 @@
 //!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
 //!          then the time up to which the sender has seen all regions, and those regions
 //! ```
-//! The extent is 8 more if the sender's region has forgotten nothing in the slot itself.
+//! The extent is 8 more if the sender's region has forgotten nothing in the slot itself, and 16 more if all that it
+//! has forgotten there was before it knew the receiver's region.
 
 use std::fmt;
 
@@ -46,6 +47,8 @@ pub(in crate::store) struct Content<'a> {
     pub(super) extent: Extent,
     /// See [`Cut::only_inherits`].
     pub(in crate::store) only_inherits: bool,
+    /// See [`Cut::is_concerned`].
+    pub(in crate::store) is_concerned: bool,
     /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
     pub(in crate::store) arrived: Time,
     /// The regions that this is about, with one bit for each id.
@@ -92,7 +95,7 @@ impl<'a> Piece<'a> {
         let bytes = &mut Reader(self.bytes);
         let shape = Shape::from_number(bytes.byte()?)?;
         let number = bytes.byte()?;
-        let extent = match number & !ONLY_INHERITS {
+        let extent = match number & !(ONLY_INHERITS | UNCONCERNED) {
             0 => Extent::Changes,
             1 => Extent::Unsure,
             4 => Extent::Partial,
@@ -103,7 +106,8 @@ impl<'a> Piece<'a> {
         let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
         let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
         let (only_inherits, head) = (number & ONLY_INHERITS != 0, Head::read_sent(bytes, self.stamp)?);
-        Some(Content { shape, extent, only_inherits, arrived, regions, head, leaf: Leaf(bytes.0) })
+        let is_concerned = number & UNCONCERNED == 0;
+        Some(Content { shape, extent, only_inherits, is_concerned, arrived, regions, head, leaf: Leaf(bytes.0) })
     }
 }
 
@@ -139,6 +143,7 @@ impl<'a> Content<'a> {
             shape: Shape::Counter,
             extent: Extent::Changes,
             only_inherits: false,
+            is_concerned: true,
             arrived: Time::ZERO,
             regions: 0,
             head,
@@ -261,7 +266,9 @@ impl Cut<'_> {
             (true, true) => 2 + u8::from(taken.next.is_none()),
             (false, false) => 4,
         };
-        out.push(if self.only_inherits { extent | ONLY_INHERITS } else { extent });
+        out.push(
+            extent | (ONLY_INHERITS * u8::from(self.only_inherits)) | (UNCONCERNED * u8::from(!self.is_concerned)),
+        );
         if is_copy {
             [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
             put_number(out, (self.arrived)().ntp64());
@@ -310,6 +317,8 @@ impl Cut<'_> {
 
 /// The bit of [`Cut::only_inherits`] in the extent.
 const ONLY_INHERITS: u8 = 8;
+/// The bit that is set unless the consumer [is concerned](Cut::is_concerned).
+const UNCONCERNED: u8 = 16;
 
 /// Passing over this many members takes as long as sending one, and applying it.
 const LOOKS_PER_MEMBER: usize = 32;

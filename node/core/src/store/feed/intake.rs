@@ -228,6 +228,9 @@ impl Intake {
             }
             FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, seen.clone())),
             FeedItem::SlotForgotten { slot, forgotten } => {
+                if self.source == Source::Original {
+                    stripe.count_floor_for(*slot, forgotten.regions);
+                }
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }
             FeedItem::SlotEnd { slot, floor, seen } => {

@@ -151,8 +151,17 @@ impl Context<'_> {
     ) -> usize {
         // A copy of this node accepts them in any case.
         let is_copy = self.scope == Scope::Everything && self.other_region().is_none();
-        if self.vocabulary < Vocabulary::All || is_copy {
+        if self.vocabulary < Vocabulary::All {
             return 0;
+        }
+        if is_copy {
+            // It has to know whom the floors of keys concern. A slot that has a floor itself says so when it is whole.
+            let is_untold = stripe.table(slot).floor_regions != 0 && stripe.floor(slot) == Stamp::ZERO;
+            return if is_untold {
+                emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) })
+            } else {
+                0
+            };
         }
         let mut seen = stripe.seen_in_full(slot, self.matrix);
         // A region of which nothing is seen takes this node for a stranger, whose removals do not concern it.

@@ -175,7 +175,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
             if entry.is_collection() {
-                self.send_recent(at.slot, entry, stamp.time, position);
+                self.send_recent(at.slot, entry, self.earliest(at.slot, item, position), position);
             } else {
                 self.send_entry(at.slot, entry, News { life, part: !life });
             }
@@ -249,7 +249,7 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
             match item.subject() {
                 Subject::Key(at) => {
                     for entry in stripe.entries_at(at).filter(|entry| entry.is_collection()) {
-                        let time = item.stamp().time;
+                        let time = self.earliest(slot, item, position);
                         let (_, from, _) = collections.entry(entry.key()).or_insert((entry, time, position));
                         *from = time.min(*from);
                     }
@@ -269,6 +269,22 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         }
         collections.into_values().for_each(|(entry, from, position)| self.send_recent(slot, entry, from, position));
         end
+    }
+
+    /// Returns the time from which the consumer needs the changes that an item of a collection stands for.
+    ///
+    /// A merge logs only its least and its greatest stamp of an origin. The consumer may have seen the former, and lack
+    /// some in between.
+    fn earliest(&self, slot: Slot, item: Item, position: LogPosition) -> Time {
+        let Stamp { time, origin } = item.stamp();
+        if origin == self.stripe.hlc.origin() {
+            return time;
+        }
+        let seen = self.seen.at(slot, origin);
+        let is_seen_part = |before: Item| {
+            before.address() == item.address() && before.stamp().origin == origin && before.stamp().time <= seen
+        };
+        if self.stripe.log.item(position.previous()).is_none_or(is_seen_part) { time.min(seen.next()) } else { time }
     }
 
     #[inline(never)]

@@ -121,6 +121,10 @@ impl Item {
 pub struct LogPosition(u64);
 
 impl LogPosition {
+    pub(in crate::store) const fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+
     pub(in crate::store) const fn next(self) -> Self {
         Self(self.0 + 1)
     }

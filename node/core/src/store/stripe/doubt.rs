@@ -121,6 +121,11 @@ impl Stripe {
     pub(super) fn note_purged(&mut self, slot: Slot, is_early: bool) {
         let members = self.settings.peers() | bit(self.hlc.origin().region());
         let regions = if is_early { u64::MAX } else { members | self.acquaintances(slot, members) };
+        self.count_floor_for(slot, regions);
+    }
+
+    /// Notes that what a slot and its collections have forgotten may have replaced records of these regions.
+    pub(in crate::store) fn count_floor_for(&mut self, slot: Slot, regions: u64) {
         self.table_mut(slot).floor_regions |= regions;
     }
 

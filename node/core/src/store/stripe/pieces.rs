@@ -38,6 +38,8 @@ struct Knowledge<'a> {
     unknown: u64,
     /// Whether the sender's region has forgotten nothing in the slot itself.
     only_inherits: bool,
+    /// Whether what it has forgotten there may have ended writes of this region.
+    is_concerned: bool,
     /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
     is_absent: bool,
 }
@@ -99,9 +101,10 @@ impl Stripe {
         // The items of this piece come next in the log.
         collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
         let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
-        let (&Content { arrived, only_inherits, .. }, is_absent) = (content, found.is_none());
+        let (&Content { arrived, only_inherits, is_concerned, .. }, is_absent) = (content, found.is_none());
         let unknown = self.settings.peers() & !content.regions;
-        let knowledge = Knowledge { stripe: self, slot: at.slot, sender, arrived, unknown, only_inherits, is_absent };
+        let knowledge =
+            Knowledge { stripe: self, slot: at.slot, sender, arrived, unknown, only_inherits, is_concerned, is_absent };
         let was_lacking = found.is_some() && collection.head.is_lacking();
         let mut merged = collection.merge(content, &knowledge);
         // Copies of this node have been told of the lack.
@@ -458,7 +461,9 @@ impl Witness for Knowledge<'_> {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
         let is_behind = || self.is_behind(gone.time) || !self.only_inherits && self.has_missed(gone);
-        self.sender.seen.map_or(self.is_copy(), |seen| is_behind() && knows_region(seen))
+        // It has seen this region by now, but may have forgotten a stamp from the future before that.
+        let was_stranger = !self.is_concerned && self.sender.region == Some(gone.origin.region());
+        self.sender.seen.map_or(self.is_copy(), |seen| is_behind() && knows_region(seen) && !was_stranger)
     }
 
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {

@@ -220,17 +220,18 @@ impl Stripe {
     ///
     /// The items of a change have one stamp. What has arrived from another node in one run is passed on as one change,
     /// too: its items are consecutive and of one slot. Items with this node's own stamps may lie between them, also
-    /// several that only ask to send something again.
+    /// several in a row.
     #[inline]
     pub(in crate::store) fn change_end(&self, position: LogPosition, first: Item) -> LogPosition {
         let has_arrived = |item: Item| {
             item.stamp().origin != self.hlc.origin()
                 || matches!(item.subject(), Subject::Regained(_) | Subject::Reset(_))
         };
-        let (mut end, mut last) = (position.next(), first);
+        let (mut end, mut last, mut is_arrival) = (position.next(), first, has_arrived(first));
         while let Some(item) = self.log.item(end) {
             let is_of_run = || item.slot() == last.slot() && end.distance(position) < RUN_KEYS_MAX as u64;
-            if !(item.stamp() == last.stamp() || (has_arrived(item) || has_arrived(last)) && is_of_run()) {
+            is_arrival |= has_arrived(item);
+            if !(item.stamp() == last.stamp() || is_arrival && is_of_run()) {
                 break;
             }
             (end, last) = (end.next(), item);
