@@ -382,7 +382,7 @@ fn link_that_never_drains_sends_watermarks_for_what_has_arrived() {
         let mut feed = Feed::resume(&source, Scope::Region(region(1)), peer.origin(), peer.seen_table(at_ms(0)));
         let (mut random, mut unconfirmed) = (Pcg64Mcg::seed_from_u64(1), Vec::new());
         for now in (1..=400).map(|step| at_ms(10 * step)) {
-            for key in (0..20).map(|_| random.random_range(0..200).to_string().into_bytes()) {
+            for key in (0..20).map(|_| random.random_range(0..40).to_string().into_bytes()) {
                 unconfirmed.push((write(&source, &key, b"value", None, now), key));
             }
             assert!(!pump(&mut feed, &source, &peer, &mut intake, now, 1));
@@ -391,7 +391,7 @@ fn link_that_never_drains_sends_watermarks_for_what_has_arrived() {
                 assert!(held(&peer, &key).is_some_and(|(held, ..)| held >= stamp), "{key:?} at {now:?}");
             }
         }
-        assert!(unconfirmed[0].0.time > at_ms(1_000).wall, "{:?}, log of {log_records}", unconfirmed[0]);
+        assert!(unconfirmed[0].0.time > at_ms(2_000).wall, "{:?}, log of {log_records}", unconfirmed[0]);
     }
 }
 

@@ -29,8 +29,8 @@ pub(in crate::store) trait Witness {
     fn has_passed(&self, stamp: Stamp) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
-    /// Returns whether the source has seen all that has arrived at the receiver, up to a time.
-    fn source_knows(&self, until: Time) -> bool;
+    /// Returns whether the source has seen all that has arrived at the receiver, up to a stamp.
+    fn source_knows(&self, until: Stamp) -> bool;
     /// Returns whether the source has seen some region further than the receiver, up to a time.
     fn is_behind(&self, until: Time) -> bool;
     /// Returns whether the source may have forgotten something up to a stamp that has ended a write of the receiver, and
@@ -39,9 +39,9 @@ pub(in crate::store) trait Witness {
     /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a stranger
     /// has created does not have that floor itself.
     fn floor_if_repeated(&self, sent: &Head) -> Stamp;
-    /// Returns what becomes of a write that is news, but lies under the key's floor at this time. Only a source
+    /// Returns what becomes of a write that is news, but lies under the key's floor. Only a source
     /// that has all of the collection `can_vouch` for it.
-    fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict;
+    fn judge_old(&self, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
     /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool;
 }
@@ -227,7 +227,7 @@ impl Collection {
             return;
         }
         let is_old = theirs <= head.gone && !witness.is_copy() && !head.is_lacking() && witness.has_seen(theirs);
-        if sent.expiry_stamp <= head.cleared || is_old && !(piece.can_vouch() && witness.source_knows(head.gone.time)) {
+        if sent.expiry_stamp <= head.cleared || is_old && !(piece.can_vouch() && witness.source_knows(head.gone)) {
             return;
         }
         // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
@@ -256,7 +256,7 @@ impl Collection {
             let is_old = head.cleared < member.stamp && member.stamp <= head.gone && witness.has_seen(member.stamp);
             is_old && member.value.is_some() && view.member(&member.name).is_none()
         };
-        if let Some(missing) = piece.leaf.members().find(is_missing).filter(|_| witness.source_knows(head.gone.time)) {
+        if let Some(missing) = piece.leaf.members().find(is_missing).filter(|_| witness.source_knows(head.gone)) {
             head.lost = head.lost.max(missing.stamp.time);
         }
     }
@@ -313,7 +313,8 @@ impl Collection {
         let has_all = || {
             // The removal of such a member may be forgotten here.
             let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone);
-            let until = if has_old || !head.lacks.0.is_empty() { head.gone.time.max(head.lost) } else { head.lost };
+            let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
+            let until = if needs_floor { head.gone } else { last_at(head.lost) };
             head.lacks.iter().all(|stamp| witness.source_has_seen(stamp)) && witness.source_knows(until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
@@ -376,8 +377,10 @@ impl Collection {
     fn merge_members(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
         let (cleared, can_vouch) = (self.head.cleared, piece.can_vouch());
         let is_resent = piece.head.resent > Stamp::ZERO && !witness.has_seen(piece.head.resent);
+        // An original that has dropped its removals may have taken the removed members again.
+        let is_copied = witness.is_copy() && can_vouch;
         let gone = match self.head.gone {
-            _ if adopts || witness.is_copy() => Stamp::ZERO,
+            _ if adopts || is_copied => Stamp::ZERO,
             gone if self.head.is_lacking() => gone,
             gone => gone.max(witness.floor_if_repeated(&piece.head)),
         };
@@ -389,7 +392,7 @@ impl Collection {
             merged.shows_use |= member.value.is_some();
             // The original has forgotten the removal, and then accepted a stranger's older member.
             let is_undone = |held: Member<'_>| {
-                witness.is_copy() && held.value.is_none() && held.stamp <= piece.head.gone && member.value.is_some()
+                is_copied && held.value.is_none() && held.stamp <= piece.head.gone && member.value.is_some()
             };
             // A later removal may be forgotten, although this one is not.
             let says_nothing = |held: &Member<'_>| {
@@ -422,6 +425,9 @@ impl Collection {
                     }
                     let is_removed = held.value.is_some() && member.value.is_none() && member.stamp > held.stamp;
                     merged.has_ended_again |= is_removed && witness.has_seen(member.stamp);
+                    // The source counts the removal as seen, and has never got it.
+                    let outlives = held.value.is_none() && member.value.is_some() && member.stamp < held.stamp;
+                    merged.has_ended_again |= outlives && can_vouch && witness.source_has_seen(held.stamp);
                     let are_removals = held.value.is_none() && member.value.is_none();
                     let clash = if are_removals { Clash::Removal } else { Clash::Member };
                     merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
@@ -510,7 +516,7 @@ impl Collection {
 
 /// Returns what becomes of a write that is news, but lies under the key's floor. Notes a lack if that is unknown.
 fn judge_old(head: &mut Head, stamp: Stamp, can_vouch: bool, witness: &impl Witness, merged: &mut Merged) -> Verdict {
-    let verdict = witness.judge_old(stamp, head.gone.time, can_vouch);
+    let verdict = witness.judge_old(stamp, head.gone, can_vouch);
     if verdict == Verdict::Unknown {
         head.lack(stamp);
     }

@@ -408,10 +408,13 @@ impl Witness for Knowledge<'_> {
         (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp) && !self.is_returned(stamp)
     }
 
-    fn source_knows(&self, until: Time) -> bool {
+    fn source_knows(&self, last @ Stamp { time: until, .. }: Stamp) -> bool {
         let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
         if self.sender.source == Source::Replica && until > stripe.birth {
             // A former primary's watermark says nothing about the deletes of its successor.
+            return false;
+        }
+        if self.is_overlapped(last) {
             return false;
         }
         let reached = |origin| {
@@ -478,7 +481,7 @@ impl Witness for Knowledge<'_> {
         if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
     }
 
-    fn judge_old(&self, stamp: Stamp, floor: Time, can_vouch: bool) -> Verdict {
+    fn judge_old(&self, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
         let is_stranger = !self.stripe.floor_counts_for(self.slot, stamp.origin.region());
         if is_stranger || can_vouch && self.source_knows(floor) {
             Verdict::Accepted
