@@ -30,6 +30,24 @@ fn payloads_of_all_types_go_both_ways() {
 }
 
 #[test]
+fn restore_sets_the_use_that_the_eviction_policy_counts() {
+    let server = Server::start(options());
+    let mut client = Client::at(server.address());
+    client.run("RPUSH held a");
+    let payload: Vec<u8> = client.ask("DUMP held");
+    for (policy, options, question, expected) in [
+        ("allkeys-lru", "IDLETIME 5000", "IDLETIME", 5_000..5_100),
+        ("allkeys-lru", "IDLETIME 999999999999", "IDLETIME", 8_000_000..9_000_000),
+        ("allkeys-lru", "FREQ 100", "IDLETIME", 0..100),
+        ("allkeys-lfu", "FREQ 100", "FREQ", 99..101),
+    ] {
+        client.run(&format!("CONFIG SET maxmemory-policy {policy}"));
+        restore(&mut client, "new", &payload, &format!("0 REPLACE {options}")).unwrap();
+        assert!(expected.contains(&client.ask::<u64>(&format!("OBJECT {question} new"))), "{options}");
+    }
+}
+
+#[test]
 fn restore_replies_as_redis_does() {
     let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
     let Some(peer) = Peer::start("redis-server", folder.path(), &[]) else { return };

@@ -13,8 +13,8 @@ use crate::{
     command::CommandError,
     resp::ArgsBuf,
     store::{
-        Access, Address, Asking, Class, Computed, Edit, Expiry, Found, HeapFull, Lookup, Present, Shape, Stripe, Taken,
-        View,
+        Access, Address, Asking, Class, Computed, Edit, Expiry, Found, HeapFull, Lookup, PastUse, Present, Shape,
+        Stripe, Taken, View,
     },
     types::{
         list::{self, End},
@@ -149,6 +149,11 @@ impl<'k> Key<'k> {
     /// Returns how the value was used. Records no access.
     pub fn access(&mut self) -> Option<Access> {
         self.stripe.access(self.at, self.stored, self.now)
+    }
+
+    /// Replaces what is known about the use of the value.
+    pub fn set_use(&mut self, past: PastUse) {
+        self.stripe.set_use(self.at, self.stored, past, self.now);
     }
 
     /// Returns the bytes that the key and its value take. Records no access.

@@ -58,7 +58,7 @@ pub use self::{
     collection::{Edit, Name, Pair, Piece, Push, Shape, TRIM, TRIMMABLE, View, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
     events::{Class, Classes, Event, Events, UnknownClass},
-    eviction::{Access, Eviction},
+    eviction::{Access, Eviction, PastUse},
     feed::{
         Feed, FeedItem, Polled, Scope, Vocabulary,
         asker::Asker,

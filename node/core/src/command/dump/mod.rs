@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A payload has no stamps. RESTORE is a new write that replaces the whole key, as the destination of COPY is. IDLETIME
-//! and FREQ are checked, and have no effect: for eviction, a restored key is a new key.
+//! and FREQ count only on this node, and only if its eviction policy uses them.
 
 mod backup;
 mod streams;
@@ -19,7 +19,7 @@ use crate::{
     keyspace::{Key, Value},
     limits::RESTORED_BYTES_MAX,
     resp::Args,
-    store::{Class, Edit, Expiry, Pair, Shape, View},
+    store::{Class, Edit, Expiry, Pair, PastUse, Shape, View},
     types::{
         list::{self, End},
         score::Score,
@@ -40,7 +40,7 @@ pub(super) fn dump(call: &mut Call<'_, '_, '_>) -> Done {
 /// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ count]`
 pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
     let (args, now_ms) = (call.args, call.keyspace.now().unix_ms());
-    let (replaces, is_absolute) = parse_options(args.from(4))?;
+    let (replaces, is_absolute, past) = parse_options(args.from(4))?;
     // The payload is read before the stripe is locked, but Redis reports a key that exists first.
     let parsed = parse_expiry(&args[2], if is_absolute { 0 } else { now_ms })
         .and_then(|expiry| Ok((parse_value(&args[3], call.value_bytes_max, now_ms)?, expiry)));
@@ -53,6 +53,7 @@ pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
             return if replaces { Ok(key.del().map(drop)?) } else { Ok(()) };
         }
         key.unannounced(|key| put(key, &value, expiry))?;
+        past.into_iter().for_each(|past| key.set_use(past));
         key.notify(Class::New, "new");
         key.notify(Class::Generic, "restore");
         Ok(())
@@ -122,27 +123,26 @@ fn put(key: &mut Key<'_>, value: &rdb::Value<'_>, expiry: Option<Expiry>) -> Don
     }
 }
 
-/// Returns whether the value may replace another, and whether its expiry is a Unix time.
-fn parse_options(options: Args<'_>) -> Result<(bool, bool), CommandError> {
-    let (mut options, mut replaces, mut is_absolute) = (options.iter(), false, false);
-    let (mut has_idle_time, mut has_frequency) = (false, false);
+/// Returns whether the value may replace another, whether its expiry is a Unix time, and how it was used.
+fn parse_options(options: Args<'_>) -> Result<(bool, bool, Option<PastUse>), CommandError> {
+    let (mut options, mut replaces, mut is_absolute, mut past) = (options.iter(), false, false, None);
     while let Some(option) = options.next() {
         let mut number = || integer(options.next().ok_or(CommandError::Syntax)?);
         if is(option, "replace") {
             replaces = true;
         } else if is(option, "absttl") {
             is_absolute = true;
-        } else if is(option, "idletime") && !has_frequency {
-            has_idle_time = true;
-            u64::try_from(number()?).or(Err(CommandError::Other("Invalid IDLETIME value, must be >= 0")))?;
-        } else if is(option, "freq") && !has_idle_time {
-            has_frequency = true;
-            u8::try_from(number()?).or(Err(CommandError::Other("Invalid FREQ value, must be >= 0 and <= 255")))?;
+        } else if is(option, "idletime") && !matches!(past, Some(PastUse::Frequency(_))) {
+            let invalid = CommandError::Other("Invalid IDLETIME value, must be >= 0");
+            past = Some(PastUse::IdleSeconds(number()?.try_into().or(Err(invalid))?));
+        } else if is(option, "freq") && !matches!(past, Some(PastUse::IdleSeconds(_))) {
+            let invalid = CommandError::Other("Invalid FREQ value, must be >= 0 and <= 255");
+            past = Some(PastUse::Frequency(number()?.try_into().or(Err(invalid))?));
         } else {
             return Err(CommandError::Syntax);
         }
     }
-    Ok((replaces, is_absolute))
+    Ok((replaces, is_absolute, past))
 }
 
 /// Parses milliseconds after `start_ms`. Zero means no expiry.

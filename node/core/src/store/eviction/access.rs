@@ -58,6 +58,29 @@ impl Access {
     }
 }
 
+/// What another server knew about the use of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PastUse {
+    /// See [`Access::idle_seconds`].
+    IdleSeconds(u64),
+    /// See [`Access::frequency`].
+    Frequency(u8),
+}
+
+impl PastUse {
+    /// Returns the access bits; `None` if the policy has no use for this.
+    pub(in crate::store) fn bits(self, now: Time, usage: Usage) -> Option<u32> {
+        match (self, usage) {
+            (Self::IdleSeconds(seconds), Usage::Time) => {
+                // An age of almost a whole cycle would count as none.
+                Some(lru_clock(now).wrapping_sub(seconds.min((ACCESS_MASK / 2).into()) as u32) & ACCESS_MASK)
+            }
+            (Self::Frequency(count), Usage::Frequency) => Some(lfu_minute(now) << 8 | u32::from(count)),
+            _ => None,
+        }
+    }
+}
+
 /// Returns the access bits of a new entry.
 pub(in crate::store) fn fresh(now: Time, usage: Usage) -> u32 {
     if usage == Usage::Frequency { lfu_minute(now) << 8 | LFU_START } else { lru_clock(now) }

@@ -12,8 +12,11 @@ use std::sync::{Arc, atomic::Ordering::Acquire};
 
 use clock::Time;
 
-pub use self::{access::Access, values::Eviction};
 use self::{access::Random, pool::Pool, s3fifo::Queues, values::Choice};
+pub use self::{
+    access::{Access, PastUse},
+    values::Eviction,
+};
 pub(super) use self::{s3fifo::Order, values::Values};
 use super::{
     memory::{Entry, Handle},

@@ -67,7 +67,7 @@ pub(super) use self::{
 use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf};
 use super::{
     events::Events,
-    eviction::{Access, Evictor, Order, access},
+    eviction::{Access, Evictor, Order, PastUse, access},
     fills::Fills,
     graveyard::Graveyard,
     memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, NEVER, SlotTable, entry},
@@ -244,6 +244,13 @@ impl Stripe {
     pub fn access(&mut self, at: Address, key: &[u8], now: Time) -> Option<Access> {
         let handle = self.find_value(at, key, now)?;
         Some(Access::of(Entry::at(&self.heap, handle).access(), now, &self.settings))
+    }
+
+    /// Replaces what is known about the use of a value. Other nodes do not learn of that.
+    pub fn set_use(&mut self, at: Address, key: &[u8], past: PastUse, now: Time) {
+        if let Some((handle, bits)) = self.find_value(at, key, now).zip(past.bits(now, self.settings.usage())) {
+            entry::touch(&mut self.heap, handle, |_| bits);
+        }
     }
 
     /// Returns a time below all stamps that will be issued here from this call on.
