@@ -180,7 +180,9 @@ impl Stripe {
                 let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
                 self.note_lost(slot, stamp.time);
-                for write in writes.into_iter().chain([stamp]) {
+                // The writes of a stranger have replaced nothing in the other regions.
+                let is_known = |write: &Stamp| judge.regions & bit(write.origin.region()) != 0;
+                for write in writes.into_iter().filter(is_known).chain([stamp]) {
                     self.note_unseen(slot, write, is_withheld, judge.regions);
                 }
                 asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
