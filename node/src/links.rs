@@ -25,6 +25,7 @@ use geo_link::{
 use geo_link_core::stream::Message;
 use node_core::cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX},
@@ -172,14 +173,14 @@ impl Links {
         }
     }
 
-    /// Waits until other regions have sent all that a loaded snapshot lacks. Returns `false` if none can be reached, or
-    /// if that takes too long.
-    pub fn wait_until_caught_up(&self, server: &Server) -> bool {
+    /// Waits until other regions have sent all that a loaded snapshot lacks. Returns `false` if none can be reached, if
+    /// that takes too long, or if the wait is `interrupted`.
+    pub fn wait_until_caught_up(&self, server: &Server, interrupted: &CancellationToken) -> bool {
         let mut wait = Refilling::default();
         while self.with(Region::has_caught_up) != Some(true) {
             let now = server.clock.now();
             wait.handle_traffic(now.monotonic, self.traffic(now), refilling_options(server, CATCH_UP_MAX));
-            if wait.is_over() {
+            if wait.is_over() || interrupted.is_cancelled() {
                 return false;
             }
             thread::sleep(CATCH_UP_CHECK_INTERVAL);
@@ -219,7 +220,7 @@ impl Links {
             ));
         }
         if !self.refilling().is_over() {
-            return Err("this node has started empty, and waits for the data of the other regions".to_owned());
+            return Err("this node has just started, and waits for the data of the other regions".to_owned());
         }
         Ok(())
     }
@@ -264,6 +265,8 @@ impl Host for Process {
 /// Handles an event of the gateway.
 fn heard(server: &Server, event: GatewayEvent) {
     match event {
+        // Streams that end are no longer waited for.
+        GatewayEvent::Complete if server.stopping.is_cancelled() => {}
         GatewayEvent::Complete => {
             // At once: a script may delay the next look.
             server.links.note_traffic(server, server.clock.now(), Traffic::Complete);

@@ -2,6 +2,7 @@
 //!
 //! - `snapshot` is always complete. A new one is written to `snapshot.new`, synced, and renamed over it.
 //! - A file that cannot be loaded becomes `snapshot.refused.N`, with the first free number, and stays.
+//! - `snapshot.unserved` is there from the loading of a final snapshot until clients are served.
 //! - All checksums are checked before the store gets any key, so a damaged file leaves the store untouched.
 
 use std::{
@@ -16,7 +17,8 @@ use std::{
 use anyhow::{Context as _, bail};
 use clock::{Now, State, limits::MARK_ABOVE_STAMPS};
 use meridian_node::{server::Server, snapshots::Saved};
-use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Writer};
+use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Unserved, Writer};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     limits::{SNAPSHOT_BLOCKS_WAITING, SNAPSHOT_CHECK_INTERVAL, SNAPSHOT_SYNC_BYTES},
@@ -25,14 +27,14 @@ use crate::{
 
 const FILE: &str = "snapshot";
 const NEW: &str = "snapshot.new";
+const UNSERVED: &str = "snapshot.unserved";
 
 /// A snapshot that a starting node has a use for.
 pub(crate) struct Found {
     dir: PathBuf,
     reader: Reader<BufReader<File>>,
     header: Header,
-    /// See [`Header::needs_catch_up`].
-    pub(crate) needs_catch_up: bool,
+    start: Start,
 }
 
 impl Found {
@@ -66,14 +68,18 @@ impl Found {
         if let Some(state) = header.state_after(start.state) {
             state_dir.write(state)?;
         }
-        Ok(Some(Self { dir, reader, needs_catch_up: header.needs_catch_up(start), header }))
+        if let Some(note) = header.unserved(start) {
+            // Without the note, a start that fails only costs the snapshot.
+            _ = fs::write(dir.join(UNSERVED), serde_json::to_vec(&note)?);
+        }
+        Ok(Some(Self { dir, reader, header, start: *start }))
     }
 
     /// Loads the snapshot into the empty store of a server that serves no clients yet.
     ///
     /// # Errors
     /// If the file cannot be loaded in spite of its checksums. The store then has a part of it, and must not be used.
-    pub(crate) fn load(mut self, server: &Server, state_dir: &mut StateDir) -> anyhow::Result<()> {
+    pub(crate) fn load(mut self, server: &Server, state_dir: &mut StateDir) -> anyhow::Result<Loaded> {
         let (store, began) = (&server.store, server.clock.now());
         self.header.prepare(store);
         if let Err(error) = self.load_parts(server) {
@@ -87,7 +93,12 @@ impl Found {
         let (took, age) = (server.clock.now().monotonic - began.monotonic, began.wall.since(self.header.began));
         server.snapshots.status().keys_loaded = keys;
         tracing::info!(keys, evicted, ?took, age_seconds = age.as_secs(), "the snapshot is loaded");
-        Ok(())
+        let Self { dir, header, start, .. } = self;
+        Ok(Loaded {
+            dir,
+            needs_catch_up: header.needs_catch_up(&start),
+            is_served_alone: header.is_served_alone(&start),
+        })
     }
 
     /// Reads on this thread, and applies each part on one of several others.
@@ -116,24 +127,61 @@ impl Found {
     }
 }
 
-/// Waits until other regions have sent what the loaded snapshot lacks. Returns whether its keys may be served. If not,
-/// the file is set aside, and the store must not be used.
-///
-/// # Errors
-/// If the file cannot be renamed.
-pub(crate) fn catch_up(server: &Server, dir: &Path) -> anyhow::Result<bool> {
-    const REASON: &str = "no other region has said in time which keys were deleted meanwhile";
-    let began = server.clock.now().monotonic;
-    if server.links.wait_until_caught_up(server) {
-        tracing::info!(took = ?server.clock.now().monotonic - began, "the snapshot has caught up with other regions");
-    } else if server.config.snapshot.accept_loss {
-        tracing::warn!(reason = REASON, "the snapshot is served, although it may be outdated");
-    } else {
-        let kept = set_aside(dir, &REASON)?;
-        tracing::warn!(reason = REASON, kept = %kept.display(), "the snapshot is refused: this node starts empty");
-        return Ok(false);
+/// A snapshot that is in the store, and was not served yet.
+pub(crate) struct Loaded {
+    dir: PathBuf,
+    needs_catch_up: bool,
+    is_served_alone: bool,
+}
+
+/// What a node does with the snapshot that it has loaded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Served,
+    /// The file is set aside, and the store must not be used.
+    Refused,
+    /// The node stops, and the next start finds the snapshot as this one did.
+    Interrupted,
+}
+
+impl Loaded {
+    /// Waits until other regions have sent what the snapshot lacks, if that is necessary.
+    ///
+    /// # Errors
+    /// If the state directory cannot be changed.
+    pub(crate) fn catch_up(self, server: &Server, interrupted: &CancellationToken) -> anyhow::Result<Fate> {
+        const REASON: &str = "no other region has sent all its changes in time, from all its shards";
+        let began = server.clock.now().monotonic;
+        if self.needs_catch_up {
+            tracing::info!("clients wait until the snapshot has caught up with another region");
+            if server.links.wait_until_caught_up(server, interrupted) {
+                tracing::info!(took = ?server.clock.now().monotonic - began, "the snapshot has caught up");
+            } else if interrupted.is_cancelled() {
+                return Ok(Fate::Interrupted);
+            } else if self.is_served_alone {
+                tracing::warn!(reason = REASON, "the snapshot is served, although it may be outdated");
+            } else {
+                let kept = set_aside(&self.dir, &REASON)?;
+                let kept = kept.display();
+                tracing::warn!(reason = REASON, %kept, "the snapshot is refused: this node starts empty");
+                return Ok(Fate::Refused);
+            }
+        }
+        remove_note(&self.dir).with_context(|| format!("cannot remove {UNSERVED} in {}", self.dir.display()))?;
+        Ok(Fate::Served)
     }
-    Ok(true)
+}
+
+/// Returns the note of the last process in a directory, if it has left one.
+pub(crate) fn unserved(dir: &Path) -> Option<Unserved> {
+    serde_json::from_slice(&fs::read(dir.join(UNSERVED)).ok()?).ok()
+}
+
+fn remove_note(dir: &Path) -> io::Result<()> {
+    match fs::remove_file(dir.join(UNSERVED)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| File::open(dir)?.sync_all()),
+    }
 }
 
 /// Renames a file that cannot be loaded, so that no later snapshot replaces it. Returns its new path.
@@ -221,6 +269,8 @@ fn write(server: &Server, dir: &Path, stop: Option<State>, began: Now) -> anyhow
         file.write_all(&out)?;
         bytes += out.len() as u64;
         out.clear();
+        // A worker that wakes up on this core would otherwise wait for the end of a time slice.
+        thread::yield_now();
         if is_drained && (has_stopped || !server.is_swapping()) {
             let changes = store.log_end();
             if writer.poll(store, now, &mut out)? {

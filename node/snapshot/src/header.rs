@@ -1,6 +1,6 @@
 //! The header: what a snapshot is a copy of, and whether a node that starts may load it.
 //!
-//! A snapshot is *final* if it was written at a clean stop, and no process has used the state directory since. It then
+//! A snapshot is *final* if it was written at a clean stop, and no process has served clients since. It then
 //! has the last state that every key had in this region. Any other snapshot may hold keys that were deleted later. So
 //! may a final one if other regions have run meanwhile, until the node has caught up with them.
 
@@ -31,12 +31,24 @@ pub struct Start {
     pub region: RegionId,
     /// The state that it has found in its directory, in the next incarnation.
     pub state: State,
+    /// The note that its directory has, if any.
+    pub unserved: Option<Unserved>,
     /// Whether it belongs to a cluster.
     pub is_in_cluster: bool,
     /// Whether it has other regions.
     pub has_peers: bool,
     /// Whether its operator accepts a snapshot that is not final.
     pub accepts_loss: bool,
+}
+
+/// The note of a process that has loaded a final snapshot, and has served no client yet. The snapshot stays final if that
+/// process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unserved {
+    /// The [stop](Header::stop) of the snapshot.
+    pub stop: Time,
+    /// The incarnation of the process. Every later process takes the next one.
+    pub incarnation: Incarnation,
 }
 
 /// Why a node does not load a snapshot that is intact.
@@ -92,9 +104,21 @@ impl Header {
         start.has_peers && (self.is_linked || !self.is_final(start))
     }
 
-    /// Returns whether no process has used the state directory since this snapshot was written.
+    /// Returns whether a node serves this snapshot if it cannot catch up. It never does one that is not final: after its
+    /// next restart, it would count its own later deletes as seen, and other regions would not send them back.
+    pub fn is_served_alone(&self, start: &Start) -> bool {
+        start.accepts_loss && self.is_final(start)
+    }
+
+    /// Returns whether no process has served clients since this snapshot was written.
     pub fn is_final(&self, start: &Start) -> bool {
-        self.stop == Some(start.state.mark)
+        let unserved = start.unserved.filter(|note| note.incarnation.next() == start.state.incarnation);
+        self.stop == Some(start.state.mark) || unserved.is_some_and(|note| self.stop == Some(note.stop))
+    }
+
+    /// Returns the note for a node that loads this snapshot, if that is final.
+    pub fn unserved(&self, start: &Start) -> Option<Unserved> {
+        self.stop.filter(|_| self.is_final(start)).map(|stop| Unserved { stop, incarnation: start.state.incarnation })
     }
 
     /// Returns the state in which a node continues with this snapshot, if that is not the one that it has `found`. A

@@ -30,7 +30,7 @@ mod write;
 
 pub use self::{
     block::{PARTS, seal},
-    header::{Header, Start, Unfit},
+    header::{Header, Start, Unfit, Unserved},
     read::{Block, Loader, ReadError, Reader},
     schedule::Schedule,
     write::{WriteError, Writer},

@@ -42,17 +42,26 @@ use crate::{
     cluster::start,
     housekeeping::Housekeeping,
     limits::ACCEPT_QUEUE,
-    snapshots::{self, Found},
+    snapshots::{self, Fate, Found},
     state::StateDir,
 };
 
 impl Node {
-    /// Assembles a node from its configuration and starts it. When this returns, the node serves clients. If it has
-    /// loaded a snapshot that it must not serve, it starts once more, with an empty store.
+    /// Assembles a node from its configuration and starts it. When this returns, the node serves clients.
     ///
     /// # Errors
     /// Any error that prevents the start: the state directory, an address in use, certificates, threads.
     pub fn start(config: NodeConfig, config_file: Option<String>) -> anyhow::Result<Self> {
+        Self::start_unless(&CancellationToken::new(), config, config_file)?.context("nothing interrupts this start")
+    }
+
+    /// As [`start`](Self::start). Returns `None` if it is `interrupted` while a snapshot catches up. If the node must not
+    /// serve the snapshot, it starts once more, with an empty store.
+    pub(super) fn start_unless(
+        interrupted: &CancellationToken,
+        config: NodeConfig,
+        config_file: Option<String>,
+    ) -> anyhow::Result<Option<Self>> {
         let max_memory = memory::prepare(&config.memory)?;
         let clock = Arc::new(OsClock::with_offset(Offset::from_nanos(config.clock.offset.as_nanos())));
         let mut dir = config.node.dir.as_deref().map(|dir| StateDir::open(dir, config.node.disk_delay)).transpose()?;
@@ -96,9 +105,8 @@ impl Node {
         let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
         let credentials = meridian_node::credentials::of_node(&server.config)?;
         memory::note_start();
-        let (is_warm, needs_catch_up) = (found.is_some(), found.as_ref().is_some_and(|found| found.needs_catch_up));
-        if let Some((found, dir)) = found.zip(dir.as_mut()) {
-            found.load(&server, dir)?;
+        let loaded = found.zip(dir.as_mut()).map(|(found, dir)| found.load(&server, dir)).transpose()?;
+        if loaded.is_some() {
             server.store.begin_incarnation(incarnation.origin, incarnation.birth, incarnation.birth);
         }
         server.snapshots.status().changes = server.store.log_end();
@@ -116,23 +124,22 @@ impl Node {
             .zip(path.as_ref())
             .map(|(own, path)| own.start(&server, path, credentials, &addresses))
             .transpose()?;
-        if !is_warm {
+        if loaded.is_none() {
             // The loaded keys must not count as what an empty process holds.
             memory::note_start();
         }
         let mut node =
             Self { server, addresses, acceptor: None, workers, housekeeping, sweeper, snapshots, disk, cluster, admin };
-        if let Some(path) = path.filter(|_| needs_catch_up)
-            && !snapshots::catch_up(&node.server, &path)?
-        {
+        let fate = loaded.map_or(Ok(Fate::Served), |loaded| loaded.catch_up(&node.server, interrupted))?;
+        if fate != Fate::Served {
             let config = node.server.config.clone();
             drop((listening, queues));
             node.stop();
-            return Self::start(config, config_file);
+            return if fate == Fate::Refused { Self::start_unless(interrupted, config, config_file) } else { Ok(None) };
         }
         node.acceptor = Some(start_acceptor(&node.server, listening, queues)?);
         node.announce();
-        Ok(node)
+        Ok(Some(node))
     }
 
     /// Marks the node as ready, and logs where it listens.
@@ -225,6 +232,7 @@ fn find_snapshot(config: &NodeConfig, dir: &mut StateDir, regions: &OtherRegions
     let start = snapshot::Start {
         region: config.region.id,
         state: dir.state(),
+        unserved: snapshots::unserved(dir.path()),
         is_in_cluster: config.cluster.listen.is_on(),
         has_peers: !regions.all().is_empty(),
         accepts_loss: config.snapshot.accept_loss,

@@ -107,7 +107,11 @@ pub fn run(
     runtime.block_on(async {
         // Installed first, so that a signal during the start also causes an orderly stop.
         let (mut signals, mut reloads) = (StopSignals::install()?, signal(SignalKind::hangup())?);
-        let node = Node::start(config, config_file)?;
+        let interrupted = CancellationToken::new();
+        let Some(node) = start(config, config_file, &mut signals, &interrupted).await? else {
+            tracing::info!("stopped before the snapshot had caught up");
+            return Ok(());
+        };
         let server = node.server.clone();
         let (mut reloading, mut service) = (Reloading::new(server.clone()), Service::default());
         let (mut looks, mut renewals) = (interval(SERVICE_CHECK_INTERVAL), interval(CERTIFICATES_INTERVAL));
@@ -125,6 +129,7 @@ pub fn run(
                 }
                 _ = renewals.tick(), if opened.is_some() => opened.iter_mut().for_each(Certificates::look),
                 signal = signals.next() => break signal,
+                () = interrupted.cancelled() => break "a signal during the start",
                 () = server.ending.cancelled() => break "a client has sent SHUTDOWN",
                 () = server.stopping.cancelled() => break "a part of the node has failed",
             }
@@ -144,6 +149,22 @@ pub fn run(
         }
         Ok(())
     })
+}
+
+/// Starts a node on another thread. A signal meanwhile cancels `interrupted`.
+async fn start(
+    config: NodeConfig,
+    config_file: Option<String>,
+    signals: &mut StopSignals,
+    interrupted: &CancellationToken,
+) -> anyhow::Result<Option<Node>> {
+    let ((started, mut has_started), token) = (oneshot::channel(), interrupted.clone());
+    spawn("start", move || _ = started.send(Node::start_unless(&token, config, config_file)))?;
+    tokio::select! {
+        outcome = &mut has_started => return outcome?,
+        _ = signals.next() => interrupted.cancel(),
+    }
+    has_started.await?
 }
 
 /// Writes the snapshot of a node that has stopped, unless a signal comes first.

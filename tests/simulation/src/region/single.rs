@@ -72,7 +72,8 @@ impl Region {
         let (reader, header) = Reader::open(&file[..], file.len() as u64).expect("the disk damages nothing");
         let has_peers = !peers(&self.make.peers, self.raft.map().regions()).is_empty();
         let accepts_loss = self.make.accepts_loss;
-        let start = Start { region: self.make.id, state, is_in_cluster: false, has_peers, accepts_loss };
+        let start =
+            Start { region: self.make.id, state, unserved: None, is_in_cluster: false, has_peers, accepts_loss };
         header.check(&start).ok()?;
         if self.make.broken != Some(Broken::LoadsNoSnapshot) {
             header.prepare(store);

@@ -35,6 +35,11 @@ impl World {
 
     pub(super) fn restart_warm(&mut self) {
         let time = Duration::from_millis(self.random.random_range(DOWN_MS));
+        // A real node writes no snapshot before it has caught up, and serves an old one only then.
+        let has_caught_up = self.inbound[0][0].as_ref().is_some_and(|inbound| inbound.links.has_caught_up());
+        if self.regions[0].make.accepts_loss && !has_caught_up {
+            return;
+        }
         self.regions[0].now = self.now;
         self.regions[0].restart_warm(time);
         self.follow_incarnations(0);

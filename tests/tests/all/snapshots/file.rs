@@ -88,7 +88,14 @@ fn file_of_version_1_is_loaded() -> Result<()> {
 fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     let state = State { mark: NOW.wall, incarnation: Incarnation::FIRST.next() };
     let header = Header::of(&store(Incarnation::FIRST, 16), NOW.wall, Some(state));
-    let start = Start { region: RegionId::MIN, state, is_in_cluster: false, has_peers: false, accepts_loss: false };
+    let start = Start {
+        region: RegionId::MIN,
+        state,
+        unserved: None,
+        is_in_cluster: false,
+        has_peers: false,
+        accepts_loss: false,
+    };
     let later = Start { state: State { mark: NOW.wall.after(Duration::from_millis(1)), ..state }, ..start };
     let other = RegionId::new(2).unwrap();
     assert_eq!(header.check(&start), Ok(()));
@@ -103,6 +110,12 @@ fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     assert!(!linked.needs_catch_up(&start) && linked.needs_catch_up(&Start { has_peers: true, ..start }));
     assert!(!header.needs_catch_up(&Start { has_peers: true, ..start }), "no other region has had its keys");
     assert!(header.needs_catch_up(&Start { has_peers: true, ..lenient }), "it may have been linked since");
+    assert!(header.is_served_alone(&Start { accepts_loss: true, ..start }) && !header.is_served_alone(&lenient));
+
+    let next = Start { state: later.state.next_incarnation(), unserved: header.unserved(&start), ..later };
+    assert!(header.is_final(&next), "the process before has served no client");
+    assert!(!header.is_final(&Start { state: next.state.next_incarnation(), ..next }), "an older version has run");
+    assert!(!Header { stop: Some(Time::ZERO), ..header }.is_final(&next), "the note is about another file");
 }
 
 /// Writes or deletes a random key.

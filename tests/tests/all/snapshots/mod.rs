@@ -150,6 +150,24 @@ fn linked_node_gets_only_what_its_snapshot_lacks_before_it_serves() {
 }
 
 #[test]
+fn start_that_serves_no_client_leaves_the_snapshot_usable() {
+    with_lab(&of_one_node(&["--regions=a,b", AT_STOP]), |lab| {
+        lab.wan.partition(&["a"])?;
+        run(first(lab), "SET unsent 1")?;
+        first(lab).terminate()?;
+        for end in [Node::terminate, Node::kill] {
+            first(lab).launch()?;
+            let node = first(lab);
+            until("the node waits", || Ok(has_logged(node, "clients wait until")?.then_some(())))?;
+            end(node)?;
+        }
+        lab.wan.heal()?;
+        first(lab).restart()?;
+        second(lab).until_result(&["GET", "unsent"], &Some(1))
+    });
+}
+
+#[test]
 fn node_that_is_cut_off_serves_its_snapshot_only_if_that_is_accepted() {
     for flags in [&[AT_STOP][..], &[AT_STOP, ACCEPT_LOSS]] {
         with_lab(&of_one_node(&[&["--regions=a,b"], flags].concat()), |lab| {
