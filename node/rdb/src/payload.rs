@@ -16,7 +16,9 @@ use crate::{
 /// of its dialect for hash fields that expire.
 pub fn dump(value: &Value<'_>, dialect: Dialect) -> Option<Vec<u8>> {
     let kind = encode::kind(value, dialect)?;
-    let mut payload = vec![kind];
+    // Most values are small, and a string then needs no second allocation.
+    let mut payload = Vec::with_capacity(32 + if let Value::String(string) = value { string.len() } else { 256 });
+    payload.push(kind);
     encode::value(&mut payload, value, kind, dialect);
     Some(seal(payload, if value.has_expiring_fields() { dialect } else { Dialect::Redis70 }))
 }

@@ -1,6 +1,6 @@
 //! A client of one server or of the primaries of a cluster: Redis, Valkey or a region. It sends many requests at once.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use futures_util::future::join_all;
@@ -15,6 +15,9 @@ use super::{
 use crate::region::connection::{Dialler, Socket};
 
 const LIMITS: ReplyLimits = ReplyLimits { bytes_max: VALUE_BYTES_MAX, silence_max: Some(OUTAGE_MAX) };
+
+/// About what RESP adds to each word.
+const WORD_OVERHEAD: usize = 16;
 
 /// The errors after which a request was not executed, and may succeed soon.
 const PASSING: [&str; 8] =
@@ -35,7 +38,7 @@ pub(super) struct Servers {
     known: BTreeSet<String>,
     links: HashMap<String, Link>,
     /// What SELECT has replied for each database.
-    selected: HashMap<u64, Value>,
+    selected: BTreeMap<u64, Value>,
 }
 
 /// Commands for one database of the server that has a slot.
@@ -72,6 +75,7 @@ impl Request {
 
     /// Adds a command.
     pub(super) fn and(mut self, words: &[&[u8]]) -> Self {
+        self.bytes.reserve(words.iter().map(|word| word.len() + WORD_OVERHEAD).sum::<usize>() + 2 * WORD_OVERHEAD);
         put_command(words.iter().copied(), &mut self.bytes);
         self.commands += 1;
         self
@@ -89,7 +93,7 @@ impl Servers {
             is_pinned: false,
             known: BTreeSet::new(),
             links: HashMap::new(),
-            selected: HashMap::from([(0, Value::Null)]),
+            selected: BTreeMap::from([(0, Value::Null)]),
         };
         servers.read_map(&servers.seed.clone()).await?;
         let probe = Request::on(&Key { database: 0, name: b"key".into() }).and(&[b"PEXPIRETIME", b"key"]);
@@ -165,7 +169,7 @@ impl Servers {
     /// it may have had no effect, and may pass.
     pub(super) async fn send(&mut self, requests: &[&Request]) -> Vec<Result<Vec<Value>>> {
         let mut outcomes: Vec<_> = requests.iter().map(|_| Ok(Vec::new())).collect();
-        let mut shares = HashMap::<String, Vec<usize>>::new();
+        let mut shares = BTreeMap::<String, Vec<usize>>::new();
         for (at, request) in requests.iter().enumerate() {
             // After a SELECT that fails, a pipeline would go on in the wrong database.
             match self.refusal_of(request.database).await {
@@ -281,7 +285,8 @@ async fn exchange(
         Some(link) => link,
         None => Link { client: RespClient::new(dialler.open(address).await?), database: 0 },
     };
-    let (mut bytes, mut selects, mut count) = (Vec::new(), Vec::new(), 0);
+    let size = requests.iter().map(|request| request.bytes.len()).sum();
+    let (mut bytes, mut selects, mut count) = (Vec::with_capacity(size), Vec::new(), 0);
     for request in requests {
         let selects_first = std::mem::replace(&mut link.database, request.database) != request.database;
         if selects_first {

@@ -384,6 +384,7 @@ impl Collection {
             gone if self.head.is_lacking() => gone,
             gone => gone.max(witness.floor_if_repeated(&piece.head)),
         };
+        let is_new = self.members.view().ranks() + self.members.removed() == 0;
         for member in piece.leaf.members() {
             if member.stamp <= cleared {
                 merged.note_if_ended(cleared, member, witness);
@@ -403,7 +404,8 @@ impl Collection {
                     && held.stamp < member.stamp
                     && member.stamp <= gone
             };
-            let is_accepted = match self.members.view().member(&member.name).filter(|held| !says_nothing(held)) {
+            let held = if is_new { None } else { self.members.view().member(&member.name) };
+            let is_accepted = match held.filter(|held| !says_nothing(held)) {
                 held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
                     if let Some(held) = held {
                         merged.note_field(held, member, witness);

@@ -259,6 +259,7 @@ impl Cut<'_> {
         is_all |= is_creation && taken.all == view.len() + stored.removed();
         let is_copy = is_all && self.is_whole;
         out.clear();
+        out.reserve(taken.leaf.len() + USUAL_BYTES / 2);
         out.push(view.shape() as u8);
         let extent = match (is_all, self.is_whole) {
             (false, true) => 0,
@@ -301,7 +302,7 @@ impl Cut<'_> {
     }
 
     fn take(&self, stored: Stored<'_>, head: &Head, wanted: &Wanted) -> Taken {
-        let (mut taken, mut looks) = (Taken::default(), 0);
+        let (mut taken, mut looks) = (Taken { leaf: Vec::with_capacity(USUAL_BYTES), ..Taken::default() }, 0);
         let take = |members: Unpacking<'_>| {
             let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
             for member in members.filter(is_wanted) {
@@ -319,6 +320,9 @@ impl Cut<'_> {
 const ONLY_INHERITS: u8 = 8;
 /// The bit that is set unless the consumer [is concerned](Cut::is_concerned).
 const UNCONCERNED: u8 = 16;
+
+/// Most pieces have no more members than fit into this, and their heads take less than half of it.
+const USUAL_BYTES: usize = 256;
 
 /// Passing over this many members takes as long as sending one, and applying it.
 const LOOKS_PER_MEMBER: usize = 32;
