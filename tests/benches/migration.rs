@@ -56,7 +56,10 @@ fn compare_snapshots(peer: &mut Server, keys: u64) -> Result<()> {
     let mut node = Server::node()?;
     fill(&node, keys)?;
     for (name, server) in [("peer", peer), ("node", &mut node)] {
-        let calm = get_p99(server, keys, || Ok(thread::sleep(Duration::from_secs(2))))?;
+        let calm = get_p99(server, keys, || {
+            thread::sleep(Duration::from_secs(2));
+            Ok(())
+        })?;
         let saving = get_p99(server, keys, || {
             let mut client = server.connect()?;
             run(&mut client, "BGSAVE")?;
@@ -245,7 +248,7 @@ impl Server {
     }
 
     fn node() -> Result<Self> {
-        Self::start(meridian()?.as_ref(), "node --admin=off --listen=127.0.0.1:PORT --config=node.toml")
+        Self::start(meridian()?, "node --admin=off --listen=127.0.0.1:PORT --config=node.toml")
     }
 
     /// Starts a server. `PORT` in an argument stands for a free port.
