@@ -114,7 +114,6 @@ impl Node {
             certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
         let (housekeeping, sweeper) = Housekeeping::new(server.clone(), dir, certificates);
         let disk = housekeeping.disk();
-        let snapshots = path.clone().map(|path| start_snapshots(&server, path)).transpose()?;
         let sweeper = spawn("sweeper", move || sweeper.run())?;
         let housekeeping = spawn("housekeeping", move || housekeeping.run())?;
         server.mark.kept_by(housekeeping.thread().clone());
@@ -128,8 +127,9 @@ impl Node {
             // The loaded keys must not count as what an empty process holds.
             memory::note_start();
         }
+        let (acceptor, snapshots) = (None, None);
         let mut node =
-            Self { server, addresses, acceptor: None, workers, housekeeping, sweeper, snapshots, disk, cluster, admin };
+            Self { server, addresses, acceptor, workers, housekeeping, sweeper, snapshots, disk, cluster, admin };
         let fate = loaded.map_or(Ok(Fate::Served), |loaded| loaded.catch_up(&node.server, interrupted))?;
         if fate != Fate::Served {
             let config = node.server.config.clone();
@@ -137,6 +137,8 @@ impl Node {
             node.stop();
             return if fate == Fate::Refused { Self::start_unless(interrupted, config, config_file) } else { Ok(None) };
         }
+        // Not earlier: a schedule would replace a final snapshot with one that is not.
+        node.snapshots = path.map(|path| start_snapshots(&node.server, path)).transpose()?;
         node.acceptor = Some(start_acceptor(&node.server, listening, queues)?);
         node.announce();
         Ok(Some(node))

@@ -142,7 +142,7 @@ fn linked_node_gets_only_what_its_snapshot_lacks_before_it_serves() {
         ensure!(!has(first(lab), "string")?, "a key that was deleted meanwhile is served");
         ensure!(has(first(lab), "missed")? && has(first(lab), "unsent")?, "a key is missing");
         let received = first(lab).metric("meridian_link_records_total")?;
-        ensure!(received < 50.0, "{received} records were sent again");
+        ensure!((4.0..50.0).contains(&received), "{received} records have arrived for five changes");
         second(lab).until_result(&["GET", "unsent"], &Some(1))?;
         ensure!(run(first(lab), READS)? == run(second(lab), READS)?, "the regions differ");
         lab.check_no_counted_loss()
@@ -164,6 +164,21 @@ fn start_that_serves_no_client_leaves_the_snapshot_usable() {
         lab.wan.heal()?;
         first(lab).restart()?;
         second(lab).until_result(&["GET", "unsent"], &Some(1))
+    });
+}
+
+#[test]
+fn schedule_does_not_replace_a_snapshot_that_has_not_caught_up() {
+    with_lab(&of_one_node(&["--regions=a,b", "--node-set=snapshot.interval=1s"]), |lab| {
+        lab.wan.partition(&["a"])?;
+        run(first(lab), "SET unsent 1")?;
+        first(lab).terminate()?;
+        let dir = first(lab).state_dir();
+        let written = fs::read(dir.join("snapshot"))?;
+        // The node waits for longer than the interval.
+        first(lab).restart()?;
+        ensure!(fs::read(dir.join("snapshot.refused.1"))? == written, "the snapshot of the stop is lost");
+        Ok(())
     });
 }
 
