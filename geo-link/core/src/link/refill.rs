@@ -312,7 +312,10 @@ impl Refill {
         self.owed.note_sent(id.region(), &stream.brings.intersection(&stream.slots));
         let is_cloned = self.stage == Stage::Cloning(id.region());
         if (is_cloned || !self.has_source) && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0 {
-            (self.has_source, self.stage) = (true, if is_cloned { Stage::Through } else { self.stage });
+            self.has_source = true;
+            if is_cloned {
+                self.stage = Stage::Through;
+            }
         }
         if self.awaits_all {
             let has_sent = |it: &&Candidate| self.missing(it.region, wanted, LinkStream::is_heard) == 0;

@@ -149,13 +149,12 @@ impl Context<'_> {
         slot: Slot,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        // A copy of this node accepts them in any case.
-        let is_copy = self.scope == Scope::Everything && self.other_region().is_none();
         if self.vocabulary < Vocabulary::All {
             return 0;
         }
-        if is_copy {
-            // It has to know whom the floors of keys concern. A slot that has a floor itself says so when it is whole.
+        if self.scope == Scope::Everything && self.other_region().is_none() {
+            // A copy of this node accepts the records in any case. It only needs the regions that the floors of keys
+            // concern. A slot with a floor of its own names them when it is sent whole.
             let is_untold = stripe.table(slot).floor_regions != 0 && stripe.floor(slot) == Stamp::ZERO;
             return if is_untold {
                 emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) })
