@@ -1,0 +1,1 @@
+//! The console and the availability routes of the admin port, on real processes.
