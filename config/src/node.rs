@@ -154,8 +154,12 @@ impl Default for Region {
 pub struct Node {
     /// The address for client connections in plain text.
     pub listen: Listen,
-    /// The address of the HTTP server for metrics, health and status, which is unencrypted and needs no password.
+    /// The address of the HTTP server for metrics, health and status, and for the console.
     pub admin: Listen,
+    /// Whether that server requires TLS, with the certificate of `[tls]`. Health probes do not need it.
+    pub admin_tls: bool,
+    /// Whether that server requires the name and password of a user. Health probes do not need them.
+    pub admin_login: bool,
     /// The folder for state that must survive a restart (clock, incarnation, cluster map). `None` stores nothing. Nodes
     /// with peers and nodes of a cluster need a folder.
     pub dir: Option<PathBuf>,
@@ -194,6 +198,8 @@ impl Default for Node {
         Self {
             listen: local(Self::PORT),
             admin: local(Self::ADMIN_PORT),
+            admin_tls: false,
+            admin_login: false,
             dir: None,
             disk_delay: Duration::ZERO,
             read_only: false,

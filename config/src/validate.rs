@@ -24,7 +24,7 @@ impl NodeConfig {
         check_memory(&self.memory, problems);
         check_snapshot(self, problems);
         check_auth(self, problems);
-        check_tls(&self.tls, problems);
+        check_tls(&self.tls, self.node.admin_tls, problems);
         within_durations("clock.max_drift", self.clock.max_drift, &limits::MAX_DRIFT, problems);
         within_durations("node.disk_delay", self.node.disk_delay, &limits::DISK_DELAY, problems);
         check_cluster(self, problems);
@@ -157,8 +157,8 @@ fn check_auth(config: &NodeConfig, problems: &mut Problems) {
     });
 }
 
-fn check_tls(tls: &Tls, problems: &mut Problems) {
-    let wanted = tls.listen.is_on() || tls.cert.is_some() || tls.key.is_some() || tls.ca.is_some();
+fn check_tls(tls: &Tls, is_needed: bool, problems: &mut Problems) {
+    let wanted = is_needed || tls.listen.is_on() || tls.cert.is_some() || tls.key.is_some() || tls.ca.is_some();
     if wanted {
         let why = "encrypted connections need a certificate and its key";
         require_file("tls.cert", &tls.cert, why, problems);

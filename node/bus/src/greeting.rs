@@ -44,8 +44,10 @@ impl Version {
     pub const LIBRARIES: Self = Self(5);
     /// Reads feeds with the flushes of single databases.
     pub const DATABASES: Self = Self(6);
+    /// Knows [`Request::Inspect`](node_core::cluster::control::Request::Inspect).
+    pub const INSPECT: Self = Self(7);
     /// The version of this build.
-    pub const OWN: Self = Self::DATABASES;
+    pub const OWN: Self = Self::INSPECT;
 
     /// Returns the latest version of the protocol between regions that such a node can read; feeds use this protocol,
     /// too. A receiver does not refuse a later version: it accepts the greeting, and ends the connection at the first

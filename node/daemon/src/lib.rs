@@ -4,7 +4,7 @@
 //! Start with [`node`], where one function assembles a process around the server of [`meridian_node`]. No command and
 //! no record passes through this package, so a release build optimises it less.
 
-mod admin;
+pub mod admin;
 mod aside;
 pub mod authority;
 mod certificates;

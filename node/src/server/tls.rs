@@ -77,7 +77,7 @@ impl Handshakes {
     }
 
     /// Returns the acceptor for the next connection.
-    pub(crate) fn acceptor(&self) -> TlsAcceptor {
+    pub fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.0.load_full())
     }
 }

@@ -60,6 +60,8 @@ pub enum Request {
         /// The sender's libraries, if this node is known to lack some.
         texts: Option<Libraries>,
     },
+    /// From the admin server of another node, since version 7 of the bus: describe this topic.
+    Inspect(String),
 }
 
 /// An operator's decision for a region that has lost the majority of its voters.
@@ -113,6 +115,8 @@ pub enum Response {
     Admission(String),
     /// The libraries of this node, if they differ from those of the sender.
     Libraries(Option<Libraries>),
+    /// The description of a topic, as JSON.
+    Inspected(String),
 }
 
 /// How a node introduces itself.

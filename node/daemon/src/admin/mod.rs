@@ -72,6 +72,13 @@ impl Subject for Server {
     }
 }
 
+/// Answers the admin server of another node.
+pub(crate) async fn answer(server: &Arc<Server>, topic: &str) -> node_core::cluster::control::Response {
+    let (server, topic) = (server.clone(), topic.to_owned());
+    let status = aside(move || json!({ topic: Status::of(&server, server.clock.now()) })).await;
+    node_core::cluster::control::Response::Inspected(status.to_string())
+}
+
 /// The state of the HTTP handlers.
 struct Admin<S> {
     subject: Arc<S>,

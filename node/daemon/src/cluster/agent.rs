@@ -416,6 +416,7 @@ impl NodeAgent {
             Request::FailOver { node } => self.fail_over(node).await,
             Request::Admit => Response::Admission(self.parts.server.admission.expose().to_owned()),
             Request::Libraries { digest, texts } => self.answer_libraries(digest, texts.as_ref()),
+            Request::Inspect(topic) => crate::admin::answer(&self.parts.server, &topic).await,
             Request::Outlive(loss) => match self.parts.plane.outlive(&loss).await {
                 Ok(()) => Response::Done,
                 Err(error) => Response::Failed(error.to_string()),

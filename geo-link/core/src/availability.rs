@@ -1,0 +1,1 @@
+//! Whether a region lags so far that its clients should use another one.
