@@ -12,7 +12,7 @@
 //! them. The response then gives the reason. Health never waits for a stripe.
 //!
 //! The admin server starts before everything else and ends last, so that starts and stops can be observed. Nodes and
-//! gateways share it and differ in what they report ([`Subject`]).
+//! gateways share it and differ in what they report (`Subject`).
 
 mod listener;
 pub(crate) mod metrics;
