@@ -84,11 +84,26 @@ impl Authority {
     /// # Errors
     /// If the system provides no randomness, or a file cannot be written.
     pub fn certify(&self, region: &str, cert_file: &Path, key_file: &Path) -> anyhow::Result<()> {
-        let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(vec![format!("{region}.{SUFFIX}")])?;
         params.distinguished_name.push(DnType::CommonName, region);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        self.issue(params, cert_file, key_file)
+    }
+
+    /// Creates the certificate and the key that a node shows to clients, for a DNS name or an IP address.
+    ///
+    /// # Errors
+    /// As [`certify`](Self::certify).
+    pub fn certify_host(&self, host: &str, cert_file: &Path, key_file: &Path) -> anyhow::Result<()> {
+        let mut params = CertificateParams::new(vec![host.trim_matches(['[', ']']).to_owned()])?;
+        params.distinguished_name.push(DnType::CommonName, "Meridian node");
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        self.issue(params, cert_file, key_file)
+    }
+
+    fn issue(&self, mut params: CertificateParams, cert_file: &Path, key_file: &Path) -> anyhow::Result<()> {
+        let key = KeyPair::generate()?;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // RFC 5280 asks for the identifiers of both keys, and strict verifiers insist.
         (params.is_ca, params.use_authority_key_identifier_extension) = (IsCa::ExplicitNoCa, true);
         set_validity(&mut params, CERTIFICATE_DAYS);

@@ -35,6 +35,10 @@ use super::limits::{ANSWER_MAX, REPLY_BYTES_MAX};
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectionArgs {
+    /// The user to log in as; `default` if none is named
+    #[arg(long, value_name = "NAME", env = "MERIDIAN_USER")]
+    user: Option<String>,
+
     /// A file with the password; repeat it if regions have different ones (in the environment: separated by commas),
     /// and each is tried
     #[arg(long, value_name = "FILE", env = "MERIDIAN_PASSWORD_FILE", value_delimiter = ',')]
@@ -65,7 +69,7 @@ impl ConnectionArgs {
             tls::connector(ca, own).context("cannot use the certificates")
         });
         let passwords = passwords.into_iter().flatten().collect();
-        Ok(Dialler::new(None, passwords, tls.transpose()?))
+        Ok(Dialler::new(self.user.clone(), passwords, tls.transpose()?))
     }
 }
 
@@ -95,7 +99,7 @@ impl Traffic {
 /// Opens connections.
 #[derive(Clone)]
 pub(crate) struct Dialler {
-    /// The user of a Redis, unless it is the default one.
+    /// The user, unless it is the default one.
     user: Option<String>,
     /// The passwords of all regions.
     passwords: Vec<Secret>,
