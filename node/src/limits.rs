@@ -136,6 +136,9 @@ pub const REFILL_MAX: Duration = Duration::from_secs(600);
 /// How long clients wait while other regions send what a snapshot lacks. Policy: the node starts empty.
 pub const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 
+/// How long that wait lasts in a cluster while no link is up. Gateways have to find the primary first.
+pub const CATCH_UP_CONTACT_MAX: Duration = Duration::from_secs(10);
+
 /// How often the node looks whether that is done.
 pub const CATCH_UP_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 

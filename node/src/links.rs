@@ -193,14 +193,7 @@ impl Links {
     }
 
     fn traffic(&self, now: Now) -> Traffic {
-        let status = self.status(now);
-        if status.r#in.iter().any(|link| link.up && link.state != InState::Held) {
-            Traffic::Receiving
-        } else if status.out.iter().any(|link| link.up) {
-            Traffic::Sending
-        } else {
-            Traffic::Nothing
-        }
+        traffic(&self.status(now))
     }
 
     /// Checks that other regions accept the writes of this primary, and have sent it their data.
@@ -239,7 +232,19 @@ impl Links {
     }
 }
 
-fn refilling_options(server: &Server, most: Duration) -> RefillingOptions {
+/// Returns what links in this state do.
+pub(crate) fn traffic(status: &LinksStatus) -> Traffic {
+    if status.r#in.iter().any(|link| link.up && link.state != InState::Held) {
+        Traffic::Receiving
+    } else if status.out.iter().any(|link| link.up) {
+        Traffic::Sending
+    } else {
+        Traffic::Nothing
+    }
+}
+
+/// Returns the limits of a wait for other regions that takes at `most` this long.
+pub(crate) fn refilling_options(server: &Server, most: Duration) -> RefillingOptions {
     RefillingOptions { contact: REFILL_CONTACT_MAX, redial: Links::settings(server).reconnect_max, most }
 }
 

@@ -1,14 +1,19 @@
 //! What clients and metrics know of this node's snapshots, and the requests for new ones. The daemon writes the files.
 
 use std::{
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     thread::Thread,
     time::Duration,
 };
 
 use clock::Time;
+use node_core::cluster::Place;
+use tokio::sync::SetOnce;
 
 use crate::server::Server;
+
+/// Why a snapshot has not caught up with other regions.
+pub const NOT_CAUGHT_UP: &str = "no other region has sent all its changes in time, from all its shards";
 
 /// The snapshots of a node.
 #[derive(Debug, Default)]
@@ -16,6 +21,24 @@ pub struct Snapshots {
     status: Mutex<Status>,
     /// The thread that writes them.
     writer: OnceLock<Thread>,
+    /// Ends a node of a cluster that must not serve what it has loaded.
+    pub refusal: Arc<Refusal>,
+}
+
+/// The decision that a running node has to start again without its snapshot.
+#[derive(Debug, Default)]
+pub struct Refusal(SetOnce<String>);
+
+impl Refusal {
+    /// Refuses the snapshot. The first reason counts.
+    pub fn refuse(&self, reason: String) {
+        _ = self.0.set(reason);
+    }
+
+    /// Waits for a refusal, and returns its reason.
+    pub async fn wait(&self) -> &str {
+        self.0.wait().await
+    }
 }
 
 /// The state of the snapshots.
@@ -41,6 +64,8 @@ pub struct Status {
     pub changes: u64,
     /// How many keys were loaded at the start.
     pub keys_loaded: usize,
+    /// How many refused files the state directory had at the start.
+    pub refused: usize,
 }
 
 /// A snapshot on the disk.
@@ -80,17 +105,17 @@ impl Status {
 }
 
 impl Server {
-    /// Checks whether this node can write a snapshot. Locks no stripe.
+    /// Checks whether this node can write a snapshot. Returns its place, in a cluster. Locks no stripe.
     ///
     /// # Errors
     /// Why it cannot.
-    pub fn may_save(&self) -> Result<(), &'static str> {
-        if self.cluster.is_enabled {
-            Err("a node of a cluster has no snapshots")
-        } else if self.config.node.dir.is_none() {
+    pub fn may_save(&self) -> Result<Option<Place>, &'static str> {
+        if self.config.node.dir.is_none() {
             Err("this node has no state directory, see dir in its file")
+        } else if self.cluster.is_enabled {
+            self.cluster.place(self.clock.now().wall).map(Some).ok_or("this node does not have the data of a shard")
         } else {
-            Ok(())
+            Ok(None)
         }
     }
 }

@@ -181,6 +181,14 @@ impl Node {
     /// If the signal cannot be sent, or the node does not end.
     pub fn terminate(&mut self) -> Result<()> {
         process::terminate(self.pid)?;
+        self.until_gone()
+    }
+
+    /// Waits until the process has ended, whoever has started it.
+    ///
+    /// # Errors
+    /// If the node does not end.
+    pub fn until_gone(&mut self) -> Result<()> {
         match &mut self.restarted {
             Some(restarted) => restarted.until_ended().map(drop),
             None => process::until_gone(self.pid),

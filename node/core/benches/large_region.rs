@@ -77,7 +77,19 @@ impl Region {
             let (epoch, held) = (map.epoch(), Some(Held { incarnation: Incarnation::FIRST, until: Time::ZERO }));
             (
                 node.id,
-                (gossip, Report { node, number: 0, epoch, after: None, held, suspects: vec![], resigns_to: None }),
+                (
+                    gossip,
+                    Report {
+                        node,
+                        number: 0,
+                        epoch,
+                        after: None,
+                        held,
+                        suspects: vec![],
+                        resigns_to: None,
+                        saved: None,
+                    },
+                ),
             )
         };
         let nodes = founders.into_iter().zip(0..).map(process).collect();

@@ -2,7 +2,8 @@
 //!
 //! - `snapshot` is always complete. A new one is written to `snapshot.new`, synced, and renamed over it.
 //! - A file that cannot be loaded becomes `snapshot.refused.N`, with the first free number, and stays.
-//! - `snapshot.unserved` is there from the loading of a final snapshot until clients are served.
+//! - `snapshot.unserved` is there from the loading of a final snapshot until clients are served, on a lone node.
+//! - A node of a cluster loads when its sequencer says so.
 //! - All checksums are checked before the store gets any key, so a damaged file leaves the store untouched.
 
 use std::{
@@ -14,9 +15,14 @@ use std::{
     thread,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clock::{Now, State, limits::MARK_ABOVE_STAMPS};
-use meridian_node::{server::Server, snapshots::Saved};
+use meridian_node::{
+    cluster::replication::Shared,
+    server::Server,
+    snapshots::{NOT_CAUGHT_UP, Saved},
+};
+use node_core::cluster::{ClusterMap, Warm};
 use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Unserved, Writer};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +33,7 @@ use crate::{
 
 const FILE: &str = "snapshot";
 const NEW: &str = "snapshot.new";
+const REFUSED: &str = "snapshot.refused.";
 const UNSERVED: &str = "snapshot.unserved";
 
 /// A snapshot that a starting node has a use for.
@@ -65,6 +72,9 @@ impl Found {
             tracing::warn!(%reason, "the snapshot is not loaded: this node starts empty");
             return Ok(None);
         }
+        if start.node.is_some() {
+            return Ok(Some(Self { dir, reader, header, start: *start }));
+        }
         if let Some(state) = header.state_after(start.state) {
             state_dir.write(state)?;
         }
@@ -75,13 +85,31 @@ impl Found {
         Ok(Some(Self { dir, reader, header, start: *start }))
     }
 
-    /// Loads the snapshot into the empty store of a server that serves no clients yet.
+    /// Returns what the cluster has to know, if this node belongs to one.
+    pub(crate) fn warm(&self) -> Option<Warm> {
+        self.header.warm(self.start.accepts_loss)
+    }
+
+    /// Loads the snapshot of a node of a cluster, if it fits this map. Returns whether the store can be used.
+    pub(crate) fn load_in_cluster(mut self, server: &Server, shared: &Shared, map: &ClusterMap) -> bool {
+        let began = server.clock.now();
+        match Warm::load(&server.store, map, shared, || self.load_parts(server)) {
+            Ok(Ok(())) => self.announce(server, began),
+            Ok(Err(reason)) => tracing::warn!(%reason, "the snapshot is not loaded: this node starts empty"),
+            Err(error) => {
+                server.snapshots.refusal.refuse(error.to_string());
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Loads the snapshot into the empty store of a lone node that serves no clients yet.
     ///
     /// # Errors
     /// If the file cannot be loaded in spite of its checksums. The store then has a part of it, and must not be used.
     pub(crate) fn load(mut self, server: &Server, state_dir: &mut StateDir) -> anyhow::Result<Loaded> {
-        let (store, began) = (&server.store, server.clock.now());
-        self.header.prepare(store);
+        let began = server.clock.now();
         if let Err(error) = self.load_parts(server) {
             let kept = set_aside(&self.dir, &error)?;
             bail!("the snapshot is refused, and is kept as {}: {error}. The next start is empty", kept.display());
@@ -89,10 +117,7 @@ impl Found {
         // From here on the snapshot is not the last state. A client can be faster than the first round of housekeeping.
         let state = state_dir.state();
         state_dir.write(State { mark: state.mark.after(MARK_ABOVE_STAMPS), ..state })?;
-        let (keys, evicted) = (store.census().values, store.counters().evicted);
-        let (took, age) = (server.clock.now().monotonic - began.monotonic, began.wall.since(self.header.began));
-        server.snapshots.status().keys_loaded = keys;
-        tracing::info!(keys, evicted, ?took, age_seconds = age.as_secs(), "the snapshot is loaded");
+        self.announce(server, began);
         let Self { dir, header, start, .. } = self;
         Ok(Loaded {
             dir,
@@ -101,8 +126,16 @@ impl Found {
         })
     }
 
+    fn announce(&self, server: &Server, began: Now) {
+        let (keys, evicted) = (server.store.census().values, server.store.counters().evicted);
+        let (took, age) = (server.clock.now().monotonic - began.monotonic, began.wall.since(self.header.began));
+        server.snapshots.status().keys_loaded = keys;
+        tracing::info!(keys, evicted, ?took, age_seconds = age.as_secs(), "the snapshot is loaded");
+    }
+
     /// Reads on this thread, and applies each part on one of several others.
     fn load_parts(&mut self, server: &Server) -> Result<(), ReadError> {
+        self.header.prepare(&server.store);
         let threads = server.config.node.worker_count().min(PARTS);
         thread::scope(|scope| {
             let (mut queues, mut loading) = (Vec::new(), Vec::new());
@@ -150,7 +183,6 @@ impl Loaded {
     /// # Errors
     /// If the state directory cannot be changed.
     pub(crate) fn catch_up(self, server: &Server, interrupted: &CancellationToken) -> anyhow::Result<Fate> {
-        const REASON: &str = "no other region has sent all its changes in time, from all its shards";
         let began = server.clock.now().monotonic;
         if self.needs_catch_up {
             tracing::info!("clients wait until the snapshot has caught up with another region");
@@ -159,11 +191,9 @@ impl Loaded {
             } else if interrupted.is_cancelled() {
                 return Ok(Fate::Interrupted);
             } else if self.is_served_alone {
-                tracing::warn!(reason = REASON, "the snapshot is served, although it may be outdated");
+                tracing::warn!(reason = NOT_CAUGHT_UP, "the snapshot is served, although it may be outdated");
             } else {
-                let kept = set_aside(&self.dir, &REASON)?;
-                let kept = kept.display();
-                tracing::warn!(reason = REASON, %kept, "the snapshot is refused: this node starts empty");
+                refuse(&self.dir, NOT_CAUGHT_UP)?;
                 return Ok(Fate::Refused);
             }
         }
@@ -184,9 +214,26 @@ fn remove_note(dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Sets aside a snapshot that was loaded and must not be served.
+///
+/// # Errors
+/// If the file cannot be renamed.
+pub(crate) fn refuse(dir: &Path, reason: &str) -> anyhow::Result<()> {
+    let kept = set_aside(dir, &reason)?;
+    let kept = kept.display();
+    tracing::warn!(reason, %kept, "the snapshot is refused: this node starts empty");
+    Ok(())
+}
+
+/// Returns how many snapshots were set aside in a directory.
+pub(crate) fn count_refused(dir: &Path) -> usize {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(REFUSED)).count()
+}
+
 /// Renames a file that cannot be loaded, so that no later snapshot replaces it. Returns its new path.
 fn set_aside(dir: &Path, reason: &dyn Display) -> anyhow::Result<PathBuf> {
-    let mut names = (1_u32..).map(|number| dir.join(format!("{FILE}.refused.{number}")));
+    let mut names = (1_u32..).map(|number| dir.join(format!("{REFUSED}{number}")));
     let kept = names.find(|path| path.symlink_metadata().is_err()).context("no name is free")?;
     fs::rename(dir.join(FILE), &kept)
         .with_context(|| format!("the snapshot in {} is refused, and cannot be renamed: {reason}", dir.display()))?;
@@ -197,9 +244,6 @@ fn set_aside(dir: &Path, reason: &dyn Display) -> anyhow::Result<PathBuf> {
 pub(crate) fn run(server: &Arc<Server>, dir: &Path) {
     let interval = server.config.snapshot.interval.duration();
     let mut schedule = interval.map(|interval| Schedule::new(interval, server.clock.now().monotonic));
-    if let (true, Err(reason)) = (server.config.snapshot.is_written_at_stop(), server.may_save()) {
-        tracing::warn!(reason, "the section [snapshot] has no effect");
-    }
     while !server.stopping.is_cancelled() {
         let (now, status) = (server.clock.now().monotonic, server.snapshots.status().clone());
         let is_due = schedule.is_some_and(|schedule| schedule.is_due(now))
@@ -224,7 +268,7 @@ pub(crate) fn save_at_stop(server: &Server, dir: &Path, state: State) -> anyhow:
     let is_wanted = server.snapshots.status().at_stop.unwrap_or_else(|| server.config.snapshot.is_written_at_stop());
     match server.may_save() {
         _ if !is_wanted => {}
-        Ok(()) => save(server, dir, Some(state)).context("cannot save the snapshot of this stop")?,
+        Ok(_) => save(server, dir, Some(state)).context("cannot save the snapshot of this stop")?,
         Err(reason) => tracing::warn!(reason, "no snapshot is written at this stop"),
     }
     Ok(())
@@ -257,9 +301,9 @@ fn save(server: &Server, dir: &Path, stop: Option<State>) -> anyhow::Result<()> 
 
 /// Replaces the file. Returns the new one, and the changes of the store that it covers at least.
 fn write(server: &Server, dir: &Path, stop: Option<State>, began: Now) -> anyhow::Result<(Saved, u64)> {
-    server.may_save().map_err(anyhow::Error::msg)?;
+    let place = server.may_save().map_err(anyhow::Error::msg)?;
     let (store, has_stopped) = (&server.store, stop.is_some());
-    let header = Header::of(store, began.wall, stop);
+    let header = Header::of(store, began.wall, stop, place);
     let (mut file, mut out) = (create_private(&dir.join(NEW))?, Vec::new());
     let (mut writer, mut bytes, mut synced) = (Writer::begin(store, &header, &mut out), 0, 0);
     let (now, changes) = loop {
@@ -287,6 +331,10 @@ fn write(server: &Server, dir: &Path, stop: Option<State>, began: Now) -> anyhow
             synced = bytes;
         }
     };
+    if let Some(place) = &header.place {
+        let lasts = server.may_save().ok().flatten().is_some_and(|later| place.lasts_until(&later));
+        ensure!(lasts, "the shard has got another primary or other slots meanwhile");
+    }
     writer.finish(now, &mut out);
     file.write_all(&out)?;
     file.sync_data()?;

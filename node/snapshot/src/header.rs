@@ -3,15 +3,20 @@
 //! A snapshot is *final* if it was written at a clean stop, and no process has served clients since. It then
 //! has the last state that every key had in this region. Any other snapshot may hold keys that were deleted later. So
 //! may a final one if other regions have run meanwhile, until the node has caught up with them.
+//!
+//! In a cluster the map decides instead of the state directory: see [`Warm`].
 
 use clock::{Incarnation, Origin, RegionId, State, Time};
-use node_core::store::Store;
+use node_core::{
+    cluster::{NodeId, Place, Warm},
+    store::Store,
+};
 use serde::{Deserialize, Serialize};
 
 /// What a snapshot says about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The origin of the node that has written it.
+    /// The origin of the node that has written it, or of its primary.
     pub source: Origin,
     /// The birth of that origin.
     pub birth: Time,
@@ -22,6 +27,8 @@ pub struct Header {
     pub stop: Option<Time>,
     /// Whether other regions may have had its keys.
     pub is_linked: bool,
+    /// Its place in the history of a shard, if a node of a cluster has written it.
+    pub place: Option<Place>,
 }
 
 /// A node that starts.
@@ -33,8 +40,8 @@ pub struct Start {
     pub state: State,
     /// The note that its directory has, if any.
     pub unserved: Option<Unserved>,
-    /// Whether it belongs to a cluster.
-    pub is_in_cluster: bool,
+    /// Its id, if it belongs to a cluster.
+    pub node: Option<NodeId>,
     /// Whether it has other regions.
     pub has_peers: bool,
     /// Whether its operator accepts a snapshot that is not final.
@@ -58,8 +65,8 @@ pub enum Unfit {
     #[error("it is of the region with the id {0}")]
     OtherRegion(RegionId),
     /// The cluster map decides which node has the keys of a slot.
-    #[error("a node of a cluster gets its keys from its primary or from other regions")]
-    InCluster,
+    #[error("a snapshot only fits the node that has written it, if either belongs to a cluster")]
+    OtherNode,
     /// It is not final.
     #[error("keys may have changed after it was written, and snapshot.accept_loss is not set")]
     NotFinal,
@@ -74,13 +81,27 @@ struct Stored {
     stop: Option<Time>,
     #[serde(default)]
     is_linked: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    place: Option<Place>,
 }
 
 impl Header {
     /// Returns the header for a snapshot of `store`. `stop` is the state that a node leaves at a clean stop.
-    pub fn of(store: &Store, began: Time, stop: Option<State>) -> Self {
-        let (source, is_linked) = (store.origin(), store.settings().has_known_peers());
-        Self { source, birth: store.matrix().birth(source), began, stop: stop.map(|state| state.mark), is_linked }
+    pub fn of(store: &Store, began: Time, stop: Option<State>, place: Option<Place>) -> Self {
+        let (own, matrix, is_linked) = (store.origin(), store.matrix(), store.settings().has_known_peers());
+        let source = matrix.speakers(own.region()).next().map_or(own, |(origin, _)| origin);
+        let source = if own.incarnation() == Incarnation::UNBORN { source } else { own };
+        Self { source, birth: matrix.birth(source), began, stop: stop.map(|state| state.mark), is_linked, place }
+    }
+
+    /// Returns what the cluster has to know, if this is the snapshot of one of its nodes.
+    pub fn warm(&self, accepts_loss: bool) -> Option<Warm> {
+        Some(Warm {
+            place: self.place.clone()?,
+            is_of_stop: self.stop.is_some(),
+            is_linked: self.is_linked,
+            accepts_loss,
+        })
     }
 
     /// Checks whether a node may load this snapshot.
@@ -90,9 +111,9 @@ impl Header {
     pub fn check(&self, start: &Start) -> Result<(), Unfit> {
         if self.source.region() != start.region {
             Err(Unfit::OtherRegion(self.source.region()))
-        } else if start.is_in_cluster {
-            Err(Unfit::InCluster)
-        } else if !start.accepts_loss && !self.is_final(start) {
+        } else if start.node != self.place.as_ref().map(|place| place.node) {
+            Err(Unfit::OtherNode)
+        } else if start.node.is_none() && !start.accepts_loss && !self.is_final(start) {
             Err(Unfit::NotFinal)
         } else {
             Ok(())
@@ -129,21 +150,21 @@ impl Header {
         (!found.incarnation.is_after(source)).then(|| State { incarnation: source.next(), mark })
     }
 
-    /// Makes an empty store ready for the [loaders](crate::Loader). Afterwards it has to begin an incarnation.
+    /// Makes an empty store ready for the [loaders](crate::Loader). Afterwards it has to lead or follow an incarnation.
     pub fn prepare(&self, store: &Store) {
         store.follow(self.source, self.birth);
     }
 
     /// Returns the payload of the first block.
     pub fn encode(&self) -> Vec<u8> {
-        let Self { source, birth, began, stop, is_linked } = *self;
-        let stored = Stored { source: source.bits(), birth, began, stop, is_linked };
+        let Self { source, birth, began, stop, is_linked, place } = self.clone();
+        let stored = Stored { source: source.bits(), birth, began, stop, is_linked, place };
         rmp_serde::to_vec_named(&stored).expect("numbers can be written to memory")
     }
 
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
-        let Stored { source, birth, began, stop, is_linked } = rmp_serde::from_slice(payload).ok()?;
+        let Stored { source, birth, began, stop, is_linked, place } = rmp_serde::from_slice(payload).ok()?;
         let source = Origin::from_bits(source).ok().filter(|source| source.incarnation() != Incarnation::UNBORN)?;
-        Some(Self { source, birth, began, stop, is_linked })
+        Some(Self { source, birth, began, stop, is_linked, place })
     }
 }

@@ -5,8 +5,7 @@
 //! [`Reader`] checks the file, and each [`Loader`] applies a part of it as a replica would.
 //!
 //! A snapshot is an old copy, and any of its keys may have been deleted since. The [`Header`] decides whether a node
-//! may load it. A node of a cluster never does. A snapshot also says what its node had seen of other regions, so these
-//! send only the rest.
+//! may load it. A snapshot also says what its node had seen, so its primary or other regions send only the rest.
 //!
 //! # The file
 //! ```text

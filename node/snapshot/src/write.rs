@@ -47,6 +47,8 @@ pub struct Writer {
     frame: Vec<u8>,
     /// The origin of the store at the beginning.
     origin: Origin,
+    /// See [`Header::source`].
+    source: Origin,
     /// See [`Header::is_linked`].
     is_linked: bool,
     /// The slots that were not scanned to their end yet.
@@ -79,11 +81,12 @@ impl Writer {
     pub fn begin(store: &Store, header: &Header, out: &mut Vec<u8>) -> Self {
         let mut chain = Chain::begin(out);
         chain.put(HEADER, &header.encode(), out);
-        let unscanned = store.owned().map_or_else(SlotSet::all, |owned| SlotSet::clone(&owned));
+        let owned = || store.owned().map_or_else(SlotSet::all, |owned| SlotSet::clone(&owned));
+        let unscanned = header.place.as_ref().map_or_else(owned, |place| place.slots.clone());
         let feed = Feed::of_snapshot(store, unscanned.clone());
         let parts = (0..PARTS).map(|_| Part::default()).collect();
-        let (origin, is_linked) = (header.source, header.is_linked);
-        Self { feed, parts, chain, frame: Vec::new(), origin, is_linked, unscanned, bytes: [0; 2] }
+        let (origin, source, is_linked) = (store.origin(), header.source, header.is_linked);
+        Self { feed, parts, chain, frame: Vec::new(), origin, source, is_linked, unscanned, bytes: [0; 2] }
     }
 
     /// Appends the next bytes to `out`, if there are any yet. Returns whether the snapshot has the present state of the
@@ -134,7 +137,7 @@ impl Writer {
             part.batches += 1;
             let envelope = Envelope {
                 version: BATCH_VERSION,
-                origin: self.origin,
+                origin: self.source,
                 epoch: 0,
                 sequence: part.batches,
                 round: 0,

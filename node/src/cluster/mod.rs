@@ -32,7 +32,7 @@ use config::Secret;
 use metrics::counter;
 use node_core::{
     cluster::{
-        Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Role, Routing, Run,
+        Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Place, Role, Routing, Run,
         Sequencer, SequencerOptions, ShardId,
         control::{Request, Response},
     },
@@ -255,6 +255,7 @@ impl Cluster {
         }
         match map.role(self.me) {
             None => Err("this node is not a member of the cluster: `meridian cluster add-node` adds it"),
+            Some(_) if self.is_loaded() => Err("this node has loaded a snapshot, and waits for what that lacks"),
             Some(Role::Primary) if self.is_outvoted() => {
                 Err("this node's clock disagrees with most of its region, so it takes no writes")
             }
@@ -306,10 +307,22 @@ impl Cluster {
         if node == self.me { self.lacks_data() } else { self.observed(node).loading }
     }
 
-    /// Returns whether this node is a replica that is still loading its data.
+    /// Returns whether this node is a replica that is still loading its data, or has a snapshot that has not caught up.
     #[inline]
     pub(crate) fn lacks_data(&self) -> bool {
-        self.is_replica() && !self.has_copy()
+        !self.has_copy() && (self.is_replica() || self.is_loaded())
+    }
+
+    /// Returns whether the store has keys from a snapshot that must not be served yet.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.running.get().is_some_and(|running| running.replication.progress.is_loaded())
+    }
+
+    /// Returns the place of a snapshot that begins `now`, if this node can write one.
+    pub(crate) fn place(&self, now: Time) -> Option<Place> {
+        let replication = &self.running.get()?.replication;
+        let sequencer = self.sequencer.lock().unwrap_or_else(PoisonError::into_inner);
+        sequencer.place(&replication.progress.lock(), now)
     }
 
     /// Returns whether the store has had a full copy of its shard, if this node replicates at all.

@@ -48,7 +48,7 @@ pub(super) fn last_save_time(server: &Server) -> u32 {
 }
 
 fn request(server: &Server) -> Result<u64, Failure> {
-    server.may_save().map(|()| server.snapshots.request()).map_err(refusal)
+    server.may_save().map(|_| server.snapshots.request()).map_err(refusal)
 }
 
 fn refusal(reason: &str) -> Failure {

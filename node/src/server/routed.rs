@@ -71,7 +71,7 @@ impl<'w> Routed<'w> {
         // This comes first: from here on other threads wait for this turn.
         let turn = worker.server.turns.begin(worker.index);
         let routing = cluster.routing();
-        let loading = routing.role() == Some(Role::Replica) && cluster.lacks_data();
+        let loading = cluster.lacks_data();
         Self {
             cluster,
             store: &worker.server.store,
@@ -175,7 +175,7 @@ impl<'w> Routed<'w> {
         self.cluster.map()
     }
 
-    /// Returns whether this is a replica that is still receiving its data, so that a missing key may exist.
+    /// Returns whether this node is still receiving its data, so that it may lack keys or have deleted ones.
     #[inline]
     pub(super) const fn is_loading(&self) -> bool {
         self.loading

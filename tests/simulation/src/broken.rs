@@ -54,6 +54,8 @@ pub enum Broken {
     IgnoresReach,
     /// A lone node starts empty in spite of the snapshot of its clean stop.
     LoadsNoSnapshot,
+    /// A node of a cluster takes any snapshot for that of its clean stop.
+    TrustsOldSnapshots,
     /// New expiries do not reach other regions.
     LosesExpiries,
     /// A primary forgets stamps at once, and does not count that as early.

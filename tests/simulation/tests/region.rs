@@ -42,6 +42,16 @@ fn unrest_among_leaders_gives_no_slot_two_primaries_and_loses_no_replicated_writ
 }
 
 #[test]
+fn clean_stops_of_all_nodes_lose_nothing() {
+    run_all(Weather::Restarts);
+}
+
+#[test]
+fn old_snapshots_undo_no_replicated_write() {
+    run_all(Weather::StormyRestarts);
+}
+
+#[test]
 fn same_seed_makes_the_same_world() {
     for (seed, weather) in
         [(1, Weather::Calm), (2, Weather::Stormy), (3, Weather::Restless), (4, Weather::ReplicasAway)]
@@ -66,6 +76,10 @@ enum Weather {
     ReplicasAway,
     /// Processes fail, leaders are deposed for no reason, and messages are late or lost.
     Restless,
+    /// Replicas, or all nodes at once, stop with snapshots.
+    Restarts,
+    /// Any node stops with a snapshot, or fails and finds an old one.
+    StormyRestarts,
 }
 
 impl Weather {
@@ -75,6 +89,8 @@ impl Weather {
             Self::Stormy => Region::alone(seed, true, broken),
             Self::ReplicasAway => Region::with_replicas_away(seed, broken),
             Self::Restless => Region::restless(seed, broken),
+            Self::Restarts => Region::with_snapshots(seed, false, broken),
+            Self::StormyRestarts => Region::with_snapshots(seed, true, broken),
         }
     }
 
@@ -85,6 +101,8 @@ impl Weather {
             Self::Stormy => "replicated_writes",
             Self::ReplicasAway => "freshly_moved_slots",
             Self::Restless => "unrest_among_leaders",
+            Self::Restarts => "clean_stops",
+            Self::StormyRestarts => "old_snapshots",
         }
     }
 }
@@ -149,6 +167,7 @@ shows! {
     moving_slots_without_replicas_is_detected: MovesWithoutReplicas ReplicasAway 4,
     acknowledging_wait_without_a_replica_is_detected: WaitsForNobody Stormy 14,
     acknowledging_wait_with_unconfirmed_slots_is_detected: ConfirmsTooSoon ReplicasAway 118,
+    trusting_an_old_snapshot_is_detected: TrustsOldSnapshots StormyRestarts 32,
 
     // The leader, its reports and leases.
     missing_wait_for_the_lease_is_detected: NoWaitForLease Restless 9,

@@ -36,6 +36,7 @@ const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../seeds/fields.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../seeds/streams.txt");
+const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../seeds/snapshots.txt");
 const ONCE_FAILED_WARM: &str = include_str!("../../seeds/warm.txt");
 const ONCE_FAILED_LINKED: &str = include_str!("../../seeds/linked.txt");
 
@@ -122,6 +123,19 @@ fn regions_keep_their_promises_with_linked_restarts() {
 }
 
 #[test]
+fn regions_keep_their_promises_with_snapshots_in_clusters() {
+    let mut starts = 0;
+    for options in
+        Seeds::choose(ONCE_FAILED_SNAPSHOTS, SEEDS_WITH_WARM_RESTARTS).all().map(WorldOptions::with_snapshots)
+    {
+        let mut world = World::new(options);
+        world.run().unwrap_or_else(|wrong| fail(options, &wrong));
+        starts += world.warm_starts();
+    }
+    assert!(starts > 0, "no snapshot was loaded");
+}
+
+#[test]
 fn bystanders_detects_a_snapshot_that_is_not_loaded() {
     shows(Broken::LoadsNoSnapshot, "bystanders", WorldOptions::with_warm_restarts, 1);
 }
@@ -195,6 +209,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_snapshots: true, .. } => (seed, "with_snapshots"),
         WorldOptions { seed, restarts_linked: true, .. } => (seed, "with_linked_restarts"),
         WorldOptions { seed, has_warm_restarts: true, .. } => (seed, "with_warm_restarts"),
         WorldOptions { seed, has_fields: true, .. } => (seed, "with_fields"),

@@ -230,5 +230,6 @@ fn report() -> Report {
         held: None,
         suspects: vec![(node(1), Run(1))],
         resigns_to: None,
+        saved: None,
     }
 }

@@ -47,7 +47,14 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
 }
 
 fn header() -> Header {
-    Header { source: origin(1), birth: Time::ZERO, began: NOW.wall, stop: Some(NOW.wall), is_linked: false }
+    Header {
+        source: origin(1),
+        birth: Time::ZERO,
+        began: NOW.wall,
+        stop: Some(NOW.wall),
+        is_linked: false,
+        place: None,
+    }
 }
 
 fn store(origin: Origin) -> Store {

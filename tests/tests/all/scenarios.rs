@@ -54,6 +54,12 @@ fn regions_converge_after_one_loses_its_memory_while_all_write() -> Result<()> {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
+fn warm_restarts_bring_back_no_deleted_key() -> Result<()> {
+    passes("warm-restarts")
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
     let oracles =
         ["bystanders", "members", "streams", "fields", "flushes", "whole", "sessions", "fills", "tracking", "messages"];

@@ -81,6 +81,8 @@ pub struct ShardIncarnation {
     pub is_restamped: bool,
     /// The epoch at which the shard last began an incarnation because other regions refused it.
     pub outlived: Epoch,
+    /// The epoch of the last promotion that may have lost writes.
+    pub failed_over: Epoch,
 }
 
 /// Where the clock of a new primary begins.
@@ -107,8 +109,8 @@ impl Assignment {
     pub fn of(map: &ClusterMap, me: NodeId, run: Run, max_drift: Duration) -> Self {
         let Some((id, shard)) = map.shard_of(me) else { return Self::Idle };
         let Some(origin) = map.origin(id) else { return Self::Idle };
-        let incarnation =
-            ShardIncarnation { origin, birth: shard.birth, is_restamped: shard.is_restamped, outlived: shard.outlived };
+        let Shard { birth, is_restamped, outlived, failed_over, .. } = *shard;
+        let incarnation = ShardIncarnation { origin, birth, is_restamped, outlived, failed_over };
         let bus = |node: NodeId| map.node(node).map(|node| Arc::from(node.addresses.bus()));
         if shard.primary != me {
             let primary = shard.primary;

@@ -22,6 +22,7 @@ fn requests_of_the_first_version_keep_their_bytes() {
         held: None,
         suspects: Vec::new(),
         resigns_to: Some((node, run)),
+        saved: None,
     };
     let gateway = Attachment {
         region: RegionId::new(1).expect("the region id is valid"),

@@ -18,6 +18,10 @@
 //!    nodes, since their data may come back, but not longer than [`ControllerOptions::patience`]. Then the primary
 //!    continues empty if it is back; otherwise a replica does.
 //!
+//! A primary that is back with the [snapshot](super::Warm) of its clean stop has all records, and is promoted at once.
+//! Only if it would have to catch up with other regions does a replica with a copy of its incarnation come first. Any
+//! other snapshot only comes before an empty node, and only if its operator accepts a loss.
+//!
 //! # What "after" means
 //! A report may be delayed for long, so its arrival says nothing about when it was made. So each answer has a
 //! [`Moment`], and each report has the latest moment that the node has received: the report was made after that. A
@@ -56,6 +60,7 @@ use super::{
     id::{Epoch, NodeId, Run, ShardId, Term},
     lease::Lease,
     map::{ClusterMap, Health, Node, Role, Shard},
+    warm::Saved,
 };
 
 /// The time limits of a controller.
@@ -88,6 +93,9 @@ pub struct Report {
     /// The successor, if the node is a primary that resigns. The node has given up its lease, and the successor's run
     /// has all its data.
     pub resigns_to: Option<(NodeId, Run)>,
+    /// The snapshot that the node has found, until it holds data. Versions up to 0.2.0 do not send this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved: Option<Saved>,
 }
 
 /// A moment in a leader's term. Only that leader knows its time; for other nodes it is a token, and a greater one is
@@ -324,12 +332,11 @@ impl Controller {
     /// Returns the command that replaces a primary.
     fn replacement_command(&self, now: Duration, leads: Leads, wall: Time) -> Option<MapCommand> {
         self.map.shards().filter(|(_, shard)| self.must_be_replaced(shard)).find_map(|(id, shard)| {
-            let successor = self.successor(shard);
-            let (node, run) = match successor {
-                Some(successor) => self.eligible(id, successor)?,
+            let ((node, run), has_all) = match self.successor(shard) {
+                Some(successor) => (self.eligible(id, successor)?, true),
                 None => self.heir(now, self.lease_is_over_at(leads, id, shard), id, shard)?,
             };
-            let (former, has_all) = ((shard.primary, shard.run), successor.is_some());
+            let former = (shard.primary, shard.run);
             Some(MapCommand::Promote { shard: id, node, run, former, has_all, at: wall })
         })
     }
@@ -352,22 +359,31 @@ impl Controller {
         granted + Lease::waits(self.options.lease)
     }
 
-    /// Returns the next primary, once every node that could become it has reported since `over`.
-    fn heir(&self, now: Duration, over: Duration, id: ShardId, shard: &Shard) -> Option<(NodeId, Run)> {
-        let (mut full, mut empty) = (None, None);
+    /// Returns the next primary, once every node that could become it has reported since `over`, and whether it has
+    /// all records.
+    fn heir(&self, now: Duration, over: Duration, id: ShardId, shard: &Shard) -> Option<((NodeId, Run), bool)> {
+        let (mut full, mut last, mut saved, mut empty) = (None, None, None, None);
         for (member, node) in self.map.nodes().filter(|(_, node)| node.shard == id && node.health == Health::Up) {
             let received = self.reports.get(&member).filter(|received| received.report.node.run == node.run)?;
             self.made_after(received).filter(|made| *made >= over)?;
-            match self.fresh(now, member)?.held {
-                Some(held) => full = full.max(Some((rank(shard, held), member, node.run))),
-                None if member == shard.primary => empty = Some((member, node.run)),
-                None => empty = empty.or(Some((member, node.run))),
+            let (report, heir) = (self.fresh(now, member)?, (member, node.run));
+            match (report.held, report.saved) {
+                (Some(held), _) => full = full.max(Some((rank(shard, held), heir))),
+                (None, Some(file)) if member == shard.primary && is_final(shard, file) => last = Some((file, heir)),
+                (None, Some(file)) if file.accepts_loss => saved = saved.max(Some((rank(shard, file.held), heir))),
+                (None, _) if member == shard.primary => empty = Some(heir),
+                (None, _) => empty = empty.or(Some(heir)),
             }
+        }
+        let has_current_copy = full.is_some_and(|((Reverse(age), _), _)| age == 0);
+        if let Some((_, heir)) = last.filter(|(file, _)| !(file.is_linked && has_current_copy)) {
+            return Some((heir, true));
         }
         // The data of a failed node may still come back.
         let is_waited_for = |(_, node): (NodeId, &Node)| node.shard == id && node.health == Health::Failed;
         let is_patient = now < over + self.options.patience && self.map.nodes().any(is_waited_for);
-        full.map(|(_, member, run)| (member, run)).or(empty.filter(|_| now >= over && !is_patient))
+        let lesser = saved.map(|(_, heir)| heir).or(empty).filter(|_| now >= over && !is_patient);
+        Some((full.map(|(_, heir)| heir).or(lesser)?, false))
     }
 
     /// Returns the earliest time at which the report was made, if it was made in this term.
@@ -380,6 +396,12 @@ impl Controller {
         let received = self.reports.get(&node)?;
         (now < received.at + self.options.fresh).then_some(&received.report)
     }
+}
+
+/// Returns whether a snapshot has the last state of the run in which the shard's primary was promoted. That run may have
+/// ended before it learned of a hand-over, but not of a failover: its clock would have had to jump.
+fn is_final(shard: &Shard, file: Saved) -> bool {
+    file.last_of == Some(shard.run) && (file.held.incarnation == shard.incarnation || shard.has_all)
 }
 
 /// Ranks nodes by the data they hold: first by how recent the primary is that they followed, then by how far they

@@ -52,6 +52,7 @@ impl Region {
             held: None,
             suspects: Vec::new(),
             resigns_to: None,
+            saved: None,
         }
     }
 

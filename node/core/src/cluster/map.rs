@@ -156,6 +156,10 @@ pub struct Shard {
     /// The epoch of the last promotion without [`has_all`](Self::has_all); zero if none is known.
     #[serde(default)]
     pub failed_over: Epoch,
+    /// The last epoch at which slots arrived, or the primary began an incarnation without a promotion; zero if none is
+    /// known.
+    #[serde(default)]
+    pub reshaped: Epoch,
 }
 
 /// The state of a slot that is moving to another shard.
@@ -387,7 +391,7 @@ impl ClusterMap {
         let incarnation = self.take_incarnation();
         // The primary stays the same, and so does everything that began with its promotion.
         let shard = self.shards.get_mut(&id).ok_or(Refused::UnknownShard(id))?;
-        (shard.incarnation, shard.outlived) = (incarnation, self.epoch.next());
+        (shard.incarnation, shard.outlived, shard.reshaped) = (incarnation, self.epoch.next(), self.epoch.next());
         self.claim_lead = self.claim_lead.max(at.unix_ms().saturating_mul(CLAIM_EPOCHS_PER_MS));
         Ok(MapEvent::Outlived(id))
     }
@@ -404,6 +408,7 @@ impl ClusterMap {
         let incarnation = self.take_incarnation();
         let shard = self.shards.get_mut(&id).ok_or(Refused::UnknownShard(id))?;
         (shard.incarnation, shard.birth, shard.is_restamped) = (incarnation, at, true);
+        shard.reshaped = self.epoch.next();
         Ok(MapEvent::Restamped(id))
     }
 
@@ -522,6 +527,7 @@ impl ClusterMap {
             return Err(Refused::Outdated);
         }
         self.owners.give(&slots, to);
+        self.shards.entry(to).and_modify(|shard| shard.reshaped = self.epoch.next());
         slots.iter().for_each(|slot| _ = self.moves.remove(&slot));
         Ok(MapEvent::Moved(slots, to))
     }
@@ -581,6 +587,7 @@ impl ClusterMap {
             is_restamped: false,
             outlived: Epoch::default(),
             failed_over: Epoch::default(),
+            reshaped: Epoch::default(),
         };
         self.shards.insert(id, shard);
         Ok(id)

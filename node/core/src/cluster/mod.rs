@@ -26,7 +26,7 @@
 //! map names the run in which a shard's primary holds its data. A primary that crashed and is back within its lease is
 //! a different run: it may not serve, and a replica that has the data is promoted instead. Each promotion gets an
 //! incarnation that no stamp has yet, so a primary that continues with less data never claims to have seen what was
-//! lost.
+//! lost. A node with a snapshot may continue with that: see [`Warm`].
 //!
 //! # A node's view
 //! A node derives its [`Assignment`] from the map. Its [`Tenure`] says from when until when it may act on that, and its
@@ -75,6 +75,7 @@ pub mod sequencer;
 mod tenure;
 mod transfers;
 mod voters;
+mod warm;
 
 pub use assignment::{Assignment, MovingSlots, ShardIncarnation, Start, foreign, leaving};
 pub use clocks::Clocks;
@@ -96,3 +97,4 @@ pub use sequencer::{NodeState, Sequencer, SequencerOptions};
 pub use tenure::{Holding, Tenure};
 pub use transfers::{Following, MayNotGive, Offer, OfferReply, SlotOverride, Transfers};
 pub use voters::{Group, choose_voters, choose_witness};
+pub use warm::{Outdated, Place, Saved, Warm};

@@ -4,11 +4,12 @@
 //! Carrying out an assignment takes time: connections of the former one end, a mark is persisted, a copy arrives. A
 //! lease has no effect until the store stamps under the incarnation that the lease is for ([`Tenure`](super::Tenure)).
 //! Until a replica has received a full copy, it claims to hold nothing, or only the data that it had as a primary. And
-//! a replica is not fed until it has returned the records that its primary is missing.
+//! a replica is not fed until it has returned the records that its primary is missing. What a node has loaded from a
+//! [snapshot](Warm) does not count as held until it has caught up.
 
 use clock::{Incarnation, Now, Origin, Time};
 
-use super::{Epoch, Held};
+use super::{Epoch, Held, Saved, Warm, warm::Stage};
 use crate::{slot::SlotSet, store::Store};
 
 /// The progress of a node; see the module documentation.
@@ -22,9 +23,18 @@ pub struct Progress {
     has_returned: bool,
     is_outdated: bool,
     unsure: SlotSet,
+    /// The last failover before the present assignment, and the last one before the incarnation that is held.
+    failed_over: (Epoch, Epoch),
+    /// The snapshot of this start, until the node has caught up or has no use for it.
+    warm: Option<(Warm, Stage)>,
 }
 
 impl Progress {
+    /// Returns the progress of a process that has found this snapshot.
+    pub fn with_snapshot(warm: Warm) -> Self {
+        Self { warm: Some((warm, Stage::Found)), ..Self::default() }
+    }
+
     /// Returns the incarnation under which local writes can be stamped.
     pub const fn serving(&self) -> Option<Incarnation> {
         self.serves
@@ -39,6 +49,33 @@ impl Progress {
     /// Returns how much data the node holds, without a look at the store: a script may hold its stripes for long.
     pub fn held(&self) -> Option<Held> {
         self.holds.map(|incarnation| Held { incarnation, until: self.until })
+    }
+
+    /// Returns what the node offers the leader instead of data that it holds.
+    pub fn saved(&self) -> Option<Saved> {
+        self.warm().map(Warm::saved)
+    }
+
+    /// Returns whether the store has keys from a snapshot that must not be served yet.
+    pub const fn is_loaded(&self) -> bool {
+        matches!(self.warm, Some((_, Stage::Loaded | Stage::CatchingUp { .. })))
+    }
+
+    /// Returns whether this primary waits until other regions have sent what its snapshot lacks. It feeds no node
+    /// meanwhile.
+    pub const fn is_catching_up(&self) -> bool {
+        matches!(self.warm, Some((_, Stage::CatchingUp { .. })))
+    }
+
+    /// Ends that wait. Returns whether the node serves from here on. If not, its store must not be used.
+    pub fn end_catch_up(&mut self, has_caught_up: bool) -> bool {
+        let Some((warm, Stage::CatchingUp { incarnation, is_final })) = &self.warm else { return true };
+        // Other regions would not send back the later deletes of a snapshot that was served alone and is not final.
+        let serves = has_caught_up || warm.accepts_loss && *is_final;
+        if serves {
+            self.serves(*incarnation);
+        }
+        serves
     }
 
     /// Returns whether the primary may feed this node: whether the node has returned the records that its primary is
@@ -64,13 +101,15 @@ impl Progress {
     }
 
     /// Records that the store stamps under this incarnation.
-    pub const fn serves(&mut self, incarnation: Incarnation) {
+    pub fn serves(&mut self, incarnation: Incarnation) {
         (self.serves, self.holds, self.until) = (Some(incarnation), Some(incarnation), Time::MAX);
+        (self.failed_over.1, self.warm) = (self.failed_over.0, None);
     }
 
     /// Records that a replica begins to follow. Its store stamped as `former` before.
     pub fn follows(&mut self, former: Incarnation) {
         self.idle();
+        self.warm.iter_mut().for_each(|(_, stage)| *stage = Stage::Loaded);
         if former != Incarnation::UNBORN {
             self.holds = Some(former);
         }
@@ -95,6 +134,7 @@ impl Progress {
             self.until = Time::ZERO;
         }
         (self.holds, self.is_outdated) = (Some(of), false);
+        (self.failed_over.1, self.warm) = (self.failed_over.0, None);
     }
 
     /// Records that a replica has applied a watermark of its primary.
@@ -107,6 +147,46 @@ impl Progress {
     /// Records when the shard last began an incarnation because other regions refused it. Returns whether that is news.
     pub(super) fn record_outlived(&mut self, at: Epoch) -> bool {
         std::mem::replace(&mut self.outlived, at) != at
+    }
+
+    /// Returns what the node holds, if that is a state of its shard since the failover of this epoch.
+    pub(super) fn held_since(&self, failed_over: Epoch) -> Option<Held> {
+        let is_settled = self.failed_over.0 == failed_over && self.unsure.is_empty() && !self.is_outdated;
+        match self.warm {
+            // The next start needs a snapshot of this run.
+            Some((_, Stage::CatchingUp { incarnation, is_final: true })) => {
+                Some(Held { incarnation, until: Time::MAX })
+            }
+            _ => self.held().filter(|_| self.failed_over.1 == failed_over),
+        }
+        .filter(|_| is_settled)
+    }
+
+    pub(super) fn warm(&self) -> Option<&Warm> {
+        self.warm.as_ref().map(|(warm, _)| warm)
+    }
+
+    pub(super) fn forget_snapshot(&mut self) {
+        self.warm = None;
+    }
+
+    /// Records that the store gets the snapshot, which knows of the refusal at this epoch.
+    pub(super) fn record_loading(&mut self, outlived: Epoch) {
+        self.outlived = outlived;
+        self.warm.iter_mut().for_each(|(_, stage)| *stage = Stage::Loaded);
+    }
+
+    /// Records the last failover before a new assignment. Returns whether a loaded snapshot has to be dropped.
+    pub(super) fn record_history(&mut self, failed_over: Epoch, is_primary: bool) -> bool {
+        self.failed_over.0 = failed_over;
+        self.warm.take_if(|(warm, _)| !warm.survives(failed_over, is_primary)).is_some()
+    }
+
+    /// Records that the store stamps under this incarnation, but must not serve yet.
+    pub(super) fn catches_up(&mut self, incarnation: Incarnation) {
+        if let Some((warm, stage)) = &mut self.warm {
+            *stage = Stage::CatchingUp { incarnation, is_final: warm.is_continued(self.failed_over.0) };
+        }
     }
 }
 

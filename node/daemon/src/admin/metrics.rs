@@ -152,6 +152,7 @@ fn publish_snapshots(server: &Server) {
     gauge!(names::SNAPSHOT_TIMESTAMP_SECONDS).set(status.last.map_or(0, |last| last.at.unix_seconds()));
     gauge!(names::SNAPSHOT_DURATION_SECONDS).set(status.took.unwrap_or_default().as_secs_f64());
     gauge!(names::SNAPSHOT_LOADED_KEYS).set(status.keys_loaded as f64);
+    gauge!(names::SNAPSHOTS_REFUSED).set(status.refused as f64);
 }
 
 /// Updates the gauges that every process has.
@@ -170,6 +171,7 @@ fn describe() {
     describe_gauge!(names::SNAPSHOT_TIMESTAMP_SECONDS, "when this process last saved a snapshot; 0 if it never has");
     describe_gauge!(names::SNAPSHOT_DURATION_SECONDS, "how long the last snapshot took");
     describe_gauge!(names::SNAPSHOT_LOADED_KEYS, "keys that were loaded from a snapshot at the start");
+    describe_gauge!(names::SNAPSHOTS_REFUSED, "refused snapshots in the state directory at the start");
     describe_gauge!(names::BUILD_INFO, "1, with the version as a label");
     describe_gauge!(
         names::CERTIFICATE_END_TIMESTAMP_SECONDS,

@@ -48,6 +48,7 @@ use super::{control_loop::Reported, gossip::Suspects};
 use crate::{
     aside::aside,
     limits::{CENSUS_MAX, FIND_INTERVAL, REPORTS_WAITING},
+    snapshots::Found,
 };
 
 /// The parts that a node agent uses.
@@ -62,6 +63,8 @@ pub(crate) struct AgentParts {
     pub(crate) shared: Arc<Shared>,
     pub(crate) gateways: Arc<Gateways>,
     pub(crate) reports: mpsc::Sender<Reported>,
+    /// The snapshot of the last run, until it is loaded.
+    pub(crate) snapshot: Mutex<Option<Found>>,
 }
 
 /// See the head of this file.

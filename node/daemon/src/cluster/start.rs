@@ -52,7 +52,10 @@ use super::{
     control_loop::ControlLoop,
     gossip::{Gossiping, Suspects},
 };
-use crate::limits::{EMPTY_AFTER, GOSSIP_WAITING, LEAVE_MAX};
+use crate::{
+    limits::{EMPTY_AFTER, GOSSIP_WAITING, LEAVE_MAX},
+    snapshots::Found,
+};
 
 /// The running cluster tasks.
 pub(crate) struct Running {
@@ -100,6 +103,7 @@ pub(crate) fn start(
     socket: net::TcpListener,
     credentials: Option<Arc<Credentials>>,
     founder: Founder,
+    snapshot: Option<Found>,
 ) -> anyhow::Result<Running> {
     let cluster = server.cluster.clone();
     let (server, path) = (server.clone(), dir.to_owned());
@@ -111,7 +115,7 @@ pub(crate) fn start(
         };
         let stopping = server.stopping.clone();
         runtime.block_on(async {
-            let assembled = assemble(&server, &cluster, &path, credentials, founder).await;
+            let assembled = assemble(&server, &cluster, &path, credentials, founder, snapshot).await;
             match assembled {
                 Err(error) => drop(started.send(Err(error))),
                 Ok(assembly) => {
@@ -149,15 +153,19 @@ async fn assemble(
     dir: &Path,
     credentials: Option<Arc<Credentials>>,
     founder: Founder,
+    snapshot: Option<Found>,
 ) -> anyhow::Result<Assembly> {
     let config = &server.config.cluster;
     let bus = Bus::new(credentials.clone());
     let plane = Arc::new(ControlPlane::start(dir, server.config.node.disk_delay, founder.id, bus.clone()).await?);
     let (store, clock, mark) = (server.store.clone(), server.clock.clone(), server.mark.clone());
     let gateways = Arc::new(Gateways::new(founder.id, server.config.region.id, bus.clone(), clock.clone()));
-    let links = server.links.streams().map(|streams| Links::new(streams, gateways.clone()));
+    let links = server.links.streams().map(|streams| Links::new(server, streams, gateways.clone()));
     let (replication, feeds) =
         Replication::new(founder.id, store, clock, mark, bus.clone(), cluster.share_sequencer(), links);
+    if let Some(warm) = snapshot.as_ref().and_then(Found::warm) {
+        replication.shared().expect_snapshot(warm);
+    }
     let (packets, arrived) = mpsc::channel(GOSSIP_WAITING);
     let (reports, reported) = agent::reports();
     let suspects = Arc::new(Suspects::default());
@@ -190,6 +198,7 @@ async fn assemble(
         shared: replication.shared(),
         gateways: gateways.clone(),
         reports,
+        snapshot: snapshot.into(),
     }));
     cluster.attach(replication.shared(), gateways, agent.takeover_trigger());
     Ok(Assembly { bus, credentials, plane, agent, control_loop, gossiping, newcomer, packets, replication, feeds })

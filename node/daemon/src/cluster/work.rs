@@ -1,10 +1,15 @@
 //! The part of the agent that carries out the work of its [`Sequencer`](node_core::cluster::Sequencer): everything that
 //! takes time.
 
+use std::{
+    future::pending,
+    sync::{Arc, PoisonError},
+};
+
 use bus::Channel;
 use node_core::{
     cluster::{
-        Epoch, NodeId,
+        ClusterMap, Epoch, NodeId,
         control::Request,
         feeds::Drops,
         sequencer::{Declined, Outcome, Work, limits::CHANGE_MAX},
@@ -23,6 +28,7 @@ impl NodeAgent {
             Work::Quiet => self.parts.server.until_turns_passed().await,
             Work::PassStamps => self.pass_stamps().await,
             Work::Drop(slots, epoch) => self.drop_slots(slots, epoch).await,
+            Work::Load(map) => self.load_snapshot(map).await,
             Work::Call(to, request, patience) => return self.call_node(to, &request, patience).await,
             Work::Propose(command) => {
                 let proposed = self.propose_change(&command, CHANGE_MAX).await;
@@ -58,6 +64,15 @@ impl NodeAgent {
             });
         })
         .await;
+    }
+
+    async fn load_snapshot(&self, map: Arc<ClusterMap>) {
+        let (server, shared) = (self.parts.server.clone(), self.parts.shared.clone());
+        let found = self.parts.snapshot.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if !aside(move || found.is_none_or(|found| found.load_in_cluster(&server, &shared, &map))).await {
+            // The node starts again, and takes up no role until then.
+            pending().await
+        }
     }
 
     async fn call_node(&self, to: NodeId, request: &Request, patience: Duration) -> Outcome {

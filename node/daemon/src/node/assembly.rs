@@ -72,7 +72,10 @@ impl Node {
         };
         let regions = OtherRegions::new(links::peers(&config.peers), &said);
         let membership = Membership::of(&config, dir.as_ref())?;
-        let found = dir.as_mut().map(|dir| find_snapshot(&config, dir, &regions)).transpose()?.flatten();
+        let id = membership.as_ref().map(|own| own.id);
+        let mut found = dir.as_mut().map(|dir| find_snapshot(&config, dir, &regions, id)).transpose()?.flatten();
+        let has_snapshot = found.is_some();
+        let in_cluster = found.take_if(|_| id.is_some());
         let state = dir.as_ref().map_or(State::FIRST, StateDir::state);
         let incarnation = ShardIncarnation::of_lone_node(config.region.id, state, clock.now().wall);
         let store = Arc::new(build_store(&config, max_memory, &regions, incarnation, found.is_some()));
@@ -110,6 +113,7 @@ impl Node {
             server.store.begin_incarnation(incarnation.origin, incarnation.birth, incarnation.birth);
         }
         server.snapshots.status().changes = server.store.log_end();
+        server.snapshots.status().refused = path.as_deref().map_or(0, snapshots::count_refused);
         let certificates =
             certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
         let (housekeeping, sweeper) = Housekeeping::new(server.clone(), dir, certificates);
@@ -121,9 +125,9 @@ impl Node {
         addresses.gateway = Links::start(&server)?;
         let cluster = membership
             .zip(path.as_ref())
-            .map(|(own, path)| own.start(&server, path, credentials, &addresses))
+            .map(|(own, path)| own.start(&server, path, credentials, &addresses, in_cluster))
             .transpose()?;
-        if loaded.is_none() {
+        if !has_snapshot {
             // The loaded keys must not count as what an empty process holds.
             memory::note_start();
         }
@@ -138,6 +142,9 @@ impl Node {
             return if fate == Fate::Refused { Self::start_unless(interrupted, config, config_file) } else { Ok(None) };
         }
         // Not earlier: a schedule would replace a final snapshot with one that is not.
+        if path.is_none() && node.server.config.snapshot.is_written_at_stop() {
+            tracing::warn!(reason = node.server.may_save().err(), "the section [snapshot] has no effect");
+        }
         node.snapshots = path.map(|path| start_snapshots(&node.server, path)).transpose()?;
         node.acceptor = Some(start_acceptor(&node.server, listening, queues)?);
         node.announce();
@@ -193,11 +200,12 @@ impl Membership {
         dir: &Path,
         credentials: Option<Arc<Credentials>>,
         addresses: &Addresses,
+        snapshot: Option<Found>,
     ) -> anyhow::Result<start::Running> {
         let bus = self.socket.local_addr()?;
         let addresses = start::addresses(&server.config.cluster, addresses.redis, addresses.tls, bus);
         let founder = Founder { id: self.id, run: self.run, addresses };
-        start::start(server, dir, self.socket, credentials, founder)
+        start::start(server, dir, self.socket, credentials, founder, snapshot)
     }
 }
 
@@ -230,12 +238,17 @@ fn build_cluster(config: &NodeConfig, membership: Option<&Membership>) -> Cluste
 }
 
 /// Opens the snapshot in a state directory, if there is one to load.
-fn find_snapshot(config: &NodeConfig, dir: &mut StateDir, regions: &OtherRegions) -> anyhow::Result<Option<Found>> {
+fn find_snapshot(
+    config: &NodeConfig,
+    dir: &mut StateDir,
+    regions: &OtherRegions,
+    node: Option<NodeId>,
+) -> anyhow::Result<Option<Found>> {
     let start = snapshot::Start {
         region: config.region.id,
         state: dir.state(),
         unserved: snapshots::unserved(dir.path()),
-        is_in_cluster: config.cluster.listen.is_on(),
+        node,
         has_peers: !regions.all().is_empty(),
         accepts_loss: config.snapshot.accept_loss,
     };

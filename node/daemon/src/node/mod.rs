@@ -29,9 +29,10 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use config::{NodeConfig, Report};
 use meridian_node::{limits::FAREWELL, links::Links, process, server::Server};
+use node_core::slot::SlotSet;
 use tokio::{
     runtime::Builder,
     signal::unix::{Signal, SignalKind, signal},
@@ -107,48 +108,74 @@ pub fn run(
     runtime.block_on(async {
         // Installed first, so that a signal during the start also causes an orderly stop.
         let (mut signals, mut reloads) = (StopSignals::install()?, signal(SignalKind::hangup())?);
-        let interrupted = CancellationToken::new();
-        let Some(node) = start(config, config_file, &mut signals, &interrupted).await? else {
-            tracing::info!("stopped before the snapshot had caught up");
-            return Ok(());
-        };
-        let server = node.server.clone();
-        let (mut reloading, mut service) = (Reloading::new(server.clone()), Service::default());
-        let (mut looks, mut renewals) = (interval(SERVICE_CHECK_INTERVAL), interval(CERTIFICATES_INTERVAL));
-        // The certificates of a gateway that a reload has opened. Housekeeping watches those of the start.
-        let mut opened: Option<Certificates> = None;
-        let reason = loop {
-            tokio::select! {
-                _ = looks.tick(), if !service.is_ready() => {
-                    service.tell(server.readiness(server.clock.now()), server.cluster.awaits_operator());
-                }
-                _ = reloads.recv() => {
-                    let loaded = load();
-                    opened = opened.or_else(|| open_gateway(&server, loaded.as_ref().ok()?));
-                    reloading.reload(loaded);
-                }
-                _ = renewals.tick(), if opened.is_some() => opened.iter_mut().for_each(Certificates::look),
-                signal = signals.next() => break signal,
-                () = interrupted.cancelled() => break "a signal during the start",
-                () = server.ending.cancelled() => break "a client has sent SHUTDOWN",
-                () = server.stopping.cancelled() => break "a part of the node has failed",
-            }
-        };
-        tracing::info!(reason, "stopping");
-        // A part that has failed may have left half of a change.
-        let is_orderly = !server.stopping.is_cancelled();
-        service::notify_stopping();
-        tokio::select! {
-            () = leave(&server) => {}
-            _ = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
-        }
-        let disk = node.disk.clone().filter(|_| is_orderly);
-        if stop_in_time(node).await? {
-            save_at_stop(server, disk, &mut signals).await?;
-            tracing::info!("stopped");
+        let mut next = Some(config);
+        while let Some(config) = next {
+            next = serve(config, config_file.clone(), &load, &mut signals, &mut reloads).await?;
         }
         Ok(())
     })
+}
+
+/// Runs a node until it stops. Returns its configuration if it has to start again.
+async fn serve(
+    config: NodeConfig,
+    config_file: Option<String>,
+    load: &dyn Fn() -> Result<NodeConfig, Report>,
+    signals: &mut StopSignals,
+    reloads: &mut Signal,
+) -> anyhow::Result<Option<NodeConfig>> {
+    let interrupted = CancellationToken::new();
+    let Some(node) = start(config, config_file, signals, &interrupted).await? else {
+        tracing::info!("stopped before the snapshot had caught up");
+        return Ok(None);
+    };
+    let server = node.server.clone();
+    let (mut reloading, mut service) = (Reloading::new(server.clone()), Service::default());
+    let (mut looks, mut renewals) = (interval(SERVICE_CHECK_INTERVAL), interval(CERTIFICATES_INTERVAL));
+    // The certificates of a gateway that a reload has opened. Housekeeping watches those of the start.
+    let mut opened: Option<Certificates> = None;
+    let reason = loop {
+        tokio::select! {
+            _ = looks.tick(), if !service.is_ready() => {
+                service.tell(server.readiness(server.clock.now()), server.cluster.awaits_operator());
+            }
+            _ = reloads.recv() => {
+                let loaded = load();
+                opened = opened.or_else(|| open_gateway(&server, loaded.as_ref().ok()?));
+                reloading.reload(loaded);
+            }
+            _ = renewals.tick(), if opened.is_some() => opened.iter_mut().for_each(Certificates::look),
+            reason = server.snapshots.refusal.wait() => return give_up_snapshot(node, reason).await,
+            signal = signals.next() => break signal,
+            () = interrupted.cancelled() => break "a signal during the start",
+            () = server.ending.cancelled() => break "a client has sent SHUTDOWN",
+            () = server.stopping.cancelled() => break "a part of the node has failed",
+        }
+    };
+    tracing::info!(reason, "stopping");
+    // A part that has failed may have left half of a change.
+    let is_orderly = !server.stopping.is_cancelled();
+    service::notify_stopping();
+    tokio::select! {
+        () = leave(&server) => {}
+        _ = signals.next() => tracing::warn!("second stop signal: this node stops without handing over"),
+    }
+    let disk = node.disk.clone().filter(|_| is_orderly);
+    if stop_in_time(node).await? {
+        save_at_stop(server, disk, signals).await?;
+        tracing::info!("stopped");
+    }
+    Ok(None)
+}
+
+/// Stops a node of a cluster that must not serve its snapshot. Returns the configuration for its next start.
+async fn give_up_snapshot(node: Node, reason: &str) -> anyhow::Result<Option<NodeConfig>> {
+    let server = node.server.clone();
+    snapshots::refuse(server.config.node.dir.as_ref().context("a snapshot has a directory")?, reason)?;
+    ensure!(stop_in_time(node).await?, "the node cannot start again");
+    // The next store needs the memory, whatever still refers to this one.
+    server.store.clear_slots(&SlotSet::all());
+    Ok(Some(server.config.clone()))
 }
 
 /// Starts a node on another thread. A signal meanwhile cancels `interrupted`.

@@ -25,7 +25,7 @@ use bus::{Arrival, Bus, BusStream};
 use clock::{Now, OsClock, Time};
 use node_core::{
     cluster::{
-        Assignment, Held, InboundStream, NodeId, Opening, Purpose, Sequencer, Transfers,
+        Assignment, Held, InboundStream, NodeId, Opening, Purpose, Refilling, Saved, Sequencer, Transfers, Warm,
         feeds::{Change, FeedHost, Inflow, Target},
     },
     store::{Ahead, Store},
@@ -34,11 +34,16 @@ use tokio::{
     runtime::Builder,
     sync::{Notify, mpsc, watch},
     task::{Id, JoinSet},
+    time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 
 pub use self::{drops::Drops, followers::Followers, progress::Progress, streams::Links};
-use crate::{limits::FEEDS_WAITING, mark::Mark};
+use crate::{
+    limits::{CATCH_UP_CHECK_INTERVAL, FEEDS_WAITING},
+    mark::Mark,
+    snapshots::NOT_CAUGHT_UP,
+};
 
 /// The state that all connections share.
 pub struct Shared {
@@ -92,9 +97,16 @@ impl Shared {
         if self.transfers().is_unconfirmed() { 0 } else { self.followers.lock().count(until) }
     }
 
-    /// Returns how much data this replica holds. The leader uses this to choose a new primary.
-    pub fn held(&self) -> Option<Held> {
-        self.progress.lock().held()
+    /// Returns how much data this node has in memory, and in a snapshot. The leader uses this to choose a new primary.
+    pub fn held(&self) -> (Option<Held>, Option<Saved>) {
+        let progress = self.progress.lock();
+        (progress.held(), progress.saved())
+    }
+
+    /// Tells a node without an assignment that it has this snapshot.
+    pub fn expect_snapshot(&self, warm: Warm) {
+        *self.progress.lock() = node_core::cluster::Progress::with_snapshot(warm);
+        self.transfers().0.expect_snapshot();
     }
 }
 
@@ -145,6 +157,8 @@ pub struct Replication {
     ending: CancellationToken,
     /// The connections to replicas and to targets of moves, which may come and go within one assignment.
     sources: Vec<(Target, CancellationToken)>,
+    /// The wait of a primary whose snapshot catches up with other regions.
+    catching_up: Option<Refilling>,
 }
 
 impl Replication {
@@ -186,6 +200,7 @@ impl Replication {
             connections: JoinSet::new(),
             ending: CancellationToken::new(),
             sources: Vec::new(),
+            catching_up: None,
         };
         (replication, Handle { assignments: assigned, arrivals: arrived })
     }
@@ -223,6 +238,7 @@ impl Replication {
                 }
                 Some(arrival) = self.arrivals.recv() => self.accept(arrival.moved_here()),
                 Some(ended) = self.connections.join_next_with_id() => note_end(ended),
+                () = sleep(CATCH_UP_CHECK_INTERVAL), if self.catching_up.is_some() => self.follow_catch_up(),
             }
         }
         self.end_all().await;
@@ -237,8 +253,26 @@ impl Replication {
                 self.begin(&next).await;
             }
         }
-        self.feed(next.targets());
         self.current = next;
+        if !self.shared.progress.lock().is_catching_up() {
+            self.feed(self.current.targets());
+        }
+    }
+
+    /// Begins to serve once other regions have sent what a snapshot lacks, or refuses the snapshot.
+    fn follow_catch_up(&mut self) {
+        let (Some(wait), Some(links)) = (&mut self.catching_up, &self.shared.links) else { return };
+        let Some(has_caught_up) = links.poll_catch_up(wait, self.shared.now()) else { return };
+        self.catching_up = None;
+        if !self.shared.progress.lock().end_catch_up(has_caught_up) {
+            return links.refuse_snapshot();
+        }
+        if has_caught_up {
+            tracing::info!("the snapshot has caught up");
+        } else {
+            tracing::warn!(reason = NOT_CAUGHT_UP, "the snapshot is served, although it may be outdated");
+        }
+        self.feed(self.current.targets());
     }
 
     /// Begins the incarnation of an assignment in the store.
@@ -262,6 +296,10 @@ impl Replication {
                     links.begin_incarnation(&self.ending, &mut self.connections);
                 }
                 tracing::info!(origin = %incarnation.origin, "this node is the primary of its shard");
+                if shared.progress.lock().is_catching_up() {
+                    tracing::info!("clients wait until the snapshot has caught up with another region");
+                    self.catching_up = Some(Refilling::default());
+                }
             }
             Assignment::Replica { incarnation, primary, .. } => {
                 incarnation.follow(&shared.store, shared);
@@ -330,6 +368,7 @@ impl Replication {
         }
         self.ending = CancellationToken::new();
         self.sources.clear();
+        self.catching_up = None;
         self.shared.followers.clear();
         self.shared.movers.clear();
         self.shared.links.iter().for_each(Links::end_incarnation);

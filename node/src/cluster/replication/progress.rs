@@ -17,12 +17,14 @@ pub struct Progress {
     state: Mutex<State>,
     /// The result of [`holds`](Self::holds), which is read in each client turn.
     holds: AtomicBool,
+    /// The result of [`is_loaded`](Self::is_loaded), likewise.
+    is_loaded: AtomicBool,
 }
 
 /// The locked state. Dropping it updates the values derived from the state.
-pub(super) struct Locked<'p> {
+pub(crate) struct Locked<'p> {
     state: MutexGuard<'p, State>,
-    holds: &'p AtomicBool,
+    derived: &'p Progress,
 }
 
 impl Progress {
@@ -37,9 +39,14 @@ impl Progress {
         self.holds.load(Relaxed)
     }
 
+    /// Returns whether the store has keys from a snapshot that must not be served yet.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded.load(Relaxed)
+    }
+
     /// Locks the state, to change or read it.
-    pub(super) fn lock(&self) -> Locked<'_> {
-        Locked { state: self.state.lock().unwrap_or_else(PoisonError::into_inner), holds: &self.holds }
+    pub(crate) fn lock(&self) -> Locked<'_> {
+        Locked { state: self.state.lock().unwrap_or_else(PoisonError::into_inner), derived: self }
     }
 }
 
@@ -59,6 +66,7 @@ impl DerefMut for Locked<'_> {
 
 impl Drop for Locked<'_> {
     fn drop(&mut self) {
-        self.holds.store(self.state.holding().is_some(), Relaxed);
+        self.derived.holds.store(self.state.holding().is_some(), Relaxed);
+        self.derived.is_loaded.store(self.state.is_loaded(), Relaxed);
     }
 }

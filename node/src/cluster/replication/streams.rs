@@ -15,9 +15,9 @@ use std::{
 };
 
 use bus::BusStream;
-use clock::RegionId;
+use clock::{Now, RegionId};
 use geo_link::{Connect, Streams};
-use node_core::cluster::{InboundStream, gateways::Suitability};
+use node_core::cluster::{InboundStream, Refilling, RefillingOptions, gateways::Suitability};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     task::JoinSet,
@@ -26,7 +26,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     cluster::gateways::{Gateways, NoRoute},
-    limits::STREAMS_IN_MAX,
+    limits::{CATCH_UP_CONTACT_MAX, CATCH_UP_MAX, STREAMS_IN_MAX},
+    links::{self, refilling_options},
+    server::Server,
+    snapshots::{NOT_CAUGHT_UP, Refusal},
 };
 
 /// See the head of this file.
@@ -35,12 +38,29 @@ pub struct Links {
     gateways: Arc<Gateways>,
     /// The number of streams that arrive at present.
     arriving: Arc<AtomicUsize>,
+    /// How long a snapshot may take to catch up.
+    catch_up: RefillingOptions,
+    refusal: Arc<Refusal>,
 }
 
 impl Links {
     /// Creates the links from the ends of the streams and the gateways that lead to other regions.
-    pub fn new(streams: Arc<Streams>, gateways: Arc<Gateways>) -> Self {
-        Self { streams, gateways, arriving: Arc::default() }
+    pub fn new(server: &Server, streams: Arc<Streams>, gateways: Arc<Gateways>) -> Self {
+        let catch_up = RefillingOptions { contact: CATCH_UP_CONTACT_MAX, ..refilling_options(server, CATCH_UP_MAX) };
+        Self { streams, gateways, arriving: Arc::default(), catch_up, refusal: server.snapshots.refusal.clone() }
+    }
+
+    /// Returns whether a snapshot has caught up with other regions, once the `wait` for that is over.
+    pub(super) fn poll_catch_up(&self, wait: &mut Refilling, now: Now) -> Option<bool> {
+        let region = self.streams.region();
+        wait.handle_traffic(now.monotonic, links::traffic(&region.status(now)), self.catch_up);
+        let has_caught_up = region.has_caught_up();
+        (has_caught_up || wait.is_over()).then_some(has_caught_up)
+    }
+
+    /// Makes the node start again without the snapshot, which has not caught up.
+    pub(super) fn refuse_snapshot(&self) {
+        self.refusal.refuse(NOT_CAUGHT_UP.to_owned());
     }
 
     /// Starts the streams to all other regions, after the store has begun its incarnation as a primary. They end with

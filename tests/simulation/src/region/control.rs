@@ -48,6 +48,7 @@ impl Region {
                 self.sequencer(index, |sequencer, node| sequencer.handle_outcome(node, id, outcome))
             }
             What::Drop(id, slots, map) => self.drop_slots(index, id, &slots, map),
+            What::Load(id, map) => self.load_in_cluster(index, id, &map),
             What::Asked(by, work, request) => self.asked(index, by, work, *request),
             What::Leadership => {
                 let process = &mut self.processes[index];
@@ -196,7 +197,7 @@ impl Region {
         let process = &mut self.processes[index];
         let now = process.clock.at(self.now);
         let (node, held) = (process.node.clone(), process.held(now));
-        let report = process.sequencer.report(node, held, suspects);
+        let report = process.sequencer.report(node, (held, process.progress.saved()), suspects);
         self.send(index, self.raft.leader, What::Reported(report, now.monotonic));
     }
 

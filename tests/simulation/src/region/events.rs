@@ -44,6 +44,8 @@ pub(crate) enum Event {
     /// A primary that has just taken or given slots fails, whether its replica is there or not.
     FailParty(usize),
     Heal(usize),
+    /// A node saves a snapshot, or nodes stop with one.
+    Save,
     /// A leader is deposed, or a node is suspected, for no reason.
     Disturb,
     /// A node is no longer suspected for no reason.
@@ -63,6 +65,8 @@ pub(crate) enum What {
     Worked(WorkId, SequencerOutcome),
     /// The slots of other shards are dropped, as this map says.
     Drop(WorkId, SlotSet, Arc<ClusterMap>),
+    /// The snapshot is loaded, if it fits this map.
+    Load(WorkId, Arc<ClusterMap>),
     /// The sequencer of another node asks for something; `Worked` is the reply.
     Asked(ProcessId, WorkId, Box<SequencerRequest>),
     Leadership,

@@ -71,7 +71,7 @@ impl Region {
         if change == Change::Incarnation {
             self.begin_incarnation(index, &next);
         }
-        if change != Change::Nothing {
+        if change != Change::Nothing && !self.processes[index].progress.is_catching_up() {
             self.feed(index, next.targets());
         }
         self.processes[index].assignment = next;
@@ -113,7 +113,7 @@ impl Region {
     }
 
     /// Feeds exactly these targets.
-    fn feed(&mut self, index: usize, targets: Vec<Target>) {
+    pub(super) fn feed(&mut self, index: usize, targets: Vec<Target>) {
         let Process { sources, followers, movers, .. } = &mut self.processes[index];
         for Source { outflow: Outflow { target, .. }, .. } in
             sources.extract_if(.., |source| !targets.contains(&source.outflow.target))

@@ -39,6 +39,7 @@ mod reasons;
 mod register;
 mod sequencer;
 mod single;
+mod snapshots;
 mod unrest;
 mod waits;
 mod weather;
@@ -67,6 +68,7 @@ use self::{
     raft::{ProcessId, Raft},
     reasons::Reasons,
     register::History,
+    snapshots::SAVE_MS,
     unrest::DISTURB_MS,
     weather::FAULT_MS,
 };
@@ -111,7 +113,9 @@ pub(crate) struct Make {
     pub(crate) may_miss: bool,
     /// Whether the region is a single node without a cluster map, which begins its incarnations by itself.
     pub(crate) is_single: bool,
-    /// Whether such a node loads an old snapshot after a crash.
+    /// Whether the nodes of a cluster save snapshots, and stop with them.
+    pub(crate) has_snapshots: bool,
+    /// Whether a primary loads an old snapshot after a crash.
     pub(crate) accepts_loss: bool,
     /// A factor for the pauses of clients, the operator and faults.
     pub(crate) pace: u64,
@@ -190,9 +194,9 @@ pub struct Region {
     pub(crate) are_faults_suspended: bool,
     /// The disk contents of a region without a cluster map, once it has run.
     disk: Option<State>,
-    /// The snapshot on that disk.
-    snapshot: Option<Vec<u8>>,
-    /// How many starts have loaded it.
+    /// The snapshots on the disks of the processes.
+    snapshots: BTreeMap<usize, Vec<u8>>,
+    /// How many starts have loaded one.
     pub(crate) warm_starts: u64,
 }
 
@@ -208,6 +212,18 @@ impl Region {
         let mut region = Self::of_registers(seed, &[(2, 1), (3, 1)], true, broken);
         let deletes = region.random.random_ratio(1, 2);
         Self { loses_replicas: true, deletes, ..region }
+    }
+
+    /// Creates a single region from a seed, whose nodes start from snapshots.
+    pub fn with_snapshots(seed: u64, is_stormy: bool, broken: Option<Broken>) -> Self {
+        let mut region = Self::alone(seed, is_stormy, broken);
+        region.make.has_snapshots = true;
+        region
+    }
+
+    /// Returns how many starts have loaded a snapshot.
+    pub const fn warm_starts(&self) -> u64 {
+        self.warm_starts
     }
 
     /// Creates a single region. `sizes` lists the possible numbers of shards and of replicas per shard.
@@ -229,6 +245,7 @@ impl Region {
             max_memory: None,
             may_miss: false,
             is_single: false,
+            has_snapshots: false,
             accepts_loss: false,
             pace: 1,
         };
@@ -287,7 +304,7 @@ impl Region {
             are_faults_suspended: false,
             known: Cell::default(),
             disk: None,
-            snapshot: None,
+            snapshots: BTreeMap::new(),
             warm_starts: 0,
             random,
         };
@@ -360,6 +377,9 @@ impl Region {
         self.after_ms(ORDER_MS * self.make.pace, Event::Operate);
         if self.is_stormy && !self.loses_replicas {
             self.after_ms(FAULT_MS * self.make.pace, Event::Fault);
+        }
+        if self.make.has_snapshots {
+            self.after_ms(SAVE_MS * self.make.pace, Event::Save);
         }
         if self.is_restless {
             self.after_ms(DISTURB_MS, Event::Disturb);
@@ -518,6 +538,7 @@ impl Region {
             Event::LoseReplica(index) => self.lose_replica(index),
             Event::FailParty(index) => self.fail_party(index),
             Event::Heal(index) => self.heal(index),
+            Event::Save => self.save_or_stop(),
             Event::Disturb => self.disturb(),
             Event::Trust(index) => _ = self.silent.remove(&index),
         }
@@ -528,6 +549,7 @@ impl Region {
         if self.make.is_single {
             return self.begin_alone();
         }
+        self.find_snapshot(index);
         self.soon(index, 50, What::Tick);
         let newest = self.raft.newest();
         self.soon(index, 20, What::Map(newest));

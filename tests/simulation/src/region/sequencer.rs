@@ -154,6 +154,7 @@ impl Region {
                 let map = process.map.clone();
                 self.after(quiet, Event::For(index, run, What::Drop(id, slots, map)));
             }
+            Work::Load(map) => self.soon(index, 30, What::Load(id, map)),
             Work::Call(to, request, patience) => self.call(index, id, to, *request, patience),
             Work::Propose(command) => {
                 let late = if self.random.random_ratio(1, 3) { SLOW_MS } else { 10 };

@@ -57,10 +57,10 @@ impl Region {
             return;
         }
         let now = process.clock.at(self.now);
-        let header = Header::of(&process.store, now.wall, self.disk);
+        let header = Header::of(&process.store, now.wall, self.disk, None);
         let file = Writer::write_all(&process.store, &header, now).expect("nothing changes meanwhile");
         note!(self, "the node saves a snapshot of {} bytes", file.len());
-        self.snapshot = Some(file);
+        self.snapshots.insert(0, file);
         let injuries = self.injuries.len();
         self.fail_with(0, ProcessFault::Ends, time);
         self.injuries.truncate(injuries);
@@ -68,12 +68,11 @@ impl Region {
 
     /// Loads the snapshot into the new process, if there is one that fits. Returns whether that is final.
     fn load_snapshot(&self, state: State, now: Now) -> Option<bool> {
-        let (file, store) = (self.snapshot.as_ref()?, &self.processes[0].store);
+        let (file, store) = (self.snapshots.get(&0)?, &self.processes[0].store);
         let (reader, header) = Reader::open(&file[..], file.len() as u64).expect("the disk damages nothing");
         let has_peers = !peers(&self.make.peers, self.raft.map().regions()).is_empty();
         let accepts_loss = self.make.accepts_loss;
-        let start =
-            Start { region: self.make.id, state, unserved: None, is_in_cluster: false, has_peers, accepts_loss };
+        let start = Start { region: self.make.id, state, unserved: None, node: None, has_peers, accepts_loss };
         header.check(&start).ok()?;
         if self.make.broken != Some(Broken::LoadsNoSnapshot) {
             header.prepare(store);

@@ -19,6 +19,8 @@ pub(super) struct Inbound {
     pub(super) links: Links<EndId>,
     /// The other regions.
     pub(super) peers: Vec<Peer>,
+    /// When the incarnation began, in the monotonic time of the primary.
+    pub(super) began: Duration,
 }
 
 impl Inbound {
@@ -32,7 +34,7 @@ impl Inbound {
     ) -> Self {
         let ids = peers.iter().map(|peer| peer.id);
         let links = Links::new(store, ids, RefillOptions::default(), heartbeat, now);
-        Self { run, incarnation, links, peers }
+        Self { run, incarnation, links, peers, began: now.monotonic }
     }
 
     /// Replaces the other regions. Returns the former ones.

@@ -16,7 +16,7 @@
 //! replays    records and batches that arrive twice
 //! strain     links under strain: bursts of writes, further welcomes, and a cut that lasts
 //! members    regions that are added and removed
-//! warm       restarts of a lone node from its snapshot
+//! warm       restarts from snapshots
 //! workers    the clients of the shared load
 //! misrule    rules that are broken on purpose
 //! verdict    the final state, and the judgement of the oracles
@@ -142,6 +142,8 @@ pub struct WorldOptions {
     pub has_warm_restarts: bool,
     /// Whether it is linked meanwhile. Otherwise a second region joins it afterwards.
     pub restarts_linked: bool,
+    /// Whether the nodes of clusters start from snapshots.
+    pub has_snapshots: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -172,6 +174,7 @@ impl WorldOptions {
             is_cramped: false,
             has_warm_restarts: false,
             restarts_linked: false,
+            has_snapshots: false,
             time,
             pace: None,
             broken: None,
@@ -208,6 +211,16 @@ impl WorldOptions {
     /// As [`with_warm_restarts`](Self::with_warm_restarts), while other regions go on. Most of these worlds are stormy.
     pub const fn with_linked_restarts(seed: u64) -> Self {
         Self { restarts_linked: true, is_stormy: !seed.is_multiple_of(3), ..Self::with_warm_restarts(seed) }
+    }
+
+    /// As [`with_linked_restarts`](Self::with_linked_restarts), but the nodes of clusters restart, alone or all at once.
+    pub const fn with_snapshots(seed: u64) -> Self {
+        Self {
+            has_snapshots: true,
+            has_warm_restarts: false,
+            restarts_linked: false,
+            ..Self::with_linked_restarts(seed)
+        }
     }
 
     const fn restarts_alone(&self) -> bool {
@@ -337,6 +350,8 @@ enum Event {
     Mend(faults::Fault),
     /// The first region restarts from a snapshot.
     WarmRestart,
+    /// Primaries that catch up after a snapshot look whether they are done.
+    CatchUp,
     /// A sender asks for a further welcome.
     Ask,
     /// A record or batch is applied again.
@@ -399,7 +414,8 @@ impl World {
             // A value that is evicted before it was sent is missing everywhere.
             may_miss: if options.is_cramped { place == pressed.0 } else { pressed.0 < usize::from(count) },
             is_single: single == Some(place),
-            accepts_loss: options.restarts_linked && options.seed.is_multiple_of(5),
+            has_snapshots: options.has_snapshots && single != Some(place),
+            accepts_loss: (options.restarts_linked || options.has_snapshots) && options.seed.is_multiple_of(5),
             pace: u64::from(options.pace()),
         };
         let regions: Vec<Region> = ids
@@ -634,6 +650,7 @@ impl World {
                 self.regions[region].now = self.now;
                 self.regions[region].rebalance();
             }
+            Event::CatchUp => self.follow_catch_ups(),
             Event::WarmRestart => self.restart_warm(),
             Event::Fault => self.fault(),
             Event::Mend(fault) => self.mend(fault),

@@ -2,6 +2,8 @@
 //!
 //! In some worlds the restarts come first. Then a second region joins, and must get all that the former incarnations have
 //! written. In the others, the node is linked and has to catch up each time. A crash finds an old snapshot on the disk.
+//!
+//! A cluster stops its nodes by itself. Its primaries learn here whether they have caught up.
 
 use std::{ops::Range, time::Duration};
 
@@ -15,6 +17,9 @@ const PERIOD: Duration = Duration::from_millis(300);
 const PERIOD_LINKED: Duration = Duration::from_millis(700);
 /// How long the node is down, in milliseconds.
 const DOWN_MS: Range<u64> = 1..140;
+/// How often a primary of a cluster looks whether it has caught up, and for how long.
+const CATCH_UP_LOOK: Duration = Duration::from_millis(20);
+const CATCH_UP_MAX: Duration = Duration::from_secs(4);
 
 impl World {
     /// Returns how many starts have loaded a snapshot.
@@ -24,6 +29,9 @@ impl World {
 
     /// Schedules the restarts, if this world has any. Returns how long a change of regions has to wait for them.
     pub(super) fn plan_warm_restarts(&mut self) -> Duration {
+        if self.options.has_snapshots {
+            self.after(CATCH_UP_LOOK, Event::CatchUp);
+        }
         let restarts = if self.options.has_warm_restarts { RESTARTS } else { 0 };
         let period = if self.options.restarts_linked { PERIOD_LINKED } else { PERIOD };
         for number in 0..restarts {
@@ -31,6 +39,23 @@ impl World {
             self.after(period * number + delay, Event::WarmRestart);
         }
         if self.options.restarts_alone() { period * restarts } else { Duration::ZERO }
+    }
+
+    pub(super) fn follow_catch_ups(&mut self) {
+        self.after(CATCH_UP_LOOK, Event::CatchUp);
+        for place in 0..self.regions.len() {
+            for index in 0..self.inbound[place].len() {
+                let process = &self.regions[place].processes[index];
+                let waits = process.progress.is_catching_up() && process.is_up && !process.is_stopped;
+                let Some(inbound) = self.inbound[place][index].as_ref().filter(|_| waits) else { continue };
+                let has_caught_up = inbound.links.has_caught_up();
+                if has_caught_up || process.clock.at(self.now).monotonic > inbound.began + CATCH_UP_MAX {
+                    self.regions[place].now = self.now;
+                    self.regions[place].end_catch_up(index, has_caught_up);
+                    self.follow_incarnations(place);
+                }
+            }
+        }
     }
 
     pub(super) fn restart_warm(&mut self) {

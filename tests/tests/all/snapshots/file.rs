@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Result, ensure};
 use clock::{Incarnation, Now, Origin, RegionId, State, Time};
 use meridian_tests::Seed;
+use node_core::cluster::{Id, NodeId};
 use node_core::store::{Store, StoreOptions};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -26,7 +27,7 @@ fn snapshot_has_the_state_of_its_end_whatever_changes_meanwhile() -> Result<()> 
     for log_records in [16, 100_000] {
         let (store, mut model, mut file) = (store(Incarnation::FIRST, log_records), Model::new(), Vec::new());
         (0..KEYS).for_each(|_| change(&store, &mut model, &mut random));
-        let mut writer = Writer::begin(&store, &Header::of(&store, NOW.wall, None), &mut file);
+        let mut writer = Writer::begin(&store, &Header::of(&store, NOW.wall, None, None), &mut file);
         let mut steps = 0;
         while !writer.poll(&store, NOW, &mut file)? {
             steps += 1;
@@ -67,7 +68,8 @@ fn file_that_is_cut_or_changed_at_any_byte_is_refused() -> Result<()> {
 #[test]
 fn block_that_claims_a_huge_size_is_refused_before_it_is_read() -> Result<()> {
     const END_BYTES: usize = 21;
-    let (header, payload) = (Header::of(&store(Incarnation::FIRST, 16), NOW.wall, None).encode(), vec![0; 2 << 20]);
+    let (header, payload) =
+        (Header::of(&store(Incarnation::FIRST, 16), NOW.wall, None, None).encode(), vec![0; 2 << 20]);
     // The input ends before the payload, so an attempt to read it would give another error.
     let without_payload = |file: Vec<u8>| file[..file.len() - payload.len() - END_BYTES].to_vec();
     let refused = Reader::open(&without_payload(snapshot::seal(&payload, []))[..], u64::MAX).map(drop);
@@ -87,15 +89,9 @@ fn file_of_version_1_is_loaded() -> Result<()> {
 #[test]
 fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     let state = State { mark: NOW.wall, incarnation: Incarnation::FIRST.next() };
-    let header = Header::of(&store(Incarnation::FIRST, 16), NOW.wall, Some(state));
-    let start = Start {
-        region: RegionId::MIN,
-        state,
-        unserved: None,
-        is_in_cluster: false,
-        has_peers: false,
-        accepts_loss: false,
-    };
+    let header = Header::of(&store(Incarnation::FIRST, 16), NOW.wall, Some(state), None);
+    let start =
+        Start { region: RegionId::MIN, state, unserved: None, node: None, has_peers: false, accepts_loss: false };
     let later = Start { state: State { mark: NOW.wall.after(Duration::from_millis(1)), ..state }, ..start };
     let other = RegionId::new(2).unwrap();
     assert_eq!(header.check(&start), Ok(()));
@@ -103,7 +99,10 @@ fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     assert_eq!(Header { stop: None, ..header.clone() }.check(&start), Err(Unfit::NotFinal));
     let lenient = Start { accepts_loss: true, ..later };
     assert_eq!(header.check(&lenient), Ok(()));
-    assert_eq!(header.check(&Start { is_in_cluster: true, ..lenient }), Err(Unfit::InCluster));
+    assert_eq!(
+        header.check(&Start { node: Some(NodeId(Id::from_bytes([1; Id::BYTES]))), ..lenient }),
+        Err(Unfit::OtherNode)
+    );
     assert_eq!(header.check(&Start { region: other, ..lenient }), Err(Unfit::OtherRegion(RegionId::MIN)));
 
     let linked = Header { is_linked: true, ..header.clone() };

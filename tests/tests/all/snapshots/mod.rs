@@ -1,5 +1,6 @@
 //! A lone node starts from its snapshot, and no deleted key returns unless its operator accepts that.
 
+mod cluster;
 mod file;
 
 use std::{fs, os::unix::fs::symlink};
@@ -200,15 +201,6 @@ fn node_that_is_cut_off_serves_its_snapshot_only_if_that_is_accepted() {
             lab.regions.iter().try_for_each(|region| region.nodes[0].until_result(&all, &[None, Some(1), Some(1)]))
         });
     }
-}
-
-#[test]
-fn node_of_a_cluster_refuses_to_save() {
-    with_lab(&["--regions=a", "--primaries=1", "--replicas=1"], |lab| {
-        let error = format!("{:#}", run(first(lab), "BGSAVE").expect_err("the node is in a cluster"));
-        ensure!(error.contains("a node of a cluster has no snapshots"), "{error}");
-        Ok(())
-    });
 }
 
 /// Runs a test with a node that has no other region. A lab has at least two, so one is removed first.

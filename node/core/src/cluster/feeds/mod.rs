@@ -26,7 +26,7 @@ mod outflow;
 
 use std::{ops::DerefMut, sync::Arc};
 
-use clock::{Origin, RegionId, State, Time};
+use clock::{Incarnation, Origin, RegionId, State, Time};
 
 pub use self::{
     drops::Drops,
@@ -34,7 +34,10 @@ pub use self::{
     outflow::Outflow,
 };
 use super::{Assignment, Epoch, NodeId, Progress, Purpose, ShardIncarnation, Transfers};
-use crate::store::{Ahead, Restamping, Store};
+use crate::{
+    slot::SlotSet,
+    store::{Ahead, Restamping, Store},
+};
 
 /// The state of a node that its feeds change. Each part may have a lock: they are borrowed one at a time, and never
 /// during work on the store.
@@ -133,12 +136,14 @@ impl ShardIncarnation {
     /// for one.
     pub fn of_lone_node(region: RegionId, state: State, now: Time) -> Self {
         let origin = Origin::new(region, state.incarnation);
-        Self { origin, birth: state.mark.max(now), is_restamped: false, outlived: Epoch::default() }
+        let never = Epoch::default();
+        Self { origin, birth: state.mark.max(now), is_restamped: false, outlived: never, failed_over: never }
     }
 
     /// Makes the store stamp in this incarnation, above `start`. Returns what was restamped, if the incarnation begins
-    /// that way.
+    /// that way. With a snapshot the node may have to [catch up](Progress::is_catching_up) before it serves.
     pub fn lead(self, store: &Store, start: Time, mut host: impl FeedHost) -> Option<Ahead> {
+        self.drop_outdated_snapshot(store, true, &mut host);
         let restamped = if self.is_restamped && store.origin() != self.origin {
             Some(store.restamp(self.restamping(), start.max(self.birth)))
         } else {
@@ -146,20 +151,34 @@ impl ShardIncarnation {
             None
         };
         self.disown(store, &mut host);
-        host.progress().serves(self.origin.incarnation());
+        let warm = host.progress().warm().cloned();
+        match warm.filter(|warm| warm.needs_catch_up(store, self.failed_over)) {
+            Some(_) => host.progress().catches_up(self.origin.incarnation()),
+            None => host.progress().serves(self.origin.incarnation()),
+        }
         restamped
     }
 
     /// Makes the store that of a replica of this incarnation.
     pub fn follow(self, store: &Store, mut host: impl FeedHost) {
-        let former = store.origin();
+        // A primary that had not caught up holds nothing.
+        let former = if host.progress().is_loaded() { Incarnation::UNBORN } else { store.origin().incarnation() };
+        self.drop_outdated_snapshot(store, false, &mut host);
         store.follow(self.origin, self.birth);
         store.settings().set_frontier_limit(Time::MAX);
         self.disown(store, &mut host);
         let mut progress = host.progress();
-        progress.follows(former.incarnation());
+        progress.follows(former);
         if self.is_restamped {
             progress.follows_restamped(self.origin.incarnation());
+        }
+    }
+
+    /// Empties a store that has loaded a snapshot, if the history of the shard has broken since.
+    fn drop_outdated_snapshot(self, store: &Store, is_primary: bool, host: &mut impl FeedHost) {
+        let is_outdated = host.progress().record_history(self.failed_over, is_primary);
+        if is_outdated {
+            store.clear_slots(&SlotSet::all());
         }
     }
 

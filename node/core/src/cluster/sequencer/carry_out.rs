@@ -16,6 +16,8 @@ use crate::{
 pub(super) struct CarryOut {
     map: Arc<ClusterMap>,
     current: Option<Current>,
+    /// Whether a snapshot waits to be loaded.
+    pub(super) has_snapshot: bool,
 }
 
 /// A map that is being carried out.
@@ -34,12 +36,19 @@ enum Step {
     Return(WorkId, SlotSet),
     /// The slots of other shards are dropped.
     Drop(WorkId),
+    /// The snapshot is loaded.
+    Load(WorkId),
 }
 
 impl CarryOut {
     pub(super) fn awaits(&self, work: WorkId) -> bool {
         let step = self.current.as_ref().map(|current| &current.step);
-        matches!(step, Some(Step::End(id) | Step::Return(id, _) | Step::Drop(id)) if *id == work)
+        matches!(step, Some(Step::End(id) | Step::Return(id, _) | Step::Drop(id) | Step::Load(id)) if *id == work)
+    }
+
+    /// Returns the last map that was carried out to its end.
+    pub(super) fn carried(&self) -> &ClusterMap {
+        self.current.as_ref().map_or(&self.map, |current| &current.former)
     }
 }
 
@@ -50,7 +59,10 @@ impl Sequencer {
             return;
         }
         let former = std::mem::replace(&mut self.carry_out.map, self.map.clone());
-        let next = Assignment::of(&self.map, self.me, self.run, self.options.max_drift);
+        // An older map may not say what has happened while the node was down.
+        let waits = self.carry_out.has_snapshot && self.map.node(self.me).is_none_or(|node| node.run != self.run);
+        let next =
+            if waits { Assignment::Idle } else { Assignment::of(&self.map, self.me, self.run, self.options.max_drift) };
         let step = if node.serving.is_some() && node.serving != next.incarnation() {
             self.tenure.give_up(node.now);
             Step::End(self.begin(Work::Quiet))
@@ -74,7 +86,11 @@ impl Sequencer {
                 self.tell(News::Returned(returning.len()));
                 self.drop_slots(&former)
             }
-            Step::Drop(_) => {
+            Step::Drop(_) if self.carry_out.has_snapshot && next != Assignment::Idle => {
+                self.carry_out.has_snapshot = false;
+                Step::Load(self.begin(Work::Load(self.carry_out.map.clone())))
+            }
+            Step::Drop(_) | Step::Load(_) => {
                 self.effects.push_back(Effect::Assign(Box::new(next)));
                 self.effects.push_back(Effect::Report);
                 return self.begin_carrying_out(node);

@@ -1,10 +1,10 @@
 //! What a sequencer wants to be done, and how it learns of the outcome.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use crate::{
     cluster::{
-        Assignment, Epoch, MapCommand, NodeId, Refused,
+        Assignment, ClusterMap, Epoch, MapCommand, NodeId, Refused,
         control::{Request, Response},
     },
     slot::SlotSet,
@@ -57,6 +57,8 @@ pub enum Work {
     /// Drop the data of these slots, after all client requests that began before have ended. Meanwhile no feed between
     /// this node and its shard begins, and running ones end. Then record that the map of this epoch was carried out.
     Drop(SlotSet, Epoch),
+    /// [Load](crate::cluster::Warm::load) the snapshot, if it fits this map.
+    Load(Arc<ClusterMap>),
     /// Send a request to another node, and wait for its response for at most this long.
     Call(NodeId, Box<Request>, Duration),
     /// Propose a change of the map, and wait for its outcome.

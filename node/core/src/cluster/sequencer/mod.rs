@@ -12,7 +12,8 @@
 //!    an earlier map has left, since clients may be waiting.
 //! 2. If this node is no longer a primary, it gives up its lease and waits for every client request that began before
 //!    that. From then on it takes no writes.
-//! 3. Slots that belong to other shards are dropped.
+//! 3. Slots that belong to other shards are dropped. A node with a [snapshot](super::Warm) stays idle until the map knows
+//!    its run, and then loads the snapshot.
 //! 4. Replication gets the new assignment, and the store changes its incarnation.
 //! 5. A lease counts once the store stamps under the incarnation that the lease is for.
 //!
@@ -37,7 +38,7 @@ mod take;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use clock::Incarnation;
+use clock::{Incarnation, Time};
 
 use self::{carry_out::CarryOut, give::Giving, hand_over::HandOver, holds::Holds, take::Taking};
 pub use self::{
@@ -45,7 +46,7 @@ pub use self::{
     holds::Hold,
 };
 use super::{
-    Followers, Held, Holding, ReportReply,
+    Followers, Held, Holding, Place, Progress, ReportReply, Saved,
     command::Founder,
     controller::Report,
     id::{NodeId, Run},
@@ -137,6 +138,16 @@ impl Sequencer {
             reports: 0,
             has_changed: false,
         }
+    }
+
+    /// Makes a process that has just started [load](Work::Load) its snapshot before it takes up a role.
+    pub const fn expect_snapshot(&mut self) {
+        self.carry_out.has_snapshot = true;
+    }
+
+    /// Returns the place of a snapshot that begins `now`, if the node can write one.
+    pub fn place(&self, progress: &Progress, now: Time) -> Option<Place> {
+        Place::of(self.carry_out.carried(), (self.me, self.run), progress, now)
     }
 
     /// Returns the map by which clients are routed.
@@ -243,8 +254,13 @@ impl Sequencer {
         self.reroute();
     }
 
-    /// Returns the next report to the leader. `held` is the data that the node has of its shard.
-    pub fn report(&mut self, node: Founder, held: Option<Held>, suspects: Vec<(NodeId, Run)>) -> Report {
+    /// Returns the next report to the leader. The node has `held` of its shard in memory, and `saved` in a snapshot.
+    pub fn report(
+        &mut self,
+        node: Founder,
+        (held, saved): (Option<Held>, Option<Saved>),
+        suspects: Vec<(NodeId, Run)>,
+    ) -> Report {
         self.reports += 1;
         Report {
             node,
@@ -254,6 +270,7 @@ impl Sequencer {
             held,
             suspects,
             resigns_to: self.tenure.resigns_to(),
+            saved,
         }
     }
 

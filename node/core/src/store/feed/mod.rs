@@ -62,7 +62,7 @@ use std::{
     time::Duration,
 };
 
-use clock::{Origin, RegionId, Time};
+use clock::{Incarnation, Origin, RegionId, Time};
 
 use self::{lane::Lane, spans::Spans, watermarks::Cover};
 pub use self::{
@@ -91,6 +91,12 @@ impl Scope {
             Self::Region(region) => origin.region() == region,
             Self::Everything => true,
         }
+    }
+
+    /// Returns whether a feed says that its consumer has all writes of the sender's `own` origin up to now. The snapshot
+    /// of a replica does not: that origin stands for all unlisted ones.
+    fn claims(self, own: Origin) -> bool {
+        self != Self::Everything || own.incarnation() != Incarnation::UNBORN
     }
 }
 

@@ -152,7 +152,7 @@ impl Scan {
         let is_claimed = |origin| origin == context.consumer || !context.is_the_consumers(origin, slot);
         let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then_some(time));
         let own = stripe.hlc.origin();
-        if context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
+        if context.scope.claims(own) && context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
             // In a slot that this node does not own, a replica may still hold records from before this origin gave the
             // slot away.
             seen.advance(own, stripe.watermark(context.now.wall));

@@ -49,7 +49,8 @@ impl Feed {
         });
         let mut settled = minima.clone();
         // This also holds if the node owns no slot: it tells the consumer that it has everything.
-        self.least_watermark().into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
+        let least = self.least_watermark().filter(|_| self.scope.claims(own));
+        least.into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
         let consumer = self.consumer;
         let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(consumer, *origin) && *time < Time::MAX;
         self.told = self.told.with(|origin, time| settled.listed(origin).map(|_| time));
