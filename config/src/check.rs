@@ -129,9 +129,17 @@ pub fn check<P: AsRef<Path>>(
     read.into_iter().enumerate().map(finish).collect()
 }
 
-/// Reports a node that gives clients of any machine full access.
+/// Reports a node that gives clients of any machine full access, unless that depends on its file of users.
 fn check_open(process: &Process, problems: &mut Problems) {
-    let Process::Node(node) = process else { return };
+    if let Process::Node(node) = process
+        && node.auth.aclfile.is_none()
+    {
+        report_open(node, problems);
+    }
+}
+
+/// Reports a node that gives clients of any machine full access if `default` has the rules `on nopass`.
+pub fn report_open(node: &crate::NodeConfig, problems: &mut Problems) {
     if let Some((key, listen)) = node.open_to_all() {
         problems.add(
             Problem::new(format!("any client that reaches {listen} may do everything"))

@@ -34,12 +34,12 @@ use std::{
     path::Path,
 };
 
-pub use check::{Checked, Found, Kind, check};
+pub use check::{Checked, Found, Kind, check, report_open};
 use document::Document;
 pub use gateway::{Admin, Bus, GatewayConfig, LinkEnd};
 pub use node::{
-    Auth, Clock, Cluster, Gateway, HotKeys, LatencyMonitor, Limits, Log, LogFormat, LogLevel, MaxmemoryPolicy, Memory,
-    Node, NodeConfig, Peer, Region, Slowlog, Snapshot, Tls, TlsFiles,
+    Auth, CertificateField, Clock, Cluster, Gateway, HotKeys, LatencyMonitor, Limits, Log, LogFormat, LogLevel,
+    MaxmemoryPolicy, Memory, Node, NodeConfig, Peer, PubsubDefault, Region, Slowlog, Snapshot, Tls, TlsFiles,
 };
 pub use overrides::{Overrides, PeerArg};
 pub use prefix::{Prefix, Reach};

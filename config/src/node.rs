@@ -96,8 +96,9 @@ impl NodeConfig {
     }
 
     /// Returns the listener that gives clients of any machine full access, if there is one: its key and its value.
+    /// A file of users may still turn `default` off, or give it a password.
     pub fn open_to_all(&self) -> Option<(&'static str, Listen)> {
-        let Auth { requirepass, requirepass_file, protected_mode } = &self.auth;
+        let Auth { requirepass, requirepass_file, protected_mode, .. } = &self.auth;
         if *protected_mode || requirepass.is_some() || requirepass_file.is_some() {
             return None;
         }
@@ -115,6 +116,7 @@ impl NodeConfig {
         let paths = [
             &mut node.dir,
             &mut auth.requirepass_file,
+            &mut auth.aclfile,
             &mut tls.cert,
             &mut tls.key,
             &mut tls.ca,
@@ -321,7 +323,7 @@ pub enum MaxmemoryPolicy {
 }
 
 /// `[auth]`: client authentication.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Auth {
     /// The password of the default user. Without one, every client that can reach the port has access.
@@ -330,6 +332,35 @@ pub struct Auth {
     pub requirepass_file: Option<PathBuf>,
     /// Accepts only clients of this machine while there is no password.
     pub protected_mode: bool,
+    /// A file of users, in the format of Redis.
+    pub aclfile: Option<PathBuf>,
+    /// The channels that a new user may use.
+    pub acl_pubsub_default: PubsubDefault,
+    /// The number of entries in ACL LOG.
+    pub acllog_max_len: u16,
+}
+
+impl Default for Auth {
+    fn default() -> Self {
+        Self {
+            requirepass: None,
+            requirepass_file: None,
+            protected_mode: false,
+            aclfile: None,
+            acl_pubsub_default: PubsubDefault::Resetchannels,
+            acllog_max_len: 128,
+        }
+    }
+}
+
+/// The channels that a new user may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PubsubDefault {
+    /// None, as in Redis 7.
+    Resetchannels,
+    /// All, as in Redis 6.
+    Allchannels,
 }
 
 impl Auth {
@@ -360,6 +391,23 @@ pub struct Tls {
     pub key: Option<PathBuf>,
     /// The certificate authorities of clients, PEM. If set, every client must present a certificate.
     pub ca: Option<PathBuf>,
+    /// The field of a client's certificate that names its user.
+    pub auth_clients_user: CertificateField,
+}
+
+/// The field of a client's certificate that names its user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CertificateField {
+    /// None: clients log in with a password.
+    #[default]
+    #[serde(rename = "off")]
+    Off,
+    /// The common name of the subject.
+    #[serde(rename = "CN")]
+    CommonName,
+    /// An alternative name that is a URI, such as a SPIFFE id.
+    #[serde(rename = "URI")]
+    Uri,
 }
 
 impl Tls {

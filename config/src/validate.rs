@@ -164,6 +164,9 @@ fn check_tls(tls: &Tls, is_needed: bool, problems: &mut Problems) {
         require_file("tls.cert", &tls.cert, why, problems);
         require_file("tls.key", &tls.key, why, problems);
     }
+    if tls.auth_clients_user != crate::CertificateField::Off {
+        require_file("tls.ca", &tls.ca, "only a certificate of a known authority can name a user", problems);
+    }
 }
 
 fn check_cluster(config: &NodeConfig, problems: &mut Problems) {

@@ -19,6 +19,7 @@ use std::{
 use bytes::Bytes;
 use geo_link_core::{limits::INTEREST_PATTERNS_MAX, link::Behind, stream::Interest};
 use node_core::{
+    acl::User,
     glob::{self, Case},
     resp::{Protocol, Reply},
 };
@@ -110,6 +111,15 @@ impl Channels {
         self.read()[kind as usize].get(name).map_or(0, BTreeMap::len)
     }
 
+    /// Shows each subscription: its client, its name, and whether that is a pattern.
+    pub(crate) fn for_each_subscription(&self, mut visit: impl FnMut(&Client, &[u8], bool)) {
+        for (kind, names) in self.read().iter().enumerate() {
+            for (name, clients) in names {
+                clients.values().for_each(|client| visit(client, name, kind == Kind::Pattern as usize));
+            }
+        }
+    }
+
     /// Returns the messages that the subscribers of this node want.
     pub(crate) fn interest(&self) -> Interest {
         let ([channels, patterns, sharded], mut interest) = (&*self.read(), Interest::default());
@@ -161,6 +171,12 @@ impl Subscriptions {
     /// Returns the memory that the subscriptions would take with these further names, at most.
     pub(crate) fn bytes_with<'n>(&self, names: impl Iterator<Item = &'n [u8]>) -> usize {
         self.bytes + names.map(bytes_of).sum::<usize>()
+    }
+
+    /// Returns whether a user may have all these subscriptions.
+    pub(crate) fn are_allowed(&self, user: &User) -> bool {
+        let is_pattern = |kind| kind == Kind::Pattern as usize;
+        self.names.iter().enumerate().all(|(kind, all)| all.iter().all(|name| user.has_channel(name, is_pattern(kind))))
     }
 
     pub(crate) fn names(&self, kind: Kind) -> Vec<Box<[u8]>> {

@@ -269,6 +269,8 @@ pub(crate) struct Client {
     /// Ends its wait for members, while it has one.
     signal: Mutex<Weak<Signal>>,
     labels: Mutex<Labels>,
+    /// The name of its user, once it has logged in.
+    user: Mutex<Option<Arc<str>>>,
     /// Messages that are not replies. The connection sends them between two turns.
     outbox: Mutex<Outbox>,
     has_mail: AtomicBool,
@@ -326,6 +328,7 @@ impl Client {
             blocked: AtomicBool::new(false),
             signal: Mutex::default(),
             labels: Mutex::new(Labels::default()),
+            user: Mutex::default(),
             outbox: Mutex::default(),
             has_mail: AtomicBool::new(false),
             kept_up: AtomicU64::new(0),
@@ -343,6 +346,15 @@ impl Client {
     /// Changes the names of the client.
     pub(crate) fn update_labels(&self, change: impl FnOnce(&mut Labels)) {
         change(&mut self.labels.lock().unwrap_or_else(PoisonError::into_inner));
+    }
+
+    /// Returns the name of the client's user, if it has logged in.
+    pub(crate) fn user(&self) -> Option<Arc<str>> {
+        self.user.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_user(&self, name: Option<&str>) {
+        *self.user.lock().unwrap_or_else(PoisonError::into_inner) = name.map(Arc::from);
     }
 
     /// Returns when the client last sent anything, on the monotonic clock.

@@ -1,6 +1,6 @@
 //! Libraries of functions: the texts that the region has agreed on, and what they register.
 //!
-//! [`Libraries`] are the texts. Other nodes may change them at any time, so the functions are derived from them when a
+//! The libraries are [`Texts`]. Other nodes may change them at any time, so the functions are derived from them when a
 //! client next needs one, by the interpreter of its worker.
 //!
 //! Clients of a cluster send FUNCTION LOAD and FUNCTION DELETE to every primary, but here the first node tells the
@@ -15,7 +15,7 @@ use std::{
 };
 
 use clock::Time;
-use node_core::cluster::{Libraries, TooLarge};
+use node_core::cluster::{Texts, TooLarge, Topic};
 use script::{Library, ScriptError};
 use tokio::sync::Notify;
 
@@ -24,7 +24,7 @@ use crate::scripts::Reached;
 /// The functions of a node. See the module documentation.
 #[derive(Debug, Default)]
 pub struct Functions {
-    texts: Mutex<Texts>,
+    texts: Mutex<State>,
     /// Rises with every change of the texts.
     version: AtomicU64,
     /// Whether the texts have changed since they were persisted.
@@ -34,8 +34,8 @@ pub struct Functions {
 }
 
 #[derive(Debug, Default)]
-struct Texts {
-    agreed: Libraries,
+struct State {
+    agreed: Texts,
     /// For each library when it was changed, as of the last answer to a client of this node.
     answered: BTreeMap<String, Time>,
     loaded: Arc<Loaded>,
@@ -89,7 +89,7 @@ impl Loaded {
 }
 
 impl Functions {
-    fn texts(&self) -> MutexGuard<'_, Texts> {
+    fn texts(&self) -> MutexGuard<'_, State> {
         self.texts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -130,7 +130,10 @@ impl Functions {
     pub(crate) fn set(&self, changes: &[(&str, Option<&[u8]>)], now: Time) -> Result<(), TooLarge> {
         let mut texts = self.texts();
         let mut agreed = texts.agreed.clone();
-        changes.iter().try_for_each(|(name, code)| agreed.set(name, code.map(<[u8]>::to_vec), now))?;
+        changes.iter().for_each(|(name, code)| agreed.set(name, code.map(<[u8]>::to_vec), now));
+        if changes.iter().any(|(_, code)| code.is_some()) {
+            agreed.fit(Topic::Libraries)?;
+        }
         for (name, _) in changes {
             texts.answered.insert((*name).to_owned(), agreed.get(name).map_or(now, |text| text.at));
         }
@@ -141,7 +144,7 @@ impl Functions {
     }
 
     /// Takes over the later texts of another set. Returns this node's own set if the other one lacks something.
-    pub fn merge(&self, other: &Libraries) -> Option<Libraries> {
+    pub fn merge(&self, other: &Texts) -> Option<Texts> {
         let mut texts = self.texts();
         if texts.agreed.merge(other) {
             self.note_change();
@@ -150,7 +153,7 @@ impl Functions {
     }
 
     /// Returns the texts.
-    pub fn texts_now(&self) -> Libraries {
+    pub fn texts_now(&self) -> Texts {
         self.texts().agreed.clone()
     }
 
@@ -160,13 +163,13 @@ impl Functions {
     }
 
     /// Takes the texts that were persisted.
-    pub fn restore(&self, texts: Libraries) {
+    pub fn restore(&self, texts: Texts) {
         self.texts().agreed = texts;
         self.version.fetch_add(1, Relaxed);
     }
 
     /// Returns the texts if they have to be persisted.
-    pub fn take_unsaved(&self) -> Option<Libraries> {
+    pub fn take_unsaved(&self) -> Option<Texts> {
         (self.is_unsaved.load(Relaxed) && self.is_unsaved.swap(false, Relaxed)).then(|| self.texts_now())
     }
 

@@ -40,5 +40,6 @@ pub mod status;
 pub mod ticks;
 mod tracking;
 mod transaction;
+pub mod users;
 
 pub use self::server::tls;

@@ -104,6 +104,10 @@ pub const SCRIPT_OVERHEAD_BYTES: usize = 512;
 /// After a long run, a script runs aside until this many of its runs in a row were short.
 pub const SCRIPT_PROBATION_RUNS: u8 = 16;
 
+/// How long the reply to a change of users waits for the disk and the other nodes. Policy: it is sent anyway, and both
+/// get the change later.
+pub const USERS_SETTLE_MAX: Duration = Duration::from_secs(3);
+
 /// How often a worker frees the scripts and libraries that were removed.
 pub const SCRIPT_TEND_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -19,6 +19,7 @@ use std::{
 
 use clock::Time;
 use node_core::{
+    acl::NODE,
     cluster::NodeId,
     command_table::{Command, CommandId, Flags},
     database::Database,
@@ -28,7 +29,6 @@ use node_core::{
 use crate::{
     channels::{Audience, Message},
     clients::Client,
-    command::NODE,
     limits::MONITOR_LINE_BYTES,
     server::{Server, session::Session},
 };

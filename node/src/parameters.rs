@@ -1,11 +1,10 @@
 //! Parameters that an operator can change at run time, except those that the store keeps in its own settings.
 //!
 //! The hot path reads them, so all are relaxed atomics. Each is independent of the others, and it does no harm if a
-//! connection sees a change one turn later. Two parameters have a lock instead: the password, which only HELLO and AUTH
-//! read, and the limit for the buffers of clients, which housekeeping reads.
+//! connection sees a change one turn later. One has a lock instead: the limit for the buffers of clients, which
+//! housekeeping reads.
 
 use std::{
-    net::IpAddr,
     sync::{
         PoisonError, RwLock,
         atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -31,6 +30,7 @@ pub struct Parameters {
     /// Microseconds from which on a command is recorded in the slow log; `NEVER` disables it.
     slowlog_microseconds: AtomicU64,
     pub(crate) slowlog_max: AtomicU32,
+    pub(crate) acl_log_max: AtomicU32,
     /// Milliseconds from which on an event is recorded; zero disables the monitor, as in Redis.
     pub(crate) latency_ms: AtomicU64,
     /// How many keys may have readers that track them; zero disables the limit.
@@ -46,7 +46,6 @@ pub struct Parameters {
     /// Redis's settings for the encodings of collections. They have no effect.
     pub(crate) encodings: [AtomicI64; ENCODINGS.len()],
     maxmemory_clients: RwLock<Allowance>,
-    password: RwLock<Option<Secret>>,
 }
 
 /// The defaults of [`Parameters::encodings`]. CONFIG has their names.
@@ -56,8 +55,8 @@ const ENCODINGS: [i64; 10] = [128, 64, 512, 128, 64, 128, 64, -2, 0, 3_000];
 const NEVER: u64 = u64::MAX;
 
 impl Parameters {
-    /// Creates the parameters from the configuration, with this password.
-    pub fn new(config: &NodeConfig, password: Option<Secret>) -> Self {
+    /// Creates the parameters from the configuration.
+    pub fn new(config: &NodeConfig) -> Self {
         let limits = &config.limits;
         let micros = |threshold: Threshold| threshold.duration().map(|duration| duration.as_micros() as u64);
         let latency_ms = config.latency.monitor_threshold.duration().map_or(0, |least| least.as_millis().max(1) as u64);
@@ -72,6 +71,7 @@ impl Parameters {
             output_bytes_max: AtomicU64::new(limits.client_output_buffer_limit.as_u64()),
             slowlog_microseconds: AtomicU64::new(micros(config.slowlog.log_slower_than).unwrap_or(NEVER)),
             slowlog_max: AtomicU32::new(config.slowlog.max_len),
+            acl_log_max: AtomicU32::new(config.auth.acllog_max_len.into()),
             latency_ms: AtomicU64::new(latency_ms),
             tracked_keys_max: AtomicU64::new(1_000_000),
             busy_ms: AtomicU64::new(5_000),
@@ -80,7 +80,6 @@ impl Parameters {
             protected_mode: AtomicBool::new(config.auth.protected_mode),
             encodings: ENCODINGS.map(AtomicI64::new),
             maxmemory_clients: RwLock::new(config.memory.maxmemory_clients),
-            password: RwLock::new(password),
         }
     }
 
@@ -146,37 +145,6 @@ impl Parameters {
     /// Sets the limit for the buffers of all clients together.
     pub(crate) fn set_maxmemory_clients(&self, allowance: Allowance) {
         *self.maxmemory_clients.write().unwrap_or_else(PoisonError::into_inner) = allowance;
-    }
-
-    /// Returns whether a client at this address is accepted without a login.
-    pub(crate) fn is_open_to(&self, client: IpAddr) -> bool {
-        !self.needs_password() && !self.keeps_out(client)
-    }
-
-    /// Returns whether protected mode refuses a client at this address, because there is no password.
-    pub(crate) fn keeps_out(&self, client: IpAddr) -> bool {
-        self.protected_mode.load(Relaxed) && !client.to_canonical().is_loopback() && !self.needs_password()
-    }
-
-    /// Returns whether clients have to authenticate.
-    pub(crate) fn needs_password(&self) -> bool {
-        self.password.read().unwrap_or_else(PoisonError::into_inner).is_some()
-    }
-
-    /// Returns the password, if there is one.
-    pub fn password(&self) -> Option<Secret> {
-        self.password.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Sets or removes the password.
-    pub fn set_password(&self, password: Option<Secret>) {
-        *self.password.write().unwrap_or_else(PoisonError::into_inner) = password;
-    }
-
-    /// Returns whether `given` is the password, or no password is needed.
-    pub(crate) fn is_password(&self, given: &[u8]) -> bool {
-        let password = self.password.read().unwrap_or_else(PoisonError::into_inner);
-        password.as_ref().is_none_or(|password| is_secret(password, given))
     }
 }
 

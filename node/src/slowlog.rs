@@ -11,7 +11,7 @@ use std::{
 
 use clock::Now;
 use node_core::{
-    command_table::{Command, Flags},
+    command_table::{Command, CommandId, Flags},
     database::Database,
     resp::Args,
 };
@@ -93,7 +93,9 @@ pub(crate) fn note(server: &Server, client: &Client, command: &'static Command, 
 
 /// Returns the arguments to keep: without secrets, and limited in length and number.
 fn shorten(command: &Command, args: Args<'_>) -> Vec<Vec<u8>> {
-    let secret = command.is(Flags::NO_AUTH) || args.iter().any(|word| word.eq_ignore_ascii_case(b"requirepass"));
+    let has_rules = matches!(command.id, CommandId::AclSetuser | CommandId::AclDryrun);
+    let secret =
+        command.is(Flags::NO_AUTH) || has_rules || args.iter().any(|word| word.eq_ignore_ascii_case(b"requirepass"));
     if secret {
         return vec![command.name.as_bytes().to_vec(), b"(redacted)".to_vec()];
     }
@@ -137,6 +139,7 @@ mod tests {
     fn secrets_are_not_kept() {
         for (id, words) in [
             (CommandId::Auth, &["AUTH", "hunter2"][..]),
+            (CommandId::AclSetuser, &["ACL", "SETUSER", "app", ">hunter2"]),
             (CommandId::ConfigSet, &["CONFIG", "SET", "requirepass", "hunter2"]),
         ] {
             let args: ArgsBuf = words.iter().collect();

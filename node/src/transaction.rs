@@ -8,13 +8,16 @@
 //! they differ. That includes writes from another region, evictions and expiries. A stamp is never issued twice, so a
 //! value cannot disappear and return unnoticed.
 //!
+//! EXEC checks the permissions for all commands again, and executes none if one is missing.
+//!
 //! Errors follow the rules of Redis. If a command is refused while queuing, EXEC executes nothing and returns
 //! EXECABORT. If a command fails during execution, its error is part of the reply, and the other commands still run.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use clock::Stamp;
 use node_core::{
+    acl::User,
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
     keyspace::Keyspace,
@@ -43,6 +46,8 @@ pub(crate) struct Transaction {
     watched: Vec<Watched>,
     /// The database of the next command in the queue.
     database: Database,
+    /// The user for whom a proxy has forwarded the scripts in the queue.
+    on_behalf: Option<Arc<User>>,
 }
 
 #[derive(Debug)]
@@ -61,6 +66,7 @@ impl Default for Transaction {
             flags: Flags::NONE,
             watched: Vec::new(),
             database: Database::FIRST,
+            on_behalf: None,
         }
     }
 }
@@ -119,6 +125,13 @@ pub(crate) fn queued_flags(session: &Session) -> Flags {
 pub(crate) fn spoil(session: &mut Session) {
     if let Some(transaction) = session.transaction.as_mut().filter(|transaction| transaction.open) {
         transaction.spoiled = true;
+    }
+}
+
+/// Makes the scripts of an open transaction run with the permissions of a user.
+pub(crate) fn run_scripts_as(session: &mut Session, user: &Option<Arc<User>>) {
+    if let Some(transaction) = session.transaction.as_mut().filter(|transaction| transaction.open) {
+        transaction.on_behalf.clone_from(user);
     }
 }
 
@@ -296,6 +309,7 @@ fn run(call: Context<'_, '_, '_>) -> Done {
     let (start, mut postponed) = (call.reply.buffered(), Postponed::default());
     call.reply.array(transaction.queue.len());
     let Context { worker, session, keyspace, reply, .. } = call;
+    session.login.on_behalf = transaction.on_behalf;
     for (command, args) in &transaction.queue {
         worker.server.show(session, command, args.as_args(), Source::Client);
         let before = reply.buffered();
@@ -309,6 +323,7 @@ fn run(call: Context<'_, '_, '_>) -> Done {
         }
         reply.drop_excess();
     }
+    session.login.on_behalf = None;
     postponed.hand_over(session, reply, start);
     Ok(())
 }

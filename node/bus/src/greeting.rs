@@ -46,6 +46,8 @@ impl Version {
     pub const DATABASES: Self = Self(6);
     /// Knows [`Request::Inspect`](node_core::cluster::control::Request::Inspect).
     pub const INSPECT: Self = Self(7);
+    /// Knows [`Request::Users`](node_core::cluster::control::Request::Users).
+    pub const USERS: Self = Self(7);
     /// The version of this build.
     pub const OWN: Self = Self::INSPECT;
 

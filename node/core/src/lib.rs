@@ -3,6 +3,7 @@
 //! - [`resp`]: the Redis protocol, from bytes to requests and from replies to bytes.
 //! - [`command_table`]: the static properties of each command.
 //! - [`command`]: the commands on keys.
+//! - [`acl`]: users, and what they may do.
 //! - [`database`]: the sixteen databases, as prefixes of keys.
 //! - [`keyspace`]: how commands reach the stripes.
 //! - [`slot`]: the 16,384 parts of the key space.
@@ -12,6 +13,7 @@
 //! - [`hot_copy`]: how long a proxy may answer from its copy of a hot key.
 //! - [`limits`]: every limit, and what happens when it is reached.
 
+pub mod acl;
 mod atomics;
 pub mod cluster;
 pub mod command;

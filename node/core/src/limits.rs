@@ -71,9 +71,22 @@ pub const HOLD_TRIES: usize = 512;
 /// Total size of a region's libraries of functions. Policy: another one is refused.
 pub const LIBRARY_BYTES_MAX: usize = 4 << 20;
 
-/// Deleted libraries that a region remembers, so that a node which was away deletes them as well. Policy: the oldest
-/// are forgotten.
-pub const LIBRARIES_DELETED_MAX: usize = 1_000;
+/// Deleted libraries that a region remembers, so that a node which was away deletes them as well; the same number of
+/// users. Policy: the oldest are forgotten.
+pub const TEXTS_DELETED_MAX: usize = 1_000;
+
+/// Total size of the names and rules of a region's users. With the deleted ones they fit one frame of the bus. Policy:
+/// the change is refused.
+pub const USER_BYTES_MAX: usize = 512 << 10;
+
+/// The length of a user's name. Policy: refused.
+pub const USER_NAME_BYTES_MAX: usize = 128;
+
+/// The rules of one user, and of one change. Each is compared with those before it. Policy: the change is refused.
+pub const USER_RULES_MAX: usize = 4_096;
+
+/// The bytes of a key, a channel or a name that ACL LOG keeps. Policy: cut.
+pub const ACL_LOG_TEXT_BYTES: usize = 1_024;
 
 /// Bytes of records that a feed reads while it holds a stripe's lock, before it releases the lock for others.
 pub const FEED_BYTES_PER_HOLD: usize = 64 * 1024;

@@ -1,9 +1,10 @@
 //! Checks of what a process's configuration names outside its file, before the process depends on it.
 
 use config::{Problem, Problems, Process};
-use meridian_node::server::tls::Handshakes;
+use meridian_node::{server::tls::Handshakes, users};
+use node_core::acl::{self, User};
 
-/// Reports problems with the certificates and passwords that a process's configuration names.
+/// Reports problems with the certificates, passwords and users that a process's configuration names.
 pub fn credentials(process: &Process, problems: &mut Problems) {
     let region = process.region().name.as_str();
     for (section, files) in process.credentials() {
@@ -21,5 +22,13 @@ pub fn credentials(process: &Process, problems: &mut Problems) {
     }
     if let Err(error) = node.auth.password() {
         problems.add(Problem::new("the password cannot be read").at("auth.requirepass_file").label(error.to_string()));
+    }
+    let guards = |user: &User| user.name() == acl::DEFAULT && !(user.is_open() && user.is_unrestricted());
+    match users::configured(&node.auth) {
+        Ok(users) if node.auth.aclfile.is_some() && !users.iter().any(guards) => config::report_open(node, problems),
+        Ok(_) => {}
+        Err(error) => {
+            problems.add(Problem::new("the users cannot be read").at("auth.aclfile").label(error.to_string()))
+        }
     }
 }

@@ -77,7 +77,7 @@ impl Housekeeping {
             self.keep_mark();
             thread::park_timeout(HOUSEKEEPING_INTERVAL);
         }
-        self.keep_libraries();
+        self.keep_texts();
     }
 
     fn round(&mut self) {
@@ -91,7 +91,7 @@ impl Housekeeping {
         self.server.pause.expire(now.monotonic);
         self.server.store.settings().set_keeps_expired(self.server.pause.scope() != Paused::Nothing);
         self.measure(now.monotonic);
-        self.keep_libraries();
+        self.keep_texts();
         let is_due = now.monotonic.saturating_sub(self.certificates_at) >= CERTIFICATES_INTERVAL;
         if self.server.renew_certificates.swap(false, Relaxed) || is_due {
             self.certificates_at = now.monotonic;
@@ -107,9 +107,12 @@ impl Housekeeping {
         }
     }
 
-    /// Persists the libraries of functions after a change.
-    fn keep_libraries(&self) {
+    /// Persists the users and the libraries of functions after a change.
+    fn keep_texts(&self) {
         let Some(disk) = &self.disk else { return };
+        if let Err(error) = self.server.users.keep(|users| disk.lock().dir.write_users(users)) {
+            tracing::error!(%error, "cannot persist the users");
+        }
         let Some(libraries) = self.server.functions.take_unsaved() else { return };
         if let Err(error) = disk.lock().dir.write_libraries(&libraries) {
             tracing::error!(%error, "cannot persist the libraries of functions");

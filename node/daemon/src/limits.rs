@@ -16,8 +16,8 @@ pub(crate) const SNAPSHOT_SYNC_BYTES: u64 = 4 << 20;
 /// Accepted connections that wait for their worker. At the limit the acceptor waits, and the kernel's queue fills.
 pub(crate) const ACCEPT_QUEUE: usize = 1_024;
 
-/// How often a node compares its libraries of functions with those of another node.
-pub(crate) const LIBRARIES_INTERVAL: Duration = Duration::from_secs(5);
+/// How often a node compares its libraries of functions and its users with those of another node.
+pub(crate) const TEXTS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often housekeeping runs.
 pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(100);

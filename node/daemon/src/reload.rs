@@ -1,16 +1,16 @@
 //! Reloading: applies changes of the configuration to a running process after SIGHUP.
 //!
 //! The configuration is read again, from the same file, flags and environment. These settings are applied:
-//! certificates, the password, protected mode, whether clients may write, keyspace notifications, the log level, the
-//! other regions, the rules for key prefixes, and a first gateway. The log names all other changed settings, which wait
-//! for a restart. If the configuration has errors, nothing changes.
+//! certificates, the password, the users, protected mode, whether clients may write, keyspace notifications, the log
+//! level, the other regions, the rules for key prefixes, and a first gateway. The log names all other changed settings,
+//! which wait for a restart. If the configuration has errors, nothing changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use config::{EventClasses, NodeConfig, Report, Secret};
+use config::{EventClasses, NodeConfig, Report};
 use meridian_node::{links, notifications, server::Server};
 use serde::Serialize;
 use serde_json::Value;
@@ -19,6 +19,7 @@ use crate::logging;
 
 /// The configuration keys that a running node reloads.
 const TAKEN_BY_NODE: &[&str] = &[
+    "auth.aclfile",
     "auth.protected_mode",
     "auth.requirepass",
     "auth.requirepass_file",
@@ -32,31 +33,22 @@ const TAKEN_BY_NODE: &[&str] = &[
 /// The state that a node needs for reloads.
 pub(crate) struct Reloading {
     server: Arc<Server>,
-    /// The last configured password. If clients have set another one since, it stays in use until the configured one
-    /// changes.
-    password: Option<Secret>,
-    /// The last configured classes of events, likewise.
+    /// The last configured classes of events. If clients have set others since, those stay in use until the configured
+    /// ones change.
     events: EventClasses,
 }
 
 impl Reloading {
     /// Creates the state for a node that has just started.
     pub(crate) fn new(server: Arc<Server>) -> Self {
-        let password = server.parameters.password();
-        Self { events: server.config.node.notify_keyspace_events.clone(), server, password }
+        Self { events: server.config.node.notify_keyspace_events.clone(), server }
     }
 
     /// Applies a configuration that was read again, as far as a running node can.
     pub(crate) fn reload(&mut self, loaded: Result<NodeConfig, Report>) {
         let Some(config) = usable(loaded) else { return };
-        match config.auth.password() {
-            Ok(password) if password != self.password => {
-                self.server.parameters.set_password(password.clone());
-                self.password = password;
-                tracing::info!("the password has changed; clients need the new one");
-            }
-            Ok(_) => {}
-            Err(error) => tracing::error!(%error, "cannot read the password file: the password stays as it is"),
+        if let Err(error) = self.server.users.configure(&config.auth, self.server.clock.now().wall) {
+            tracing::error!(%error, "the password and the users stay as they are");
         }
         if config.node.notify_keyspace_events != self.events {
             self.events = config.node.notify_keyspace_events.clone();

@@ -9,6 +9,7 @@
 //! - `run` counts the node's starts.
 //! - `regions` has the changes that operators made to the other regions, as JSON, in a region of one node.
 //! - `libraries` has the libraries of functions, as MessagePack.
+//! - `users` has the changes that commands made to the users, as MessagePack. Only its owner may read it.
 //! - `snapshot` is a copy of the data, if one was saved: see `snapshots`.
 //! - `lock` is empty. An operating system lock on it keeps out a second process, which would issue stamps under the
 //!   same origin.
@@ -28,7 +29,7 @@
 use std::{
     fs::{self, File, TryLockError},
     io::{self, Write},
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -36,7 +37,8 @@ use std::{
 
 use clock::{State, StateError, limits::STATE_BYTES_MAX};
 use node_core::{
-    cluster::{Id, Libraries, NodeId, ParseIdError, Regions, Run},
+    acl::Saved,
+    cluster::{Id, NodeId, ParseIdError, Regions, Run, Texts},
     limits::LIBRARY_BYTES_MAX,
 };
 
@@ -46,11 +48,20 @@ const FORMER_NODE_IDS: &str = "former-node-ids";
 const RUN: &str = "run";
 const REGIONS: &str = "regions";
 const LIBRARIES: &str = "libraries";
+const USERS: &str = "users";
 const LOCK: &str = "lock";
 
 /// Why a state directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StateDirError {
+    /// The file of users cannot be decoded.
+    #[error("{path} is broken ({error}); delete it to start with the configured users, and those of other nodes")]
+    BrokenUsers {
+        /// The file.
+        path: PathBuf,
+        /// The error.
+        error: rmp_serde::decode::Error,
+    },
     /// The directory cannot be created, read or written.
     #[error("cannot use the state directory {path}: {error}")]
     Io {
@@ -217,7 +228,7 @@ impl StateDir {
 
     /// Returns the libraries of functions; none if there is no such file, or if it cannot be read. The node starts
     /// without them then: another node may have them, and clients load them again.
-    pub(crate) fn libraries(&self) -> Libraries {
+    pub(crate) fn libraries(&self) -> Texts {
         let content = read_at_most(&self.path.join(LIBRARIES), 2 * LIBRARY_BYTES_MAX);
         let content = content.map_err(|error| error.to_string());
         let read = content.and_then(|content| {
@@ -234,9 +245,28 @@ impl StateDir {
     ///
     /// # Errors
     /// [`StateDirError::Io`]; then either the old or the new content is on disk.
-    pub(crate) fn write_libraries(&self, libraries: &Libraries) -> Result<(), StateDirError> {
+    pub(crate) fn write_libraries(&self, libraries: &Texts) -> Result<(), StateDirError> {
         let failed = |error| StateDirError::Io { path: self.path.join(LIBRARIES), error: io::Error::other(error) };
         self.replace(LIBRARIES, &rmp_serde::to_vec_named(libraries).map_err(failed)?)
+    }
+
+    /// Returns what was persisted of the users; nothing if there is no such file.
+    ///
+    /// # Errors
+    /// [`StateDirError`]; a broken file does not count as missing, since that would give permissions back.
+    pub(crate) fn users(&self) -> Result<Saved, StateDirError> {
+        let path = self.path.join(USERS);
+        let Some(content) = read_at_most(&path, USERS_BYTES_MAX)? else { return Ok(Saved::default()) };
+        rmp_serde::from_slice(&content).map_err(|error| StateDirError::BrokenUsers { path, error })
+    }
+
+    /// Persists the users.
+    ///
+    /// # Errors
+    /// [`StateDirError::Io`]; then either the old or the new content is on disk.
+    pub(crate) fn write_users(&self, users: &Saved) -> Result<(), StateDirError> {
+        let failed = |error| StateDirError::Io { path: self.path.join(USERS), error: io::Error::other(error) };
+        self.replace(USERS, &rmp_serde::to_vec_named(users).map_err(failed)?)
     }
 
     /// Returns the state that was written last.
@@ -284,7 +314,8 @@ impl StateDir {
     fn replace(&self, name: &str, content: &[u8]) -> Result<(), StateDirError> {
         let new = self.path.join(format!("{name}.new"));
         let failed = |error| StateDirError::Io { path: new.clone(), error };
-        let mut file = File::create(&new).map_err(failed)?;
+        let mode = if name == USERS { 0o600 } else { 0o666 };
+        let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new).map_err(failed)?;
         file.write_all(content).map_err(failed)?;
         thread::sleep(self.delay);
         file.sync_data().map_err(failed)?;
@@ -324,6 +355,9 @@ const NODE_ID_BYTES_MAX: usize = 64;
 
 /// More than the changes to all regions need.
 const REGIONS_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// More than the changes to users need, with the digests of a file of 100,000 users.
+const USERS_BYTES_MAX: usize = 32 << 20;
 
 /// More than a number and its line break need.
 const RUN_BYTES_MAX: usize = 32;

@@ -12,7 +12,12 @@ use std::{
     time::Duration,
 };
 
-use node_core::{command::blocking::Awaited, command_table::Command, resp::ArgsBuf, store::Ticket};
+use node_core::{
+    command::blocking::Awaited,
+    command_table::{Command, CommandId},
+    resp::{Args, ArgsBuf},
+    store::Ticket,
+};
 use tokio::{sync::Notify, time::timeout};
 
 use super::{Context, Done, Failure, execute_now};
@@ -44,9 +49,16 @@ pub(crate) struct Signal {
     changed: Notify,
     /// Set by CLIENT UNBLOCK: whether the client gets an error.
     unblocked: OnceLock<bool>,
+    /// The request, if it waits at another node.
+    pub(crate) forwarded: Option<(CommandId, ArgsBuf)>,
 }
 
 impl Signal {
+    /// Creates the signal for a request that the proxy forwards.
+    pub(crate) fn of_forwarded(command: CommandId, args: Args<'_>) -> Self {
+        Self { forwarded: Some((command, args.into())), ..Self::default() }
+    }
+
     /// Ends the wait, with an error or as its timeout does.
     pub(crate) fn unblock(&self, fails: bool) {
         _ = self.unblocked.set(fails);

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::{number, resp::Args};
+use node_core::{acl, number, resp::Args};
 
 use super::{
     Context, Done, Failure,
@@ -140,7 +140,7 @@ fn client_id(text: &[u8]) -> Result<u64, Failure> {
 
 /// Describes a client in one line of CLIENT LIST, with the fields of Redis 7.0 and the two of 7.2 that name the
 /// library.
-fn describe(server: &Server, client: &Client, now: Duration) -> String {
+pub(crate) fn describe(server: &Server, client: &Client, now: Duration) -> String {
     let (labels, mode) = (client.labels(), server.tracking.mode(client.id));
     let seconds = |since: Duration| now.saturating_sub(since).as_secs();
     let queued = client.queued.load(Relaxed);
@@ -180,8 +180,9 @@ fn describe(server: &Server, client: &Client, now: Duration) -> String {
     let redirect = mode.map_or(-1, |mode| mode.redirect.map_or(0, u64::cast_signed));
     let _ = write!(
         line,
-        " cmd={} user=default redir={redirect}",
-        client.last_command().map_or("NULL", |command| command.name)
+        " cmd={} user={} redir={redirect}",
+        client.last_command().map_or("NULL", |command| command.name),
+        client.user().as_deref().unwrap_or(acl::DEFAULT)
     );
     let _ = write!(line, " resp={}", client.protocol.load(Relaxed));
     let _ = writeln!(line, " lib-name={} lib-ver={}", labels.library, labels.library_version);
@@ -197,6 +198,7 @@ struct Filter {
     local: Option<Option<SocketAddr>>,
     spared: Vec<u64>,
     of_type: Option<Type>,
+    user: Option<Vec<u8>>,
     max_age: Option<Duration>,
     includes_self: bool,
 }
@@ -220,8 +222,7 @@ impl Filter {
                 b"laddr" => filter.local = Some(utf8(value).parse().ok()),
                 b"not-id" => filter.spared.push(client_id(value)?),
                 b"type" => filter.of_type = Some(parse_type(value)?),
-                b"user" if value == b"default" => {}
-                b"user" => return Err(format!("ERR No such user '{}'", utf8(value)).into()),
+                b"user" => filter.user = Some(value.to_vec()),
                 b"skipme" => filter.includes_self = !is_yes(value).ok_or(Failure::SYNTAX)?,
                 b"maxage" => {
                     let seconds = number::parse_i64(value).ok_or(Failure::NOT_AN_INTEGER)?;
@@ -241,6 +242,7 @@ impl Filter {
             && address(self.local, client.local)
             && !self.spared.contains(&client.id)
             && self.of_type.is_none_or(|wanted| wanted == Type::of(client))
+            && self.user.as_ref().is_none_or(|name| name == client.user().as_deref().unwrap_or(acl::DEFAULT).as_bytes())
             && self.max_age.is_none_or(|least| now.saturating_sub(client.since) >= least)
     }
 }
@@ -253,6 +255,9 @@ pub(crate) fn kills_asker(args: Args<'_>, asker: &Client, now: Duration) -> bool
 /// `CLIENT KILL ip:port` and `CLIENT KILL filter value [filter value …]`
 pub(super) fn kill(call: Context<'_, '_, '_>) -> Done {
     let (filter, is_old_form) = Filter::parse(call.args.from(2))?;
+    if let Some(name) = filter.user.as_ref().filter(|name| call.server().users.get(name).is_none()) {
+        return Err(format!("ERR No such user '{}'", utf8(name)).into());
+    }
     let (own, now) = (call.session.client.id, call.keyspace.now().monotonic);
     let mut closed = 0;
     for client in call.server().clients.matching(|client| is_shown(client, call.session) && filter.takes(client, now)) {

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use config::{Allowance, Secret, Size};
 use node_core::{
     cluster::Addresses,
+    command_table::CommandId,
     glob::{self, Case},
     number,
     store::{Classes, Counters, EvictionPolicy},
@@ -168,10 +169,35 @@ const PARAMETERS: &[Parameter] = &[
     },
     Parameter {
         name: "requirepass",
-        read: |server| server.parameters.password().map_or(String::new(), |password| password.expose().to_owned()),
+        read: |server| server.users.password().map_or(String::new(), |password| password.expose().to_owned()),
         change: Text(
             |_| Ok(()),
-            |server, text| server.parameters.set_password((!text.is_empty()).then(|| Secret::new(text))),
+            |server, text| {
+                server.users.set_password((!text.is_empty()).then(|| Secret::new(text)), server.clock.now().wall)
+            },
+        ),
+    },
+    Parameter {
+        name: "aclfile",
+        read: |server| server.users.path().map_or(String::new(), |path| path.display().to_string()),
+        change: Fixed,
+    },
+    Parameter {
+        name: "acllog-max-len",
+        read: |server| server.parameters.acl_log_max.load(Relaxed).to_string(),
+        change: Number(0, u16::MAX as i64, |server, entries| {
+            server.parameters.acl_log_max.store(entries as u32, Relaxed)
+        }),
+    },
+    Parameter {
+        name: "acl-pubsub-default",
+        read: |server| if server.users.has_all_channels() { "allchannels" } else { "resetchannels" }.to_owned(),
+        change: Text(
+            |text| match text.to_ascii_lowercase().as_str() {
+                "allchannels" | "resetchannels" => Ok(()),
+                _ => Err("argument(s) must be one of the following: allchannels, resetchannels"),
+            },
+            |server, text| server.users.set_all_channels(text.eq_ignore_ascii_case("allchannels")),
         ),
     },
     Parameter {
@@ -350,9 +376,13 @@ pub(super) fn get(call: Context<'_, '_, '_>) -> Done {
     };
     let found: Vec<_> = PARAMETERS.iter().filter(wanted).collect();
     call.reply.map(found.len());
+    // Otherwise a user for monitoring could log in as `default`.
+    let sees_password = call.session.login.user().is_some_and(|user| user.may_run(CommandId::ConfigSet));
     for parameter in found {
+        let value = (parameter.read)(&call.worker.server);
+        let is_hidden = parameter.name == "requirepass" && !sees_password && !value.is_empty();
         call.reply.text(parameter.name);
-        call.reply.text(&(parameter.read)(&call.worker.server));
+        call.reply.text(if is_hidden { "(redacted)" } else { &value });
     }
     Ok(())
 }
@@ -428,6 +458,7 @@ pub(super) fn resetstat(call: Context<'_, '_, '_>) -> Done {
         call.keyspace.on_stripe(index, |stripe| counters.add(&stripe.counters()));
     }
     call.worker.server.stats.reset(counters);
+    call.worker.server.users.log().reset_counts();
     call.reply.ok();
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, RESET, QUIT: commands about the connection itself.
 //!
-//! There is one user, `default`. Redis's access control lists are not supported: for any other
-//! user, AUTH and HELLO report a wrong password. The exception is [`NODE`], the user of the proxies of other nodes. Its
-//! secret is exchanged between nodes, so passwords can be changed node by node.
+//! The proxies of other nodes log in as [`acl::NODE`]. Its secret is exchanged between nodes, so passwords can be changed
+//! node by node.
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use node_core::{
+    acl,
     command::rename::parse_database,
     database::Database,
     number,
@@ -15,12 +15,7 @@ use node_core::{
 
 use super::{Context, Done, Failure, client};
 use crate::{
-    clients::Client,
-    parameters::is_secret,
-    server::{
-        Server,
-        session::{Replies, Session},
-    },
+    server::session::{Replies, Session},
     transaction,
 };
 
@@ -67,9 +62,8 @@ pub(super) fn quit(call: Context<'_, '_, '_>) -> Done {
 /// `RESET`
 pub(super) fn reset(call: Context<'_, '_, '_>) -> Done {
     transaction::forget(call.session);
-    let authenticated = call.server().parameters.is_open_to(call.session.client.address.ip());
     let session = call.session;
-    session.authenticated = authenticated;
+    call.worker.server.welcome(session);
     session.replies = Replies::On;
     session.cluster.readonly = false;
     session.cluster.asking = false;
@@ -90,52 +84,22 @@ pub(super) fn reset(call: Context<'_, '_, '_>) -> Done {
 
 /// `AUTH [username] password`
 pub(super) fn auth(call: Context<'_, '_, '_>) -> Done {
-    let parameters = &call.worker.server.parameters;
+    let server = &call.worker.server;
     let (user, password) = match call.args.len() {
-        2 if parameters.keeps_out(call.session.client.address.ip()) => return Err(PROTECTED),
-        2 if !parameters.needs_password() => {
-            return Err(Failure::text(
+        2 if server.users.default_user().needs_no_password() => {
+            return Err(server.refuse_stranger(
+                &call.session.client,
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                  configuration is correct?",
             ));
         }
-        2 => (&b"default"[..], &call.args[1]),
+        2 => (acl::DEFAULT.as_bytes(), &call.args[1]),
         3 => (&call.args[1], &call.args[2]),
         _ => return Err(Failure::SYNTAX),
     };
-    authenticate(&call.worker.server, call.session, user, password)?;
-    call.session.authenticated = true;
+    server.log_in(call.session, user, password)?;
     call.reply.ok();
     Ok(())
-}
-
-/// The error for clients on other machines while there is no password.
-const PROTECTED: Failure = Failure::text(
-    "DENIED This node is in protected mode: it has no password, so it only accepts clients on its own machine. Set \
-     requirepass_file under [auth] in its configuration file, or protected_mode = false if only trusted clients can \
-     reach this port.",
-);
-
-/// Returns the error for a client that has not logged in.
-pub(crate) fn not_authenticated(server: &Server, client: &Client) -> Failure {
-    let is_kept_out = server.parameters.keeps_out(client.address.ip());
-    if is_kept_out { PROTECTED } else { Failure::text("NOAUTH Authentication required.") }
-}
-
-/// The user name with which the proxies of other nodes log in.
-pub(crate) const NODE: &str = "meridian-node";
-
-fn authenticate(server: &Server, session: &mut Session, user: &[u8], password: &[u8]) -> Done {
-    let is_known = match user {
-        b"default" if server.parameters.keeps_out(session.client.address.ip()) => return Err(PROTECTED),
-        b"default" => server.parameters.is_password(password),
-        user => user == NODE.as_bytes() && is_secret(&server.admission, password),
-    };
-    if is_known {
-        session.client.is_node.store(user == NODE.as_bytes(), Relaxed);
-        return Ok(());
-    }
-    Err(Failure::text("WRONGPASS invalid username-password pair or user is disabled."))
 }
 
 /// The options of HELLO.
@@ -178,14 +142,11 @@ impl<'a> Wishes<'a> {
 pub(super) fn hello(call: Context<'_, '_, '_>) -> Done {
     let wishes = Wishes::parse(call.args.from(1))?;
     if let Some((user, password)) = wishes.credentials {
-        authenticate(&call.worker.server, call.session, user, password)?;
-        call.session.authenticated = true;
+        call.worker.server.log_in(call.session, user, password)?;
     }
-    if !call.session.authenticated {
-        if call.server().parameters.keeps_out(call.session.client.address.ip()) {
-            return Err(PROTECTED);
-        }
-        return Err(Failure::text(
+    if !call.session.is_authenticated() {
+        return Err(call.server().refuse_stranger(
+            &call.session.client,
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH \
              <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the \
              same time",
@@ -227,21 +188,15 @@ fn set_protocol(session: &mut Session, protocol: Protocol) {
 
 #[cfg(test)]
 mod tests {
-    use std::{net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
+    use std::sync::atomic::Ordering::Relaxed;
 
     use crate::server::{
-        session::Session,
         testing::{Client, lone_worker},
         worker::Worker,
     };
 
-    /// Creates a client at this address, in the state of a new connection.
     fn client_at<'w>(worker: &'w Worker, address: &str) -> Client<'w> {
-        let server = &worker.server;
-        let address: SocketAddr = address.parse().unwrap();
-        let admission = server.clients.admit(address, address, -1, Duration::ZERO, usize::MAX).unwrap();
-        let session = Session::new(admission.client.clone(), server.parameters.is_open_to(address.ip()));
-        Client { worker, session, _admission: admission }
+        Client::at(worker, address.parse().unwrap())
     }
 
     #[test]
@@ -267,7 +222,7 @@ mod tests {
             let secret = worker.server.admission.expose().to_owned();
             client.gives(&[(&format!("AUTH meridian-node {secret}"), "+OK"), ("PING", "+PONG")]);
         }
-        parameters.set_password(Some(config::Secret::new("secret")));
+        worker.server.users.set_password(Some(config::Secret::new("secret")), clock::Time::ZERO);
         let mut client = client_at(&worker, "10.0.0.1:1");
         client.gives(&[("GET k", "-NOAUTH Authentication required."), ("AUTH secret", "+OK"), ("GET k", "$-1")]);
     }

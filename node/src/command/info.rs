@@ -10,6 +10,7 @@ use std::{
 };
 
 use node_core::{
+    acl::Reason,
     command_table::TABLE,
     database::Database,
     keyspace::Keyspace,
@@ -259,6 +260,7 @@ fn stats(text: &mut Text<'_>) {
     let (server, counters, readers) = (text.server, text.counts.counters, text.counts.readers);
     let totals = server.stats.totals();
     let errors: u64 = server.stats.errors().values().sum();
+    let denied = |reason| server.users.log().count(reason);
     text.lines(&[
         ("total_connections_received", &server.clients.accepted()),
         ("total_commands_processed", &totals.calls()),
@@ -279,6 +281,11 @@ fn stats(text: &mut Text<'_>) {
         ("expired_time_cap_reached_count", &0),
         ("evicted_keys", &counters.evicted),
         ("evicted_clients", &server.clients.evicted()),
+        ("acl_access_denied_auth", &denied(Reason::Auth)),
+        ("acl_access_denied_cmd", &denied(Reason::Command)),
+        ("acl_access_denied_key", &denied(Reason::Key)),
+        ("acl_access_denied_channel", &denied(Reason::Channel)),
+        ("acl_access_denied_tls_cert", &denied(Reason::Certificate)),
         ("keyspace_hits", &counters.hits),
         ("keyspace_misses", &counters.misses),
         ("pubsub_channels", &server.channels.count(Kind::Channel)),

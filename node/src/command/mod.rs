@@ -3,6 +3,7 @@
 //! Commands on keys are pure functions in [`node_core::command`]. The commands here also need the session, the
 //! configuration or the statistics. [`execute`] is the one place that tells the two kinds apart.
 
+mod acl;
 mod backup;
 mod blocking;
 mod cache;
@@ -40,9 +41,8 @@ pub(crate) use self::{
     blocking::{Blocked, Signal, UNBLOCKED},
     cache::{FILLING, FillWait},
     channels::refusal_to_subscriber,
-    client::kills_asker,
+    client::{describe as describe_client, kills_asker},
     confirmation::{Confirmation, Question},
-    connection::{NODE, not_authenticated},
     region::stamp,
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},
     words::utf8,
@@ -174,6 +174,19 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::Hello => connection::hello(call),
         C::Reset => connection::reset(call),
         C::Quit => connection::quit(call),
+
+        C::AclCat => acl::cat(call),
+        C::AclDeluser => acl::deluser(call),
+        C::AclDryrun => acl::dryrun(call),
+        C::AclGenpass => acl::genpass(call),
+        C::AclGetuser => acl::getuser(call),
+        C::AclList => acl::list(call, |user| user.line()),
+        C::AclLoad => acl::load(call),
+        C::AclLog => acl::log(call),
+        C::AclSave => acl::save(call),
+        C::AclSetuser => acl::setuser(call),
+        C::AclUsers => acl::list(call, |user| user.name().into()),
+        C::AclWhoami => acl::whoami(call),
 
         C::Publish => channels::publish(call, Audience::All),
         C::Spublish => channels::publish(call, Audience::Sharded),

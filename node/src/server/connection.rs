@@ -111,6 +111,9 @@ impl Connection {
                     yield_now().await;
                 }
             } else {
+                if let Some(version) = self.requests.session.login.unsettled.take() {
+                    Box::pin(worker.server.users.until_settled(version)).await;
+                }
                 if let Some(ring) = worker.ring.get() {
                     ring.note_waiting(Rc::strong_count(&worker.yielded));
                     self.wire.stream = self.wire.stream.follow_load(ring, &self.wire.client)?;
@@ -214,7 +217,7 @@ impl Connection {
     async fn execute_aside(&mut self, worker: &Worker) -> io::Result<(Vec<u8>, Next)> {
         self.requests.session.wait.reason = Reason::default();
         let client = self.wire.client.clone();
-        let lent = mem::replace(&mut self.requests, Requests::new(Session::new(client.clone(), false)));
+        let lent = mem::replace(&mut self.requests, Requests::new(Session::new(client.clone())));
         client.set_blocked(true);
         let (output, next);
         (self.requests, output, next) = worker.execute_aside(lent).await?;

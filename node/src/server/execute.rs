@@ -2,7 +2,7 @@
 //!
 //! Clients can see the order of the checks, so it is that of Redis, with additions:
 //! 1. The command is unknown or malformed.
-//! 2. The client is not authenticated, or only listens to a channel.
+//! 2. The client is not authenticated, lacks a permission, or only listens to a channel.
 //! 3. A key is too long (Meridian only).
 //! 4. The keys belong to another node.
 //! 5. This is a replica that is still loading.
@@ -24,7 +24,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::Now;
 use node_core::{
-    command_table::{self, Command, CommandId, Flags, Group},
+    command_table::{self, Command, CommandId, Flags, Group, Rejection},
     keyspace::{Keyspace, KnownKey},
     resp::{Args, ArgsBuf, Reply, request::is_http},
 };
@@ -44,6 +44,7 @@ use crate::{
     scripts::Obstacle,
     stats::{Run, SHORT_NANOS_MAX},
     tracking, transaction,
+    users::ON_BEHALF,
 };
 
 /// Differs from Redis's text, by which proxies and clients recognize a replica.
@@ -111,7 +112,8 @@ impl Turn<'_> {
 impl Worker {
     /// Reads the clocks for the requests that a connection is about to execute.
     #[inline]
-    pub(crate) fn begin_turn(&self, session: &Session) -> Turn<'_> {
+    pub(crate) fn begin_turn(&self, session: &mut Session) -> Turn<'_> {
+        self.server.follow_users(session);
         let now = self.server.clock.now();
         session.client.note_active(now.monotonic);
         self.stats.turns.add(1);
@@ -147,6 +149,14 @@ impl Worker {
             Ok(command) => command,
             Err(_) if session.has_run() => return Flow::Forward,
             Err(_) if is_http(args) => return Flow::Close,
+            Err(_) if is_on_behalf(session, args) => return self.execute_on_behalf(session, args, output, turn),
+            // Redis takes any word after DEBUG for an argument, so the permission is checked first.
+            Err(Rejection::UnknownSubcommand(debug))
+                if debug.id == CommandId::Debug
+                    && let Err(denial) = self.server.check(session, debug, args) =>
+            {
+                return self.turn_away(session, debug, Admission::No(denial), output);
+            }
             Err(rejection) => {
                 rejection.write(args, &mut Reply::new(output, session.protocol));
                 return self.finish_refused(session, None, output, start);
@@ -181,6 +191,28 @@ impl Worker {
         self.finish(session, output, start)
     }
 
+    /// Executes or queues a script that a proxy forwards for a user.
+    #[cold]
+    #[inline(never)]
+    fn execute_on_behalf(
+        &self,
+        session: &mut Session,
+        args: Args<'_>,
+        output: &mut Vec<u8>,
+        turn: &mut Turn<'_>,
+    ) -> Flow {
+        let (user, start) = (self.server.users.get(&args[1]), output.len());
+        if user.is_none() {
+            Reply::new(output, session.protocol).error("NOPERM The node that has the keys does not know this user");
+            return self.finish_refused(session, None, output, start);
+        }
+        transaction::run_scripts_as(session, &user);
+        session.login.on_behalf = user;
+        let flow = self.execute(session, args.from(2), None, output, turn);
+        session.login.on_behalf = None;
+        flow
+    }
+
     /// Deals with a request that does not run here and now.
     #[cold]
     fn turn_away(
@@ -208,7 +240,7 @@ impl Worker {
     /// Counts a request for the hot keys. Returns how many to skip.
     #[cold]
     fn sample(&self, session: &Session, command: &Command, args: Args<'_>) -> u32 {
-        self.server.hot_keys.count(self.index, command.keys_of(args).filter(|_| session.authenticated))
+        self.server.hot_keys.count(self.index, command.keys_of(args).filter(|_| session.is_authenticated()))
     }
 
     /// Decides whether a command may run.
@@ -221,8 +253,10 @@ impl Worker {
         known: KnownKey<'_>,
         turn: &Turn<'_>,
     ) -> Admission {
-        if !session.authenticated && !command.is(Flags::NO_AUTH) {
-            return Admission::No(command::not_authenticated(&self.server, &session.client));
+        if !session.login.is_free
+            && let Err(denial) = self.server.check(session, command, args)
+        {
+            return Admission::No(denial);
         }
         if session.only_listens()
             && let Some(refusal) = command::refusal_to_subscriber(command)
@@ -418,6 +452,13 @@ impl Worker {
         }
         Flow::Next
     }
+}
+
+/// Returns whether a request is a script that a proxy forwards for a user.
+#[cold]
+fn is_on_behalf(session: &Session, args: Args<'_>) -> bool {
+    let is_script = || command_table::resolve(args.from(2)).is_ok_and(|command| command.is(Flags::NO_MANDATORY_KEYS));
+    session.is_node() && args.len() > 2 && args[0] == *ON_BEHALF.as_bytes() && is_script()
 }
 
 const fn delayed(session: &mut Session, why: Reason) -> Admission {

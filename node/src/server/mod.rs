@@ -70,6 +70,7 @@ use crate::{
     snapshots::Snapshots,
     stats::Stats,
     tracking::Tracking,
+    users::Users,
 };
 
 /// State that all threads of a node share.
@@ -104,6 +105,8 @@ pub struct Server {
     pub snapshots: Snapshots,
     /// The libraries of functions.
     pub functions: Functions,
+    /// The users and their permissions.
+    pub users: Users,
     /// The clients that track keys.
     pub tracking: Arc<Tracking>,
     /// The subscriptions of the clients.
@@ -180,7 +183,7 @@ impl Server {
         let tracking = Arc::<Tracking>::default();
         tracking.listen(&parts.store, &clients);
         let ServerParts { config, config_file, store, clock, cluster, mark, parameters, regions, address } = parts;
-        let channels = Arc::default();
+        let channels = Arc::<Channels>::default();
         notifications::configure(&store, &config.node.notify_keyspace_events);
         notifications::listen(&store, &channels, &cluster, &clock);
         Self {
@@ -193,6 +196,7 @@ impl Server {
             prefixes: Default::default(),
             run_id: random_digits(),
             admission: Secret::new(random_digits()),
+            users: Users::new(&config, clients.clone(), channels.clone()),
             clients,
             tracking,
             channels,

@@ -120,7 +120,7 @@ fn execute(
                 consumed = start + end;
             }
         }
-        limits.authenticated = session.authenticated;
+        limits.authenticated = session.is_authenticated();
         match parser.parse(&input[consumed..], &limits) {
             Ok(Parsed::Request { args, consumed: taken }) => {
                 if let Some(progress) =

@@ -421,7 +421,7 @@ fn subscriber_that_is_closed_does_not_count_while_it_keeps_its_socket() {
 #[test]
 fn publisher_of_a_routing_waits_for_turns_under_the_former_one() {
     let worker = worker_of(primary());
-    let client = Client::of(&worker);
+    let mut client = Client::of(&worker);
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     let is_over = || {
         runtime.block_on(async {
@@ -429,7 +429,7 @@ fn publisher_of_a_routing_waits_for_turns_under_the_former_one() {
         })
     };
     assert!(is_over());
-    let turn = worker.begin_turn(&client.session);
+    let turn = worker.begin_turn(&mut client.session);
     assert!(!is_over());
     drop(turn);
     assert!(is_over());

@@ -16,6 +16,7 @@ use crate::{
     monitor::Monitoring,
     tracking::Mode,
     transaction::Transaction,
+    users::Login,
 };
 
 /// Which replies a client wants, as set by CLIENT REPLY.
@@ -64,7 +65,7 @@ pub(crate) struct ClusterSession {
 pub(crate) struct Session {
     pub(crate) client: Arc<Client>,
     pub(crate) protocol: Protocol,
-    pub(crate) authenticated: bool,
+    pub(crate) login: Login,
     /// The database that SELECT has chosen.
     pub(crate) database: Database,
     /// How the client tracks its reads, if it does.
@@ -92,11 +93,12 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(client: Arc<Client>, authenticated: bool) -> Self {
+    /// Creates the state of a client that has not logged in.
+    pub(crate) fn new(client: Arc<Client>) -> Self {
         Self {
             client,
             protocol: Protocol::default(),
-            authenticated,
+            login: Login::default(),
             database: Database::FIRST,
             tracking: None,
             subscriptions: None,

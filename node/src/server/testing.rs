@@ -31,7 +31,7 @@ pub(crate) fn worker_of(cluster: Arc<Cluster>) -> Worker {
         hash_seed: 1,
     }));
     let parts = ServerParts {
-        parameters: Parameters::new(&config, None),
+        parameters: Parameters::new(&config),
         config,
         config_file: None,
         store,
@@ -54,9 +54,16 @@ pub(crate) struct Client<'w> {
 
 impl<'w> Client<'w> {
     pub(crate) fn of(worker: &'w Worker) -> Self {
-        let (server, address) = (&worker.server, SocketAddr::from(([127, 0, 0, 1], 1)));
+        Self::at(worker, SocketAddr::from(([127, 0, 0, 1], 1)))
+    }
+
+    /// Creates a client at this address, in the state of a new connection.
+    pub(crate) fn at(worker: &'w Worker, address: SocketAddr) -> Self {
+        let server = &worker.server;
         let admission = server.clients.admit(address, address, -1, Duration::ZERO, usize::MAX).unwrap();
-        Self { worker, session: Session::new(admission.client.clone(), true), _admission: admission }
+        let mut session = Session::new(admission.client.clone());
+        server.welcome(&mut session);
+        Self { worker, session, _admission: admission }
     }
 
     /// Creates a client that uses RESP3.
@@ -75,7 +82,7 @@ impl<'w> Client<'w> {
 
     /// As [`turn`](Self::turn), with words that may contain blanks.
     pub(crate) fn turn_of(&mut self, args: &ArgsBuf) -> (Vec<u8>, Flow) {
-        let (mut output, mut turn) = (Vec::new(), self.worker.begin_turn(&self.session));
+        let (mut output, mut turn) = (Vec::new(), self.worker.begin_turn(&mut self.session));
         let known = args.as_args().get(1).map(|key| (key, self.worker.server.store.address(key)));
         let flow = self.worker.execute(&mut self.session, args.as_args(), known, &mut output, &mut turn);
         (output, flow)

@@ -9,9 +9,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use config::{TlsFiles, text};
+use config::{CertificateField, TlsFiles, text};
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig,
+    ClientConfig, RootCertStore, ServerConfig, ServerConnection,
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject},
@@ -24,6 +24,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use x509_cert::{
+    Certificate,
+    der::{Decode as _, Tag, Tagged as _, oid::db::rfc4519::CN},
+    ext::pkix::{SubjectAltName, name::GeneralName},
+};
 
 use crate::limits::HANDSHAKE_MAX;
 
@@ -100,6 +105,23 @@ pub(super) async fn in_turns<T>(handshake: impl Future<Output = io::Result<T>>, 
         left = left.saturating_sub(began.elapsed());
     }
     Err(io::ErrorKind::TimedOut.into())
+}
+
+/// Returns the names in a field of the client's certificate, which the handshake has verified. Returns `None` if
+/// certificates name no users.
+pub(super) fn user_names(connection: &ServerConnection, field: CertificateField) -> Option<Vec<String>> {
+    let own = connection.peer_certificates()?.first().filter(|_| field != CertificateField::Off)?;
+    let Ok(Certificate { tbs_certificate: own, .. }) = Certificate::from_der(own) else { return Some(Vec::new()) };
+    if field == CertificateField::CommonName {
+        let values = own.subject.0.iter().flat_map(|part| part.0.iter()).filter(|it| it.oid == CN).map(|it| &it.value);
+        // The other types of strings would have to be converted.
+        let texts =
+            values.filter(|value| matches!(value.tag(), Tag::Utf8String | Tag::PrintableString | Tag::Ia5String));
+        return Some(texts.filter_map(|text| String::from_utf8(text.value().to_vec()).ok()).collect());
+    }
+    let names = own.get::<SubjectAltName>().ok().flatten().into_iter().flat_map(|(_, names)| names.0);
+    let uri = |name| if let GeneralName::UniformResourceIdentifier(uri) = name { Some(uri.to_string()) } else { None };
+    Some(names.filter_map(uri).collect())
 }
 
 fn server_config(files: TlsFiles<'_>) -> Result<Arc<ServerConfig>, TlsError> {

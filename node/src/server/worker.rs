@@ -222,9 +222,14 @@ async fn connect(worker: Rc<Worker>, arrival: Arrival) -> io::Result<()> {
         None => ClientSocket::Plain(stream),
         Some(tls) => ClientSocket::Tls(Box::new(tls::in_turns(tls.accept(stream), &worker.handshakes).await?)),
     };
-    let is_in = worker.server.parameters.is_open_to(admission.client.address.ip());
-    let mut session = Session::new(admission.client.clone(), is_in);
-    session.over_tls = matches!(stream, ClientSocket::Tls(_));
+    let mut session = Session::new(admission.client.clone());
+    worker.server.welcome(&mut session);
+    if let ClientSocket::Tls(stream) = &stream {
+        session.over_tls = true;
+        if let Some(names) = tls::user_names(stream.get_ref().1, worker.server.config.tls.auth_clients_user) {
+            worker.server.log_in_by_certificate(&mut session, &names);
+        }
+    }
     session.proxied = (proxied && worker.server.cluster.is_enabled).then(Box::<Proxied>::default);
     let client = session.client.id;
     let served = Connection::new(stream, session).serve(worker.clone()).await;

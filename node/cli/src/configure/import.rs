@@ -50,6 +50,9 @@ const COUNTERPARTS: &[(&str, &str, &str, Form)] = &[
     ("lfu-decay-time", "memory", "lfu_decay_time", Form::Time("m")),
     ("requirepass", "auth", "requirepass", Form::Text),
     ("protected-mode", "auth", "protected_mode", Form::YesOrNo),
+    ("acl-pubsub-default", "auth", "acl_pubsub_default", Form::Text),
+    ("acllog-max-len", "auth", "acllog_max_len", Form::Number),
+    ("tls-auth-clients-user", "tls", "auth_clients_user", Form::Text),
     ("tls-cert-file", "tls", "cert", Form::Text),
     ("tls-key-file", "tls", "key", Form::Text),
     ("tls-ca-cert-file", "tls", "ca", Form::Text),
@@ -61,7 +64,8 @@ const COUNTERPARTS: &[(&str, &str, &str, Form)] = &[
 /// What to say about a setting without a counterpart, by the start of its name.
 const ADVICE: &[(&[&str], &str)] = &[
     (&["include"], "not read; add its lines to the file"),
-    (&["user", "aclfile", "rename-command"], "restricts nothing here: there is one user, who may run all commands"),
+    (&["user"], "these users DO NOT exist yet; move their lines to a file, and name it as aclfile under [auth]"),
+    (&["rename-command"], "restricts nothing here; take the command away from users instead"),
     (&["loadmodule"], "modules are not supported"),
     (&["append", "aof-", "auto-aof-"], "there is no log of writes on disk, only snapshots"),
     (&["rdb", "dbfilename"], "snapshots have a format of their own; `meridian import` reads an RDB file"),
@@ -120,6 +124,9 @@ fn translate(text: &str) -> Result<String, String> {
         set("log", "level", levels.iter().find(|(name, _)| *name == level).map_or("info", |(_, ours)| ours).into());
     }
     let (dir, interval) = (take("dir"), snapshot_interval(&save_points)?);
+    if let Some(file) = take("aclfile").filter(|file| !file.is_empty()) {
+        set("auth", "aclfile", Path::new(dir.as_deref().unwrap_or_default()).join(file).display().to_string().into());
+    }
     if dir.is_some() || interval.is_some() {
         // The files of Redis stay apart, since both may run side by side during a migration.
         set("node", "dir", Path::new(&dir.unwrap_or_default()).join("meridian").display().to_string().into());
@@ -225,6 +232,14 @@ mod tests {
             assert!(translated.lines().any(|given| given == line), "{line} is not in:\n{translated}");
         }
         assert!(translated.contains("#   user: ") && !translated.contains("secret"));
+    }
+
+    #[test]
+    fn file_of_users_is_found_in_the_directory_of_redis() {
+        let translated = translate("dir /var/lib/redis\naclfile users.acl\nacl-pubsub-default allchannels").unwrap();
+        let config = NodeConfig::parse("test", &translated).unwrap_or_else(|report| panic!("{report}"));
+        assert_eq!(config.auth.aclfile, Some("/var/lib/redis/users.acl".into()));
+        assert_eq!(config.auth.acl_pubsub_default, config::PubsubDefault::Allchannels);
     }
 
     #[test]

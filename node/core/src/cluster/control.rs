@@ -11,7 +11,7 @@ use clock::Time;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ClusterMap, Epoch, Founder, Libraries, MapCommand, NodeId, Offer, OfferReply, Refused, Report, ReportReply,
+    ClusterMap, Epoch, Founder, MapCommand, NodeId, Offer, OfferReply, Refused, Report, ReportReply, Texts,
     gateways::Attachment,
 };
 
@@ -58,7 +58,14 @@ pub enum Request {
         /// The digest of the sender's libraries.
         digest: u64,
         /// The sender's libraries, if this node is known to lack some.
-        texts: Option<Libraries>,
+        texts: Option<Texts>,
+    },
+    /// From another node, since version 7 of the bus: do we have the same users?
+    Users {
+        /// The digest of the sender's users.
+        digest: u64,
+        /// The sender's users, if this node is known to lack some.
+        texts: Option<Texts>,
     },
     /// From the admin server of another node, since version 7 of the bus: describe this topic.
     Inspect(String),
@@ -114,9 +121,11 @@ pub enum Response {
     /// password is.
     Admission(String),
     /// The libraries of this node, if they differ from those of the sender.
-    Libraries(Option<Libraries>),
+    Libraries(Option<Texts>),
     /// The description of a topic, as JSON.
     Inspected(String),
+    /// The users of this node, if they differ from those of the sender.
+    Users(Option<Texts>),
 }
 
 /// How a node introduces itself.

@@ -37,8 +37,8 @@
 //! The cluster also agrees on the set of other regions ([`Regions`]), since gateways and primaries must have the same
 //! one. A region that they refuse, because it has forgotten some of its incarnations, [rejoins](Rejoin) by itself.
 //!
-//! # Libraries of functions
-//! Every node keeps the [`Libraries`] of the region. They need no leader, since any two sets can be merged.
+//! # Libraries of functions, and users
+//! Every node keeps these [`Texts`] of the region. They need no leader, since any two sets can be merged.
 //!
 //! # Messages
 //! [`control`] has the requests that nodes, gateways and operators send to a node. A connection on which data moves
@@ -60,7 +60,6 @@ pub mod gateways;
 pub mod gossip;
 mod id;
 mod lease;
-mod libraries;
 mod map;
 mod opening;
 mod orders;
@@ -73,6 +72,7 @@ mod rejoin;
 mod routing;
 pub mod sequencer;
 mod tenure;
+mod texts;
 mod transfers;
 mod voters;
 mod warm;
@@ -84,7 +84,6 @@ pub use controller::{Controller, ControllerOptions, Held, Moment, Report, Report
 pub use followers::{Follower, Followers, Settled};
 pub use id::{Epoch, Id, NodeId, ParseIdError, Run, ShardId, Term};
 pub use lease::Lease;
-pub use libraries::{Libraries, TooLarge};
 pub use map::{Addresses, ClusterMap, Health, Moving, Node, Role, Shard};
 pub use opening::{InboundStream, Opening, Purpose};
 pub use orders::{LinkOrders, Paused};
@@ -95,6 +94,7 @@ pub use rejoin::Rejoin;
 pub use routing::{Access, CrossSlot, Route, Routing, common_slot};
 pub use sequencer::{NodeState, Sequencer, SequencerOptions};
 pub use tenure::{Holding, Tenure};
+pub use texts::{Texts, TooLarge, Topic};
 pub use transfers::{Following, MayNotGive, Offer, OfferReply, SlotOverride, Transfers};
 pub use voters::{Group, choose_voters, choose_witness};
 pub use warm::{Outdated, Place, Saved, Warm};

@@ -42,6 +42,7 @@ enum Pattern<'a> {
     /// A text without a star.
     Nothing,
     Key {
+        database: Database,
         /// As it is stored.
         before: Vec<u8>,
         after: &'a [u8],
@@ -158,8 +159,8 @@ impl<'a> Pattern<'a> {
         let Some(star) = memchr::memchr(b'*', text) else { return Self::Nothing };
         let (before, rest) = (database.stored(&text[..star]), &text[star + 1..]);
         match memchr::memmem::find(rest, b"->").filter(|arrow| arrow + 2 < rest.len()) {
-            Some(arrow) => Self::Key { before, after: &rest[..arrow], field: Some(&rest[arrow + 2..]) },
-            None => Self::Key { before, after: rest, field: None },
+            Some(arrow) => Self::Key { database, before, after: &rest[..arrow], field: Some(&rest[arrow + 2..]) },
+            None => Self::Key { database, before, after: rest, field: None },
         }
     }
 
@@ -172,10 +173,15 @@ impl<'a> Pattern<'a> {
 
     /// Shows the value for an element to `look`. A key of another type has none.
     fn look_up<T>(&self, element: &[u8], keyspace: &mut Keyspace<'_>, look: impl FnOnce(Option<&[u8]>) -> T) -> T {
-        let Self::Key { before, after, field } = self else {
+        let Self::Key { database, before, after, field } = self else {
             return look(matches!(self, Self::Element).then_some(element));
         };
-        keyspace.with(&[before, element, after].concat(), |mut key| match field {
+        let stored = [before, element, after].concat();
+        // In database 0, a name could begin with the prefix of another, which the user may not be allowed to select.
+        if database.name_of(&stored).is_none() {
+            return look(None);
+        }
+        keyspace.with(&stored, |mut key| match field {
             Some(field) => look(key.read_collection(Shape::Hash).ok().and_then(|hash| hash.value(field))),
             None => look(key.read_string().ok().flatten().map(|found| found.value)),
         })

@@ -17,6 +17,41 @@ pub struct KeySpec {
     /// What the command does with the keys, in Redis's terms: `RO`, `RW`, `OW` or `RM`, then `access`, `update`,
     /// `insert`, `delete`.
     pub flags: &'static [&'static str],
+    /// The permission that follows from the flags.
+    pub access: Access,
+}
+
+/// What a user must be allowed to do with a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Access(u8);
+
+impl Access {
+    /// To learn its content.
+    pub const READ: Self = Self(1);
+    /// To change it.
+    pub const WRITE: Self = Self(2);
+
+    /// Returns what the flags of a specification need. For the type or the length of a key, either is enough.
+    const fn of(flags: &[&str]) -> Self {
+        let [flag, rest @ ..] = flags else { return Self(0) };
+        Self::of(rest).with(match flag.as_bytes() {
+            b"access" => Self::READ,
+            b"insert" | b"update" | b"delete" => Self::WRITE,
+            _ => Self(0),
+        })
+    }
+
+    /// Returns both together.
+    #[must_use]
+    pub const fn with(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    /// Returns whether this includes `other`.
+    #[inline]
+    pub const fn contains(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
 }
 
 /// Where the search for keys begins. The command's name has the index 0.
@@ -55,12 +90,18 @@ impl KeySpec {
     /// Specifies the arguments from the index `first` to `last`: 0 is the first of them, -1 the last argument, -2 the
     /// one before.
     pub const fn range(first: u8, last: i8, flags: &'static [&'static str]) -> Self {
-        Self { begin: Begin::Index(first), find: Find::Range { last, limit: 0 }, step: 1, flags }
+        Self {
+            begin: Begin::Index(first),
+            find: Find::Range { last, limit: 0 },
+            step: 1,
+            flags,
+            access: Access::of(flags),
+        }
     }
 
     /// Specifies as many keys from `first` on as the argument before them states.
     pub const fn counted(first: u8, flags: &'static [&'static str]) -> Self {
-        Self { begin: Begin::Index(first - 1), find: Find::Counted, step: 1, flags }
+        Self { begin: Begin::Index(first - 1), find: Find::Counted, ..Self::one(0, flags) }
     }
 
     /// As [`counted`](Self::counted), for keys with a value after each.
@@ -75,7 +116,7 @@ impl KeySpec {
 
     /// Specifies the first half of the arguments after `word`, which is searched from the index `from` on.
     pub const fn half_after(word: &'static str, from: u8, flags: &'static [&'static str]) -> Self {
-        Self { begin: Begin::Keyword { word, from }, find: Find::Range { last: -1, limit: 2 }, step: 1, flags }
+        Self { begin: Begin::Keyword { word, from }, find: Find::Range { last: -1, limit: 2 }, ..Self::one(0, flags) }
     }
 
     /// Returns the indexes from the first key to the last.

@@ -19,7 +19,7 @@ mod syntax;
 mod table;
 
 pub use answers::{answer, write_help};
-pub use keys::{KeyIndexes, KeySpec};
+pub use keys::{Access, KeyIndexes, KeySpec};
 pub use lookup::find;
 pub(crate) use table::implementations;
 pub use table::{CommandId, TABLE};
@@ -89,8 +89,11 @@ pub fn resolve(args: Args<'_>) -> Result<&'static Command, Rejection> {
 }
 
 /// Finds the command that a request is for, whatever the number of its arguments.
+///
+/// # Errors
+/// [`Rejection`], if there is no such command or subcommand.
 #[inline(always)]
-fn identify(args: Args<'_>) -> Result<&'static Command, Rejection> {
+pub fn identify(args: Args<'_>) -> Result<&'static Command, Rejection> {
     let command =
         args.get(0).and_then(|name| find(name).or_else(|| find_alias(name))).ok_or(Rejection::UnknownCommand)?;
     if !command.is_container() {
@@ -167,7 +170,7 @@ impl Command {
         self.name.split_once('|').map_or(self.name, |(_, word)| word)
     }
 
-    /// Returns the ACL categories: those that follow from the flags, and additional ones.
+    /// Returns the ACL categories: those that follow from the flags and the group, and additional ones.
     pub fn categories(&self) -> Categories {
         let mut categories = self.extra_categories;
         let is_script = categories.contains(Categories::SCRIPTING);
@@ -183,6 +186,11 @@ impl Command {
                 categories = categories.with(implied);
             }
         }
+        match self.group {
+            Group::Cache => categories = categories.with(Categories::CACHE),
+            Group::Region => categories = categories.with(Categories::REGION),
+            _ => {}
+        }
         if self.is(Flags::FAST) { categories } else { categories.with(Categories::SLOW) }
     }
 
@@ -190,6 +198,14 @@ impl Command {
     #[inline]
     pub fn key_indexes<'a>(&self, args: Args<'a>) -> KeyIndexes<'a> {
         KeyIndexes::new(self.keys, args)
+    }
+
+    /// Returns the indexes of the keys in a request, each with the most that the command does with the key.
+    pub fn key_accesses<'a>(&self, args: Args<'a>) -> impl Iterator<Item = (usize, Access)> + use<'a> {
+        let of_spec = move |spec: &'static KeySpec| {
+            KeyIndexes::new(std::slice::from_ref(spec), args).map(move |index| (index, spec.access))
+        };
+        self.keys.iter().flat_map(of_spec)
     }
 
     /// Returns the keys of a request for this command.
@@ -377,7 +393,16 @@ bits!(Categories {
     TRANSACTION = 9 "transaction",
     /// Lua scripts and functions.
     SCRIPTING = 10 "scripting",
+    /// The CACHE commands. Redis does not have this category.
+    CACHE = 21 "cache",
+    /// The REGION commands. Redis does not have this category.
+    REGION = 22 "region",
 });
+
+impl Categories {
+    /// All categories.
+    pub const ALL: Self = Self(u32::MAX);
+}
 
 /// The command groups of the documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

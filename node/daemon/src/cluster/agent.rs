@@ -33,6 +33,7 @@ use meridian_node::{
 use metrics::{counter, histogram};
 use node_core::cluster::{
     Assignment, Founder, MapCommand, NodeId, NodeState, Offer, OfferReply, Report, ReportReply, Sequencer, Start,
+    Topic,
     control::{Introduction, Request, Response},
     sequencer::{Declined, Effect, News, RequestId, Work, WorkId, limits::CHANGE_MAX},
 };
@@ -418,7 +419,10 @@ impl NodeAgent {
             Request::Change(command) => self.change(command).await,
             Request::FailOver { node } => self.fail_over(node).await,
             Request::Admit => Response::Admission(self.parts.server.admission.expose().to_owned()),
-            Request::Libraries { digest, texts } => self.answer_libraries(digest, texts.as_ref()),
+            Request::Libraries { digest, texts } => {
+                Response::Libraries(self.answer_texts(Topic::Libraries, digest, texts))
+            }
+            Request::Users { digest, texts } => Response::Users(self.answer_texts(Topic::Users, digest, texts)),
             Request::Inspect(topic) => crate::admin::answer(&self.parts.server, &topic).await,
             Request::Outlive(loss) => match self.parts.plane.outlive(&loss).await {
                 Ok(()) => Response::Done,

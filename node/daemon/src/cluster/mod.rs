@@ -15,11 +15,11 @@ mod control_loop;
 mod finding;
 mod gossip;
 mod hand_over;
-mod libraries;
 mod outside;
 mod regions;
 pub(crate) mod start;
 mod step_aside;
+mod texts;
 mod work;
 
 #[cfg(test)]

@@ -240,7 +240,7 @@ impl Assembly {
         let (changing, until_changing) = (agent.clone(), until());
         tasks.spawn(async move { changing.change_regions(&until_changing).await });
         let (spreading, until_spreading) = (agent.clone(), until());
-        tasks.spawn(async move { spreading.spread_libraries(&until_spreading).await });
+        tasks.spawn(async move { spreading.spread_texts(&until_spreading).await });
         let (taking_over, until_taking_over) = (agent, until());
         tasks.spawn(async move { aside.step_aside(&until_aside).await });
         tasks.spawn(async move { taking_over.take_over(&until_taking_over).await });

@@ -85,7 +85,7 @@ impl Node {
         addresses.admin = admin.as_ref().map(TcpListener::local_addr).transpose()?;
 
         let mark = Arc::new(Mark::new(dir.as_ref().map_or(Time::MAX, |dir| dir.state().mark)));
-        let parameters = Parameters::new(&config, config.auth.password().context("cannot read the password file")?);
+        let parameters = Parameters::new(&config);
         let address = addresses.redis.or(addresses.tls);
         let workers = config.node.worker_count();
         let cluster = Arc::new(build_cluster(&config, membership.as_ref()));
@@ -103,6 +103,8 @@ impl Node {
         let server = Arc::new(Server::new(parts));
         server.apply_prefixes(Some(&server.config.prefixes));
         server.functions.restore(dir.as_ref().map(StateDir::libraries).unwrap_or_default());
+        server.users.restore(dir.as_ref().map(StateDir::users).transpose()?.unwrap_or_default());
+        server.users.configure(&server.config.auth, server.clock.now().wall)?;
         let path = dir.as_ref().map(|dir| dir.path().to_owned());
 
         let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
@@ -121,6 +123,7 @@ impl Node {
         let sweeper = spawn("sweeper", move || sweeper.run())?;
         let housekeeping = spawn("housekeeping", move || housekeeping.run())?;
         server.mark.kept_by(housekeeping.thread().clone());
+        server.users.kept_by(housekeeping.thread().clone());
         let (queues, workers) = start_workers(&server, workers)?;
         addresses.gateway = Links::start(&server)?;
         let cluster = membership
@@ -154,7 +157,10 @@ impl Node {
     /// Marks the node as ready, and logs where it listens.
     fn announce(&self) {
         let Self { server, addresses, .. } = self;
-        if let Some((key, address)) = server.config.open_to_all() {
+        let default = server.users.default_user();
+        if let Some((key, address)) =
+            server.config.open_to_all().filter(|_| default.is_open() && default.is_unrestricted())
+        {
             tracing::warn!(
                 key,
                 %address,

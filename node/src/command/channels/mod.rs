@@ -37,6 +37,8 @@ pub(super) fn subscribe(mut call: Context<'_, '_, '_>, kind: Kind, command: &Com
         subscriptions(&mut call).add(kind, name);
         confirm(&mut call, kind, command, Some(name));
     }
+    // A change of the user since this turn began has not seen these subscriptions.
+    call.worker.server.follow_users(call.session);
     Ok(())
 }
 

@@ -14,9 +14,10 @@ use std::{
 
 use clock::Now;
 use node_core::{
+    acl::Request,
     cluster::{Access, Route},
     command::scan,
-    command_table::{Command, CommandId, Flags, Rejection, resolve},
+    command_table::{Command, CommandId, Flags, Rejection, identify, resolve},
     database::Database,
     keyspace::Keyspace,
     resp::{Args, ArgsBuf, Protocol, Reply},
@@ -217,7 +218,6 @@ impl<'h, 's> Host<'h, 's> {
             Rejection::WrongArity(_) => Failure::text("ERR Wrong number of args calling Redis command from script"),
             _ => Failure::text("ERR Unknown Redis command called from script"),
         })?;
-        self.rights.check(command).inspect_err(|failure| self.worker.note_inner_refusal(command, failure))?;
         let stored: ArgsBuf;
         let args = if self.session.database.is_first() || command.keys.is_empty() {
             args
@@ -225,6 +225,9 @@ impl<'h, 's> Host<'h, 's> {
             stored = self.session.database.request(command, args);
             stored.as_args()
         };
+        let allowed =
+            self.rights.check(command).and_then(|()| self.worker.server.check_in_script(self.session, command, args));
+        allowed.inspect_err(|failure| self.worker.note_inner_refusal(command, failure))?;
         if (command.is(Flags::ALL_KEYS) || command.is(Flags::PATTERNS))
             && self.worker.server.swap.is_running()
             && self.may_start_over
@@ -383,7 +386,7 @@ impl script::Host for Loading {
     }
 
     fn may_call(&mut self, args: Args<'_>) -> Option<bool> {
-        may_call(args)
+        identify(args).ok().map(|_| false)
     }
 }
 
@@ -394,12 +397,6 @@ fn log(level: LogLevel, message: &[u8]) {
         LogLevel::Verbose | LogLevel::Notice => tracing::info!(?message, "a script logs"),
         LogLevel::Warning => tracing::warn!(?message, "a script logs"),
     }
-}
-
-/// Returns whether clients may call a command; `None` if there is none. There is one user, who may call all.
-fn may_call(args: Args<'_>) -> Option<bool> {
-    let is_unknown = matches!(resolve(args), Err(Rejection::UnknownCommand | Rejection::UnknownSubcommand(_)));
-    (!is_unknown).then_some(true)
 }
 
 impl script::Host for Host<'_, '_> {
@@ -433,7 +430,13 @@ impl script::Host for Host<'_, '_> {
     }
 
     fn may_call(&mut self, args: Args<'_>) -> Option<bool> {
-        may_call(args)
+        let (command, database) = (identify(args).ok()?, self.session.database);
+        let Some(user) = self.session.login.of_script() else { return Some(true) };
+        if !command.takes(args.len()) {
+            return Some(user.may_run(command.id));
+        }
+        let stored = if database.is_first() { args.into() } else { database.request(command, args) };
+        Some(user.check(&Request { command, args: stored.as_args(), database }).is_ok())
     }
 }
 

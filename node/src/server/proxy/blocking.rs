@@ -50,7 +50,7 @@ impl Request {
         if let Some(Awaited { timeout, .. }) = Awaited::of(command.id, args) {
             let until = Instant::now() + left.or(timeout).map_or(FOREVER, |time| time.min(FOREVER));
             request.blocking = Some(Blocking { until, command: command.id, args: args.iter().collect() });
-            let signal = Arc::<Signal>::default();
+            let signal = Arc::new(Signal::of_forwarded(command.id, args));
             client.note_signal(&signal);
             (request.subrequests[0].blocks, request.subrequests[0].silence_max) = (Some(signal), None);
             request.keep_blocking();

@@ -15,6 +15,7 @@ use std::{iter, ops::Range};
 
 use clock::Stamp;
 use node_core::{
+    acl::User,
     cluster::{ClusterMap, ShardId, common_slot},
     command_table::{Command, CommandId, Flags},
     database::Database,
@@ -23,6 +24,7 @@ use node_core::{
 };
 
 use super::{
+    is_script,
     plan::{Join, Request, Subrequest, Target, encode},
     spans::{APART, together},
     upstream::UpstreamReply,
@@ -47,13 +49,15 @@ pub(super) struct Queued {
 
 impl Request {
     /// Creates the request for a transaction of these commands, each with the database that it has to run in.
-    /// Without any key, not even a watched one, it goes to the owner of the first slot.
+    /// Without any key, not even a watched one, it goes to the owner of the first slot. Scripts have the permissions of
+    /// `user`, if there is one.
     ///
     /// # Errors
     /// If the keys of a command belong to several shards and it cannot be split.
     pub(super) fn transaction<'a>(
         queued: impl Iterator<Item = (&'static Command, Args<'a>, Database)> + Clone,
         watched: impl Iterator<Item = (&'a [u8], Option<Stamp>)> + Clone,
+        user: Option<&User>,
         writes: bool,
         map: &ClusterMap,
     ) -> Result<Self, Failure> {
@@ -79,7 +83,7 @@ impl Request {
                 let subrequest = if command.id == CommandId::Select {
                     subrequest.followed(&["SELECT", "0"])
                 } else {
-                    subrequest.within(database)
+                    subrequest.on_behalf(user.filter(|_| is_script(command)), args).within(database)
                 };
                 let command = Queued {
                     slot,
@@ -272,7 +276,7 @@ mod tests {
     fn transaction(lines: &[&str]) -> Request {
         let queued: Vec<ArgsBuf> = lines.iter().map(|line| line.split(' ').collect()).collect();
         let queued = queued.iter().map(|args| (resolve(args.as_args()).unwrap(), args.as_args(), Database::FIRST));
-        Request::transaction(queued, [].into_iter(), true, &ClusterMap::new()).unwrap()
+        Request::transaction(queued, [].into_iter(), None, true, &ClusterMap::new()).unwrap()
     }
 
     fn answer(bytes: &str) -> Option<UpstreamReply> {

@@ -44,6 +44,10 @@
 //! WATCH asks the owner of a key for its version, and EXEC tells the owner which version the key must have. Then all
 //! keys, watched or not, have to belong to one shard.
 //!
+//! # Users
+//! Permissions are checked here, before a request is planned. Only the commands of scripts are checked by the node
+//! that runs them; see [`users`](crate::users).
+//!
 //! # Hot keys
 //! If it is configured, GET of a hot key is answered from a copy; see [`copies`].
 //!
@@ -340,6 +344,7 @@ impl Worker {
             if is_script(command) {
                 let args = self.script_request(command, args, session.database);
                 let subrequest = Subrequest::new(Target::Slot(slot), args.as_args(), writes);
+                let subrequest = subrequest.on_behalf(session.login.of_script(), args.as_args());
                 Request::new(vec![subrequest.within(session.database)], Join::One)
             } else if command.is(Flags::BLOCKING) {
                 let left = |until: Duration| until.saturating_sub(self.server.clock.now().monotonic);
@@ -416,7 +421,13 @@ impl Worker {
             Some((args, database)) => (command, args.as_args(), *database),
             None => (command, args, Database::FIRST),
         });
-        let request = Request::transaction(queued, transaction::watched(session), writes, &routed.map())?;
+        let request = Request::transaction(
+            queued,
+            transaction::watched(session),
+            session.login.of_script(),
+            writes,
+            &routed.map(),
+        )?;
         Ok(Some(Request { selects, later, ..request }))
     }
 }

@@ -11,6 +11,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use node_core::{
+    acl::User,
     cluster::{ClusterMap, NodeId, ShardId},
     command_table::{Command, CommandId, Flags},
     database::Database,
@@ -23,7 +24,10 @@ use super::{
     blocking::Blocking, cache::Patience, exec::Queued, patience::silence_max, survey::Survey, upstream::UpstreamReply,
     waits::Asked,
 };
-use crate::command::{Failure, Signal};
+use crate::{
+    command::{Failure, Signal},
+    users::ON_BEHALF,
+};
 
 /// A request that other nodes answer.
 pub(super) struct Request {
@@ -151,6 +155,17 @@ impl Subrequest {
             Target::Slot(own) => own == slot || self.span.contains(slot) || !self.queued.is_empty(),
             Target::Shard(_) | Target::Node(_) => true,
         }
+    }
+
+    /// Makes a script, which `args` are, run with the permissions of a user, if there is one.
+    pub(super) fn on_behalf(mut self, user: Option<&User>, args: Args<'_>) -> Self {
+        if let Some(user) = user {
+            let words: ArgsBuf =
+                [ON_BEHALF.as_bytes(), user.name().as_bytes()].into_iter().chain(args.iter()).collect();
+            self.bytes.clear();
+            encode(words.as_args(), &mut self.bytes);
+        }
+        self
     }
 
     /// Makes the command run in a database. It has to name its keys as the client does.

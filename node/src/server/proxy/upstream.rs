@@ -18,13 +18,16 @@ use std::{
     time::Duration,
 };
 
-use node_core::resp::{ArgsBuf, Protocol, Value};
+use node_core::{
+    acl::NODE,
+    resp::{ArgsBuf, Protocol, Value},
+};
 use socket2::SockRef;
 use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
 
 use super::super::worker::Worker;
 use crate::{
-    command::{NODE, Signal},
+    command::Signal,
     limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
     resp_client::{Received, ReplyLimits, RespClient, put_command},
 };
@@ -137,7 +140,7 @@ impl Worker {
     async fn login(&self, address: &str) -> io::Result<Option<ArgsBuf>> {
         Ok(match self.server.cluster.admission(address).await.map_err(io::Error::other)? {
             Some(secret) => Some(["AUTH", NODE, secret.expose()].into_iter().collect()),
-            None => self.server.parameters.password().map(|password| ["AUTH", password.expose()].into_iter().collect()),
+            None => self.server.users.password().map(|password| ["AUTH", password.expose()].into_iter().collect()),
         })
     }
 }

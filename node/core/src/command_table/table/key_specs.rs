@@ -15,6 +15,7 @@ pub(super) const EXTEND: &[KeySpec] = &[KeySpec::one(1, &["RW", "insert"])];
 pub(super) const TAKE: &[KeySpec] = &[KeySpec::one(1, &["RW", "access", "delete"])];
 pub(super) const MODIFY_SECOND: &[KeySpec] = &[KeySpec::one(2, &["RW", "access", "update"])];
 pub(super) const MERGE_SECOND: &[KeySpec] = &[KeySpec::one(2, &["RW", "update"])];
+pub(super) const MERGE_COUNTED: &[KeySpec] = &[KeySpec::counted(3, &["RW", "update"])];
 pub(super) const READ_ALL: &[KeySpec] = &[KeySpec::every(1, &["RO", "access"])];
 pub(super) const LOOK_ALL: &[KeySpec] = &[KeySpec::every(1, &["RO"])];
 pub(super) const REMOVE_ALL: &[KeySpec] = &[KeySpec::every(1, &["RM", "delete"])];

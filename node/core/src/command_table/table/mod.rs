@@ -98,4 +98,4 @@ const fn is_in(name: &str, container: &str) -> bool {
 }
 
 // The topics, in the order of their rows.
-strings! { hashes sets sorted_sets lists streams keys connection server scripts channels regions table; }
+strings! { hashes sets sorted_sets lists streams keys connection server scripts channels regions users table; }

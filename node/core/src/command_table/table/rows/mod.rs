@@ -38,3 +38,5 @@ mod sorted_sets;
 mod streams;
 #[macro_use]
 mod strings;
+#[macro_use]
+mod users;

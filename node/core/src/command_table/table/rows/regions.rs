@@ -97,7 +97,7 @@ rows! { $ regions:
         "0.2.0" "O(N), where N is the number of keys"
         "numkeys:integer key:key... [WAIT wait-ms:integer] [TIMEOUT timeout-ms:integer] [BETA factor:double]"
         "Returns what CACHE GET does for each key" in shell;
-    CacheMset "cache|mset" -6 [WRITE DENYOOM MOVABLEKEYS] [STRING] Cache RUN NO_TIPS
+    CacheMset "cache|mset" -6 [WRITE DENYOOM MOVABLEKEYS] [STRING] Cache MERGE_COUNTED NO_TIPS
         "0.2.0" "O(N), where N is the number of keys"
         "numkeys:integer key:key... fill=(token value)... [expiration=(EX seconds:integer | PX milliseconds:integer \
          | EXAT unix-time-seconds:unix-time | PXAT unix-time-milliseconds:unix-time)] [STALE stale-ms:integer]"
@@ -126,7 +126,7 @@ rows! { $ regions:
     RegionConfirm "region|confirm" 5 [NOSCRIPT] [CONNECTION] Region NO_KEYS VARIES
         "0.3.0" "O(1)" "what=(REPLICAS | REGIONS | REGION | TOKEN | STAMP) argument timeout:integer"
         "Waits like WAIT, REGION WAIT or REGION AWAIT, but only for the slots of this node, and names these" in shell;
-    RegionConflicts "region|conflicts" -2 [LOADING STALE] [] Region NO_KEYS VARIES
+    RegionConflicts "region|conflicts" -2 [LOADING STALE] [DANGEROUS] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of entries" "[what=(count:integer | RESET)]"
         "Returns the latest writes that lost against a concurrent write, or deletes that list" in shell;
     RegionDigest "region|digest" -6 [READONLY ADMIN NO_MULTI] [] Region NO_KEYS VARIES
@@ -134,7 +134,7 @@ rows! { $ regions:
         "first-slot:integer last-slot:integer at-ms:integer cursor:integer [parts=(SPAN slots:integer | BUCKETS \
          buckets:integer)]"
         "Returns digests of slots of this node, for a comparison with another region" in shell;
-    RegionFetch "region|fetch" 3 [READONLY ADMIN] [] Region LOOK_SECOND NO_TIPS
+    RegionFetch "region|fetch" 3 [READONLY ADMIN] [] Region READ_SECOND NO_TIPS
         "0.1.0" "O(1)" "key:key" "Returns the record of a key: its stamp, its state, its expiry and its value" in shell;
     RegionHelp "region|help" 2 [LOADING STALE] [] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "" "Prints this help" => help::help;

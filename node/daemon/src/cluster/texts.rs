@@ -1,0 +1,97 @@
+//! Spreads the libraries of functions and the users over the region.
+//!
+//! When a client changes any, this node tells all others. It also compares them with those of one other node from time
+//! to time. So a node that is new, or was away, gets them from any other. Users cannot wait that long: a node asks all
+//! others for them as soon as it knows of any.
+
+use bus::{Channel, Version};
+use futures_util::future::join_all;
+use node_core::cluster::{
+    Health, Texts, Topic,
+    control::{Request, Response},
+};
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
+
+use super::agent::NodeAgent;
+use crate::limits::{FIND_PATIENCE, TEXTS_INTERVAL};
+
+impl NodeAgent {
+    /// Spreads the libraries and the users until `shutdown`.
+    pub(crate) async fn spread_texts(&self, shutdown: &CancellationToken) {
+        shutdown.run_until_cancelled(join_all([Topic::Users, Topic::Libraries].map(|topic| self.spread(topic)))).await;
+    }
+
+    async fn spread(&self, topic: Topic) {
+        let (server, mut maps) = (&self.parts.server, self.parts.plane.map());
+        let changed = if topic == Topic::Users { &server.users.changed } else { &server.functions.changed };
+        let (mut rounds, mut turn) = (interval(TEXTS_INTERVAL), 0_usize);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let is_urgent = topic == Topic::Users && !server.users.is_informed();
+            let is_for_all = tokio::select! {
+                () = changed.notified() => true,
+                Ok(()) = maps.changed(), if is_urgent => true,
+                _ = rounds.tick() => is_urgent,
+            };
+            let (version, map, me) = (server.users.version(), maps.borrow_and_update().clone(), self.me());
+            // A node that has failed would delay each change. It asks by itself when it is back.
+            let others = map.nodes().filter(|(id, node)| *id != me && (is_urgent || node.health == Health::Up));
+            let mut others: Vec<String> = others.map(|(_, node)| node.addresses.bus()).collect();
+            if !is_for_all && !others.is_empty() {
+                turn += 1;
+                others = vec![others.swap_remove(turn % others.len())];
+            }
+            let answered = join_all(others.iter().map(|other| self.compare(topic, other))).await;
+            if is_for_all && topic == Topic::Users {
+                server.users.note_told(version, answered.contains(&true));
+            }
+        }
+    }
+
+    /// Makes the texts of this node and another one the same. Returns whether that has succeeded.
+    async fn compare(&self, topic: Topic, address: &str) -> bool {
+        let (peer, mut digest, mut texts) = (self.parts.bus.peer(address), self.digest(topic), None);
+        // The first answer has what this node may lack, the second request what the other one lacks.
+        for _ in 0..2 {
+            let known = move |version| match topic {
+                Topic::Libraries => (version >= Version::LIBRARIES).then_some(Request::Libraries { digest, texts }),
+                Topic::Users => (version >= Version::USERS).then_some(Request::Users { digest, texts }),
+            };
+            let Ok(Response::Libraries(theirs) | Response::Users(theirs)) =
+                peer.call_by_version(Channel::Control, known, FIND_PATIENCE).await
+            else {
+                return false;
+            };
+            let Some(ours) = theirs.and_then(|theirs| self.merge(topic, &theirs)) else { break };
+            (digest, texts) = (ours.digest(), Some(ours));
+        }
+        true
+    }
+
+    /// Answers another node that compares its texts with those of this one. Returns them if they differ.
+    pub(super) fn answer_texts(&self, topic: Topic, digest: u64, texts: Option<Texts>) -> Option<Texts> {
+        let server = &self.parts.server;
+        if let Some(texts) = texts {
+            self.merge(topic, &texts);
+        }
+        (self.digest(topic) != digest).then(|| match topic {
+            Topic::Libraries => server.functions.texts_now(),
+            Topic::Users => server.users.texts_now(),
+        })
+    }
+
+    fn digest(&self, topic: Topic) -> u64 {
+        match topic {
+            Topic::Libraries => self.parts.server.functions.digest(),
+            Topic::Users => self.parts.server.users.digest(),
+        }
+    }
+
+    fn merge(&self, topic: Topic, texts: &Texts) -> Option<Texts> {
+        match topic {
+            Topic::Libraries => self.parts.server.functions.merge(texts),
+            Topic::Users => self.parts.server.users.merge(texts),
+        }
+    }
+}
