@@ -12,6 +12,7 @@ use anyhow::Context;
 use daemon::authority::Authority;
 
 use super::{
+    access,
     files::{BUS, LINKS},
     fleet::Region,
     folder::{self, folders, write},
@@ -29,6 +30,8 @@ pub(super) enum AuthorityError {
     Missing(PathBuf),
     #[error("no process trusts {}: is the folder `{AUTHORITIES}` that of another deployment?", .0.display())]
     Foreign(PathBuf),
+    #[error("{} is missing: bring it back; clients trust no other authority", .0.display())]
+    MissingForClients(PathBuf),
 }
 
 /// Checks that the authorities are at hand for links with the `existing` regions, and for the buses of the `renewed`.
@@ -40,6 +43,7 @@ pub(super) fn check_authorities(dir: &Path, existing: &[Region], renewed: &[&Reg
         let doors: Vec<_> = existing.iter().flat_map(|region| doors(dir, region)).collect();
         check(dir, REGIONS, LINKS, &doors)?;
     }
+    access::check_authority(dir, existing)?;
     let mut clusters = renewed.iter().filter(|region| region.is_cluster());
     clusters.try_for_each(|region| check(dir, &of_bus(region), BUS, &all(dir, region)))
 }
@@ -62,7 +66,7 @@ pub(super) fn certify(dir: &Path, region: &Region) -> anyhow::Result<()> {
     if region.is_cluster() {
         give(dir, region, &of_bus(region), BUS, &all(dir, region))?;
     }
-    Ok(())
+    access::certify(dir, region, 0)
 }
 
 /// Makes a certificate signed by an authority, and writes it to these folders.

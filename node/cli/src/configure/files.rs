@@ -14,8 +14,12 @@ use super::fleet::{Fleet, Region, admin, bus, listen};
 pub(super) const NODE: &str = "node.toml";
 /// The configuration file of a gateway, in its folder.
 pub(super) const GATEWAY: &str = "gateway.toml";
-/// The file with the password of clients.
+/// The file with the password of the user `default`.
 pub(super) const PASSWORD: &str = "password";
+/// The file of users.
+pub(super) const USERS: &str = "users.acl";
+/// The certificate that a node shows to clients, and its key.
+pub(super) const TLS: [&str; 2] = ["tls.pem", "tls.key"];
 /// The files for links to other regions: the certificate, its key, and the authorities.
 pub(super) const LINKS: [&str; 3] = ["links.pem", "links.key", "regions.pem"];
 /// The files for the bus, in the same order.
@@ -53,6 +57,13 @@ protected_mode = true
         listen(&admin(node)),
         fleet.memory_percent(node),
     );
+    if let Some(address) = region.tls(node) {
+        let ([cert, key], address) = (TLS, listen(&address));
+        _ = write!(
+            text,
+            "aclfile = \"{USERS}\"\n\n[tls]\nlisten = \"{address}\"\ncert = \"{cert}\"\nkey = \"{key}\"\n"
+        );
+    }
     if region.is_cluster() {
         let others = region.nodes.iter().filter(|other| *other != node).map(|other| quoted(&bus(other)));
         section(
@@ -220,6 +231,18 @@ mod tests {
         assert_eq!((door.gateway.name.to_string(), door.cluster.seeds.len()), ("gateway-2".to_owned(), 3));
         assert_eq!(door.peers[0].addr.single().unwrap().to_string(), "10.0.1.1:7379");
         assert!(targets(&fleet).contains("\"b.eu:10379\"]\n  labels: { region: eu-west }"), "{}", targets(&fleet));
+    }
+
+    #[test]
+    fn port_for_tls_gives_way_to_other_processes_and_older_regions_get_none() {
+        let tls = |fleet: &Fleet| {
+            let text = node(fleet, &fleet.regions[0], &fleet.regions[0].nodes[0]).unwrap();
+            NodeConfig::parse(NODE, &text).unwrap().tls.listen.to_string()
+        };
+        assert_eq!(tls(&fleet(&["us-east=a"])), "0.0.0.0:8379");
+        assert_eq!(tls(&fleet(&["us-east=a:7000,b:7000", "eu-west=c,d,a:9000"])), "0.0.0.0:9001");
+        let older = "[[region]]\nname = 'us-east'\nid = 1\nnodes = ['a:6379']\ngateways = ['a:7379']";
+        assert_eq!(tls(&toml::from_str(older).unwrap()), "off");
     }
 
     #[test]

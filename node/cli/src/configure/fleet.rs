@@ -17,6 +17,8 @@ const ADMIN: u16 = config::Node::ADMIN_PORT - config::Node::PORT;
 /// The distance from a node's port to the port for links: that of the gateway inside the node, or of the one that runs
 /// on the same host.
 const LINKS: u16 = 1_000;
+/// The distances to a node's port for clients over TLS. A region takes the first with which no address is used twice.
+const TLS: std::ops::Range<u16> = 2_000..2_100;
 
 /// The share of a machine's memory that its nodes get together. A node may exceed its limit by a tenth, and a gateway
 /// and the system need the rest.
@@ -44,6 +46,9 @@ pub(super) struct Region {
     /// The numbers of nodes that were replaced. No other node gets them, or their folders.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     replaced: Vec<usize>,
+    /// The distance to the TLS ports. A region from before 0.3.0 has none, and no file of users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tls_offset: Option<u16>,
 }
 
 /// What the replacement of a node has changed. The new node is the last of its region.
@@ -121,6 +126,16 @@ impl Region {
         self.nodes.len() > 1
     }
 
+    /// Returns whether its nodes have a TLS port and a file of users.
+    pub(super) const fn has_tls(&self) -> bool {
+        self.tls_offset.is_some()
+    }
+
+    /// Returns the address of a node for clients over TLS, if there is one.
+    pub(super) fn tls(&self, node: &PeerAddress) -> Option<PeerAddress> {
+        Some(port_of(node, self.tls_offset?))
+    }
+
     /// Returns the numbers of its nodes, in their order.
     pub(super) fn numbers(&self) -> impl Iterator<Item = usize> {
         (1..).filter(|number| !self.replaced.contains(number)).take(self.nodes.len())
@@ -153,7 +168,22 @@ impl Fleet {
                 Some(own) => own.places(config::Node::PORT + LINKS)?,
                 None => nodes.iter().take(2).map(|node| above(node, LINKS)).collect::<Result<_, _>>()?,
             };
-            next.regions.push(Region { name: region.name.clone(), id, nodes, gateways, replaced: Vec::new() });
+            next.regions.push(Region {
+                name: region.name.clone(),
+                id,
+                nodes,
+                gateways,
+                replaced: Vec::new(),
+                tls_offset: None,
+            });
+        }
+        for index in before..next.regions.len() {
+            for offset in TLS {
+                next.regions[index].tls_offset = Some(offset);
+                if next.check().is_ok() {
+                    break;
+                }
+            }
         }
         next.check()?;
         *self = next;
@@ -234,7 +264,8 @@ impl Fleet {
             let processes = region.nodes.iter().chain(region.gateways.iter().filter(|_| region.is_cluster()));
             let inside = region.gateways.iter().filter(|_| !region.is_cluster()).cloned().map(Ok);
             let all = processes.flat_map(|process| [0, ADMIN, BUS].map(|offset| above(process, offset))).chain(inside);
-            for address in all {
+            let tls = region.nodes.iter().filter_map(|node| Some(above(node, region.tls_offset?)));
+            for address in all.chain(tls) {
                 let address = address?;
                 if taken.insert(address.clone(), ()).is_some() {
                     let other = format!("{}:{}", address.host(), address.port().saturating_add(10));

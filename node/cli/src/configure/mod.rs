@@ -9,6 +9,7 @@
 //! import  translates a redis.conf
 //! ```
 
+mod access;
 mod certificates;
 mod check;
 mod files;

@@ -11,7 +11,7 @@ use clap::Args;
 use daemon::authority::write_secret;
 
 use super::{
-    certificates,
+    access, certificates,
     files::{self, GATEWAY, NODE, PASSWORD, PROMETHEUS},
     fleet::{Fleet, Region, Wanted},
     folder::{self, folders, read_fleet, write},
@@ -20,9 +20,9 @@ use super::{
 
 /// Write all files that new regions need
 ///
-/// Each node and each gateway gets a folder with its configuration, its certificates and, for nodes, the password of
-/// clients. Prometheus gets its targets and the alert rules. A region of one node has its gateway inside; a region of
-/// several nodes is a cluster with separate gateways.
+/// Each node and each gateway gets a folder with its configuration, its certificates and, for nodes, the users of
+/// applications, operators and monitoring. Prometheus gets its targets and the alert rules. A region of one node has its
+/// gateway inside; a region of several nodes is a cluster with separate gateways.
 ///
 /// Regions can be added later in the same folder: they get the next numbers, and certificates from the same authority.
 /// They are appended to the existing files of nodes and gateways, which otherwise stay as they are.
@@ -73,7 +73,7 @@ pub(super) fn run(args: &NewArgs) -> anyhow::Result<ExitCode> {
 fn write_region(dir: &Path, fleet: &Fleet, region: &Region) -> anyhow::Result<()> {
     let (nodes, gateways) = folders(dir, region);
     nodes.iter().chain(&gateways).try_for_each(|new| folder::create(new))?;
-    let password = rand::random_iter::<u8>().take(20).map(|byte| format!("{byte:02x}")).collect::<String>() + "\n";
+    let password = access::password();
     for (folder, node) in nodes.iter().zip(&region.nodes) {
         write(&folder.join(NODE), &files::node(fleet, region, node)?)?;
         write_secret(&folder.join(PASSWORD), &password)?;
@@ -81,6 +81,7 @@ fn write_region(dir: &Path, fleet: &Fleet, region: &Region) -> anyhow::Result<()
     for (index, (folder, gateway)) in gateways.iter().zip(&region.gateways).enumerate() {
         write(&folder.join(GATEWAY), &files::gateway(fleet, region, index + 1, gateway)?)?;
     }
+    access::write_users(dir, region)?;
     certificates::certify(dir, region)
 }
 

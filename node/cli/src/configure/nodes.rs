@@ -1,6 +1,7 @@
 //! `meridian config add-node` and `replace-node`: write the folders of new nodes for a region that exists.
 //!
-//! A new node gets the password and the certificates of another one, so the authorities can stay in their safe place.
+//! A new node gets the password, the users and the certificates of another one, so the folder of the authorities can
+//! stay in its safe place. Only the certificate for clients is new.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,7 +12,8 @@ use anyhow::Context;
 use clap::Args;
 
 use super::{
-    files::{self, BUS, GATEWAY, LINKS, NODE, PASSWORD, quoted},
+    access,
+    files::{self, BUS, GATEWAY, LINKS, NODE, PASSWORD, USERS, quoted},
     fleet::{Fleet, Region, Replacement, Wanted, bus},
     folder::{self, folders, read_fleet, write},
     refuse, steps,
@@ -93,7 +95,9 @@ pub(super) fn replace(args: &ReplaceNodeArgs) -> anyhow::Result<ExitCode> {
 
 /// Writes the folders of a region's nodes from the index `first` on, with the secrets of a node of the `former` region.
 fn write_nodes(dir: &Path, fleet: &Fleet, former: &Region, region: &Region, first: usize) -> anyhow::Result<()> {
-    let secrets = [&[PASSWORD][..], if region.is_cluster() { &BUS } else { &LINKS }].concat();
+    access::check_authority(dir, [region])?;
+    let logins = if region.has_tls() { &[PASSWORD, USERS][..] } else { &[PASSWORD] };
+    let secrets = [logins, if region.is_cluster() { &BUS } else { &LINKS }].concat();
     let source =
         folders(dir, former).0.into_iter().find(|folder| secrets.iter().all(|name| folder.join(name).exists()));
     let source =
@@ -103,5 +107,5 @@ fn write_nodes(dir: &Path, fleet: &Fleet, former: &Region, region: &Region, firs
         write(&new.join(NODE), &files::node(fleet, region, node)?)?;
         folder::copy(&secrets, &source, new)?;
     }
-    Ok(())
+    access::certify(dir, region, first)
 }

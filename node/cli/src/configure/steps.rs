@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use config::PeerAddress;
 
 use super::{
+    access::{self, APP, OPERATOR},
     certificates::AUTHORITIES,
     files::{GATEWAY, NODE, PASSWORD},
     fleet::{Fleet, Region, Replacement, bus},
@@ -43,6 +44,7 @@ pub(super) fn for_regions(dir: &Path, fleet: &Fleet, first: usize, to_reload: &[
     }
     steps.warn_of_memory(&new.iter().flat_map(|region| &region.nodes).collect::<Vec<_>>());
     steps.check();
+    new.iter().for_each(|region| steps.tell_clients(region));
     steps.say(&format!(
         "\n{} holds the keys of the authorities. Anyone who has them can add a region: keep that folder safe.\n\
          New regions and new certificates need it.",
@@ -143,13 +145,34 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Adds a command for these regions, with up to `most` nodes of each.
+    /// Says how applications connect to a region.
+    fn tell_clients(&mut self, region: &Region) {
+        let Some(address) = region.tls(&region.nodes[0]) else { return };
+        let ([authority, _], password) =
+            (access::authority_files(self.dir), access::password_file(self.dir, region, APP));
+        self.say(&format!(
+            "\nApplications in {} connect to rediss://{APP}@{address}, and trust {}.\n\
+             Their password is in {}, beside those of operators and monitoring.",
+            region.name,
+            authority.display(),
+            password.display()
+        ));
+    }
+
+    /// Adds a command for these regions, with up to `most` nodes of each. It uses TLS if they all have it.
     fn region(&mut self, words: &str, regions: &[&Region], most: usize) {
-        let nodes = regions.iter().flat_map(|region| region.nodes.iter().take(most)).map(ToString::to_string);
-        let nodes = word(&nodes.collect::<Vec<_>>().join(","));
-        let passwords: String =
-            regions.iter().map(|region| format!(" --password-file {}", self.newest(region, PASSWORD))).collect();
-        self.say(&format!("  meridian region {words} --nodes {nodes}{passwords}"));
+        let has_tls = regions.iter().all(|region| region.has_tls());
+        let (mut nodes, mut login) = (Vec::new(), String::new());
+        if has_tls {
+            login = format!(" --tls-ca {} --user {OPERATOR}", word(&access::authority_files(self.dir)[0].display()));
+        }
+        for region in regions {
+            let address = |node| region.tls(node).filter(|_| has_tls).as_ref().unwrap_or(node).to_string();
+            nodes.extend(region.nodes.iter().take(most).map(address));
+            let own = word(&access::password_file(self.dir, region, OPERATOR).display());
+            login += &format!(" --password-file {}", if has_tls { own } else { self.newest(region, PASSWORD) });
+        }
+        self.say(&format!("  meridian region {words} --nodes {}{login}", word(&nodes.join(","))));
     }
 
     fn finish_nodes(mut self, region: &Region, first: usize) -> String {

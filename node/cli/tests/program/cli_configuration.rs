@@ -164,6 +164,12 @@ fn no_certificate_is_made_without_the_authorities_that_processes_trust() {
     fs::remove_file(ours.path("authorities/eu-west-nodes.key")).unwrap();
     refuses(&["renew"], "eu-west-nodes.key is missing");
     assert_eq!(ours.config(&["renew", "us-east"]).code, Some(0));
+    fs::remove_file(ours.path("clients-ca.key")).unwrap();
+    for words in [["renew", "us-east"], ["add-node", "eu-west=10.0.2.4"]] {
+        assert!(
+            ours.config(&words).stderr.contains("clients-ca.key is missing") && !ours.path("eu-west/node-4").exists()
+        );
+    }
 }
 
 #[test]
@@ -197,6 +203,7 @@ fn new_and_renewed_certificates_pass_the_strict_check_of_openssl() {
         ("us-east/node-1", "links.pem", "regions.pem"),
         ("eu-west/gateway-1", "links.pem", "regions.pem"),
         ("eu-west/node-1", "bus.pem", "nodes.pem"),
+        ("eu-west/node-1", "tls.pem", "../../clients-ca.pem"),
     ] {
         let mut openssl = Command::new("openssl");
         openssl.current_dir(deployment.path(folder)).args(["verify", "-x509_strict", "-CAfile", ca, cert]);

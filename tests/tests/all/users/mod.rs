@@ -1,6 +1,7 @@
 //! Users and their permissions, on real processes.
 
 mod cluster;
+mod generated;
 mod node;
 mod table;
 
