@@ -92,10 +92,21 @@ pub(super) async fn add(
 ) -> anyhow::Result<()> {
     let joins = args.joins(operator.map())?;
     let address = operator.caller().reach(&args.add.to_string()).await?;
+    add_at(&address, joins, operator, output, consent).await
+}
+
+/// Adds the node at this bus address.
+pub(super) async fn add_at(
+    address: &str,
+    joins: Joins,
+    operator: &mut Operator,
+    output: &mut Output,
+    consent: Consent,
+) -> anyhow::Result<()> {
     let known = operator.caller().introduction(operator.node()).await?;
-    let new = operator.caller().introduction(&address).await?;
-    check_region(&address, &new, (operator.node(), &known))?;
-    check_free(&address, &new)?;
+    let new = operator.caller().introduction(address).await?;
+    check_region(address, &new, (operator.node(), &known))?;
+    check_free(address, &new)?;
     if !output.agree(&plan(operator.map(), &new, &joins), consent)? {
         return Ok(());
     }

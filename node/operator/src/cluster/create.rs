@@ -74,7 +74,19 @@ pub(super) async fn create(
         Some(shards) => shards.into(),
         None => layout::count(addresses.len(), args.replicas.into()).map_err(UsageError::new)?,
     };
-    let planned = Founding::plan(caller, &addresses, shards, &args.weights).await;
+    found(&addresses, shards, &args.weights, caller, output, consent).await
+}
+
+/// Founds a cluster of the nodes at these bus addresses.
+pub(super) async fn found(
+    addresses: &[String],
+    shards: usize,
+    weights: &[u16],
+    caller: &Caller,
+    output: &mut Output,
+    consent: Consent,
+) -> anyhow::Result<()> {
+    let planned = Founding::plan(caller, addresses, shards, weights).await;
     let founding = planned.map_err(|error| match error {
         FoundingError::Layout(error) => UsageError::new(error).into(),
         error => anyhow::Error::from(error),

@@ -73,6 +73,16 @@ pub(super) async fn fail_over(
     consent: Consent,
 ) -> anyhow::Result<()> {
     let replica = table::find(operator.map(), &args.replica).map_err(UsageError::new)?;
+    promote(replica, operator, output, consent).await
+}
+
+/// Makes this replica the primary of its shard.
+pub(super) async fn promote(
+    replica: NodeId,
+    operator: &mut Operator,
+    output: &mut Output,
+    consent: Consent,
+) -> anyhow::Result<()> {
     let Some(primary) = plan(operator.map(), replica)? else { bail!("node {replica} is in no shard") };
     if !output.agree(&show(operator.map(), replica, primary), consent)? {
         return Ok(());

@@ -24,7 +24,8 @@ pub struct Founding {
     /// The bus addresses of the nodes, as they were given.
     addresses: Vec<String>,
     /// The node that founds the cluster. It is always the same for the same nodes: if an attempt failed half-way and
-    /// the next one asked another node, there could be two clusters.
+    /// the next one asked another node, there could be two clusters. For the same reason a node that is in a Raft group
+    /// comes first: it continues that group, also if the node that began it has lost its disk.
     first: String,
     region: RegionId,
     /// The name of the region.
@@ -87,7 +88,7 @@ impl Founding {
         let introductions = join_all(addresses.iter().map(|address| caller.introduction(address))).await;
         let nodes = introductions.into_iter().collect::<Result<Vec<_>, _>>()?;
         let (region, region_name) = check(addresses, &nodes)?;
-        let first = addresses.iter().zip(&nodes).min_by_key(|(_, node)| node.node.id);
+        let first = addresses.iter().zip(&nodes).min_by_key(|(_, node)| (node.group.is_none(), node.node.id));
         let first = first.map(|(address, _)| address.clone()).unwrap_or_default();
         let founders: Vec<Founder> = nodes.into_iter().map(|introduction| introduction.node).collect();
         let shards = layout::shards(founders, shards, weights, new_label)?;

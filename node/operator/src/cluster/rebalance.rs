@@ -134,9 +134,20 @@ pub(super) async fn rebalance(
         PlanError::UnknownShard(_) => UsageError::new(error).into(),
         PlanError::Failed { .. } => anyhow::Error::from(error),
     })?;
+    carry_out(&planned, operator, output, consent, pace).await
+}
+
+/// Sets the weights of a plan, and then moves its slots.
+pub(super) async fn carry_out(
+    planned: &Rebalancing,
+    operator: &mut Operator,
+    output: &mut Output,
+    consent: Consent,
+    pace: Pace,
+) -> anyhow::Result<()> {
     let is_balanced = planned.steps.is_empty() && planned.weights.is_empty();
     let consent = if is_balanced { Consent::Given } else { consent };
-    if !output.agree(&show(operator.map(), &planned), consent)? {
+    if !output.agree(&show(operator.map(), planned), consent)? {
         return Ok(());
     }
     for (shard, weight) in &planned.weights {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, process::ExitCode};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::Args;
 use futures_util::future::join_all;
 use node_core::cluster::{
@@ -40,7 +40,7 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<ExitCode> {
     let (caller, node) = args.node.reach().await?;
     let (mut output, consent) = (args.change.output(), args.change.consent());
     let mut operator = Operator::join(caller, node).await?;
-    let outcome = recover(&mut operator, &mut output, consent).await;
+    let outcome = recover(None, &mut operator, &mut output, consent).await;
     operator.hang_up().await;
     outcome.map(|()| ExitCode::SUCCESS)
 }
@@ -48,9 +48,16 @@ pub(super) async fn run(args: RecoverArgs) -> anyhow::Result<ExitCode> {
 /// The nodes that still answer.
 type Left = BTreeMap<NodeId, GroupStatus>;
 
-async fn recover(operator: &mut Operator, output: &mut Output, consent: Consent) -> anyhow::Result<()> {
+/// Gives up all nodes that do not answer. If `known_lost` is given, they must be exactly these.
+pub(super) async fn recover(
+    known_lost: Option<&[NodeId]>,
+    operator: &mut Operator,
+    output: &mut Output,
+    consent: Consent,
+) -> anyhow::Result<()> {
     let left = find_left(operator.map(), operator.caller()).await?;
     let lost: Vec<_> = operator.map().nodes().map(|(id, _)| id).filter(|id| !left.contains_key(id)).collect();
+    ensure!(known_lost.is_none_or(|known| known == lost), "a node that may return does not answer");
     // Of the nodes that are left, this one has the newest log entry, and so all decisions that any of them knows.
     let Some((heir, group)) = left.iter().max_by_key(|(_, group)| group.last_entry) else {
         bail!("no node of this version answers");

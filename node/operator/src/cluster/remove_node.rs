@@ -124,7 +124,18 @@ pub(super) async fn remove(
     let node = table::find(operator.map(), &args.remove).map_err(UsageError::new)?;
     let has_failed = |error: &RemovalError| matches!(error, RemovalError::Plan(PlanError::Failed { .. }));
     let planned = operator.plan(|map| plan(map, node, args.with_replicas), has_failed).await??;
-    if !output.agree(&show(operator.map(), &planned), consent)? {
+    carry_out(&planned, operator, output, consent, pace).await
+}
+
+/// Moves the slots of a removal, and then removes its nodes.
+pub(super) async fn carry_out(
+    planned: &Removal,
+    operator: &mut Operator,
+    output: &mut Output,
+    consent: Consent,
+    pace: Pace,
+) -> anyhow::Result<()> {
+    if !output.agree(&show(operator.map(), planned), consent)? {
         return Ok(());
     }
     moves::carry_out(operator, &planned.steps, output, pace).await?;

@@ -59,18 +59,20 @@ pub(super) async fn run(args: ReplaceNodeArgs) -> anyhow::Result<ExitCode> {
     let (caller, node) = args.node.reach().await?;
     let (mut output, consent) = (args.change.output(), args.change.consent());
     let mut operator = Operator::join(caller, node).await?;
-    let outcome = replace(&args, &mut operator, &mut output, consent).await;
+    let outcome = replace(&args.old, &args.new.to_string(), &mut operator, &mut output, consent).await;
     operator.hang_up().await;
     outcome.map(|()| ExitCode::SUCCESS)
 }
 
-async fn replace(
-    args: &ReplaceNodeArgs,
+/// Puts the node at the address `new` in the place of the one that `old` names.
+pub(super) async fn replace(
+    old: &str,
+    new: &str,
     operator: &mut Operator,
     output: &mut Output,
     consent: Consent,
 ) -> anyhow::Result<()> {
-    let replacement = Replacement::of(args, operator).await?;
+    let replacement = Replacement::of(old, new, operator).await?;
     if !output.agree(&replacement.plan(operator).await, consent)? {
         return Ok(());
     }
@@ -85,13 +87,13 @@ async fn replace(
 }
 
 impl Replacement {
-    async fn of(args: &ReplaceNodeArgs, operator: &Operator) -> anyhow::Result<Self> {
+    async fn of(old: &str, new: &str, operator: &Operator) -> anyhow::Result<Self> {
         let (map, caller) = (operator.map(), operator.caller());
-        let address = caller.reach(&args.new.to_string()).await?;
+        let address = caller.reach(new).await?;
         let new = caller.introduction(&address).await?;
         check_region(&address, &new, (operator.node(), &caller.introduction(operator.node()).await?))?;
         // The new node may have the address of the old one.
-        let old = table::find_among(map, &args.old, |id| id != new.node.id).map_err(UsageError::new)?;
+        let old = table::find_among(map, old, |id| id != new.node.id).map_err(UsageError::new)?;
         let (shard, _) = map.shard_of(old).context("the old node is in no shard")?;
         if map.node(new.node.id).is_none_or(|joined| joined.shard != shard) {
             check_free(&address, &new)?;
