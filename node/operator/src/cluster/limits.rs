@@ -64,3 +64,9 @@ pub(super) const STOPS_MAX: usize = 50;
 /// How long a change that needs a primary waits while that primary counts as failed. In this time the primary is
 /// replaced, or found to be up. Policy: the command fails and names the primary.
 pub(super) const PRIMARY_MAX: Duration = Duration::from_secs(5);
+
+/// The pause before `converge` looks again at a cluster for which it waits, or after a step has failed.
+pub(super) const CONVERGE_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause between two looks of `converge --watch` at a cluster that needs nothing. Each look connects to all nodes.
+pub(super) const WATCH_PAUSE: Duration = Duration::from_secs(3);

@@ -11,12 +11,14 @@
 //! founding    makes a cluster of empty nodes; for the lab   output     plans, consent, progress, results
 //! survival    how many nodes may fail (pure)
 //! create, status, add_node, remove_node, replace_node, rebalance, failover, recover: one subcommand each
+//! converge    chooses among those until the cluster consists of given nodes (`decision` is pure)
 //! ```
 //!
 //! Not included: anything that needs a node's disk or process. Nodes are started and stopped by a service manager.
 
 mod add_node;
 mod connection;
+mod converge;
 mod create;
 mod failover;
 mod founding;
@@ -59,6 +61,7 @@ pub enum ClusterCommand {
     Rebalance(rebalance::RebalanceArgs),
     Failover(failover::FailoverArgs),
     Recover(recover::RecoverArgs),
+    Converge(converge::ConvergeArgs),
 }
 
 /// Wrong usage: the command ends with exit code 2.
@@ -87,6 +90,7 @@ pub fn run(command: ClusterCommand) -> anyhow::Result<ExitCode> {
             ClusterCommand::Rebalance(args) => rebalance::run(args).await,
             ClusterCommand::Failover(args) => failover::run(args).await,
             ClusterCommand::Recover(args) => recover::run(args).await,
+            ClusterCommand::Converge(args) => converge::run(args).await,
         }
     })
 }
