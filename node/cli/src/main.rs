@@ -5,6 +5,7 @@
 //!
 //! This package is built without optimisation, so nothing on the path of a request belongs here.
 
+mod certify;
 mod configure;
 mod gateway;
 mod node;
@@ -64,6 +65,7 @@ enum Command {
     /// Write configuration files and certificates, and check them
     #[command(subcommand)]
     Config(configure::ConfigCommand),
+    Certify(certify::CertifyArgs),
     /// Estimate the nodes, memory, cores and bandwidth that a load needs
     Plan(plan::PlanArgs),
     #[command(hide = true)]
@@ -93,6 +95,7 @@ fn run(command: Command, until_stdin_closes: bool) -> anyhow::Result<ExitCode> {
         Command::Import(args) => transfer::import(args),
         Command::Export(args) => transfer::export(args),
         Command::Config(command) => configure::run(&command),
+        Command::Certify(args) => certify::run(&args),
         Command::Plan(args) => plan::run(&args),
         Command::Generate(args) => shipped::run(&args),
     }
