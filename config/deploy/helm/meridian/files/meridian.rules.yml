@@ -1,0 +1,1 @@
+../../../../prometheus/meridian.rules.yml

@@ -1,0 +1,96 @@
+{{/* The prefix of all names. The longest suffix must fit, with the hash that a stateful set appends in a label. */}}
+{{- define "meridian.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-meridian" .Release.Name) (contains "meridian" .Release.Name) -}}
+{{- if or (gt (len $name) 44) (not (regexMatch "^[a-z][-a-z0-9]*$" $name)) -}}
+{{- fail (printf "%s cannot name services: choose a release name that starts with a letter, has no dot, and makes this at most 44 characters long" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end }}
+
+{{- define "meridian.nodes" -}}
+{{- mul .Values.shards (add1 .Values.replicasPerShard) -}}
+{{- end }}
+
+{{- define "meridian.selector" -}}
+app.kubernetes.io/name: meridian
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "meridian.labels" -}}
+{{ include "meridian.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- end }}
+
+{{/* The templates from here on take a list: the root, and a component. */}}
+{{- define "meridian.component" -}}
+{{ include "meridian.selector" (first .) }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{- define "meridian.metadata" -}}
+{{- $ := first . -}}
+name: {{ include "meridian.name" $ }}{{ with last . }}-{{ . }}{{ end }}
+namespace: {{ $.Release.Namespace | quote }}
+labels:
+  {{- include "meridian.labels" $ | nindent 2 }}
+{{- end }}
+
+{{/* The DNS name of all pods of a component. That of one pod has the pod's name in front. */}}
+{{- define "meridian.domain" -}}
+{{- $ := first . -}}
+{{ include "meridian.name" $ }}-{{ last . }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
+{{- end }}
+
+{{/* What all pods have in common. In place of a component, it takes the values of one. */}}
+{{- define "meridian.pod" -}}
+{{- $ := first . -}}
+automountServiceAccountToken: false
+# The variables of services would begin with MERIDIAN_, as settings do.
+enableServiceLinks: false
+securityContext:
+  {{- toYaml $.Values.podSecurityContext | nindent 2 }}
+{{- with $.Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $key, $value := pick (last .) "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
+{{- with $value }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* What all containers have in common; likewise. */}}
+{{- define "meridian.container" -}}
+{{- $ := first . -}}
+image: {{ printf "%s:%s" $.Values.image.repository ($.Values.image.tag | default $.Chart.AppVersion) | quote }}
+imagePullPolicy: {{ $.Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+resources: {{ toJson (last .).resources }}
+{{- end }}
+
+{{/* The volumes of those secrets that are set, and their mounts. Both take a dictionary of secrets. */}}
+{{- define "meridian.secretVolumes" -}}
+{{- range $name, $secret := . }}
+{{- if $secret }}
+- name: {{ $name }}
+  secret: { secretName: {{ quote $secret }}, defaultMode: 288 } # 0440
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "meridian.secretMounts" -}}
+{{- range $name, $secret := . }}
+{{- if $secret }}
+- { name: {{ $name }}, mountPath: /etc/meridian/{{ $name }}, readOnly: true }
+{{- end }}
+{{- end }}
+{{- end }}

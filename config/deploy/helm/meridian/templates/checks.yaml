@@ -1,0 +1,32 @@
+{{/* Refuses what the schema of the values cannot express. */}}
+{{- define "meridian.region" -}}
+{{- printf "%s=%d" .Values.region.name (int .Values.region.id) -}}
+{{- end }}
+
+{{- $regions := prepend .Values.peers .Values.region }}
+{{- range $key := list "name" "id" }}
+{{- $all := list }}
+{{- range $regions }}{{ $all = append $all (toJson (get . $key)) }}{{ end }}
+{{- if ne (len $all) (len (uniq $all)) }}
+{{- fail (printf "two of region and peers have the same %s" $key) }}
+{{- end }}
+{{- end }}
+
+{{- if gt (include "meridian.nodes" . | int) 1000 }}
+{{- fail "a region has at most 1000 nodes" }}
+{{- end }}
+
+{{- if and .Values.peers (not (and .Values.gateway.replicas .Values.secrets.links)) }}
+{{- fail "peers need gateway.replicas of at least 1, and secrets.links" }}
+{{- end }}
+
+{{- if not (or .Values.clients.plainText .Values.secrets.clients) }}
+{{- fail "clients would have no port: set clients.plainText or secrets.clients" }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "meridian.name" .) "-node") }}
+{{- $installed := dig "metadata" "annotations" "meridian/region" "" . }}
+{{- if and $installed (ne $installed (include "meridian.region" $)) }}
+{{- fail (printf "this release is the region %s, and cannot become %s" $installed (include "meridian.region" $)) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,170 @@
+# One release is one region. docs/kubernetes.md explains how to install and operate it.
+
+region:
+  # A DNS label, as in the region's certificates.
+  name: local
+  # 1 to 63, unique among all regions and never reused. Neither can change after the installation.
+  id: 1
+
+# The other regions. `addresses` lead to the service NAME-links of their releases.
+#   - name: eu-west
+#     id: 2
+#     addresses: ["links.eu-west.example.com:7379"]
+peers: []
+
+# The region has shards * (1 + replicasPerShard) nodes. Change these with `helm upgrade`, never with `kubectl scale`.
+shards: 3
+replicasPerShard: 1
+
+image:
+  repository: meridian
+  # The chart's appVersion by default.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The names of existing secrets; the chart creates none. Those of certificates have tls.crt, tls.key and ca.crt.
+secrets:
+  # The password of the user `default`, under the key `password`. With "", that user needs none, unless `users` says so.
+  password: meridian-password
+  # A file of users, under the key `users.acl`; see docs/users.md. With "", there is only the user `default`.
+  users: ""
+  # The certificate with which nodes and gateways of this region know each other. With "", they use plain text.
+  bus: meridian-bus
+  # The certificate for links with other regions. Needed only with peers.
+  links: meridian-links
+  # The certificate that nodes show to clients, at port 6380; ca.crt is not needed. With "", there is no such port.
+  clients: ""
+
+clients:
+  # Whether the service and the network policy offer the ports without TLS: 6379, and 6381 for clients without cluster
+  # support.
+  plainText: true
+  service:
+    type: ClusterIP
+    annotations: {}
+    # Whether it also offers the admin port, 9379: for the console, and for clients that choose a region.
+    admin: false
+
+links:
+  # Where the links of other regions arrive. It exists only with peers.
+  service:
+    type: ClusterIP
+    annotations: {}
+    loadBalancerSourceRanges: []
+
+node:
+  # Any keys of config/reference.toml, by section. A change restarts the nodes, one at a time.
+  config:
+    node:
+      workers: 2
+    memory:
+      # A share of the container's limit.
+      maxmemory: 75%
+      maxmemory_policy: allkeys-s3fifo
+    # prefix:
+    #   - { starts_with: "session:", reach: nothing }
+  resources:
+    requests: { cpu: "1", memory: 2Gi }
+    limits: { memory: 2Gi }
+  # The volume holds the node's id and the cluster map, not the keys. It cannot change after the installation.
+  storage:
+    size: 1Gi
+    # The cluster's default if empty.
+    className: ""
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+gateway:
+  replicas: 2
+  # Any keys of config/deploy/gateway.toml, by section.
+  config: {}
+  resources:
+    requests: { cpu: 500m, memory: 256Mi }
+    limits: { memory: 1Gi }
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# The pod that founds, repairs and rebalances the cluster, and the job that empties nodes before they are removed.
+converge:
+  # How long that job may take. Give Helm's --timeout at least as much.
+  shrinkTimeoutSeconds: 3600
+  resources:
+    requests: { cpu: 10m, memory: 64Mi }
+    limits: { memory: 256Mi }
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# How long a rolling update waits after a pod is ready. A new pod has a new IP address, so this must cover the time for
+# which the cluster's DNS keeps the old one.
+minReadySeconds: 30
+
+# Whether a pod may start where it makes the spread uneven: ScheduleAnyway or DoNotSchedule.
+spread:
+  zones: ScheduleAnyway
+  machines: ScheduleAnyway
+
+# Lets Kubernetes evict only one node and one gateway at a time.
+disruptionBudget:
+  enabled: true
+
+# Who may connect, as lists of NetworkPolicyPeer; an empty list admits nobody. Only the release itself reaches the bus.
+networkPolicy:
+  enabled: true
+  clients:
+    - podSelector: {}
+  # The admin port: metrics and the console.
+  admin:
+    - podSelector: {}
+    - namespaceSelector:
+        matchLabels: { kubernetes.io/metadata.name: monitoring }
+  # Links require a certificate, and load balancers often hide their source.
+  links:
+    - namespaceSelector: {}
+    - ipBlock: { cidr: 0.0.0.0/0 }
+    - ipBlock: { cidr: "::/0" }
+
+# The first two need the Prometheus Operator. Enable rules and dashboard once for each Prometheus and Grafana.
+monitoring:
+  podMonitor:
+    enabled: false
+    labels: {}
+    # More fields of the endpoints.
+    endpoint:
+      interval: 5s
+      scrapeTimeout: 2s
+    # The same for nodes only: basicAuth with `admin_login`, scheme and tlsConfig with `admin_tls`.
+    nodeEndpoint: {}
+  rules:
+    enabled: false
+    labels: {}
+    # The address at which you host config/prometheus/alerts, for the links in alerts.
+    alertPages: ""
+  # A config map, for the sidecar of Grafana's chart.
+  dashboard:
+    enabled: false
+    labels: { grafana_dashboard: "1" }
+
+# With null in place of the three ids, the platform chooses them, as OpenShift does.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  seccompProfile: { type: RuntimeDefault }
+
+clusterDomain: cluster.local
+# Whether pods have IPv6 addresses only.
+ipv6: false
