@@ -103,12 +103,13 @@ pub(super) async fn found(
 
 fn plan(founding: &Founding) -> Plan {
     let head = format!("A cluster of region {} ({}):", founding.region_name, founding.region());
-    let mut lines = vec![Line::default().with(Style::Bold, head), Line::default(), table::head()];
+    let width = table::address_width(founding.shards.iter().flat_map(|shard| &shard.nodes).map(|node| &node.addresses));
+    let mut lines = vec![Line::default().with(Style::Bold, head), Line::default(), table::head(width)];
     for (index, shard) in founding.shards.iter().enumerate() {
         for (place, node) in shard.nodes.iter().enumerate() {
             let (shard_name, role) =
                 if place == 0 { (index.to_string(), "primary") } else { (String::new(), "replica") };
-            let row = table::row(&shard_name, role, node.id, &node.addresses);
+            let row = table::row(&shard_name, role, node.id, &node.addresses, width);
             let slots = format!("{:>8}  {}", grouped(shard.slots.len() as u64), shard.slots);
             lines.push(if place == 0 { row.with(Style::Plain, slots) } else { row });
         }

@@ -90,10 +90,11 @@ fn lines(map: &ClusterMap, answers: &Answers) -> Vec<Line> {
     let [shards, nodes] = [map.shards().len(), map.nodes().len()];
     let [shards, nodes] = [table::count(shards, "shard", "shards"), table::count(nodes, "node", "nodes")];
     let head = format!("Cluster of {region}: {shards}, {nodes}, epoch {}", map.epoch());
-    let columns = table::head().right(Style::Dim, 13, "keys").with(Style::Dim, "   health");
+    let width = table::address_width(map.nodes().map(|(_, node)| &node.addresses));
+    let columns = table::head(width).right(Style::Dim, 13, "keys").with(Style::Dim, "   health");
     let mut lines = vec![Line::default().with(Style::Bold, head), Line::default(), columns];
     for (shard, _) in map.shards() {
-        lines.extend(members(map, shard).filter_map(|node| node_line(map, answers, node)));
+        lines.extend(members(map, shard).filter_map(|node| node_line(map, answers, node, width)));
     }
     lines.extend(gateway_lines(answers));
     lines.push(Line::default());
@@ -111,11 +112,11 @@ fn lines(map: &ClusterMap, answers: &Answers) -> Vec<Line> {
     lines
 }
 
-fn node_line(map: &ClusterMap, answers: &Answers, id: NodeId) -> Option<Line> {
+fn node_line(map: &ClusterMap, answers: &Answers, id: NodeId, address_width: usize) -> Option<Line> {
     let node = map.node(id)?;
     let is_primary = map.role(id) == Some(Role::Primary);
     let shard = if is_primary { node.shard.to_string() } else { String::new() };
-    let line = table::row(&shard, if is_primary { "primary" } else { "replica" }, id, &node.addresses);
+    let line = table::row(&shard, if is_primary { "primary" } else { "replica" }, id, &node.addresses, address_width);
     let slots = if is_primary { grouped(map.slots(node.shard).len() as u64) } else { String::new() };
     let answer = answers.get(&id).and_then(Option::as_ref);
     let keys = answer.map_or_else(|| "-".to_owned(), |answer| grouped(answer.keys));
@@ -165,7 +166,9 @@ fn gateway_lines(answers: &Answers) -> Vec<Line> {
     if gateways.is_empty() {
         return Vec::new();
     }
-    let mut lines = vec![Line::default(), Line::default().left(Style::Dim, 20, "  gateway").with(Style::Dim, "bus")];
+    let names = 2 + table::width(18, gateways.keys());
+    let addresses = table::width(26, gateways.values().map(|gateway| &gateway.address));
+    let mut lines = vec![Line::default(), Line::default().left(Style::Dim, names, "  gateway").with(Style::Dim, "bus")];
     lines.extend(gateways.iter().map(|(name, gateway)| {
         let (style, state) = match (gateway.known, gateway.lost) {
             (0, lost) => (Style::Bad, format!("lost {} min ago", lost.unwrap_or(0) / 60)),
@@ -174,8 +177,11 @@ fn gateway_lines(answers: &Answers) -> Vec<Line> {
             }
             _ => (Style::Good, "up".to_owned()),
         };
-        let line =
-            Line::default().left(Style::Plain, 20, &format!("  {name}")).left(Style::Plain, 26, &gateway.address);
+        let line = Line::default().left(Style::Plain, names, &format!("  {name}")).left(
+            Style::Plain,
+            addresses,
+            &gateway.address,
+        );
         line.with(style, state)
     }));
     lines
@@ -293,5 +299,7 @@ mod tests {
             ]
         );
         assert!(gateway_lines(&[answer(0, Vec::new())].into()).is_empty());
+        let long = gateway_lines(&[answer(0, vec![state("meridian-gateway-0", None)])].into());
+        assert_eq!(long[2].print(120, false), "  meridian-gateway-0  127.0.0.1:17379           up");
     }
 }

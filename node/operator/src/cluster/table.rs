@@ -9,16 +9,26 @@ use crate::terminal::{Line, Style};
 /// How many digits of a node's id a table shows.
 const DIGITS: usize = 8;
 
+/// Returns the width of a column with these texts: `least`, or more if one of them needs it.
+pub(super) fn width(least: usize, texts: impl Iterator<Item = impl AsRef<str>>) -> usize {
+    texts.map(|text| text.as_ref().len() + 2).fold(least, usize::max)
+}
+
+/// Returns the width of the column of addresses.
+pub(super) fn address_width<'a>(nodes: impl Iterator<Item = &'a Addresses>) -> usize {
+    width(23, nodes.map(Addresses::redis))
+}
+
 /// Returns the column heads for [`row`], and for the slots, which the caller adds.
-pub(super) fn head() -> Line {
+pub(super) fn head(address_width: usize) -> Line {
     let line = Line::default().left(Style::Dim, 8, "  shard").left(Style::Dim, 9, "role").left(Style::Dim, 10, "node");
-    line.left(Style::Dim, 23, "redis").right(Style::Dim, 8, "slots")
+    line.left(Style::Dim, address_width, "redis").right(Style::Dim, 8, "slots")
 }
 
 /// Returns the row of a node, without its slots.
-pub(super) fn row(shard: &str, role: &str, node: NodeId, addresses: &Addresses) -> Line {
+pub(super) fn row(shard: &str, role: &str, node: NodeId, addresses: &Addresses, address_width: usize) -> Line {
     let line = Line::default().left(Style::Bold, 8, &format!("  {shard}")).left(Style::Plain, 9, role);
-    line.left(Style::Plain, 10, &short(node)).left(Style::Plain, 23, &addresses.redis())
+    line.left(Style::Plain, 10, &short(node)).left(Style::Plain, address_width, &addresses.redis())
 }
 
 /// Returns the first digits of a node's id.
