@@ -33,7 +33,7 @@ secrets:
   bus: meridian-bus
   # The certificate for links with other regions. Needed only with peers.
   links: meridian-links
-  # The certificate that nodes show to clients, at port 6380; ca.crt is not needed. With "", there is no such port.
+  # The certificate that nodes show to clients, at port 8379; ca.crt is not needed. With "", there is no such port.
   clients: ""
 
 clients:

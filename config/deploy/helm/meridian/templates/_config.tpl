@@ -14,7 +14,7 @@ precedence over `config` in the values.
 {{- $_ := merge $own (dict "auth" (dict "aclfile" "/etc/meridian/users/users.acl")) -}}
 {{- end -}}
 {{- if .Values.secrets.clients -}}
-{{- $_ := set $own "tls" (dict "listen" (print $any ":6380") "cert" "/etc/meridian/clients/tls.crt" "key" "/etc/meridian/clients/tls.key") -}}
+{{- $_ := set $own "tls" (dict "listen" (print $any ":8379") "cert" "/etc/meridian/clients/tls.crt" "key" "/etc/meridian/clients/tls.key") -}}
 {{- end -}}
 {{- /* Only gateways dial, so a new address restarts no node. */ -}}
 {{- range $own.peer }}{{ $_ := unset . "addr" }}{{ end -}}

@@ -24,7 +24,7 @@ spec:
         - port: 6381
         {{- end }}
         {{- if $.Values.secrets.clients }}
-        - port: 6380
+        - port: 8379
         {{- end }}
     {{- end }}
     {{- with .Values.networkPolicy.admin }}

@@ -35,7 +35,7 @@ spec:
           ports:
             - { name: redis, containerPort: 6379 }
             {{- if .Values.secrets.clients }}
-            - { name: tls, containerPort: 6380 }
+            - { name: tls, containerPort: 8379 }
             {{- end }}
             - { name: proxy, containerPort: 6381 }
             - { name: admin, containerPort: 9379 }
@@ -64,7 +64,7 @@ spec:
     - { name: proxy, port: 6381, targetPort: proxy }
     {{- end }}
     {{- if .Values.secrets.clients }}
-    - { name: tls, port: 6380, targetPort: tls }
+    - { name: tls, port: 8379, targetPort: tls }
     {{- end }}
     {{- if .Values.clients.service.admin }}
     - { name: admin, port: 9379, targetPort: admin }
