@@ -202,10 +202,10 @@ impl<E> Links<E> {
 
     /// Handles a watermark on a stream: the sender has sent everything that was wanted of it.
     pub fn watermark(&mut self, store: &Store, id: LinkId) {
-        let was_cloning = self.refill.cloning();
+        let was_through = self.refill.is_through();
         self.refill.set_owed(store.owed_and_owned());
         self.refill.watermark(id, store.owned().as_deref());
-        self.wishes_changed |= was_cloning != self.refill.cloning();
+        self.wishes_changed |= was_through != self.refill.is_through();
         let paid = self.refill.paid(self.peers.keys().copied());
         if !paid.is_empty() {
             store.set_owed(&paid, &SlotSet::new());

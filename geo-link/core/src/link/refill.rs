@@ -250,6 +250,11 @@ impl Refill {
         self.is_complete && self.has_source
     }
 
+    /// Returns whether the clone is finished.
+    pub(crate) fn is_through(&self) -> bool {
+        self.stage == Stage::Through
+    }
+
     /// Returns the region that is being cloned.
     pub(crate) const fn cloning(&self) -> Option<RegionId> {
         if let Stage::Cloning(region) = self.stage { Some(region) } else { None }
@@ -310,7 +315,9 @@ impl Refill {
         let Some(stream) = self.streams.get_mut(&id.origin).filter(|stream| stream.id == id) else { return };
         stream.is_settled = true;
         self.owed.note_sent(id.region(), &stream.brings.intersection(&stream.slots));
-        let is_cloned = self.stage == Stage::Cloning(id.region());
+        // The other streams of a cloned region go on when one is lost. Its successor may be among them already.
+        let goes_on = self.stage == Stage::Empty && stream.wish != Wish::Later;
+        let is_cloned = goes_on || self.stage == Stage::Cloning(id.region());
         if (is_cloned || !self.has_source) && self.missing(id.region(), wanted, |stream| stream.is_settled) == 0 {
             self.has_source = true;
             if is_cloned {
@@ -597,6 +604,16 @@ mod tests {
         assert!(!refill.is_complete());
         refill.watermark(link(2, 2), None);
         assert!(refill.is_complete());
+    }
+
+    #[test]
+    fn clone_ends_although_a_primary_is_lost_after_its_successor_has_greeted() {
+        let mut refill = refill(1);
+        assert_eq!(refill.greeted(primary(1), true, &all(), None, NOW), Wish::Clone);
+        assert_eq!(refill.greeted(primary(2), true, &all(), None, NOW), Wish::Clone);
+        refill.lost(primary(1));
+        refill.watermark(primary(2), None);
+        assert!(refill.has_caught_up());
     }
 
     #[test]
