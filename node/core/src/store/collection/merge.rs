@@ -27,6 +27,8 @@ pub(in crate::store) trait Witness {
     fn is_only_at_source(&self, stamp: Stamp) -> bool;
     /// Returns whether the receiver has seen the region of a write beyond it, perhaps in a later origin.
     fn has_passed(&self, stamp: Stamp) -> bool;
+    /// Returns whether all that other regions have written up to a time has arrived at the receiver.
+    fn has_all_until(&self, time: Time) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
     /// Returns whether the source has seen all that has arrived at the receiver, up to a stamp.
@@ -80,6 +82,10 @@ pub(in crate::store) struct Merged {
     pub(in crate::store) ended: Option<(Stamp, Stamp)>,
     /// Whether a removal or a delete that had arrived before has ended a member. That was a stranger's.
     pub(in crate::store) has_ended_again: bool,
+    /// Whether the source has missed a write or an expiry, and would not get it in any other way.
+    pub(in crate::store) is_missed: bool,
+    /// Whether the source has dropped writes that are missing here, and were not known to be.
+    pub(in crate::store) has_new_lack: bool,
     /// The first conflict, with the stamp that was held and the one that was sent.
     pub(in crate::store) conflict: Option<(Clash, Stamp, Stamp)>,
 }
@@ -128,6 +134,7 @@ impl Collection {
         merged.has_ended_again =
             clears && witness.has_seen(sent.top) && sent.latest.iter().all(|it| witness.has_seen(it));
         self.break_rules(piece, witness);
+        self.end_if_expired(piece, witness, &mut merged);
         self.merge_head(piece);
         self.merge_expiry(piece, witness, &mut merged);
         self.find_gap(piece, witness);
@@ -138,8 +145,8 @@ impl Collection {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, &mut merged),
-            Extent::Unsure if self.members.has_any_until(sent.gone.time) && witness.doubts(sent.gone) => {
-                merged.has_doubted = true;
+            Extent::Unsure if self.may_have_removed(sent.gone) && witness.doubts(sent.gone) => {
+                merged.has_doubted = true
             }
             _ => {}
         }
@@ -151,10 +158,14 @@ impl Collection {
             merged.note_if_concurrent(Clash::Expiry, before.top, sent.expiry_stamp, witness);
         }
         self.take_lacks(sent, &before, witness);
+        merged.has_new_lack = self.head.lacks != lacks;
         // Copies of this node have to learn of a lack before they count its write as seen.
         self.head.lacks.iter().filter(|stamp| !lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
         self.take_lost(sent.lost, witness, &mut merged);
         sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
+        if self.head.resent > before.resent {
+            merged.note(self.head.resent);
+        }
         if merged.has_doubted {
             self.drop_in_doubt(sent.gone);
         } else if let Extent::Whole { to, .. } = &piece.extent {
@@ -171,6 +182,7 @@ impl Collection {
         // A source that lacks a part does not name the write that has cleared the key.
         merged.is_regained |= merged.stamps.is_empty() && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
+        merged.is_missed |= self.is_missed_by(piece, witness);
         merged.has_changed = merged.is_regained || !merged.stamps.is_empty() || self.head != before;
         merged
     }
@@ -183,9 +195,26 @@ impl Collection {
     }
 
     /// Makes feeds send a whole copy to every node that has not seen `stamp`, even after a failover or a slot move.
-    pub(in crate::store) fn resend(&mut self, stamp: Stamp) {
+    /// That is no write, so no other node lacks anything if the collection is dropped here.
+    pub(in crate::store) const fn resend(&mut self, stamp: Stamp) {
         self.head.resent = stamp;
-        self.head.note(stamp);
+    }
+
+    /// Returns whether a removal that was forgotten up to `gone` may have ended a member that is here.
+    fn may_have_removed(&self, gone: Stamp) -> bool {
+        gone > self.head.cleared && self.members.has_any_until(gone.time)
+    }
+
+    /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has
+    /// evicted the write has passed on its watermark.
+    fn is_missed_by(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+        let (head, sent) = (&self.head, &piece.head);
+        let is_missed = |write: Stamp| {
+            write > head.cleared.max(sent.gone) && !sent.latest.covers(write) && witness.source_has_seen(write)
+        };
+        matches!(piece.extent, Extent::Whole { to: None, .. })
+            && !head.is_lacking()
+            && head.latest.iter().any(is_missed)
     }
 
     fn break_rules(&mut self, piece: &Content<'_>, witness: &impl Witness) {
@@ -194,6 +223,18 @@ impl Collection {
         }
         if witness.breaks(Sabotage::TwoTypes) && piece.shape != self.members.shape {
             self.head.top = self.head.cleared;
+        }
+    }
+
+    /// Lets an expiry take effect that has passed before the creation that a piece names, if nothing can have extended
+    /// it. Otherwise the expiry of the new collection would bring back the members of the old one.
+    fn end_if_expired(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+        let sent = &piece.head;
+        let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
+        if piece.is_small_creation() && end <= sent.gone || !witness.is_copy() && witness.has_all_until(end.time) {
+            self.clear(end);
+            // The source has never had the old collection. Other regions may take its expiry before they end that.
+            merged.is_missed = sent.gone < end;
         }
     }
 
@@ -219,8 +260,9 @@ impl Collection {
         let [ours, theirs] = [&*head, sent].map(|it| it.expiry_stamp.max(it.extended));
         if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
             let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
-            let is_forgotten = is_last && theirs == Stamp::ZERO && ours <= sent.gone;
-            if is_forgotten && (witness.is_copy() || witness.source_has_seen(ours)) {
+            let is_creation = piece.is_small_creation() && sent.born > head.born;
+            let is_known = || is_creation || is_last && (witness.is_copy() || witness.source_has_seen(ours));
+            if theirs == Stamp::ZERO && ours <= sent.gone && is_known() {
                 (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
                 merged.is_regained |= ours > Stamp::ZERO;
             }
@@ -267,7 +309,7 @@ impl Collection {
         let (sent, born) = (&piece.head, self.head.born);
         let is_awaited = match piece.extent {
             Extent::Whole { to: Some(_), .. } => {
-                let may_be_deleted = born <= sent.gone && self.members.has_any_until(sent.gone.time);
+                let may_be_deleted = piece.is_concerned && born <= sent.gone && self.may_have_removed(sent.gone);
                 let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
                 may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone)
             }
@@ -331,7 +373,7 @@ impl Collection {
         merged: &mut Merged,
     ) {
         let (gone, order) = (piece.head.gone, self.members.shape.order());
-        if gone <= self.head.cleared || !self.members.has_any_until(gone.time) {
+        if !self.may_have_removed(gone) {
             return;
         }
         let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == self.members.shape).collect();

@@ -17,7 +17,7 @@ use clock::{Stamp, Time};
 use super::{
     Stored,
     coding::{Reader, put_number},
-    head::{Head, Stamps, read_place, write_place},
+    head::{Head, Stamps, last_at, read_place, write_place},
     leaf::{self, Leaf, Member, Unpacking},
     order::{Place, Shape},
 };
@@ -156,6 +156,12 @@ impl<'a> Content<'a> {
         !matches!(self.extent, Extent::Partial | Extent::Unsure)
     }
 
+    /// Returns whether the piece is a creation that leaves out the members that were removed before it. Its floor is
+    /// one that the sender has seen.
+    pub(super) fn is_small_creation(&self) -> bool {
+        self.extent == Extent::Changes && self.head.born > Stamp::ZERO
+    }
+
     /// Returns whether the piece belongs to a whole copy.
     pub(in crate::store) const fn is_whole(&self) -> bool {
         matches!(self.extent, Extent::Whole { .. })
@@ -225,7 +231,9 @@ pub(in crate::store) struct Cut<'a> {
     pub(in crate::store) speaks_for: &'a dyn Fn(Stamp) -> bool,
     /// Returns whether the consumer is told of another write that is missing here, by its time alone.
     pub(in crate::store) is_lost: &'a dyn Fn(Stamp) -> bool,
-    /// The latest time that the consumer is told of in this way.
+    /// Whether the collection has lost nothing but what its slot has forgotten, and the consumer has seen all of that.
+    pub(in crate::store) knows_forgotten: bool,
+    /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
     pub(in crate::store) settled: Time,
     /// Returns the time up to which this node has seen all regions.
     pub(in crate::store) arrived: &'a dyn Fn() -> Time,
@@ -280,10 +288,17 @@ impl Cut<'_> {
         };
         let is_recent = matches!(self.wanted, Wanted::Recent { .. });
         let untold = head.lacks.iter().filter(|it| !(self.speaks_for)(*it) && (self.is_lost)(*it)).map(|it| it.time);
+        let gone = match is_all {
+            true if self.is_whole || self.is_concerned => head.gone,
+            // The consumer may still hold the expiry of a predecessor that was forgotten here.
+            false if is_creation && self.is_concerned => head.gone.min(last_at(self.settled)),
+            _ => Stamp::ZERO,
+        };
+        let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
         let sent = Head {
             top: head.top,
             cleared: head.cleared,
-            gone: if is_all && (self.is_whole || self.is_concerned) { head.gone } else { Stamp::ZERO },
+            gone,
             born: if is_copy && taken.next.is_none() || is_creation && !is_all { head.born } else { Stamp::ZERO },
             named: head.named,
             expiry_stamp: head.expiry_stamp,
@@ -293,7 +308,7 @@ impl Cut<'_> {
             is_anew: head.is_anew,
             latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),
             lacks: only(&head.lacks, self.speaks_for),
-            lost: if self.is_whole { Time::ZERO } else { untold.fold(head.lost, Time::max).min(self.settled) },
+            lost: if self.is_whole { Time::ZERO } else { untold.fold(lost, Time::max).min(self.settled) },
             ..Head::EMPTY
         };
         sent.write(out, stored.greatest);

@@ -47,6 +47,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             only_inherits: false,
             regions: u64::MAX,
             is_lost: &|_| true,
+            knows_forgotten: false,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,
         };

@@ -295,7 +295,7 @@ impl Intake {
                 }
                 if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
                     let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
-                    stripe.note_marker(slot, &record, self.region.unwrap_or(unnamed), now.wall);
+                    stripe.note_marker(slot, record.key, record.stamp, self.region.unwrap_or(unnamed), now.wall);
                 }
                 if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
                     stripe.resend(at, now.wall);

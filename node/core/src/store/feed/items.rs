@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clock::{RegionId, Stamp, Time};
 
-use super::{FeedItem, Scope, Vocabulary, context::Context};
+use super::{FeedItem, Scope, Vocabulary, context::Context, pieces::Standing};
 use crate::{
     slot::Slot,
     store::{
@@ -31,7 +31,7 @@ impl Context<'_> {
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         if entry.is_collection() {
-            return self.emit_collection(stripe, slot, entry, (Wanted::Whole, false), emit);
+            return self.emit_collection(stripe, slot, entry, (Wanted::Whole, Standing::Unknown), emit);
         }
         let has_life = news.life && !entry.is_partial();
         if let Some(region) = self.other_region()
@@ -84,7 +84,7 @@ impl Context<'_> {
                     stripe.wanted_of(stored, whole, since, low).filter(|_| !self.is_idle(stripe, slot, entry, since));
                 let is_news = |stamp: Stamp| stamp.time > since.at(stamp.origin);
                 let wanted = wanted.map(|it| if self.may_have_expired(stored, is_news) { Wanted::Whole } else { it });
-                let wanted = wanted.map(|wanted| (wanted, self.is_blank(since)));
+                let wanted = wanted.map(|wanted| (wanted, self.standing(stripe, slot, entry, since)));
                 return wanted.map_or(0, |wanted| self.emit_collection(stripe, slot, entry, wanted, emit));
             }
             let part = entry.end().is_some_and(|end| is_wanted(end.stamp));

@@ -15,8 +15,8 @@ use crate::{
     store::{
         collection::{Cut, Piece, Place, Stored, Wanted},
         memory::Entry,
-        progress::Seen,
-        records::{Reach, Record, Sabotage, State, bit},
+        progress::{Seen, all_of},
+        records::{Kind, Reach, Record, Sabotage, State, bit},
         stripe::{LATE_EXTENSION_MAX, Stripe},
     },
 };
@@ -33,8 +33,18 @@ struct Job {
     began: Epoch,
     /// What is wanted after that.
     again: Option<Wanted>,
-    /// Whether the consumer [has nothing](Context::is_blank) of other regions in the slot.
-    is_first_copy: bool,
+    standing: Standing,
+}
+
+/// How much the consumer has seen of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// [Nothing](Context::is_blank) of other regions.
+    Blank,
+    /// All that was forgotten here.
+    Abreast,
+    /// Neither is known.
+    Unknown,
 }
 
 /// The pieces of one job only fit together as long as this stays the same.
@@ -89,7 +99,7 @@ impl Context<'_> {
         stripe: &Stripe,
         slot: Slot,
         entry: Entry<'_>,
-        (wanted, is_first_copy): (Wanted, bool),
+        (wanted, standing): (Wanted, Standing),
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
         let (Some(stored), key) = (stripe.stored(entry), entry.key()) else { return 0 };
@@ -104,7 +114,7 @@ impl Context<'_> {
             return emit(&FeedItem::Record { slot, record });
         }
         let began = Epoch::of(stripe, slot, stored);
-        let job = Job { wanted, next: Place::default(), began, again: None, is_first_copy };
+        let job = Job { wanted, next: Place::default(), began, again: None, standing };
         if !job.began.is_whole && stripe.settings.is_sabotaged(Sabotage::SilentDrop) {
             return 0;
         }
@@ -130,13 +140,13 @@ impl Context<'_> {
         let has_expired = |stored| is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
         if stripe.stored(entry).is_some_and(|stored| is_forgotten(stored) || has_expired(stored)) {
             return self.emit_seen(stripe, slot, emit)
-                + self.emit_collection(stripe, slot, entry, (Wanted::Whole, false), emit);
+                + self.emit_collection(stripe, slot, entry, (Wanted::Whole, Standing::Unknown), emit);
         }
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
         let creates = || stripe.stored(entry).is_some_and(|stored| stored.head().born.time >= from);
         let is_unvouched = stripe.arrived(slot) == Time::ZERO && (stripe.table(slot).floor > Stamp::ZERO || creates());
         let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
-        bytes + self.emit_collection(stripe, slot, entry, (Wanted::Recent { from, touched }, false), emit)
+        bytes + self.emit_collection(stripe, slot, entry, (Wanted::Recent { from, touched }, Standing::Unknown), emit)
     }
 
     /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
@@ -149,6 +159,23 @@ impl Context<'_> {
     /// and with that what was lost.
     pub(super) fn is_blank(&self, since: &Seen) -> bool {
         since.iter().all(|(of, time)| of.region() == self.consumer.region() || time <= self.matrix.birth(of))
+    }
+
+    /// Returns the standing of a consumer that has seen `since`, as far as it matters for an entry.
+    pub(super) fn standing(&self, stripe: &Stripe, slot: Slot, entry: Entry<'_>, since: &Seen) -> Standing {
+        let is_abreast = || {
+            // An origin sends the records of its predecessors before its own watermark.
+            let mut seen = since.with(|of, time| Some(if time > self.matrix.birth(of) { time } else { Time::ZERO }));
+            seen.clone().iter().for_each(|(of, time)| seen.advance(all_of(of.region()), time));
+            stripe.forgotten(slot).doubt(&seen) == Time::ZERO
+        };
+        if self.is_blank(since) {
+            Standing::Blank
+        } else if entry.kind() == Kind::Evicted && self.other_region().is_some() && is_abreast() {
+            Standing::Abreast
+        } else {
+            Standing::Unknown
+        }
     }
 
     /// Returns the time up to which the consumer may be told that writes of unnamed origins are lost.
@@ -173,7 +200,8 @@ impl Context<'_> {
             regions: stripe.settings.peers() | bit(self.own),
             only_inherits: stripe.only_inherits(slot),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
-            is_lost: &|stamp| job.is_first_copy && stamp.origin.region() != self.consumer.region(),
+            is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
+            knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).lost,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };

@@ -216,7 +216,9 @@ impl Scan {
             has_vouched |= is_first;
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
             if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
-                let untold = head.lacks.iter().filter(|it| !context.answers_for(it.origin, slot));
+                // The consumer has its own writes, and no other feed would bring them.
+                let is_awaited = |origin| !context.answers_for(origin, slot) && !context.is_the_consumers(origin, slot);
+                let untold = head.lacks.iter().filter(|it| is_awaited(it.origin));
                 untold.for_each(|lacked| hold_back(claimed, lacked, since, stripe, context));
             }
             bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)

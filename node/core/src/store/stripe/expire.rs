@@ -79,13 +79,16 @@ impl Stripe {
         // A replica that is down holds the frontier back. An event does not have to wait for that.
         let is_awaited = || after.after(EVENT_DELAY_MAX) <= self.arrived(slot).min(Time::from_unix_ms(now_ms));
         let is_overdue = now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64);
+        // A marker has no expiry, so it would count as a lost value when it is forgotten a moment later.
+        let is_overdue = is_overdue && (held.is_collection() || self.settings.frontier() < after);
         let has_later_members = held.is_collection() && held.stamp().time >= after;
         settled || !has_later_members && (is_overdue || self.is_observed() && is_awaited())
     }
 
-    /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet.
+    /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet, and a
+    /// primary in a cluster may have been replaced without knowing it.
     pub(super) fn is_alone(&self) -> bool {
-        !self.settings.has_peers() && self.seen().origins().next().is_none()
+        !self.settings.has_peers() && self.owned.is_none() && self.seen().origins().next().is_none()
     }
 
     /// Drops expired values, slot by slot, until `visits_max` entries were examined. The next call continues there,

@@ -125,13 +125,14 @@ impl Stripe {
     }
 
     /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have,
-    /// or for one that was evicted on its way. `sender` is the region that it comes from.
-    pub(in crate::store) fn note_marker(&mut self, slot: Slot, marker: &Record<'_>, sender: RegionId, now: Time) {
-        let (rule, own) = (self.prefixes.rule(marker.key), self.hlc.origin().region());
+    /// or for one that was evicted on its way. `sender` is the region that it comes from. A piece that names a lack
+    /// counts as a marker.
+    pub(in crate::store) fn note_marker(&mut self, slot: Slot, key: &[u8], stamp: Stamp, sender: RegionId, now: Time) {
+        let (rule, own) = (self.prefixes.rule(key), self.hlc.origin().region());
         // Inside a region that evicts, most markers are of its own evictions.
-        let passing_on = sender != marker.stamp.origin.region() && (sender != own || self.counters.evicted == 0);
+        let passing_on = sender != stamp.origin.region() && (sender != own || self.counters.evicted == 0);
         if rule.lists(own) || passing_on && rule.shares_values_with(own) {
-            self.ask_for(slot, marker.key, marker.stamp, now);
+            self.ask_for(slot, key, stamp, now);
         }
     }
 

@@ -117,8 +117,9 @@ impl Stripe {
             held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
         };
         let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
-        if sender.source == Source::Region && has_ended_old && self.may_stamp(at.slot) {
-            // A stranger's member has lost against a removal that some regions have forgotten by now.
+        if sender.source == Source::Region && (has_ended_old || merged.is_missed) && self.may_stamp(at.slot) {
+            // A stranger's member has lost against a removal that some regions have forgotten by now, or the sender
+            // would never ask for what it lacks.
             let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
             collection.resend(stamp);
             self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
@@ -152,13 +153,17 @@ impl Stripe {
             Some(top) if is_wanted && (merged.shows_use || merged.has_lost || was_value) && !merged.is_copying => {
                 self.ask_for(at.slot, key, top, now);
             }
+            Some(top) if is_wanted && merged.has_new_lack => {
+                let own = self.hlc.origin().region();
+                self.note_marker(at.slot, key, top, sender.region.unwrap_or(own), now);
+            }
             Some(_) => {}
             None => self.end_lack(at.slot, key),
         }
         self.counters.refused_news += u64::from(merged.has_refused);
         // A copy only follows its original, which has counted the reason.
-        self.counters.dropped_in_doubt +=
-            u64::from(merged.has_doubted && was_value && sender.source != Source::Original);
+        let is_hidden = merged.has_doubted || merged.has_lost && lacked.is_some();
+        self.counters.dropped_in_doubt += u64::from(is_hidden && was_value && sender.source != Source::Original);
         if merged.has_doubted && was_value || merged.has_lost {
             self.log_reset(at.slot);
         }
@@ -308,9 +313,11 @@ impl Stripe {
         let stamp = (is_lost && is_value && self.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
         let (mut is_dropped, mut has_changed) = (false, false);
         self.change_collection(at, key, |collection: &mut Collection| {
-            is_dropped = collection.members.has_any_until(doubt);
+            is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
             match stamp {
                 _ if is_dropped => collection.drop_in_doubt(end.floor),
+                // A region that has the lost writes finds them missing in this copy, and sends its own.
+                Some(stamp) if doubt == Time::ZERO => collection.resend(stamp),
                 Some(stamp) => collection.begin_anew(lost, stamp),
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),
@@ -400,6 +407,10 @@ impl Witness for Knowledge<'_> {
         let (stripe, region) = (self.stripe, origin.region());
         let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;
         is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
+    }
+
+    fn has_all_until(&self, time: Time) -> bool {
+        time <= self.stripe.arrived(self.slot)
     }
 
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {

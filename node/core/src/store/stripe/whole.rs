@@ -215,7 +215,10 @@ impl Stripe {
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
             // Any string that the source has forgotten may be the base of a counter in a third region.
             let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
-            (doubt > Time::ZERO).then(|| (entry.key().to_vec(), doubt, if is_shared { lost } else { Time::ZERO }))
+            let lost = if is_shared { lost } else { Time::ZERO };
+            // What a stranger has forgotten ends nothing here, but what it has lost may belong to this collection.
+            let may_lack = lost > Time::ZERO && end.source == Source::Region && entry.kind() == Kind::Value;
+            (doubt > Time::ZERO || may_lack).then(|| (entry.key().to_vec(), doubt, lost))
         });
         let doubtful: Vec<_> = doubtful.collect();
         let mut has_changed = false;

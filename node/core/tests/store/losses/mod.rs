@@ -7,6 +7,7 @@ mod expiries;
 mod fields;
 mod flushes;
 mod incarnations;
+mod recreations;
 mod restamps;
 mod strangers;
 mod streams;

@@ -3,10 +3,10 @@
 use clock::Stamp;
 use node_core::{
     slot::SlotRange,
-    store::{FeedItem, Intake, Record, Seen, State, Store},
+    store::{EvictionPolicy, FeedItem, Intake, Record, Seen, State, Store},
 };
 
-use super::{Link, node, read, replica_of, settle, tend};
+use super::{Link, node, read, replica_of, run, settle, tend};
 use crate::support::{at_ms, delete, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -78,4 +78,23 @@ fn delete_that_only_one_region_still_has_ends_the_value_everywhere() {
     Link::new(&asia, &eu, 11).flow(11);
     [&us, &asia].into_iter().for_each(|to| Link::new(&eu, to, 12).flow(12));
     assert_eq!([&us, &eu, &asia].map(|store| read(store, KEY, 13)), [None, None, None]);
+}
+
+#[test]
+fn stranger_gets_an_increment_that_an_evicting_region_has_reported_as_seen() {
+    let (us, eu, asia) = (node(1, 2, 100), node(2, 2, 100), node(3, 3, 100));
+    settle(&[&us, &eu], 0);
+    run(&us, "INCR n", 2);
+    run(&asia, "INCR n", 3);
+    settle(&[&us, &eu], 4);
+    eu.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    eu.lock(eu.stripe_of(eu.address(b"n").slot)).evict_one(at_ms(6).wall);
+    assert_eq!((eu.census().values, eu.census().tombstones), (0, 0));
+    [&us, &eu].into_iter().for_each(|store| store.update_matrix(|matrix| matrix.set_member(region(3), true)));
+    let mut to_us = Link::new(&asia, &us, 10);
+    to_us.flow(10);
+    Link::new(&eu, &asia, 11).flow(11);
+    to_us.flow(12);
+    Link::new(&us, &asia, 13).flow(13);
+    assert_eq!([&us, &asia].map(|store| run(store, "GET n", 14)), [["2"], ["2"]]);
 }
