@@ -43,10 +43,8 @@ const BUS: u16 = 17000;
 /// A region with one node per machine.
 #[derive(Debug)]
 pub struct Machines {
-    /// The region. The processes of its nodes end before the folder with all files is deleted.
+    /// The region.
     pub region: Region,
-    /// The folder of all files.
-    pub dir: TempDir,
 }
 
 /// A cable that is cut in one direction, until this is dropped.
@@ -61,14 +59,60 @@ pub struct OneWayCut {
 /// # Panics
 /// If the region does not start, or the test fails.
 pub fn with_machines(shards: u8, test: impl FnOnce(&mut Machines) -> Result<()>) {
-    if env::var_os(INSIDE).is_none() {
-        // The harness names each thread after its test, with the module.
-        let test = thread::current();
-        return run_inside(test.name().expect("a test has a name")).unwrap_or_else(|error| panic!("{error:#}"));
+    Network::with(|network| {
+        let mut machines = Machines::start(shards, network).context("the machines do not start")?;
+        test(&mut machines)
+    });
+}
+
+/// The network of a test that runs as root in namespaces of its own, where it may also mount files.
+#[derive(Debug)]
+pub struct Network {
+    dir: TempDir,
+}
+
+impl Network {
+    /// The address at which machines reach the test.
+    pub const OWN_ADDRESS: Ipv4Addr = address(SELF);
+
+    /// Runs a test in a new network. If it fails, the message includes the end of each `*.log` in [`dir`](Self::dir).
+    ///
+    /// # Panics
+    /// If the test fails.
+    pub fn with(test: impl FnOnce(&Self) -> Result<()>) {
+        if env::var_os(INSIDE).is_none() {
+            // The harness names each thread after its test, with the module.
+            let test = thread::current();
+            return run_inside(test.name().expect("a test has a name")).unwrap_or_else(|error| panic!("{error:#}"));
+        }
+        let network = Self::start().unwrap_or_else(|error| panic!("the network does not start: {error:#}"));
+        if let Err(error) = test(&network) {
+            panic!("{error:#}\n{}", last_words(network.dir()));
+        }
     }
-    let mut machines = Machines::start(shards).unwrap_or_else(|error| panic!("the machines do not start: {error:#}"));
-    if let Err(error) = test(&mut machines) {
-        panic!("{error:#}\n{}", last_words(machines.dir.path()));
+
+    fn start() -> Result<Self> {
+        ip(&["link", "set", "lo", "up"])?;
+        ip(&["link", "add", BRIDGE, "type", "bridge"])?;
+        // Otherwise the bridge takes the hardware address of a cable, and changes it when that cable goes.
+        ip(&["link", "set", BRIDGE, "address", "02:00:00:00:00:01"])?;
+        ip(&["address", "add", &format!("{}/24", Self::OWN_ADDRESS), "dev", BRIDGE])?;
+        ip(&["link", "set", BRIDGE, "up"])?;
+        Ok(Self { dir: tempfile::tempdir()? })
+    }
+
+    /// Returns the folder for all files of the test.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Connects the machine of a process, once the process has its own network namespace, and returns its address.
+    /// `number` is from 1 to 253, and not that of another machine.
+    ///
+    /// # Errors
+    /// If the cable cannot be laid.
+    pub fn plug(&self, number: u8, pid: u32) -> Result<Ipv4Addr> {
+        plug(number, pid).map(|()| address(number))
     }
 }
 
@@ -104,18 +148,13 @@ fn run_inside(name: &str) -> Result<()> {
 /// Returns a command that runs a program as root in new namespaces.
 fn unshared(program: &str) -> Command {
     let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--net", "--kill-child", program]);
+    command.args(["--user", "--map-root-user", "--net", "--mount", "--kill-child", program]);
     command
 }
 
 impl Machines {
-    fn start(shards: u8) -> Result<Self> {
-        let dir = tempfile::tempdir()?;
-        ip(&["link", "set", "lo", "up"])?;
-        ip(&["link", "add", BRIDGE, "type", "bridge"])?;
-        ip(&["address", "add", &format!("{}/24", address(SELF)), "dev", BRIDGE])?;
-        ip(&["link", "set", BRIDGE, "up"])?;
-        let nodes = (1..=2 * shards).map(|number| start(number, dir.path())).collect::<Result<Vec<_>>>()?;
+    fn start(shards: u8, network: &Network) -> Result<Self> {
+        let nodes = (1..=2 * shards).map(|number| start(number, network.dir())).collect::<Result<Vec<_>>>()?;
         for node in &nodes {
             until(&format!("{} reports its status", node.name), || node.status().map(Some))?;
         }
@@ -132,7 +171,7 @@ impl Machines {
             };
             until(&format!("{} sees a complete cluster", node.name), is_whole)?;
         }
-        Ok(Self { region, dir })
+        Ok(Self { region })
     }
 
     /// Drops all packets from the machines in `from` to those in `to`. Both are indexes of nodes in the region.
@@ -210,7 +249,7 @@ fn plug(number: u8, pid: u32) -> Result<()> {
     at(pid, &["ip", "link", "set", "eth0", "up"])
 }
 
-fn address(number: u8) -> Ipv4Addr {
+const fn address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, number)
 }
 
