@@ -1,7 +1,7 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, RESET, QUIT: commands about the connection itself.
 //!
-//! The proxies of other nodes log in as [`acl::NODE`]. Its secret is exchanged between nodes, so passwords can be changed
-//! node by node.
+//! The proxies of other nodes log in as [`acl::NODE`]. Its secret is exchanged between nodes, so passwords can be
+//! changed node by node.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -2,8 +2,8 @@
 //!
 //! # The proxy
 //! A proxy checks a request itself, and forwards it as a node, which may do everything. Only the commands of a script
-//! are not known beforehand. So the script of a restricted user is sent as `MERIDIAN-AS user EVAL …`, and the node that
-//! runs it checks them. A node without users refuses that as an unknown command, and runs nothing.
+//! are not known beforehand. So the script of a restricted user is sent as `MERIDIAN-AS user EVAL …`, and the node
+//! that runs it checks them. A node without users refuses that as an unknown command, and runs nothing.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 

@@ -1,6 +1,6 @@
 //! The users of a node, as its threads share them. [`node_core::acl`] has the rules.
 //!
-//! A connection keeps its own [`Login`], and looks here only when the version has changed. A change closes the
+//! A connection keeps its own `Login`, and looks here only when the version has changed. A change closes the
 //! connections that it makes illegal, as in Redis. Its reply waits until it is on disk and at the other nodes.
 
 mod login;
@@ -139,7 +139,7 @@ impl Users {
         Ok(())
     }
 
-    /// Returns the user with this name and password, if it may log in. A user with the rule `nopass` takes any password.
+    /// Returns the user with this name and password, if it may log in. With the rule `nopass`, any password does.
     pub fn verify(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         let hash = sha256(password);
         self.get(name).filter(|user| user.accepts(&hash))

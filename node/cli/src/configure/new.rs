@@ -21,8 +21,8 @@ use super::{
 /// Write all files that new regions need
 ///
 /// Each node and each gateway gets a folder with its configuration, its certificates and, for nodes, the users of
-/// applications, operators and monitoring. Prometheus gets its targets and the alert rules. A region of one node has its
-/// gateway inside; a region of several nodes is a cluster with separate gateways.
+/// applications, operators and monitoring. Prometheus gets its targets and the alert rules. A region of one node has
+/// its gateway inside; a region of several nodes is a cluster with separate gateways.
 ///
 /// Regions can be added later in the same folder: they get the next numbers, and certificates from the same authority.
 /// They are appended to the existing files of nodes and gateways, which otherwise stay as they are.

@@ -15,9 +15,16 @@ use crate::{
     resp::ArgsBuf,
 };
 
-/// The tests of the node use SHA-256.
-pub(super) const DIALECT: Dialect =
-    Dialect { hash: |password| [password.iter().fold(0, |sum, byte| sum ^ byte); 32], all_channels: false };
+pub(super) const DIALECT: Dialect = Dialect { hash, all_channels: false };
+
+/// Stands in for SHA-256, which the tests of the node use. A password of one letter is easy to recognize.
+fn hash(text: &[u8]) -> super::Hash {
+    if let [letter] = text {
+        return [*letter; _];
+    }
+    let bytes = xxhash_rust::xxh3::xxh3_128(text).to_be_bytes();
+    std::array::from_fn(|index| bytes[index % bytes.len()])
+}
 
 fn changed(user: User, rules: &str) -> Result<User, Fault> {
     user.with(rules.split(' ').map(str::as_bytes), DIALECT).map_err(|error| error.fault)

@@ -1,7 +1,11 @@
 //! Users in a region of several nodes.
 
+use std::{fs, net::TcpListener};
+
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, Region, key_of, members, operate, until, until_members, with_lab};
+use meridian_tests::{
+    Lab, Region, Release, key_of, members, operate, until, until_members, with_lab, with_released_lab,
+};
 
 use super::{TWO_SHARDS, Wire};
 
@@ -73,6 +77,32 @@ fn proxy_serves_users_without_the_default_user_and_follows_their_changes() {
         until("the client waits again", || Ok(admin.ask("CLIENT LIST")?.contains("flags=b").then_some(())))?;
         admin.gives("ACL SETUSER app resetkeys", "OK")?;
         app.until_closed()
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn released_node_runs_no_script_of_a_restricted_user_and_gets_the_users_when_it_is_upgraded() {
+    with_released_lab(Release::Previous, &TWO_SHARDS[..3], |lab, builds| {
+        let proxy = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let region = &mut lab.regions[0];
+        let far =
+            members(region)?.into_iter().find(|member| member.addr != region.addr).context("there is one node")?;
+        let (key, file) = (key_of(region, &far, "key")?, lab.dir.path().join(format!("{}.toml", region.nodes[0].name)));
+        let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
+        config["cluster"].as_table_mut().context("no cluster")?.insert("proxy".to_owned(), proxy.as_str().into());
+        fs::write(&file, toml::to_string(&config)?)?;
+        builds.new.replace(&mut region.nodes[0])?;
+
+        Wire::connect(&proxy)?.gives("ACL SETUSER app on >pw ~key* +@all", "OK")?;
+        let (mut app, script) =
+            (Wire::log_in(&proxy, "app pw")?, format!("EVAL return(redis.call('incr',KEYS[1])) 1 {key}"));
+        app.gives(&script, "-ERR unknown command")?;
+        app.gives(&format!("INCR {key}"), "1")?;
+
+        builds.new.replace(&mut region.nodes[1])?;
+        until_all_give(region, "AUTH app pw", "OK")?;
+        until("the script runs", || Ok(app.ask(&script)?.parse::<u64>().ok())).map(drop)
     });
 }
 

@@ -1,8 +1,8 @@
 //! No command reads, changes or names a key outside a user's patterns, unless it does so in Redis.
 //!
 //! The requests are generated from what COMMAND DOCS says of each command. That is independent of the key
-//! specifications, on which the permissions rest. Names of keys also take the place of any other text, to find keys that
-//! the documentation does not know. The oracles only look at replies and data.
+//! specifications, on which the permissions rest. Names of keys also take the place of any other text, to find keys
+//! that the documentation does not know. The oracles only look at replies and data.
 //!
 //! Each name has a prefix, which decides what the user may do with the key: `own:` anything, `read:` read it, `write:`
 //! change it, `secret:` and `hidden:` nothing. The user never sends the last one, so no reply may have it.
