@@ -207,7 +207,9 @@ impl<C> Source for Link<'_, C> {
     fn report(&mut self, sender: &mut Sender, now: Now) -> Duration {
         let region = self.region;
         sender.set_rate(region.rate_to(&self.peer.peer));
-        sender.set_row(region.links(|links| links.row(&region.store, now)));
+        let row = region.links(|links| links.row(&region.store, now));
+        region.sample(self.peer, &row, now);
+        sender.set_row(row);
         if self.audits.has_changed().unwrap_or(false) {
             let is_current = region.is_current(self.peer.peer.id, now);
             if let Some(audit) = &*self.audits.borrow_and_update() {

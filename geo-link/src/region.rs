@@ -18,12 +18,13 @@ use std::{
 
 use clock::{Now, Origin, OsClock, RegionId, Time};
 use geo_link_core::{
+    availability::{History, PeerProgress, Progress, Report},
     link::{Behind, CloneProgress, Departures, LinkId, Links, LinksEvent, Welcomed, Wish},
     stream::{Hello, Interest, Message, Refusal},
 };
 use node_core::{
     cluster::Paused,
-    slot::SLOTS,
+    slot::{SLOTS, SlotSet},
     store::{Matrix, Seen, Store},
 };
 use tokio::sync::{Notify, watch};
@@ -77,6 +78,8 @@ pub(crate) struct PeerState {
     pub(crate) published: Notify,
     out: Mutex<OutStatus>,
     r#in: Mutex<InStatus>,
+    /// How far the peer was seen lately.
+    history: Mutex<History>,
     /// The incoming streams, by the origin of their records.
     streams: Mutex<BTreeMap<Origin, Shown>>,
     gone: CancellationToken,
@@ -327,6 +330,54 @@ impl Region {
         };
         LinksStatus { out: peers.iter().map(outbound).collect(), r#in: peers.iter().map(inbound).collect() }
     }
+
+    /// Adds to the history of a peer, if that is due. `row` is at most a heartbeat old.
+    pub(crate) fn sample(&self, peer: &PeerState, row: &Seen, now: Now) {
+        let at = now.wall.before(self.options.heartbeat);
+        if lock(&peer.history).is_due(at) {
+            let seen = self.store.seen_of(peer.peer.id, row, self.started.wall);
+            lock(&peer.history).note(at, seen);
+        }
+    }
+
+    /// Returns how far this node has seen the other regions, and what they have reported. Empty at a replica.
+    pub fn progress(&self, now: Now) -> Progress {
+        if !self.is_end.load(Relaxed) {
+            return Progress::new();
+        }
+        let (peers, minima) = (self.peers.all(), self.store.seen_minima(now));
+        let mut reports = self.reports(peers.iter().map(|peer| peer.peer.id));
+        let progress = |peer: &Arc<PeerState>| {
+            let (id, mut history) = (peer.peer.id, lock(&peer.history).clone());
+            history.note(now.wall, self.store.seen_of(id, &minima, self.started.wall));
+            let is_heard = lock(&peer.r#in).up || lock(&peer.out).up;
+            (id, PeerProgress { history, report: reports.remove(&id).filter(|_| is_heard) })
+        };
+        peers.iter().map(progress).collect()
+    }
+
+    /// Returns what the peers have reported about the slots of this node.
+    fn reports(&self, peers: impl Iterator<Item = RegionId>) -> BTreeMap<RegionId, Report> {
+        let (matrix, own) = (self.store.matrix(), self.store.origin().region());
+        let owned = self.store.owned().map_or_else(SlotSet::all, |owned| (*owned).clone());
+        let mut reports = BTreeMap::new();
+        for from in peers.chain([own]).filter(|from| matrix.is_spoken_for(*from, Some(&owned))) {
+            for (origin, slots) in matrix.speakers(from).filter(|(_, slots)| slots.meets(&owned)) {
+                for (by, time) in matrix.seen_abroad(origin, &slots.intersection(&owned)) {
+                    let report = reports.entry(by).or_insert_with(|| Report { at: Time::ZERO, seen: BTreeMap::new() });
+                    if by == from {
+                        // A region has seen its own writes up to the moment of its report.
+                        report.at = report.at.max(time);
+                    } else {
+                        report.seen.entry(from).and_modify(|seen| *seen = time.min(*seen)).or_insert(time);
+                    }
+                }
+            }
+        }
+        reports.retain(|_, report| report.at > Time::ZERO);
+        reports.values_mut().for_each(|report| report.seen.retain(|_, seen| *seen > Time::ZERO));
+        reports
+    }
 }
 
 impl Ending {
@@ -378,6 +429,7 @@ impl PeerState {
             metrics: PeerMetrics::new(own, &peer.name),
             out: Mutex::new(OutStatus { to: peer.name.clone(), addr: peer.addrs.join(", "), ..OutStatus::default() }),
             r#in: Mutex::new(InStatus { from: peer.name.clone(), ..InStatus::default() }),
+            history: Mutex::default(),
             streams: Mutex::default(),
             departures: Mutex::default(),
             published: Notify::new(),
