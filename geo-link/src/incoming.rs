@@ -57,6 +57,7 @@ pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
         names,
         addr,
         turned_away,
+        is_split: slots.is_some(),
         stream: Incoming::new(slots),
         admitted: None,
         shown: None,
@@ -73,6 +74,8 @@ struct Link<'a> {
     names: Vec<String>,
     addr: &'a str,
     turned_away: &'a RejectedConnections,
+    /// Whether the stream comes from a gateway of this region, which has split that of the peer.
+    is_split: bool,
     stream: Incoming,
     /// The sender, once it was admitted.
     admitted: Option<Accepted>,
@@ -122,7 +125,14 @@ impl Listener for Link<'_> {
             }
         });
         self.region.links(|links| links.lost(id));
-        peer.ended(id, lost.to_string());
+        // A gateway says goodbye however it has lost the peer, also in a cut.
+        let is_passed_on = self.is_split && matches!(lost, Disconnect::End(StreamEnd::Bye));
+        let why = if is_passed_on {
+            "the gateway has ended the stream; its log says why".to_owned()
+        } else {
+            lost.to_string()
+        };
+        peer.ended(id, why);
     }
 }
 
