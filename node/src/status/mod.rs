@@ -1,12 +1,22 @@
 //! `/status`: the state of a node as JSON, for the lab, tests and `REGION STATUS`.
+//!
+//! The admin server shows more. [`Summary`] and [`KeyList`] describe one node, [`Overview`] joins the summaries of a
+//! region, and [`access`] decides who may read them.
 
+pub mod access;
 mod cluster;
+mod keys;
+mod overview;
 
 use clock::Now;
 use geo_link::LinksStatus;
 use serde::Serialize;
 
-pub use self::cluster::ClusterStatus;
+pub use self::{
+    cluster::ClusterStatus,
+    keys::KeyList,
+    overview::{Overview, Summary, Unavailable, inspect_other},
+};
 use crate::server::Server;
 
 /// The state of a node.

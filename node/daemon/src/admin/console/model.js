@@ -1,0 +1,153 @@
+// Turns an answer of `console/overview` into what the page shows.
+//
+// A node describes its own region, and passes on what the other regions have reported. What nobody has measured lately
+// is unknown: it is NaN here, and so is every sum that would need it.
+
+import { duration, plural } from "./dom.js";
+
+/** @typedef {"good" | "warn" | "bad" | "unknown"} Tone */
+/**
+ * @typedef {object} Member A node of a region.
+ * @property {string} id
+ * @property {?string} addr
+ * @property {boolean} failed
+ * @property {?string} not_ready
+ * @property {?Record<string, any>} figures Its `/status` and its counters; null if it has not answered.
+ */
+/** @typedef {{id: number, slots: [number, number][], slots_arriving: number, nodes: Member[]}} Shard */
+/** @typedef {{name: string, id: number, report: ?{age_seconds: number, lag_seconds: Record<string, number>}}} Peer */
+/** @typedef {{name: string, id: number, version: string, unavailable: ?string, peers: Peer[], shards: Shard[]}} Overview */
+/** @typedef {{regions: Overview[], lab?: any}} Answer */
+/**
+ * @typedef {object} Region
+ * @property {string} name
+ * @property {string} color
+ * @property {Tone} tone
+ * @property {string} state
+ * @property {Overview} [overview] Missing if the region is known only through its links. So are the figures.
+ * @property {Member[]} [nodes]
+ * @property {number} [keys]
+ * @property {number} [memory]
+ * @property {number} [commands] Per second.
+ * @property {number} [hitRatio]
+ */
+/**
+ * @typedef {object} Link
+ * @property {string} from
+ * @property {string} to
+ * @property {number} lag In seconds.
+ * @property {boolean} isMeasured Whether the receiver was asked. Otherwise the lag is from its latest report.
+ * @property {number} roundTrip In seconds.
+ * @property {string} state
+ * @property {Tone} tone
+ * @property {string} [error]
+ */
+/** @typedef {{regions: Region[], links: Link[], lab?: any}} Model */
+
+/** The lag in seconds above which a link is marked. */
+const LAG_MAX = 2;
+/** The age in seconds above which a report says nothing about the present. */
+const REPORT_AGE_MAX = 3;
+
+const COLORS = ["#4c8df6", "#b07af5", "#14b3bd", "#ee6fb2", "#e08b4a", "#8aab3c", "#7f8ce8", "#a08d7c"];
+
+/** @type {<T>(items: T[], value: (item: T) => number | undefined) => number} */
+const sum = (items, value) => items.reduce((total, item) => total + value(item), items.length ? 0 : NaN);
+
+/** @type {(values: (number | null | undefined)[]) => number} */
+export const greatest = (values) => (values.length ? Math.max(...values.map((value) => value ?? NaN)) : NaN);
+
+/** @type {(overview?: Overview) => Member[]} */
+const primaries = (overview) => overview?.shards.filter(({ slots }) => slots.length).map(({ nodes }) => nodes[0]) ?? [];
+
+/** @type {(node: Member) => boolean} */
+export const isWell = (node) => Boolean(node.figures) && !node.not_ready;
+
+/** @type {(answer: Answer, before?: Model) => Model} */
+export function build({ regions: overviews, lab }, before) {
+  const named = [...(lab?.regions ?? []), ...overviews.flatMap((overview) => [...overview.peers, overview])];
+  const all = [...new Map(named.map((one) => [one.name, one])).values()].sort((a, b) => a.id - b.id);
+  const links = all.flatMap((from) => all.filter((to) => to !== from).map((to) => link(from.name, to.name, overviews)));
+  const regions = all.map(({ name, id }) => {
+    const overview = overviews.find((overview) => overview.name === name);
+    const earlier = before?.regions.find((region) => region.name === name);
+    const known = overview ? asked(overview, earlier) : lab ? { tone: "bad", state: "no answer" } : heard(name, links);
+    return { name, color: COLORS[(id - 1) % COLORS.length], ...known };
+  });
+  return { regions, links, lab };
+}
+
+/** @type {(overview: Overview, earlier?: Region) => Partial<Region>} */
+function asked(overview, earlier) {
+  const nodes = overview.shards.flatMap((shard) => shard.nodes);
+  const [tone, state] = overview.unavailable
+    ? ["bad", "unavailable"]
+    : nodes.every(isWell) ? ["good", "serving"] : ["warn", "degraded"];
+  /** @type {(counter: string) => number} */
+  const rate = (counter) => sum(nodes.filter((node) => !node.failed), ({ id, figures }) => {
+    const old = earlier?.nodes?.find((node) => node.id === id)?.figures;
+    const seconds = figures?.status.uptime_seconds - old?.status.uptime_seconds;
+    return seconds > 0 && figures[counter] >= old[counter] ? (figures[counter] - old[counter]) / seconds : NaN;
+  });
+  return {
+    overview, nodes, tone, state,
+    keys: sum(primaries(overview), (node) => node.figures?.status.keys),
+    memory: sum(primaries(overview), (node) => node.figures?.status.used_memory_bytes),
+    commands: rate("commands"),
+    hitRatio: rate("hits") / (rate("hits") + rate("misses")),
+  };
+}
+
+/** Describes a region that was not asked. Whether it serves its clients is not known here.
+ * @type {(name: string, links: Link[]) => Partial<Region>} */
+function heard(name, links) {
+  const { state, tone } = links.find((link) => link.from === name && link.isMeasured) ?? {};
+  return { tone: tone ?? "unknown", state: { streaming: "linked", down: "not heard" }[state] ?? state ?? "unknown" };
+}
+
+/** @type {(from: string, to: string, overviews: Overview[]) => Link} */
+function link(from, to, overviews) {
+  const [sender, receiver] = [from, to].map((name) => overviews.find((overview) => overview.name === name));
+  const ins = primaries(receiver).map((node) => node.figures?.status.links.in.find((end) => end.from === from));
+  const outs = primaries(sender).map((node) => node.figures?.status.links.out.find((end) => end.to === to));
+  const ends = [...outs, ...ins].filter(Boolean);
+  const reports = overviews.map(({ peers }) => peers.find((peer) => peer.name === to)?.report);
+  const report = reports.find((report) => report && report.age_seconds <= REPORT_AGE_MAX);
+  const lag = receiver ? greatest(ins.map((end) => end?.lag_seconds)) : (report?.lag_seconds[from] ?? NaN);
+  const special = ["paused", "held", "cloning", "waiting"].find((state) => ends.some((end) => end.state === state));
+  const broken = ends.filter((end) => !end.up);
+  let [tone, state] = ["good", ends.length ? "streaming" : "reported"];
+  if (special) [tone, state] = ["warn", special];
+  // A third region may relay the writes.
+  else if (broken.length) [tone, state] = lag <= LAG_MAX ? ["warn", "no direct link"] : ["bad", "down"];
+  else if (Number.isNaN(lag)) [tone, state] = ["unknown", "unknown"];
+  else if (lag > LAG_MAX) [tone, state] = ["warn", "lagging"];
+  return {
+    from, to, lag, tone, state,
+    isMeasured: Boolean(receiver),
+    roundTrip: broken.length ? NaN : greatest(outs.map((end) => end?.rtt_seconds)),
+    error: [...broken, ...ends].find((end) => end.last_error)?.last_error,
+  };
+}
+
+/** Returns the most important fact: its tone, a title and a detail.
+ * @type {(model: Model) => [Tone, string, string]} */
+export function headline({ regions, links }) {
+  const worst = greatest(links.map((link) => link.lag).filter(Number.isFinite));
+  const lag = Number.isNaN(worst) ? "" : `The greatest known lag is ${duration(worst)}.`;
+  const failed = regions.find(({ state }) => state === "unavailable" || state === "no answer");
+  if (failed?.overview) return ["bad", `${failed.name} is unavailable`, `Reason: ${failed.overview.unavailable}.`];
+  if (failed) return ["bad", `${failed.name} does not answer`, "None of its nodes can be reached."];
+  const down = links.filter((link) => link.tone === "bad");
+  if (down.length) {
+    const hub = regions.find(({ name }) => down.every(({ from, to }) => name === from || name === to))?.name;
+    const others = [...new Set(down.map(({ from, to }) => (from === hub ? to : from)))];
+    const title = hub ? `${hub} has lost contact with ${new Intl.ListFormat("en").format(others)}` : `${down.length} links are down`;
+    return ["bad", title, `Writes follow when the links return. ${lag}`];
+  }
+  const unwell = regions.flatMap((region) => region.nodes ?? []).filter((node) => !isWell(node)).length;
+  if (unwell) return ["warn", `${plural(unwell, "node")} ${unwell === 1 ? "is" : "are"} not ready`, lag];
+  const marked = links.filter((link) => link.tone !== "good").length;
+  if (marked) return ["warn", `${marked} of ${links.length} links ${marked === 1 ? "is" : "are"} not current`, lag];
+  return ["good", links.length ? `All ${regions.length} regions are current` : `${regions[0].name} is serving`, lag];
+}
