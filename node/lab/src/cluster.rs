@@ -116,7 +116,7 @@ pub(super) fn node_at(map: &ClusterMap, bus: SocketAddr) -> Option<NodeId> {
 }
 
 async fn what_is_missing(node: &NodePlan, role: Option<Role>) -> Option<&'static str> {
-    let lacks = async |command: &str, words: &str| match ask(node.redis, command).await {
+    let lacks = async |command: &str, words: &str| match ask(node.redis, &Vec::from_iter(command.split(' '))).await {
         Some(Value::Bulk(text)) => !String::from_utf8_lossy(&text).contains(words),
         // Such as that a password is required.
         Some(Value::Error(_)) => false,
@@ -134,10 +134,9 @@ async fn what_is_missing(node: &NodePlan, role: Option<Role>) -> Option<&'static
 }
 
 /// Sends a command as a client does. Returns `None` if no answer comes in time.
-async fn ask(address: SocketAddr, command: &str) -> Option<Value> {
-    let words: Vec<_> = command.split(' ').collect();
+pub(super) async fn ask(address: SocketAddr, words: &[&str]) -> Option<Value> {
     let replies = ReplyLimits { bytes_max: limits::ANSWER_LEN, silence_max: None };
-    let exchange = async { RespClient::new(TcpStream::connect(address).await?).ask(&words, replies).await };
+    let exchange = async { RespClient::new(TcpStream::connect(address).await?).ask(words, replies).await };
     time::timeout(limits::LOOK, exchange).await.ok()?.ok()
 }
 

@@ -19,7 +19,9 @@ pub(super) fn lines(plan: &Plan, pids: &Pids) -> Vec<Line> {
         regions => format!("{} regions of {nodes} nodes each", regions.len()),
     };
     let head = Line::default().with(Style::Bold, format!("Meridian lab: {what} on this machine"));
-    let mut lines = vec![Line::default(), head, Line::default()];
+    let page = Line::default().with(Style::Dim, "  console  ");
+    let page = page.with(Style::Bold, format!("http://{}", plan.ports.layout().page()));
+    let mut lines = vec![Line::default(), head, Line::default(), page, Line::default()];
     lines.extend(processes(plan, pids));
     lines.extend([Line::default(), Line::default().with(Style::Dim, "  try")]);
     for command in worth_trying(plan, pids) {

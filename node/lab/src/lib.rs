@@ -22,8 +22,8 @@
 //! `ports` finds free ports. `processes` and `leash` run the children, and `machines` gives each its own network where
 //! cables are to be cut. `look` reads the status of the processes, `cluster` treats the nodes of a region as one, and
 //! `link` the ends of a link. `introduction`, `view` and `regions` produce the output for a person (on a
-//! [`terminal`](operator::terminal)), and `description` that for a program. `prometheus` runs a Prometheus with the
-//! alert rules, and `scenario` plays and judges a scenario.
+//! [`terminal`](operator::terminal)), and `description` that for a program. `page` serves the console with its
+//! controls, `prometheus` runs a Prometheus with the alert rules, and `scenario` plays and judges a scenario.
 
 mod args;
 mod cluster;
@@ -35,6 +35,7 @@ mod limits;
 mod link;
 mod look;
 mod machines;
+mod page;
 mod plan;
 mod ports;
 mod processes;
@@ -62,12 +63,15 @@ use operator::{
     USAGE,
     terminal::{Line, Screen, Style},
 };
+use page::Restart;
 use plan::Plan;
 use processes::{Ended, Files, Processes};
 use prometheus::Prometheus;
 use tokio::{
     runtime,
     signal::unix::{Signal, SignalKind, signal},
+    sync::mpsc,
+    task::JoinSet,
     time::{self, Instant},
 };
 
@@ -129,6 +133,8 @@ impl Lab {
         until_ready(&self.plan, processes, &mut clusters).await?;
         // Prometheus starts when all is up, so that the start itself fires no alerts.
         self.prometheus = Prometheus::start(&self.plan)?;
+        let ((restarts, mut wanted), mut page) = (mpsc::channel(1), JoinSet::new());
+        page.spawn(page::serve(&self.plan, self.plan.ports.page()?, processes.switches(), restarts)?);
         let first = self.look(&clusters).await;
         if self.json {
             let line = serde_json::to_string(&Description::new(&self.plan, &pids, &first))?;
@@ -141,6 +147,10 @@ impl Lab {
         while processes.running() > 0 {
             tokio::select! {
                 ended = processes.next_ended() => self.report(&ended),
+                Some(Restart { name, subcommand, done }) = wanted.recv() => {
+                    let (files, runs) = (files_of(&self.plan, &name), processes.switches().is_on(&name));
+                    _ = done.send(if runs { Ok(()) } else { processes.start_again(&name, subcommand, &files).map(drop) });
+                }
                 _ = tick.tick(), if !self.json => self.show(in_place, &clusters).await?,
             }
         }

@@ -43,6 +43,12 @@ pub(super) const REFRESH: Duration = Duration::from_millis(500);
 /// The pause between two lines of output if there is no terminal.
 pub(super) const LINE_EVERY: Duration = Duration::from_secs(5);
 
+/// The longest key and value that the page of a lab writes, in bytes. Policy: refused.
+pub(super) const WRITE_LEN: usize = 256;
+
+/// How long the page watches a write. Policy: it is no longer shown.
+pub(super) const WATCH: Duration = Duration::from_secs(3_600);
+
 /// How many bytes are read from the end of a log when a child has died. The last [`TAIL_LINES`] lines are shown.
 pub(super) const TAIL_LEN: u64 = 16 << 10;
 /// How many lines from the end of a log are shown: see [`TAIL_LEN`].

@@ -9,7 +9,11 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Method, Request, StatusCode, client::conn::http1, header::HOST};
+use hyper::{
+    Method, Request, StatusCode,
+    client::conn::http1,
+    header::{AUTHORIZATION, HOST},
+};
 use hyper_util::rt::TokioIo;
 use node_core::cluster::{ClusterMap, Role};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -269,7 +273,8 @@ async fn exchange(address: SocketAddr, method: Method, path: &str, body: Bytes) 
     let stream = TokioIo::new(TcpStream::connect(address).await?);
     let (mut sender, connection) = http1::handshake(stream).await?;
     let request = Request::builder().method(method).uri(path).header(HOST, address.to_string());
-    let request = request.body(Full::new(body))?;
+    // Lists of keys need a log-in. This is the user `default` without a password.
+    let request = request.header(AUTHORIZATION, "Basic ZGVmYXVsdDo=").body(Full::new(body))?;
     let exchange = async {
         let response = sender.send_request(request).await?;
         let status = response.status();

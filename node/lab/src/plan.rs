@@ -50,7 +50,8 @@ pub(super) struct Plan {
     pub(super) prometheus: Option<PrometheusPlan>,
     /// The folder of all files.
     pub(super) dir: PathBuf,
-    _ports: Block,
+    /// The ports.
+    pub(super) ports: Block,
 }
 
 /// The plan of a region.
@@ -179,7 +180,7 @@ impl Plan {
         let planner = Planner { args, names: &names, shape, layout, topology: topology.as_ref(), dir };
         let regions = (0..regions).map(|index| planner.region(index)).collect::<Result<_, _>>()?;
         let prometheus = args.prometheus.map(|faster| PrometheusPlan { address: layout.prometheus(), faster });
-        Ok(Self { regions, topology, prometheus, dir: dir.to_owned(), _ports: ports })
+        Ok(Self { regions, topology, prometheus, dir: dir.to_owned(), ports })
     }
 
     /// Returns all nodes, in the order of their regions.

@@ -5,7 +5,7 @@
 //! block:
 //!
 //! ```text
-//! BASE        held by the lab while it runs: marks the block as taken
+//! BASE        the page of the lab; also marks the block as taken
 //! BASE+i      Redis of node i, counted from 1
 //! BASE+100    Prometheus, if the lab has one
 //! BASE+100+i  admin of node i
@@ -68,7 +68,7 @@ pub(super) struct Wanted {
 #[derive(Debug)]
 pub(super) struct Block {
     layout: Layout,
-    _held: TcpListener,
+    held: TcpListener,
 }
 
 /// Why no block can be taken.
@@ -133,7 +133,12 @@ impl Block {
         for address in all.chain((0..nodes).filter_map(|index| layout.proxy(index))) {
             listen(address.port())?;
         }
-        Ok(Self { layout, _held: held })
+        Ok(Self { layout, held })
+    }
+
+    /// Returns the socket for the page of the lab.
+    pub(super) fn page(&self) -> io::Result<TcpListener> {
+        self.held.try_clone()
     }
 
     /// Returns the addresses in the block.
@@ -186,6 +191,11 @@ impl Layout {
     /// Returns the address of a gateway that is a process for metrics, health and status.
     pub(super) fn gateway_admin(self, index: u16) -> SocketAddr {
         self.at(Host::Gateway(index), GATEWAY_ADMIN + 1 + index)
+    }
+
+    /// Returns the address of the page of the lab.
+    pub(super) fn page(self) -> SocketAddr {
+        local(self.base)
     }
 
     /// Returns the address of Prometheus.

@@ -8,12 +8,14 @@
 //! lab, and the lab could not tell a stopped child from one that died.
 
 use std::{
+    collections::BTreeMap,
     env,
     ffi::OsString,
     fs::{self, File},
     io::{Read, Seek, SeekFrom},
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use anyhow::Context;
@@ -38,11 +40,16 @@ pub(super) struct Processes {
     binary: PathBuf,
     watchers: JoinSet<Ended>,
     stop: CancellationToken,
+    switches: Switches,
     /// Whether a write beyond the file size limit returns an error to the children, instead of ending them.
     survive_full_disks: bool,
     /// The networks of the children, if each has its own.
     machines: Option<Machines>,
 }
+
+/// Kills children by name. The token of a child is cancelled to kill it, and when it has ended.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Switches(Arc<Mutex<BTreeMap<String, CancellationToken>>>);
 
 /// A child that has ended.
 #[derive(Debug)]
@@ -81,6 +88,7 @@ impl Processes {
             binary,
             watchers: JoinSet::new(),
             stop: CancellationToken::new(),
+            switches: Switches::default(),
             survive_full_disks: false,
             machines: None,
         })
@@ -136,8 +144,11 @@ impl Processes {
         let leash = child.stdin.take().context("a child has no standard input")?;
         let pid = child.id().context("a child ended before it began")?;
         let (name, log, stop) = (name.to_owned(), files.log.clone(), self.stop.clone());
+        let kill = CancellationToken::new();
+        self.switches.0.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), kill.clone());
         self.watchers.spawn(async move {
-            let status = watch(child, leash, stop).await;
+            let status = watch(child, leash, stop, &kill).await;
+            kill.cancel();
             Ended { name, pid, at: Instant::now(), status, log }
         });
         Ok(pid)
@@ -176,6 +187,11 @@ impl Processes {
         }
     }
 
+    /// Returns the switches of all children, including later ones.
+    pub(super) fn switches(&self) -> Switches {
+        self.switches.clone()
+    }
+
     /// Returns how many children are running.
     pub(super) fn running(&self) -> usize {
         self.watchers.len()
@@ -188,19 +204,44 @@ impl Processes {
     }
 }
 
-async fn watch(mut child: Child, leash: ChildStdin, stop: CancellationToken) -> Option<ExitStatus> {
+impl Switches {
+    /// Returns whether a child runs.
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        self.of(name).is_some()
+    }
+
+    /// Kills a child.
+    ///
+    /// # Errors
+    /// If no such child runs.
+    pub(super) fn kill(&self, name: &str) -> anyhow::Result<()> {
+        self.of(name).map(|kill| kill.cancel()).with_context(|| format!("the lab has not started this run of {name}"))
+    }
+
+    fn of(&self, name: &str) -> Option<CancellationToken> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).filter(|kill| !kill.is_cancelled()).cloned()
+    }
+}
+
+async fn watch(
+    mut child: Child,
+    leash: ChildStdin,
+    stop: CancellationToken,
+    kill: &CancellationToken,
+) -> Option<ExitStatus> {
     tokio::select! {
-        status = child.wait() => status.ok(),
+        status = child.wait() => return status.ok(),
+        () = kill.cancelled() => {}
         () = stop.cancelled() => {
             drop(leash);
             if let Ok(status) = time::timeout(limits::GRACE, child.wait()).await {
                 return status.ok();
             }
-            // If the child has ended by itself meanwhile, this fails, which does no harm.
-            let _ = child.kill().await;
-            child.wait().await.ok()
         }
     }
+    // If the child has ended by itself meanwhile, this fails, which does no harm.
+    let _ = child.kill().await;
+    child.wait().await.ok()
 }
 
 /// Quotes a path so that a shell reads it as one word.

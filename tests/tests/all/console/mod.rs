@@ -1,1 +1,25 @@
 //! The console and the availability routes of the admin port, on real processes.
+
+mod browser;
+mod failover;
+mod guard;
+
+use std::{path::PathBuf, process::Command};
+
+use anyhow::{Context, Result, ensure};
+
+/// Returns a program of tests/libraries.
+fn program(path: &str) -> PathBuf {
+    [env!("CARGO_MANIFEST_DIR"), "libraries", path].iter().collect()
+}
+
+/// Requests a URL with curl, and returns the status and the body.
+fn curl(url: &str, options: &[&str]) -> Result<(u16, String)> {
+    let mut command = Command::new("curl");
+    command.args(["--silent", "--show-error", "--noproxy", "*", "--max-time", "30", "--write-out", "\n%{http_code}"]);
+    let output = command.args(options).arg(url).output()?;
+    ensure!(output.status.success(), "{url}: {}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8(output.stdout)?;
+    let (body, status) = text.rsplit_once('\n').context("curl printed no status")?;
+    Ok((status.parse()?, body.to_owned()))
+}
