@@ -37,6 +37,8 @@ async function ask(path, body, as = login) {
     signal: AbortSignal.timeout(PATIENCE_MS),
   });
   if (response.ok) return response.json();
+  // The password has changed. Repeating the old one would fill ACL LOG.
+  if (response.status === 401 && as && as === login) changeLogin();
   const { error = `status ${response.status}` } = await response.json().catch(() => ({}));
   throw Object.assign(new Error(error), { status: response.status });
 }
