@@ -9,8 +9,9 @@ pub(super) const CONNECTIONS_MAX: usize = 1_024;
 /// How long a new connection may take to its first byte and through TLS, if TLS is required. Policy: it is closed.
 pub(super) const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
-/// How long a node may take for its summary. Jedis waits a second for an answer. Policy: the node is listed without one.
-pub(super) const SUMMARY_WAIT: Duration = Duration::from_millis(600);
+/// How long a node may take for its summary. redis-py allows two seconds for the requests of three probes.
+/// Policy: the node is listed without one.
+pub(super) const SUMMARY_WAIT: Duration = Duration::from_millis(400);
 
 /// How long a node may take for a list of keys. Policy: its keys are left out, and the answer counts such nodes.
 pub(super) const KEYS_WAIT: Duration = Duration::from_millis(1_500);
