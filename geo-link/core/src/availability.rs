@@ -206,7 +206,8 @@ mod tests {
 
     fn delays() -> impl Strategy<Value = Delays> {
         let delay = || weighted(0.7, 0..9_u64);
-        prop_oneof![3 => Just(FAST), 1 => Just(CUT), 1 => delay().prop_map(|both| (both, both)), 1 => (delay(), delay())]
+        let equal = delay().prop_map(|both| (both, both));
+        prop_oneof![3 => Just(FAST), 1 => Just(CUT), 1 => equal, 1 => (delay(), delay())]
     }
 
     /// Regions in steps of a second. They keep old reports for ever, which is the harder case.

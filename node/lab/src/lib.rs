@@ -149,7 +149,8 @@ impl Lab {
                 ended = processes.next_ended() => self.report(&ended),
                 Some(Restart { name, subcommand, done }) = wanted.recv() => {
                     let (files, runs) = (files_of(&self.plan, &name), processes.switches().is_on(&name));
-                    _ = done.send(if runs { Ok(()) } else { processes.start_again(&name, subcommand, &files).map(drop) });
+                    let started = (!runs).then(|| processes.start_again(&name, subcommand, &files));
+                    _ = done.send(started.transpose().map(drop));
                 }
                 _ = tick.tick(), if !self.json => self.show(in_place, &clusters).await?,
             }

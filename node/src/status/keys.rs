@@ -115,7 +115,8 @@ fn printable(name: &[u8]) -> String {
     text
 }
 
-/// The rate of a hot key: three samples in a second. Any key may have one or two by chance. Policy: others are left out.
+/// The rate of a hot key: three samples in a second. Any key may have one or two by chance. Policy: others are left
+/// out.
 const PER_SECOND_MIN: u32 = 150;
 
 /// The bytes of a name that are shown. Policy: an ellipsis stands for the rest.
