@@ -6,6 +6,7 @@
 //! any toolchain.
 
 mod lua;
+mod rdb;
 mod seeds;
 mod snapshots;
 
@@ -41,6 +42,7 @@ use sim_wan::topology::Topology;
 
 pub use self::{
     lua::{lua_cjson, lua_cmsgpack, lua_patterns, lua_struct},
+    rdb::{payloads, rdb_files},
     seeds::seeds,
     snapshots::snapshots,
 };
@@ -58,6 +60,8 @@ pub const TARGETS: &[Target] = &[
     ("link_frames", link_frames),
     ("batch_body", batch_body),
     ("snapshots", snapshots),
+    ("rdb_files", rdb_files),
+    ("payloads", payloads),
     ("tunnel_greetings", tunnel_greetings),
     ("gossip", gossip),
     ("map_commands", map_commands),
@@ -130,36 +134,36 @@ fn parse_requests(bytes: &[u8], piece: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
 /// Runs client commands. Each command has exactly one complete reply in either protocol.
 pub fn commands(bytes: &[u8]) {
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
-        let (store, mut out) = (store(), Vec::new());
+        let store = store();
         for request in parse_requests(bytes, bytes.len().max(1)).0 {
-            let request: ArgsBuf = request.iter().collect();
-            let args = request.as_args();
-            let Ok(command) = command_table::resolve(args) else { continue };
-            out.clear();
-            let mut reply = Reply::new(&mut out, protocol);
-            let mut keyspace = Keyspace::new(&store, NOW);
-            let value_bytes_max = LIMITS.bulk_bytes_max as usize;
-            let mut call = Call {
-                args,
-                keyspace: &mut keyspace,
-                reply: &mut reply,
-                value_bytes_max,
-                random: 7,
-                database: Database::FIRST,
-            };
-            match execute(command.id, &mut call) {
-                // This is not a command on keys.
-                Err(_) => continue,
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => {
-                    assert_eq!(reply.buffered(), 0, "part of a reply precedes an error");
-                    reply.error(error);
-                }
-            }
-            let decoded = Decoder::default().decode(&out).expect("replies are well formed");
-            assert!(decoded.value.is_some() && decoded.consumed == out.len(), "not one reply: {}", out.escape_ascii());
+            run_command(&store, &request.iter().collect(), protocol, LIMITS.bulk_bytes_max as usize);
         }
     }
+}
+
+fn run_command(store: &Store, request: &ArgsBuf, protocol: Protocol, value_bytes_max: usize) {
+    let (args, mut out) = (request.as_args(), Vec::new());
+    let Ok(command) = command_table::resolve(args) else { return };
+    let (mut reply, mut keyspace) = (Reply::new(&mut out, protocol), Keyspace::new(store, NOW));
+    let mut call = Call {
+        args,
+        keyspace: &mut keyspace,
+        reply: &mut reply,
+        value_bytes_max,
+        random: 7,
+        database: Database::FIRST,
+    };
+    match execute(command.id, &mut call) {
+        // This is not a command on keys.
+        Err(_) => return,
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            assert_eq!(reply.buffered(), 0, "part of a reply precedes an error");
+            reply.error(error);
+        }
+    }
+    let decoded = Decoder::default().decode(&out).expect("replies are well formed");
+    assert!(decoded.value.is_some() && decoded.consumed == out.len(), "not one reply: {}", out.escape_ascii());
 }
 
 /// Decodes replies of another node.

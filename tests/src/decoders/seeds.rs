@@ -62,6 +62,8 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
             [&[0, 0, 0, 15], &b"\x81\xa7Refused\xa4Full"[..]].concat(),
         ],
         "snapshots" => super::snapshots::seeds(),
+        "rdb_files" => super::rdb::files(),
+        "payloads" => super::rdb::unsealed_payloads(),
         "gossip" => packets(),
         "map_commands" => vec![commands().iter().flat_map(encoded).collect()],
         "reports" => vec![encoded(&report())],
