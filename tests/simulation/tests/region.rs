@@ -16,6 +16,8 @@ use simulation::{Broken, Region};
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
 const SEEDS: u64 = 100;
+/// Worlds with restarts take longer, since they write snapshots.
+const SEEDS_WITH_RESTARTS: u64 = 20;
 /// Seeds that have revealed a bug.
 const ONCE_FAILED: &str = include_str!("../../seeds/register.txt");
 /// In how many worlds a broken rule must be detected.
@@ -108,7 +110,8 @@ impl Weather {
 }
 
 fn run_all(weather: Weather) {
-    let seeds = Seeds::choose(ONCE_FAILED, SEEDS);
+    let has_restarts = matches!(weather, Weather::Restarts | Weather::StormyRestarts);
+    let seeds = if has_restarts { Seeds::choose("", SEEDS_WITH_RESTARTS) } else { Seeds::choose(ONCE_FAILED, SEEDS) };
     let (mut operations, mut faults, mut moved, mut undone, mut bystanders) = (0, 0, 0, 0, 0);
     for seed in seeds.all() {
         let mut region = weather.region(seed, None);

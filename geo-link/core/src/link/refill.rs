@@ -245,9 +245,9 @@ impl Refill {
         self.is_complete
     }
 
-    /// Returns whether the store is complete, and not only because no region could be reached.
+    /// Returns whether the store is complete, and not only because its other regions could not be reached.
     pub(crate) const fn has_caught_up(&self) -> bool {
-        self.is_complete && self.has_source
+        self.is_complete && (self.has_source || self.peers == 0)
     }
 
     /// Returns whether the clone is finished.

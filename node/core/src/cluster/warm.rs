@@ -166,7 +166,7 @@ impl Warm {
     /// Returns whether the primary of such a shard has to catch up with other regions before it serves.
     pub(super) fn needs_catch_up(&self, store: &Store, failed_over: Epoch) -> bool {
         let has_slots = store.owned().is_none_or(|owned| !owned.is_empty());
-        has_slots && store.settings().has_known_peers() && (self.is_linked || !self.is_continued(failed_over))
+        has_slots && store.settings().has_peers() && (self.is_linked || !self.is_continued(failed_over))
     }
 
     pub(super) fn saved(&self) -> Saved {

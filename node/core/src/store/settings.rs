@@ -370,7 +370,7 @@ impl Settings {
     }
 
     /// Returns whether there are other regions, which may extend a value that has just expired here.
-    pub(super) fn has_peers(&self) -> bool {
+    pub(crate) fn has_peers(&self) -> bool {
         self.peers() != 0
     }
 
