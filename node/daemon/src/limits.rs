@@ -42,8 +42,8 @@ pub(crate) const RENEWAL_MAX: Duration = Duration::from_millis(100);
 /// How often the rates for INFO are computed.
 pub(crate) const RATES_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Connections to the admin server. More than monitoring needs, and fewer than the reserved files. Policy: the oldest
-/// is closed.
+/// Connections to the admin server of a gateway, or of a node without files to spare. More than monitoring needs, and
+/// fewer than the reserved files. Policy: the oldest is closed.
 pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 32;
 
 /// How often the leader answers the reports that have arrived. This shortens a lease by at most this time.

@@ -328,6 +328,8 @@ fn bind_client_sockets(config: &NodeConfig) -> anyhow::Result<(Vec<Listening>, A
 
 fn open_admin(config: &NodeConfig) -> anyhow::Result<Option<TcpListener>> {
     let Listen::At(listen) = config.node.admin else { return Ok(None) };
+    // A bad certificate fails the start.
+    config.tls.files().filter(|_| config.node.admin_tls).map(tls::Handshakes::new).transpose()?;
     Ok(Some(acceptor::bind(listen).with_context(|| format!("cannot listen at {listen}"))?))
 }
 
