@@ -26,7 +26,10 @@ fn region_keeps_its_keys_through_a_rolling_restart_and_a_stop_of_all_nodes() {
         let before = run(primary(region)?, &per_key(READS))?;
         restart_all(region, terminate)?;
         until_all_have(region, &before)?;
-        region.nodes.iter().try_for_each(|node| Ok(ensure!(node.metric(LOADED)? > 0.0, "{} is cold", node.name)))
+        for node in &region.nodes {
+            ensure!(node.metric(LOADED)? > 0.0, "{} has loaded nothing", node.name);
+        }
+        Ok(())
     });
 }
 
