@@ -1,4 +1,4 @@
-//! Files of users, in the format of Redis: a line `user NAME RULE …` for each. Lines that begin with `#` are comments.
+//! Files of users, as in Redis: a line `user NAME RULE …` for each. Lines that begin with `#` are comments.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! A selector: commands, key patterns and channel patterns that allow a request together.
 
-use super::{Denial, Fault, Request, Shortcut, commands::Commands, has_blank};
+use super::{Denial, Fault, Request, commands::Commands, has_blank, shortcut::Prefix};
 use crate::{
     command_table::{Access, CommandId, Flags},
     glob::{self, Case},
@@ -89,6 +89,9 @@ impl Selector {
         if !self.commands.allows(command.id, args) && !command.is(Flags::NO_AUTH) {
             return Err(Denial::Command);
         }
+        if command.has_only_first_key && !command.is(Flags::PATTERNS) {
+            return self.check_key(request, 1, command.keys[0].access);
+        }
         command.key_accesses(args).try_for_each(|(index, most)| self.check_key(request, index, most))?;
         let (mut channels, are_patterns) = request.channels();
         if let Some(index) = channels.find(|index| !self.has_channel(&args[*index], are_patterns)) {
@@ -100,13 +103,14 @@ impl Selector {
         }
     }
 
-    pub(super) fn shortcut(&self) -> Shortcut {
-        let (prefix, access) = match self.keys.as_deref() {
-            None => (&b""[..], Access::READ.with(Access::WRITE)),
-            Some([first, ..]) if first.is_prefix => (&first.text[..first.text.len() - 1], first.access),
-            Some(_) => return Shortcut::default(),
-        };
-        Shortcut::new(prefix, |row| self.commands.contains(row.id) && access.contains(row.keys[0].access))
+    /// Returns the patterns that are prefixes, for a shortcut.
+    pub(super) fn prefixes(&self) -> impl Iterator<Item = Prefix> {
+        let all = self.keys.is_none().then_some((&b""[..], Access::READ.with(Access::WRITE)));
+        let patterns = self.keys.iter().flatten().filter(|pattern| pattern.is_prefix);
+        let some = patterns.map(|pattern| (&pattern.text[..pattern.text.len() - 1], pattern.access));
+        all.into_iter().chain(some).map(|(text, access)| {
+            Prefix::new(text, |row| self.commands.contains(row.id) && access.contains(row.keys[0].access))
+        })
     }
 
     pub(super) const fn has_command(&self, id: CommandId) -> bool {

@@ -73,7 +73,7 @@ proptest! {
 
     #[test]
     fn shortcut_allows_nothing_that_the_full_check_denies(
-        rules in "(\\+@all|\\+@read|\\+set) (%R|%W|)~a{0,10}[*?]?",
+        rules in "(\\+@all|\\+@read|\\+set) (%R|%W|)~a{0,10}[*?]?( %R~a{0,9}b\\*)?( \\(\\+del ~b\\*\\))?",
         key in "a{0,10}b?x{0,9}",
         (stored, selected) in (0..2_i64, 0..2_i64),
     ) {

@@ -158,7 +158,7 @@ impl User {
 
     /// Returns a faster check for the most common requests of this user.
     pub fn shortcut(&self) -> Shortcut {
-        self.root.shortcut()
+        Shortcut::new(self.all_selectors().flat_map(Selector::prefixes))
     }
 
     /// Returns whether the user may run a command, at least with some keys and channels.
