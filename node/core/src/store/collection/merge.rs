@@ -475,7 +475,16 @@ impl Collection {
                     let are_removals = held.value.is_none() && member.value.is_none();
                     let clash = if are_removals { Clash::Removal } else { Clash::Member };
                     merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
-                    is_undone(held) || (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none())
+                    // A stranger's older member has taken the place of this one, whose removal is forgotten.
+                    let is_outlived = || {
+                        let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
+                        is_old
+                            && held.stamp.origin.region() != member.stamp.origin.region()
+                            && witness.has_seen_by_name(member.stamp)
+                            && !(can_vouch && witness.source_knows(gone))
+                    };
+                    let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
+                    is_undone(held) || is_later && !is_outlived()
                 }
                 None if member.stamp > gone => true,
                 // A stranger's older member may still be on its way.

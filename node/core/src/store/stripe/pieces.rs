@@ -160,8 +160,8 @@ impl Stripe {
             Some(_) => {}
             None => self.end_lack(at.slot, key),
         }
-        self.counters.refused_news += u64::from(merged.has_refused);
         // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
+        self.counters.refused_news += u64::from(merged.has_refused && sender.source != Source::Original);
         let is_hidden = (merged.has_doubted || merged.has_lost && lacked.is_some()) && !has_passed(expiry);
         self.counters.dropped_in_doubt += u64::from(is_hidden && was_value && sender.source != Source::Original);
         if merged.has_doubted && was_value || merged.has_lost {
