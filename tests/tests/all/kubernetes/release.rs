@@ -173,7 +173,8 @@ impl Release<'_> {
     fn shrinks(&self) -> Result<()> {
         // As many nodes, but two of them would have to change their shard.
         let before = self.servers()?;
-        ensure!(self.upgrade("shards=1,replicasPerShard=3").is_err(), "an impossible layout is accepted");
+        let refusal = self.upgrade("shards=1,replicasPerShard=3").err().context("the layout is accepted")?;
+        ensure!(refusal.to_string().contains("meridian-shrink"), "{refusal}");
         let refusal = self.upgrade("region.id=9").err().context("another id is accepted")?;
         ensure!(refusal.to_string().contains("cannot become us-east=9"), "{refusal}");
         ensure!(self.servers()? == before, "a refused upgrade has changed pods");
@@ -295,5 +296,6 @@ fn url(user: &str, host: &str, port: u16) -> String {
 }
 
 fn connect(host: &str, port: u16) -> Result<Connection> {
-    Ok(redis::Client::open(url("default", host, port))?.get_connection_with_timeout(ANSWER_MAX)?)
+    let client = redis::Client::open(url("default", host, port))?;
+    poll(&format!("{host} answers"), || Ok(Some(client.get_connection_with_timeout(ANSWER_MAX)?)))
 }
