@@ -151,6 +151,7 @@ impl Collection {
             _ => {}
         }
         if is_ours {
+            self.undo_forgotten_delete(piece, witness);
             self.merge_members(piece, adopts, witness, &mut merged);
         }
         let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == sent.expiry_stamp);
@@ -413,6 +414,15 @@ impl Collection {
                 Some(rest) => self.members.set(rest.member(&name)),
                 None => self.members.forget(&name),
             };
+        }
+    }
+
+    /// Takes back a delete in a copy, if the original has forgotten it and then accepted a stranger's older members.
+    fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let (sent, cleared) = (&piece.head, self.head.cleared);
+        let is_forgotten = witness.is_copy() && piece.can_vouch() && sent.cleared < cleared && cleared <= sent.gone;
+        if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.stamp <= cleared) {
+            self.head.cleared = sent.cleared;
         }
     }
 
