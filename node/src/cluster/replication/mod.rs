@@ -25,7 +25,8 @@ use bus::{Arrival, Bus, BusStream};
 use clock::{Now, OsClock, Time};
 use node_core::{
     cluster::{
-        Assignment, Held, InboundStream, NodeId, Opening, Purpose, Refilling, Saved, Sequencer, Transfers, Warm,
+        Assignment, Held, InboundStream, NodeId, Opening, Outdated, Purpose, Refilling, Saved, Sequencer, Transfers,
+        Warm,
         feeds::{Change, FeedHost, Inflow, Target},
     },
     store::{Ahead, Store},
@@ -302,7 +303,11 @@ impl Replication {
                 }
             }
             Assignment::Replica { incarnation, primary, .. } => {
+                let was_loaded = shared.progress.is_loaded();
                 incarnation.follow(&shared.store, shared);
+                if was_loaded && !shared.progress.is_loaded() {
+                    tracing::warn!(reason = %Outdated::FailedOver, "the keys of the snapshot are dropped");
+                }
                 tracing::info!(%primary, origin = %incarnation.origin, "this node follows a primary");
             }
         }
