@@ -3,7 +3,7 @@
 use clock::Time;
 use proptest::{
     collection::vec,
-    prelude::{Strategy, prop_assert_eq, proptest},
+    prelude::{Strategy, prop_assert_eq, prop_assume, proptest},
     sample::select,
 };
 
@@ -77,6 +77,8 @@ proptest! {
         key in "a{0,10}b?x{0,9}",
         (stored, selected) in (0..2_i64, 0..2_i64),
     ) {
+        // No pattern may follow the one for all keys.
+        prop_assume!(!rules.contains(" ~* %"));
         let (user, [stored, database]) = (user(&rules), [stored, selected].map(|it| Database::new(it).unwrap()));
         let args: ArgsBuf = [b"name", &stored.stored(key.as_bytes())[..], b"GET", b"b"].into_iter().collect();
         let shortcut = user.shortcut();
