@@ -94,7 +94,7 @@ impl Root {
         for entry in fs::read_dir(documents.join("docs"))? {
             pages.push(entry?.path());
         }
-        for page in pages {
+        for page in pages.into_iter().filter(|page| page.extension().is_some_and(|it| it == "md")) {
             let text = fs::read_to_string(&page)?;
             let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
             for target in targets.filter(|target| !target.is_empty() && !target.contains("://")) {
