@@ -15,10 +15,11 @@ use clap::Args;
 use config::RegionName;
 use daemon::authority::Authority;
 
-use crate::USAGE;
+use crate::{
+    USAGE,
+    configure::certificates::{REGIONS, authority_of, files_of, of_bus},
+};
 
-/// The folder of the certificate authorities.
-const AUTHORITIES: &str = "authorities";
 /// The files of a certificate: itself, its key, and its authority.
 const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
 
@@ -43,8 +44,8 @@ pub(super) fn run(CertifyArgs { regions, dir }: &CertifyArgs) -> anyhow::Result<
         let (links, bus) = (dir.join(region).join("links"), dir.join(region).join("bus"));
         // A new authority would sign what no running process trusts.
         let has_regions = fs::read_dir(dir).into_iter().flatten().flatten().any(|of| of.path().join("links").exists());
-        wanted.push((region, "regions".to_owned(), has_regions, links));
-        wanted.push((region, format!("{region}-nodes"), bus.exists(), bus));
+        wanted.push((region, REGIONS.to_owned(), has_regions, links));
+        wanted.push((region, of_bus(region), bus.exists(), bus));
     }
     let needed = wanted.iter().filter(|(_, _, is_in_use, _)| *is_in_use).flat_map(|(_, name, ..)| files_of(dir, name));
     if let Some(missing) = needed.into_iter().find(|file| !file.exists()) {
@@ -59,27 +60,8 @@ pub(super) fn run(CertifyArgs { regions, dir }: &CertifyArgs) -> anyhow::Result<
 }
 
 fn certify(authority: &Authority, region: &str, folder: &Path) -> anyhow::Result<()> {
-    create(folder)?;
+    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
     let [cert, key, ca] = FILES.map(|name| folder.join(name));
     authority.certify(region, &cert, &key)?;
     fs::write(&ca, authority.certificate()).with_context(|| format!("cannot write {}", ca.display()))
-}
-
-/// Returns the authority of this name, and creates it if it does not exist.
-fn authority_of(dir: &Path, name: &str) -> anyhow::Result<Authority> {
-    let ([cert, key], title) = (files_of(dir, name), format!("Meridian {name}"));
-    if cert.exists() || key.exists() {
-        return Authority::open(&title, &cert, &key);
-    }
-    create(&dir.join(AUTHORITIES))?;
-    Authority::create_to_keep(&title, &cert, &key)
-}
-
-/// Returns the files of an authority: its certificate and its key.
-fn files_of(dir: &Path, name: &str) -> [PathBuf; 2] {
-    ["pem", "key"].map(|kind| dir.join(AUTHORITIES).join(format!("{name}.{kind}")))
-}
-
-fn create(folder: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))
 }

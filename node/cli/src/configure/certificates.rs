@@ -21,7 +21,7 @@ use super::{
 /// The folder of the certificate authorities. Anyone who has it can create a region.
 pub(super) const AUTHORITIES: &str = "authorities";
 /// The authority for links between all regions.
-const REGIONS: &str = "regions";
+pub(crate) const REGIONS: &str = "regions";
 
 /// Why no certificate can be made that the existing processes would accept.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ pub(super) fn check_authorities(dir: &Path, existing: &[Region], renewed: &[&Reg
     }
     access::check_authority(dir, existing)?;
     let mut clusters = renewed.iter().filter(|region| region.is_cluster());
-    clusters.try_for_each(|region| check(dir, &of_bus(region), BUS, &all(dir, region)))
+    clusters.try_for_each(|region| check(dir, &of_bus(region.name.as_str()), BUS, &all(dir, region)))
 }
 
 fn check(dir: &Path, name: &str, [_, _, ca]: [&str; 3], folders: &[PathBuf]) -> Result<(), AuthorityError> {
@@ -64,7 +64,7 @@ fn check(dir: &Path, name: &str, [_, _, ca]: [&str; 3], folders: &[PathBuf]) -> 
 pub(super) fn certify(dir: &Path, region: &Region) -> anyhow::Result<()> {
     give(dir, region, REGIONS, LINKS, &doors(dir, region))?;
     if region.is_cluster() {
-        give(dir, region, &of_bus(region), BUS, &all(dir, region))?;
+        give(dir, region, &of_bus(region.name.as_str()), BUS, &all(dir, region))?;
     }
     access::certify(dir, region, 0)
 }
@@ -80,9 +80,9 @@ fn give(dir: &Path, region: &Region, authority: &str, names: [&str; 3], folders:
 }
 
 /// Returns the authority of this name, and creates it if it does not exist.
-fn authority_of(dir: &Path, name: &str) -> anyhow::Result<Authority> {
+pub(crate) fn authority_of(dir: &Path, name: &str) -> anyhow::Result<Authority> {
     let ([cert, key], title) = (files_of(dir, name), format!("Meridian {name}"));
-    if key.exists() {
+    if cert.exists() || key.exists() {
         return Authority::open(&title, &cert, &key);
     }
     let folder = dir.join(AUTHORITIES);
@@ -91,13 +91,13 @@ fn authority_of(dir: &Path, name: &str) -> anyhow::Result<Authority> {
 }
 
 /// Returns the files of an authority: its certificate and its key.
-fn files_of(dir: &Path, name: &str) -> [PathBuf; 2] {
+pub(crate) fn files_of(dir: &Path, name: &str) -> [PathBuf; 2] {
     ["pem", "key"].map(|kind| dir.join(AUTHORITIES).join(format!("{name}.{kind}")))
 }
 
 /// Returns the name of the authority for the bus of a cluster.
-fn of_bus(region: &Region) -> String {
-    format!("{}-nodes", region.name)
+pub(crate) fn of_bus(region: &str) -> String {
+    format!("{region}-nodes")
 }
 
 /// Returns the folders of the processes at which the links of a region end.

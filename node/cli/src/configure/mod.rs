@@ -10,7 +10,7 @@
 //! ```
 
 mod access;
-mod certificates;
+pub(crate) mod certificates;
 mod check;
 mod files;
 mod fleet;
