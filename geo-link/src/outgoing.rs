@@ -208,7 +208,7 @@ impl<C> Source for Link<'_, C> {
         let region = self.region;
         sender.set_rate(region.rate_to(&self.peer.peer));
         let row = region.links(|links| links.row(&region.store, now));
-        region.sample(self.peer, &row, now);
+        region.sample(self.peer, &row.seen, now);
         sender.set_row(row);
         if self.audits.has_changed().unwrap_or(false) {
             let is_current = region.is_current(self.peer.peer.id, now);

@@ -182,7 +182,7 @@ fn batch(sequence: u64) -> Vec<u8> {
         round: 1,
         sent: NOW.wall,
         range,
-        seen: Some(seen()),
+        seen: Some(seen().into()),
     };
     framed(|out| _ = Packer::new().pack(&envelope, &mut body(), out))
 }

@@ -132,7 +132,12 @@ impl Incoming {
                     self.welcome(receiver, store, now);
                 }
             }
-            ReceiverEvent::Reported { origin, seen } => store.update_matrix(|matrix| matrix.report(*origin, seen)),
+            ReceiverEvent::Reported { origin, row } => store.update_matrix(|matrix| {
+                // A row that has overtaken its claim says nothing about the slots that the sender has given away.
+                if matrix.claimed(*origin).is_none_or(|slots| row.is_about(slots)) {
+                    matrix.report(*origin, &row.seen);
+                }
+            }),
             ReceiverEvent::Held(_) => self.note_held(links, true),
             ReceiverEvent::Resumed => self.note_held(links, false),
             ReceiverEvent::Greeted(_)
@@ -265,7 +270,7 @@ impl Incoming {
             return;
         };
         self.rowed = Some(now.monotonic);
-        receiver.set_row(links.row(store, now));
+        receiver.set_row(links.row(store, now).seen);
         links.hear(id.region(), receiver.heard(now));
         receiver.set_deaf(links.deaf(now));
         if let Some(slots) =

@@ -25,7 +25,7 @@ use crate::{
         refill::Refill,
         relay::LastHeard,
     },
-    stream::{Hello, Refusal},
+    stream::{Hello, Refusal, SeenRow},
 };
 
 /// Events that the shell delivers to the other streams or to the host.
@@ -71,7 +71,7 @@ pub struct Links<E> {
     told_complete: bool,
     wishes_changed: bool,
     /// What was seen in all slots, and until when that is used, in monotonic time.
-    row: Option<(Duration, Option<Arc<SlotSet>>, Seen)>,
+    row: Option<(Duration, Option<Arc<SlotSet>>, SeenRow)>,
     heartbeat: Duration,
 }
 
@@ -262,7 +262,7 @@ impl<E> Links<E> {
     }
 
     /// Returns what the store has seen in all its slots, computed once between two heartbeats.
-    pub fn row(&mut self, store: &Store, now: Now) -> Seen {
+    pub fn row(&mut self, store: &Store, now: Now) -> SeenRow {
         // A row from before a slot came would be taken for a statement about that slot.
         let owned = store.owned();
         if let Some((until, about, row)) = &self.row
@@ -271,7 +271,7 @@ impl<E> Links<E> {
         {
             return row.clone();
         }
-        let row = store.seen_minima(now);
+        let row = SeenRow::new(store.seen_minima(now), owned.as_deref());
         self.row = Some((now.next_tick(self.heartbeat), owned, row.clone()));
         row
     }
@@ -437,7 +437,7 @@ mod tests {
     fn row_is_computed_once_per_heartbeat() {
         let store = store();
         let mut links = links(&store);
-        let own = |links: &mut Links<_>, since| links.row(&store, now(since)).at(store.origin());
+        let own = |links: &mut Links<_>, since| links.row(&store, now(since)).seen.at(store.origin());
         let first = own(&mut links, HEARTBEAT);
         assert_eq!(own(&mut links, HEARTBEAT * 7 / 4), first);
         assert!(own(&mut links, HEARTBEAT * 2) > first);

@@ -11,7 +11,6 @@
 //! Buffers are reused. An [`Unpacker`] has to get all batches of its connection, in order.
 
 use clock::{Origin, Time};
-use node_core::store::Seen;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -21,7 +20,7 @@ use crate::{
         BodyError, BodyWriter, FrameKind, Items, Layout, Malformed, TimeRange,
         codec::{Dictionary, STORED},
         frame::{put_frame, put_payload, read_payload},
-        row::{Row, read_origin},
+        row::{Row, SeenRow, read_origin},
     },
 };
 
@@ -43,7 +42,7 @@ pub struct Envelope {
     /// The range of all stamps in it.
     pub range: TimeRange,
     /// What the sender's region has seen in all its slots; sent at intervals.
-    pub seen: Option<Seen>,
+    pub seen: Option<SeenRow>,
 }
 
 /// The wire format of the envelope and the body. Positional: new fields are added at the end, with a default.
@@ -122,7 +121,7 @@ impl Packer {
             self.raw.len() as u32,
             xxh3_64(&self.raw),
             envelope.sent.ntp64(),
-            envelope.seen.as_ref().map_or_else(Row::default, Row::of),
+            envelope.seen.as_ref().map_or_else(Row::default, SeenRow::to_wire),
             bytes,
         );
         put_frame(out, FrameKind::Batch, |out| put_payload(out, &wire));
@@ -198,8 +197,16 @@ impl Unpacker {
             return Err(BodyError::Range.into());
         }
         let sent = Time::from_ntp64(sent);
-        let envelope =
-            Envelope { version, origin: read_origin(origin)?, epoch, sequence, round, sent, range, seen: row.read()? };
+        let envelope = Envelope {
+            version,
+            origin: read_origin(origin)?,
+            epoch,
+            sequence,
+            round,
+            sent,
+            range,
+            seen: SeenRow::from_wire(row)?,
+        };
         let packed = Packed { count: count as usize, raw_bytes, wire_bytes: payload.len() + FRAME_HEAD_BYTES };
         Ok(Batch { envelope, packed, layout, raw })
     }

@@ -132,7 +132,7 @@ fn envelope() -> Envelope {
         round: 2,
         sent: Time::from_unix_ms(1_800_000_000_000),
         range: TimeRange::EMPTY,
-        seen: Some([(Origin::new(RegionId::MAX, Incarnation::FIRST), Time::MAX)].into_iter().collect()),
+        seen: Some([(Origin::new(RegionId::MAX, Incarnation::FIRST), Time::MAX)].into_iter().collect::<Seen>().into()),
     }
 }
 

@@ -31,4 +31,5 @@ pub use interest::Interest;
 pub use lack::Lack;
 pub use parcel::{Message, Parcel};
 pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions};
+pub use row::SeenRow;
 pub use sender::{Phase, Sender, SenderEvent, SenderOptions};

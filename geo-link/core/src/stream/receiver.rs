@@ -42,7 +42,8 @@ use crate::{
     },
     stream::{
         Ack, Audit, Backlog, Batch, Echo, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Refusal, StreamEnd,
-        Unpacker, Want, Welcome, put_bye, row::reads_base,
+        Unpacker, Want, Welcome, put_bye,
+        row::{SeenRow, reads_base},
     },
 };
 
@@ -103,7 +104,7 @@ pub enum ReceiverEvent {
         /// The sender's origin.
         origin: Origin,
         /// For each origin, the least time over the sender's slots.
-        seen: Seen,
+        row: SeenRow,
     },
     /// Checksums of the data that the sender holds.
     Audited(Audit),
@@ -625,9 +626,9 @@ impl Receiver {
         }
         self.sequence = expected;
         self.echo = Some((envelope.sent, now.wall));
-        if let Some(seen) = &envelope.seen {
-            self.sender_seen.join(seen);
-            self.events.push_back(ReceiverEvent::Reported { origin: envelope.origin, seen: seen.clone() });
+        if let Some(row) = &envelope.seen {
+            self.sender_seen.join(&row.seen);
+            self.events.push_back(ReceiverEvent::Reported { origin: envelope.origin, row: row.clone() });
         }
         if is_late && self.pending.is_none() {
             self.acknowledge(expected);

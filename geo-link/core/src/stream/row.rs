@@ -10,20 +10,29 @@
 //! origin number zero, which no origin has. It is omitted if it is zero, and in version 3 of the protocol. Peers of
 //! that version treat such origins as unseen, which costs a scan but is safe.
 //!
+//! # The slots of a row
+//! The row of a primary is about the slots that it owns. When slots move, a row can arrive before the claim that names
+//! them, so since version 5 a row carries a checksum of its slots, as a pair with the origin number one. See
+//! [`SeenRow`].
+//!
 //! Rows and tables are validated when they are read: an invalid origin, a run that extends past the last slot, or too
 //! many origins make a message malformed. A missing run reads as "seen up to zero", which costs a scan but is safe.
 
 use clock::{Origin, Time};
 use node_core::{
-    slot::SlotRange,
+    slot::{SlotRange, SlotSet},
     store::{Seen, SeenTable},
 };
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{limits::ORIGINS_MAX, stream::Malformed};
 
 /// Represents all origins that are not listed.
 pub(crate) const BASE: u16 = 0;
+
+/// Marks the pair that holds the checksum of a row's slots. No origin has this number.
+const ABOUT: u16 = 1;
 
 /// The most origins that are accepted in a row or table: all that can exist. A peer of an earlier version never forgets
 /// one.
@@ -37,6 +46,56 @@ pub(crate) const fn reads_base(version: u16) -> bool {
 /// Returns the base as it is sent; `None` if it is zero.
 pub(crate) fn sent_base(base: Time) -> Option<u64> {
     (base > Time::ZERO).then_some(base.ntp64())
+}
+
+/// What a sender has seen in all its slots, and which slots these are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeenRow {
+    /// For each origin, the least time over the slots.
+    pub seen: Seen,
+    /// The checksum of the slots; `None` if they are all slots, or if the sender's version does not tell.
+    about: Option<u32>,
+}
+
+impl SeenRow {
+    /// Creates the row of a node that owns `slots` (`None` means all).
+    pub fn new(seen: Seen, slots: Option<&SlotSet>) -> Self {
+        Self { seen, about: slots.filter(|slots| **slots != SlotSet::all()).map(checksum) }
+    }
+
+    /// Returns whether the row may be taken for a statement about these slots.
+    pub fn is_about(&self, slots: &SlotSet) -> bool {
+        self.about.is_none_or(|about| about == checksum(slots))
+    }
+
+    /// Leaves out what a peer of this version cannot read.
+    pub(crate) fn for_version(self, version: u16) -> Self {
+        let seen = if reads_base(version) { self.seen } else { self.seen.without_base() };
+        Self { seen, about: self.about.filter(|_| version >= 5) }
+    }
+
+    pub(crate) fn to_wire(&self) -> Row {
+        let mut row = Row::of(&self.seen);
+        row.0.extend(self.about.map(|about| (ABOUT, about.into())));
+        row
+    }
+
+    /// Reads the row of a batch. Returns `None` if the batch contains no row.
+    pub(crate) fn from_wire(mut row: Row) -> Result<Option<Self>, Malformed> {
+        let about = row.0.pop_if(|(origin, _)| *origin == ABOUT).map(|(_, about)| about as u32);
+        Ok(row.read()?.map(|seen| Self { seen, about }))
+    }
+}
+
+impl From<Seen> for SeenRow {
+    fn from(seen: Seen) -> Self {
+        Self::new(seen, None)
+    }
+}
+
+fn checksum(slots: &SlotSet) -> u32 {
+    let ends = slots.ranges().iter().flat_map(|run| [run.first, run.last]);
+    xxh3_64(&ends.flat_map(|slot| slot.number().to_le_bytes()).collect::<Vec<_>>()) as u32
 }
 
 /// A [`Seen`]: pairs of origin bits and NTP64 time.
@@ -117,12 +176,12 @@ pub(crate) fn read_origin(bits: u16) -> Result<Origin, Malformed> {
 mod tests {
     use clock::{Incarnation, Origin, RegionId, Time};
     use node_core::{
-        slot::{Slot, SlotRange},
+        slot::{Slot, SlotRange, SlotSet},
         store::{Seen, SeenTable},
     };
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
-    use super::{Column, Row, Table};
+    use super::{Column, Row, SeenRow, Table};
     use crate::stream::Malformed;
 
     fn origin(region: u8) -> Origin {
@@ -159,6 +218,21 @@ mod tests {
         let row = Row::of(&seen);
         assert_eq!(row, Row(vec![(0, 5), (origin(1).bits(), 9)]));
         assert_eq!(row.read(), Ok(Some(seen)));
+    }
+
+    #[test]
+    fn a_row_is_only_about_its_slots_unless_the_peer_is_too_old_to_be_told() {
+        let slots = |numbers| {
+            let mut slots = SlotSet::new();
+            slots.insert_range(&SlotRange::new(numbers).unwrap());
+            slots
+        };
+        let seen: Seen = [(origin(1), Time::from_ntp64(9))].into_iter().collect();
+        let row = SeenRow::new(seen.clone(), Some(&slots(0..100)));
+        let read = SeenRow::from_wire(row.clone().for_version(5).to_wire()).unwrap().unwrap();
+        assert_eq!(read.seen, seen);
+        assert_eq!([0..100, 0..101, 1..101].map(|numbers| read.is_about(&slots(numbers))), [true, false, false]);
+        assert_eq!(row.for_version(4).to_wire(), Row::of(&seen));
     }
 
     proptest! {

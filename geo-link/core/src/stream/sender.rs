@@ -52,7 +52,12 @@ use crate::{
     },
     stream::{
         Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel, Refusal,
-        StreamEnd, TimeRange, Want, Welcome, frame::put_ask, pace::Pace, put_bye, row::reads_base, schedule::Schedule,
+        StreamEnd, TimeRange, Want, Welcome,
+        frame::put_ask,
+        pace::Pace,
+        put_bye,
+        row::{SeenRow, reads_base},
+        schedule::Schedule,
     },
 };
 
@@ -194,7 +199,7 @@ pub struct Sender {
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
     /// The row of `seen` for the next batch.
-    row: Option<Seen>,
+    row: Option<SeenRow>,
     schedule: Schedule,
     /// How many own records were pushed since the feed was last polled.
     records: usize,
@@ -411,8 +416,8 @@ impl Sender {
     }
 
     /// Sets the row that the next batch carries: what this region has seen in all its slots.
-    pub fn set_row(&mut self, row: Seen) {
-        self.row = Some(row);
+    pub fn set_row(&mut self, row: impl Into<SeenRow>) {
+        self.row = Some(row.into());
     }
 
     /// Refuses a peer that may not speak for its region. The last frame gives the reason.
@@ -635,7 +640,7 @@ impl Sender {
             round: self.round,
             sent: now.wall,
             range: TimeRange::EMPTY,
-            seen: self.row.take().map(|row| if reads_base(self.version) { row } else { row.without_base() }),
+            seen: self.row.take().map(|row| row.for_version(self.version)),
         };
         let packed = self.packer.pack(&envelope, &mut self.body, out);
         self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes });

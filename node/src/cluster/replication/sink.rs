@@ -77,7 +77,7 @@ impl Sink for Feeding<'_> {
     fn handle_event(&mut self, event: ReceiverEvent, receiver: &mut Receiver, now: Now) {
         match event {
             ReceiverEvent::Greeted(hello) => self.greeted(&hello, receiver, now),
-            ReceiverEvent::Reported { seen, .. } => self.inflow.handle_report(&self.shared.store, &seen),
+            ReceiverEvent::Reported { row, .. } => self.inflow.handle_report(&self.shared.store, &row.seen),
             // A feed inside the region does not depend on which slots this node owns.
             _ => {}
         }

@@ -9,14 +9,14 @@ use std::{
 };
 
 use clock::{Now, Origin, RegionId};
-use node_core::store::{FeedItem, Polled, Seen, SeenTable};
+use node_core::store::{FeedItem, Polled, SeenTable};
 
 use super::Owner;
 use crate::{
     limits::WATERMARKS_INTERVAL,
     stream::{
-        Audit, FrameKind, Interest, Lack, Malformed, Parcel, Phase, Refusal, Sender, SenderEvent, SenderOptions,
-        StreamEnd, Want,
+        Audit, FrameKind, Interest, Lack, Malformed, Parcel, Phase, Refusal, SeenRow, Sender, SenderEvent,
+        SenderOptions, StreamEnd, Want,
     },
 };
 
@@ -209,7 +209,7 @@ impl Branch {
     }
 
     /// Marks the pushed items as this owner's part of the stream's batch `batch`.
-    pub(super) fn seal(&mut self, now: Now, batch: u64, row: Option<&Seen>) {
+    pub(super) fn seal(&mut self, now: Now, batch: u64, row: Option<&SeenRow>) {
         if let Some(row) = row {
             self.sender.set_row(row.clone());
         }

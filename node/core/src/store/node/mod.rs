@@ -444,8 +444,10 @@ impl Store {
         let mut last = self.covers.lock().unwrap_or_else(PoisonError::into_inner);
         let is_as_before = last.changes == matrix.changes() && same(last.owned.as_ref(), owned.as_ref());
         if !is_as_before {
-            let live = matrix.live_origins().map(|origin| (origin, matrix.cover(origin, owned.as_deref()))).collect();
             let silent = owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
+            // An origin takes a report for a statement about all that it claims, also where another claim holds here.
+            let cover = |origin| Some((origin, matrix.claimed(origin)?.intersection(&silent)));
+            let live = matrix.live_origins().filter_map(cover).collect();
             *last = Arc::new(Covers { changes: matrix.changes(), owned, live, silent });
         }
         last.clone()

@@ -33,7 +33,7 @@ impl Store {
     }
 
     /// Returns what this node has seen in every slot that it owns, including the watermark of its own origin. For an
-    /// origin that speaks, only the slots that it speaks for count ([`Time::MAX`] if this node owns none of them); for
+    /// origin that speaks, only the slots that it claims count ([`Time::MAX`] if this node owns none of them); for
     /// a silent origin, all slots count.
     pub fn seen_minima(&self, now: Now) -> Seen {
         let (covers, own) = (self.covers(), self.origin());

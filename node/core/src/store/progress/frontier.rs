@@ -342,6 +342,11 @@ impl Matrix {
         self.regions.get(&origin.region())?.get(&origin).map(|speaker| &speaker.slots)
     }
 
+    /// Returns the slots of the latest claim of `origin`, also those that younger claims cover; `None` if it is silent.
+    pub fn claimed(&self, origin: Origin) -> Option<&SlotSet> {
+        self.regions.get(&origin.region())?.get(&origin).map(|speaker| &*speaker.claim.slots)
+    }
+
     /// Returns the slots among `owned` (`None` means all) in which a statement about `origin` is meaningful: those that
     /// it speaks for, or all if it is silent.
     pub fn cover(&self, origin: Origin, owned: Option<&SlotSet>) -> SlotSet {
