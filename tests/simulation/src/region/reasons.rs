@@ -52,6 +52,17 @@ impl Process {
 }
 
 impl Region {
+    /// Notes that a process ends. If it is a primary without replicas, no successor knows its incarnation.
+    pub(super) fn note_end(&self, index: usize) {
+        let process = &self.processes[index];
+        if let Load::Mixed { journal, .. } = &self.load
+            && process.speaks.is_some()
+            && process.sources.is_empty()
+        {
+            journal.cut_short.borrow_mut().insert(process.store.origin());
+        }
+    }
+
     /// Notes that a process is about to continue with less data than its predecessor may have had.
     pub(super) fn note_heir(&mut self, index: usize) {
         if let Load::Mixed { journal, .. } = &self.load

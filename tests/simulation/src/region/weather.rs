@@ -169,6 +169,7 @@ impl Region {
         match ailment {
             ProcessFault::Ends => {
                 note!(self, "{index} ends");
+                self.note_end(index);
                 self.processes[index].is_up = false;
                 self.waiting.retain(|(other, ..)| *other != index);
                 self.lose_all_at(pid);

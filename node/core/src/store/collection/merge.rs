@@ -136,11 +136,14 @@ impl Collection {
         self.break_rules(piece, witness);
         self.end_if_expired(piece, witness, &mut merged);
         self.merge_head(piece);
+        let is_ours = piece.shape == self.members.shape;
+        if is_ours {
+            self.undo_forgotten_delete(piece, witness);
+        }
         self.merge_expiry(piece, witness, &mut merged);
         self.find_gap(piece, witness);
         self.await_creation(piece, witness);
         let (adopts, lacks) = (self.adopts(piece, witness), self.head.lacks.clone());
-        let is_ours = piece.shape == self.members.shape;
         match &piece.extent {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
             // The source has an older shape, and so none of the members here.
@@ -151,7 +154,6 @@ impl Collection {
             _ => {}
         }
         if is_ours {
-            self.undo_forgotten_delete(piece, witness);
             self.merge_members(piece, adopts, witness, &mut merged);
         }
         let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == sent.expiry_stamp);
@@ -418,6 +420,7 @@ impl Collection {
     }
 
     /// Takes back a delete in a copy, if the original has forgotten it and then accepted a stranger's older members.
+    /// The delete may also be an expiry that the original has not carried out yet, so call this before merging that.
     fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
         let is_forgotten = witness.is_copy() && piece.can_vouch() && sent.cleared < cleared && cleared <= sent.gone;

@@ -470,7 +470,10 @@ impl Store {
                 stripe.fold_forgotten(exchanged);
             }
         }
-        self.settings.advance_frontier(frontier);
+        // A replica takes the frontier of its primary, which may know of a new region first.
+        if !is_replica {
+            self.settings.advance_frontier(frontier);
+        }
         self.forget_incarnations(&seen, frontier);
         self.settings.frontier()
     }
