@@ -81,6 +81,7 @@ pub(crate) const STREAM_4: u8 = 26;
 /// Adds pending entries without a consumer.
 pub(crate) const STREAM_5: u8 = 27;
 pub(crate) const ARRAY: u8 = 28;
+pub(crate) const KEYDB_CRON: u8 = 64;
 
 /// In Redis, what modules have attached to the next key. In Valkey, a slot import.
 pub(crate) const KEY_METADATA: u8 = 243;

@@ -57,6 +57,7 @@ fn redis_value<'a>(input: &mut Input<'a>, kind: u8) -> Result<Value<'a>> {
             })?)
         }
         codes::STREAM_4 | codes::STREAM_5 => Value::Stream(stream::decode(input, kind)?.into()),
+        codes::KEYDB_CRON => skip_cron_job(input).map(|()| Value::Foreign("cron job".to_owned()))?,
         codes::ARRAY => skip_array(input).map(|()| Value::Foreign("array".to_owned()))?,
         _ => return Err(Error::UnknownType(kind)),
     })
@@ -127,6 +128,13 @@ fn skip_module_content(input: &mut Input<'_>) -> Result<()> {
             _ => return Err(Error::Invalid("data of a module")),
         }
     }
+}
+
+/// Skips a script with its start, its interval, its keys and its arguments.
+fn skip_cron_job(input: &mut Input<'_>) -> Result<()> {
+    input.string()?;
+    input.array::<16>()?;
+    (0..2).try_for_each(|_| input.list(Input::string).map(drop))
 }
 
 fn skip_array(input: &mut Input<'_>) -> Result<()> {

@@ -115,7 +115,7 @@ impl Reader {
                     Err(Error::Checksum)
                 };
             }
-            kind if kind > codes::ARRAY => return Err(Error::UnknownType(kind)),
+            kind if kind > codes::ARRAY && kind != codes::KEYDB_CRON => return Err(Error::UnknownType(kind)),
             kind => {
                 let (key, value) = (input.string()?, decode::value(input, kind, family)?);
                 let entry = Entry { database: self.database, key, expiry_ms: self.expiry_ms.take(), value };

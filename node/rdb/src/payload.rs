@@ -37,6 +37,11 @@ pub fn restore(payload: &[u8], bytes_max: usize) -> Result<Value<'_>> {
         kind = input.byte()?;
     }
     let value = decode::value(&mut input, kind, family)?;
+    // KeyDB appends the time of the last write.
+    if let [codes::PROPERTY, rest @ ..] = input.rest {
+        input.rest = rest;
+        input.string().and_then(|_name| input.string())?;
+    }
     if input.rest.is_empty() && !value.is_empty() { Ok(value) } else { Err(Error::Invalid("payload")) }
 }
 

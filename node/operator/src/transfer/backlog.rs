@@ -38,6 +38,8 @@ pub(super) struct Position {
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) payload: Vec<u8>,
+    /// Whether the payload was written for the target, and not by a source.
+    pub(super) is_translated: bool,
     /// In milliseconds since the Unix epoch.
     pub(super) expiry_ms: Option<u64>,
     /// Where the source was when it had this state, if that is known.
@@ -208,7 +210,12 @@ mod tests {
 
     fn with_large_key() -> Backlog {
         let mut backlog = Backlog::default();
-        let state = State { payload: vec![0; LARGE_BYTES], expiry_ms: None, position: Some(at("h", 100)) };
+        let state = State {
+            payload: vec![0; LARGE_BYTES],
+            is_translated: false,
+            expiry_ms: None,
+            position: Some(at("h", 100)),
+        };
         backlog.note_copy(&Key { database: 0, name: b"large".into() }, Some(&state));
         backlog
     }

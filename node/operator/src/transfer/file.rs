@@ -17,7 +17,7 @@ use super::{
     backlog::{Key, Position, State},
     keys::{self, States, Target},
     limits::{CHUNK_BYTES, VALUE_BYTES_MAX},
-    report::{PRODUCERS, Report},
+    report::{MEMBER_EXPIRIES, PRODUCERS, Report},
     servers::Servers,
 };
 use crate::terminal::grouped;
@@ -48,6 +48,9 @@ impl Chunk {
                 Some(Item::Property(name, value)) if *name == *b"repl-stream-db" => {
                     chunk.next_database = String::from_utf8_lossy(&value).parse().ok();
                 }
+                Some(Item::Property(name, _)) if *name == *b"keydb-subexpire-key" => {
+                    chunk.dropped.push(MEMBER_EXPIRIES.to_owned());
+                }
                 Some(Item::Property(..)) => {}
                 Some(Item::End) => chunk.is_last = true,
                 None => break,
@@ -75,7 +78,10 @@ impl Chunk {
             _ => {}
         }
         let payload = payload::dump(&value, Dialect::Redis74);
-        self.states.push((key, payload.map(|payload| State { payload, expiry_ms, position: at.cloned() })));
+        self.states.push((
+            key,
+            payload.map(|payload| State { payload, is_translated: true, expiry_ms, position: at.cloned() }),
+        ));
     }
 }
 

@@ -205,6 +205,7 @@ impl Follower {
                     }
                 }
                 Change::Key(key) => self.backlog.note_change(key),
+                Change::Dropped(what) => self.target.report.note_dropped(what.to_owned()),
                 Change::Gap => self.backlog.note_gap(),
                 Change::Mark(slot, time) => _ = self.marks.insert(slot, Some(time)),
             }
@@ -252,7 +253,10 @@ impl Follower {
     fn note_copies(&mut self, states: &States) {
         for (key, state) in states {
             self.backlog.note_copy(key, state.as_ref());
-            if self.is_replica || !state.as_ref().is_some_and(|state| has_groups(&state.payload)) {
+            if self.is_replica {
+                continue;
+            }
+            if !state.as_ref().is_some_and(|state| has_groups(&state.payload)) {
                 self.streams.remove(key);
             } else if self.streams.len() < REMEMBERED_KEYS_MAX {
                 self.streams.insert(key.clone());

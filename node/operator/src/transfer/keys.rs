@@ -71,7 +71,7 @@ impl Target {
 
     fn request(&mut self, key: &Key, state: &mut Option<State>) -> Request {
         self.report.forget_missed(key);
-        if let Some(Err(reason)) = state.as_mut().map(|state| self.translate(&mut state.payload)) {
+        if let Some(Err(reason)) = state.as_mut().map(|state| self.translate(state)) {
             self.report.note_missed(key, &reason.to_string());
             *state = None;
         }
@@ -81,8 +81,8 @@ impl Target {
     }
 
     /// Writes a payload anew if servers differ in how they write it.
-    fn translate(&mut self, dumped: &mut Vec<u8>) -> Result<()> {
-        if payload::is_stream(dumped) || payload::has_expiring_fields(dumped) {
+    fn translate(&mut self, State { payload: dumped, is_translated, .. }: &mut State) -> Result<()> {
+        if !*is_translated && (payload::is_stream(dumped) || payload::has_expiring_fields(dumped)) {
             let value = payload::restore(dumped, VALUE_BYTES_MAX)?;
             self.report.note_losses(&value, self.dialect);
             *dumped = payload::dump(&value, self.dialect).context("the type is not supported")?;
@@ -120,9 +120,12 @@ fn state(mut replies: Vec<Value>, start_ms: u64) -> Result<Option<State>> {
     let position = replies.next().and_then(|info| position(&text(&info)));
     match (payload, expiry) {
         (Some(Value::Null), _) | (_, Some(Value::Integer(-2))) => Ok(None),
-        (Some(Value::Bulk(payload)), Some(Value::Integer(ms))) => {
-            Ok(Some(State { payload, expiry_ms: u64::try_from(ms).ok().map(|ms| start_ms + ms), position }))
-        }
+        (Some(Value::Bulk(payload)), Some(Value::Integer(ms))) => Ok(Some(State {
+            payload,
+            is_translated: false,
+            expiry_ms: u64::try_from(ms).ok().map(|ms| start_ms + ms),
+            position,
+        })),
         _ => bail!("the replies to DUMP and PTTL do not fit"),
     }
 }

@@ -1,4 +1,4 @@
-//! Follows one shard of a Redis or Valkey as a replica: first a full copy in the RDB format, then commands.
+//! Follows one shard of a Redis, Valkey or KeyDB as a replica: first a full copy in the RDB format, then commands.
 //!
 //! After a break it continues where it was, also at another primary, if the server still has the commands since then. It
 //! announces no port, so Sentinel cannot promote it.
@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use node_core::resp::{ArgsBuf, Value};
+use node_core::resp::{ArgsBuf, Value, value::Decoder};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
     file::Chunk,
     keys,
     limits::{FULL_COPIES_MAX, MARK_EVERY, MARKS_MAX, VALUE_BYTES_MAX},
-    report::say,
+    report::{MEMBER_EXPIRIES, say},
     servers::{Servers, bulk},
     wire::{Change, Changes, Wire, pass_on, reconnect},
 };
@@ -141,18 +141,38 @@ impl Replica {
 
     fn read_commands(&mut self, batch: &mut Vec<Change>) -> Result<()> {
         while let Some((command, bytes)) = self.session.wire.value()? {
-            let Value::Array(words) = command else { bail!("the server sends something else than commands") };
-            let args: ArgsBuf = words.into_iter().filter_map(bulk).collect();
             self.session.position.offset += bytes as u64;
-            match (args.as_args().get(0), args.as_args().get(1)) {
-                (Some(name), Some(number)) if name.eq_ignore_ascii_case(b"select") => {
-                    self.database = str::from_utf8(number)?.parse()?;
-                }
-                _ => batch.push(Change::Command { database: self.database, args, at: self.session.position.clone() }),
-            }
+            interpret(command, &mut self.database, &self.session.position, batch)?;
         }
         Ok(())
     }
+}
+
+/// Adds the changes of a command that ends at a position, and follows the `database` that it selects.
+fn interpret(command: Value, database: &mut u64, at: &Position, batch: &mut Vec<Change>) -> Result<()> {
+    let mut commands = VecDeque::from([command]);
+    while let Some(command) = commands.pop_front() {
+        let Value::Array(words) = command else { bail!("the server sends something else than commands") };
+        let args: ArgsBuf = words.into_iter().filter_map(bulk).collect();
+        let words = args.as_args();
+        let is = |name: &str| words.get(0).is_some_and(|first| first.eq_ignore_ascii_case(name.as_bytes()));
+        if let Some(number) = words.get(1).filter(|_| is("select")) {
+            *database = str::from_utf8(number)?.parse()?;
+        } else if let Some(mut wrapped) = words.get(2).filter(|_| is("rreplay")) {
+            // An active replica of KeyDB sends `RREPLAY server commands database time`, also around another RREPLAY.
+            *database = words.get(3).map_or(Ok(*database), |number| String::from_utf8_lossy(number).parse())?;
+            while !wrapped.is_empty() {
+                let decoded = Decoder::new(VALUE_BYTES_MAX).decode(wrapped)?;
+                commands.push_back(decoded.value.context("RREPLAY has a part of a command")?);
+                wrapped = &wrapped[decoded.consumed..];
+            }
+        } else if ["expiremember", "expirememberat", "pexpirememberat"].into_iter().any(is) {
+            batch.push(Change::Dropped(MEMBER_EXPIRIES));
+        } else {
+            batch.push(Change::Command { database: *database, args, at: at.clone() });
+        }
+    }
+    Ok(())
 }
 
 impl Session {
@@ -172,5 +192,28 @@ impl Session {
             _ => return Err(Refused(reply.trim_start_matches('-').to_owned()).into()),
         };
         Ok(Self { wire, position: Position { history: history.into(), offset }, awaits_copy })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_node::resp_client::put_command;
+    use node_core::resp::Value;
+
+    use super::{Change, Position, interpret};
+
+    #[test]
+    fn commands_that_keydb_has_wrapped_are_found_with_their_database() {
+        let encoded = |words: &[&[u8]]| {
+            let mut bytes = Vec::new();
+            put_command(words.iter().copied(), &mut bytes);
+            bytes
+        };
+        let inner = encoded(&[b"RREPLAY", b"first", &encoded(&[b"DEL", b"key"]), b"3", b"17"]);
+        let outer = [&b"RREPLAY"[..], b"second", &inner, b"0", b"18"].map(|word| Value::Bulk(word.into()));
+        let (at, mut batch) = (Position { history: "h".into(), offset: 1 }, Vec::new());
+        interpret(Value::Array(outer.into()), &mut 0, &at, &mut batch).unwrap();
+        let [Change::Command { database: 3, args, .. }] = &batch[..] else { panic!("not one command in database 3") };
+        assert_eq!(args.as_args().iter().collect::<Vec<_>>(), [b"DEL", b"key"]);
     }
 }

@@ -19,6 +19,9 @@ use crate::terminal::grouped;
 /// What no copy of a stream has.
 pub(super) const PRODUCERS: &str = "idempotent producers of a stream";
 
+/// What KeyDB's EXPIREMEMBER sets. No payload has it.
+pub(super) const MEMBER_EXPIRIES: &str = "expiries of members, which KeyDB has set";
+
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Report {

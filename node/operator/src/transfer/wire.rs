@@ -34,6 +34,8 @@ pub(super) enum Change {
     Command { database: u64, args: ArgsBuf, at: Position },
     /// A key has changed.
     Key(Key),
+    /// Something other than a key cannot be copied.
+    Dropped(&'static str),
     /// Changes were missed.
     Gap,
     /// All changes before this time have been passed on, for the shard that had this slot at first.

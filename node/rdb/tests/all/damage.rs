@@ -22,6 +22,15 @@ fn ziplist_is_read() {
 }
 
 #[test]
+fn payloads_of_keydb_are_read() {
+    let time = b"\xfa\x0bmvcc-tstamp\x011";
+    let job = [&b"@\x08return 1"[..], &[0; 16], b"\x01\x01a\x01\x01b"].concat();
+    for (bytes, value) in [(&b"\0\x01v"[..], Value::String(b"v".into())), (&job, Value::Foreign("cron job".into()))] {
+        assert_eq!(payload::restore(&sealed(&[bytes, time].concat(), 9), BYTES_MAX), Ok(value));
+    }
+}
+
+#[test]
 fn huge_claims_are_refused_before_their_bytes_arrive() {
     let huge = b"\x81\0\0\x01\0\0\0\0\0";
     // A string, a compressed string, a list, a hash, the nodes of a list and of a stream, and an array.
