@@ -3,7 +3,7 @@
 //! - `snapshot` is always complete. A new one is written to `snapshot.new`, synced, and renamed over it.
 //! - A file that cannot be loaded becomes `snapshot.refused.N`, with the first free number, and stays.
 //! - `snapshot.unserved` is there from the loading of a final snapshot until clients are served, on a lone node.
-//! - A node of a cluster loads when its sequencer says so.
+//! - A node of a cluster loads when its sequencer says so. If it stops meanwhile, it leaves `snapshot.unused`.
 //! - All checksums are checked before the store gets any key, so a damaged file leaves the store untouched.
 
 use std::{
@@ -35,6 +35,7 @@ const FILE: &str = "snapshot";
 const NEW: &str = "snapshot.new";
 const REFUSED: &str = "snapshot.refused.";
 const UNSERVED: &str = "snapshot.unserved";
+const UNUSED: &str = "snapshot.unused";
 
 /// A snapshot that a starting node has a use for.
 pub(crate) struct Found {
@@ -87,7 +88,8 @@ impl Found {
 
     /// Returns what the cluster has to know, if this node belongs to one.
     pub(crate) fn warm(&self) -> Option<Warm> {
-        self.header.warm(self.start.accepts_loss)
+        let note = fs::read(self.dir.join(UNUSED)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Some(self.header.warm(self.start.accepts_loss)?.with_note(note))
     }
 
     /// Loads the snapshot of a node of a cluster, if it fits this map. Returns whether the store can be used.
@@ -135,6 +137,7 @@ impl Found {
 
     /// Reads on this thread, and applies each part on one of several others.
     fn load_parts(&mut self, server: &Server) -> Result<(), ReadError> {
+        tracing::info!("loading the snapshot");
         self.header.prepare(&server.store);
         let threads = server.config.node.worker_count().min(PARTS);
         thread::scope(|scope| {
@@ -265,6 +268,11 @@ pub(crate) fn run(server: &Arc<Server>, dir: &Path) {
 /// # Errors
 /// If it cannot be written.
 pub(crate) fn save_at_stop(server: &Server, dir: &Path, state: State) -> anyhow::Result<()> {
+    if let Some(note) = server.cluster.unused() {
+        tracing::info!("this node stops before it has used its snapshot, which stays");
+        let mut file = File::create(dir.join(UNUSED))?;
+        return Ok(file.write_all(&serde_json::to_vec(&note)?).and_then(|()| file.sync_all())?);
+    }
     let is_wanted = server.snapshots.status().at_stop.unwrap_or_else(|| server.config.snapshot.is_written_at_stop());
     match server.may_save() {
         _ if !is_wanted => {}

@@ -96,12 +96,8 @@ impl Header {
 
     /// Returns what the cluster has to know, if this is the snapshot of one of its nodes.
     pub fn warm(&self, accepts_loss: bool) -> Option<Warm> {
-        Some(Warm {
-            place: self.place.clone()?,
-            is_of_stop: self.stop.is_some(),
-            is_linked: self.is_linked,
-            accepts_loss,
-        })
+        let place = self.place.clone()?;
+        Some(Warm { last_of: self.stop.map(|_| place.run), place, is_linked: self.is_linked, accepts_loss })
     }
 
     /// Checks whether a node may load this snapshot.

@@ -33,7 +33,7 @@ use metrics::counter;
 use node_core::{
     cluster::{
         Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Place, Role, Routing, Run,
-        Sequencer, SequencerOptions, ShardId,
+        Sequencer, SequencerOptions, ShardId, Unused,
         control::{Request, Response},
     },
     slot::SlotSet,
@@ -323,6 +323,12 @@ impl Cluster {
         let replication = &self.running.get()?.replication;
         let sequencer = self.sequencer.lock().unwrap_or_else(PoisonError::into_inner);
         sequencer.place(&replication.progress.lock(), now)
+    }
+
+    /// Returns the note that this node leaves at its stop instead of a snapshot, if any.
+    pub fn unused(&self) -> Option<Unused> {
+        let replication = &self.running.get()?.replication;
+        self.sequencer.lock().unwrap_or_else(PoisonError::into_inner).unused(&replication.progress.lock())
     }
 
     /// Returns whether the store has had a full copy of its shard, if this node replicates at all.

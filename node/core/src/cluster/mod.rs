@@ -97,4 +97,4 @@ pub use tenure::{Holding, Tenure};
 pub use texts::{Texts, TooLarge, Topic};
 pub use transfers::{Following, MayNotGive, Offer, OfferReply, SlotOverride, Transfers};
 pub use voters::{Group, choose_voters, choose_witness};
-pub use warm::{Outdated, Place, Saved, Warm};
+pub use warm::{Outdated, Place, Saved, Unused, Warm};

@@ -9,7 +9,7 @@
 
 use clock::{Incarnation, Now, Origin, Time};
 
-use super::{Epoch, Held, Saved, Warm, warm::Stage};
+use super::{Epoch, Held, Run, Saved, Unused, Warm, warm::Stage};
 use crate::{slot::SlotSet, store::Store};
 
 /// The progress of a node; see the module documentation.
@@ -160,6 +160,12 @@ impl Progress {
             _ => self.held().filter(|_| self.failed_over.1 == failed_over),
         }
         .filter(|_| is_settled)
+    }
+
+    /// Returns the note for a process that stops in this `run`, if it has not got beyond loading its snapshot.
+    pub(super) fn unused(&self, run: Run) -> Option<Unused> {
+        let (warm, _) = self.warm.as_ref().filter(|(_, stage)| *stage == Stage::Loaded)?;
+        warm.last_of.map(|_| Unused { saved_by: warm.place.run, run })
     }
 
     pub(super) fn warm(&self) -> Option<&Warm> {

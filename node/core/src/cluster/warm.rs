@@ -6,7 +6,8 @@
 //! - **A replica** loads the snapshot if the history has continued since, and no slots have arrived. Its primary then
 //!   knows of every delete since, and sends only what the snapshot lacks. The replica serves nothing before that.
 //! - **A primary** loads the snapshot of its own clean stop, if the map still named that run: no node has served the
-//!   shard since. The [`Controller`](super::Controller) promotes it as after a hand-over.
+//!   shard since. The [`Controller`](super::Controller) promotes it as after a hand-over. A process that is
+//!   stopped while it loads leaves a [note](Unused), so the same holds for the next one.
 //! - **With `accept_loss`** a primary loads any snapshot of its shard, if no node has a live copy.
 //!
 //! If the history breaks before a replica has caught up, it drops what it has loaded.
@@ -44,12 +45,22 @@ pub struct Place {
 pub struct Warm {
     /// Where it was written.
     pub place: Place,
-    /// Whether it was written at a clean stop.
-    pub is_of_stop: bool,
+    /// The run whose last state it has, if it was written at a clean stop.
+    pub last_of: Option<Run>,
     /// Whether other regions may have had its keys.
     pub is_linked: bool,
     /// Whether the operator accepts that later changes are lost.
     pub accepts_loss: bool,
+}
+
+/// The note of a process that has begun to load the snapshot of a clean stop, and has stopped before it did anything
+/// else. The snapshot has the last state of that process, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unused {
+    /// The run that has written the snapshot.
+    pub(super) saved_by: Run,
+    /// The run of the process.
+    pub(super) run: Run,
 }
 
 /// What a node tells the leader about its snapshot.
@@ -57,7 +68,7 @@ pub struct Warm {
 pub struct Saved {
     /// What it holds.
     pub held: Held,
-    /// The run whose last state it has, if it was written at a clean stop.
+    /// See [`Warm::last_of`].
     pub last_of: Option<Run>,
     /// See [`Warm::is_linked`].
     pub is_linked: bool,
@@ -109,6 +120,13 @@ impl Place {
 }
 
 impl Warm {
+    /// Takes the note of an earlier process into account, if it is about this snapshot.
+    #[must_use]
+    pub fn with_note(self, note: Option<Unused>) -> Self {
+        let later = note.filter(|note| note.saved_by == self.place.run).map(|note| note.run);
+        Self { last_of: self.last_of.map(|run| later.unwrap_or(run)), ..self }
+    }
+
     /// Loads the snapshot with `read`, if it fits the first map that gives this run a role.
     ///
     /// # Errors
@@ -170,8 +188,7 @@ impl Warm {
     }
 
     pub(super) fn saved(&self) -> Saved {
-        let Self { place, is_of_stop, is_linked, accepts_loss } = self;
-        let last_of = is_of_stop.then_some(place.run);
-        Saved { held: place.held, last_of, is_linked: *is_linked, accepts_loss: *accepts_loss }
+        let Self { ref place, last_of, is_linked, accepts_loss } = *self;
+        Saved { held: place.held, last_of, is_linked, accepts_loss }
     }
 }

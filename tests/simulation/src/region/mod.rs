@@ -53,7 +53,7 @@ use std::{
 
 use clock::{Offset, RegionId, State, Time};
 use node_core::{
-    cluster::{Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run, Shard, ShardId},
+    cluster::{Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run, Shard, ShardId, Unused},
     slot::{Slot, SlotRange, SlotSet},
 };
 use rand::{RngExt, SeedableRng};
@@ -196,6 +196,8 @@ pub struct Region {
     disk: Option<State>,
     /// The snapshots on the disks of the processes.
     snapshots: BTreeMap<usize, Vec<u8>>,
+    /// The notes beside them.
+    unused: BTreeMap<usize, Unused>,
     /// How many starts have loaded one.
     pub(crate) warm_starts: u64,
 }
@@ -305,6 +307,7 @@ impl Region {
             known: Cell::default(),
             disk: None,
             snapshots: BTreeMap::new(),
+            unused: BTreeMap::new(),
             warm_starts: 0,
             random,
         };

@@ -18,6 +18,8 @@ use crate::Broken;
 pub(super) const SAVE_MS: u64 = 500;
 /// How long a node is down after a clean stop.
 const DOWN_MS: Range<u64> = 1..400;
+/// One of this many processes is stopped while it loads its snapshot.
+const STOPPED_LOADING: u32 = 8;
 
 impl Region {
     /// Lets a node save a snapshot, or stops one or all nodes with one.
@@ -44,7 +46,11 @@ impl Region {
     }
 
     fn stop_cleanly(&mut self, index: usize) {
-        self.save(index, true);
+        let process = &self.processes[index];
+        match process.sequencer.unused(&process.progress) {
+            Some(note) => _ = self.unused.insert(index, note),
+            None => self.save(index, true),
+        }
         let time = Duration::from_millis(self.random.random_range(DOWN_MS));
         self.fail_with(index, ProcessFault::Ends, time);
     }
@@ -62,11 +68,12 @@ impl Region {
     /// Tells a process that has just started of the snapshot on its disk.
     pub(super) fn find_snapshot(&mut self, index: usize) {
         let Some(file) = self.snapshots.get(&index) else { return };
-        let mut warm = open(file).1.warm(self.make.accepts_loss).expect("the node belongs to a cluster");
+        let warm = open(file).1.warm(self.make.accepts_loss).expect("the node belongs to a cluster");
+        let mut warm = warm.with_note(self.unused.get(&index).copied());
         if self.broken == Some(Broken::TrustsOldSnapshots) {
             let shard = self.raft.map().shard_of(warm.place.node).map(|(_, shard)| shard);
             shard.inspect(|shard| (warm.place.run, warm.place.held.incarnation) = (shard.run, shard.incarnation));
-            warm.is_of_stop = true;
+            warm.last_of = Some(warm.place.run);
         }
         self.processes[index].progress = Progress::with_snapshot(warm);
         self.processes[index].sequencer.expect_snapshot();
@@ -84,6 +91,11 @@ impl Region {
         let Ok(outcome) = Warm::load(store, map, (&mut process.progress, process.sequencer.transfers_mut()), read);
         self.warm_starts += u64::from(outcome.is_ok());
         note!(self, "{index} loads its snapshot: {outcome:?}");
+        if outcome.is_ok() && !self.are_faults_suspended && self.random.random_ratio(1, STOPPED_LOADING) {
+            let injuries = self.injuries.len();
+            self.stop_cleanly(index);
+            return self.injuries.truncate(injuries);
+        }
         self.soon(index, 30, What::Worked(id, Outcome::Done));
     }
 

@@ -35,6 +35,22 @@ fn region_keeps_its_keys_through_a_rolling_restart_and_a_stop_of_all_nodes() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
+fn primary_that_is_stopped_while_it_loads_keeps_its_keys() {
+    with_lab(&[&ALONE[..], &[AT_STOP]].concat(), |lab| {
+        let region = &mut lab.regions[0];
+        let fill = "for n = 1, 50000 do redis.call('SADD', '{a}' .. n, n) end return 1";
+        primary(region)?.run::<u8>(&["EVAL", fill, "1", "{a}"])?;
+        restart_all(region, terminate)?;
+        let loads = |node: &Node| has_logged(node, "loading the snapshot").unwrap_or(false);
+        until("a node loads", || Ok(region.nodes.iter().position(loads)))?;
+        restart_all(region, terminate)?;
+        ensure!(primary(region)?.run::<u64>(&["DBSIZE"])? == 50_000, "keys are lost");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn old_snapshots_are_only_served_if_that_is_accepted() {
     for flags in [&[][..], &[ACCEPT_LOSS]] {
         with_lab(&[&ALONE[..], flags].concat(), |lab| {

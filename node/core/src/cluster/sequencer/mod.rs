@@ -46,7 +46,7 @@ pub use self::{
     holds::Hold,
 };
 use super::{
-    Followers, Held, Holding, Place, Progress, ReportReply, Saved,
+    Followers, Held, Holding, Place, Progress, ReportReply, Saved, Unused,
     command::Founder,
     controller::Report,
     id::{NodeId, Run},
@@ -148,6 +148,11 @@ impl Sequencer {
     /// Returns the place of a snapshot that begins `now`, if the node can write one.
     pub fn place(&self, progress: &Progress, now: Time) -> Option<Place> {
         Place::of(self.carry_out.carried(), (self.me, self.run), progress, now)
+    }
+
+    /// Returns the note that a node leaves at its stop instead of a snapshot, if any.
+    pub fn unused(&self, progress: &Progress) -> Option<Unused> {
+        progress.unused(self.run)
     }
 
     /// Returns the map by which clients are routed.
