@@ -21,12 +21,14 @@ const ROUNDS: u64 = 3;
 const CALLGRIND: [&str; 3] = ["valgrind", "--tool=callgrind", "--separate-threads=yes"];
 
 /// What another client sends beforehand. Each case adds to the one before.
-const CASES: [(&str, &[&str]); 5] = [
+const CASES: [(&str, &[&str]); 7] = [
     ("defaults", &[]),
     ("S3-FIFO, compression", &["CONFIG SET maxmemory 1gb maxmemory-policy allkeys-s3fifo compress-from 4kb"]),
     ("and 10,000 tracked keys", &["CLIENT TRACKING ON"]),
     ("and a tracked prefix", &["CLIENT TRACKING ON BCAST PREFIX tracked:"]),
-    ("and a restricted user", &["ACL SETUSER default resetkeys ~key:* -@dangerous"]),
+    ("and a user with a prefix", &["ACL SETUSER default resetkeys ~key:* ~tracked:*"]),
+    ("the second prefix", &["ACL SETUSER default resetkeys ~tracked:* ~key:*"]),
+    ("another pattern", &["ACL SETUSER default resetkeys ~k?y:* ~tracked:*"]),
 ];
 
 fn main() -> Result<()> {

@@ -254,6 +254,7 @@ impl Worker {
         turn: &Turn<'_>,
     ) -> Admission {
         if !session.login.is_free
+            && !session.login.shortcut.allows(command, &args)
             && let Err(denial) = self.server.check(session, command, args)
         {
             return Admission::No(denial);

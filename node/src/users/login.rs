@@ -39,7 +39,7 @@ pub(crate) struct Login {
     user: Option<Arc<User>>,
     /// Whether the user may send any request, so that nothing has to be checked.
     pub(crate) is_free: bool,
-    shortcut: Shortcut,
+    pub(crate) shortcut: Shortcut,
     /// The version of the node's users that `user` is from; 0 if that is unknown.
     version: u64,
     /// The user whose script a proxy has forwarded, while it runs.
@@ -144,14 +144,11 @@ impl Server {
     }
 
     /// Checks the request of a client that is not [free](Login::is_free). Its keys are as they are stored.
-    #[inline(always)]
-    pub(crate) fn check(&self, session: &Session, command: &Command, args: Args<'_>) -> Result<(), Failure> {
-        let is_allowed = session.login.shortcut.allows(command, args, transaction::database(session));
-        if is_allowed { Ok(()) } else { self.check_fully(session, command, args) }
-    }
-
     #[inline(never)]
-    fn check_fully(&self, session: &Session, command: &Command, args: Args<'_>) -> Result<(), Failure> {
+    pub(crate) fn check(&self, session: &Session, command: &Command, args: Args<'_>) -> Result<(), Failure> {
+        if session.login.shortcut.allows_in(transaction::database(session), command, args) {
+            return Ok(());
+        }
         let Some(user) = session.login.user() else {
             let refusal = || self.refuse_stranger(&session.client, "NOAUTH Authentication required.");
             return if command.is(Flags::NO_AUTH) { Ok(()) } else { Err(refusal()) };

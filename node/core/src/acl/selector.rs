@@ -109,7 +109,7 @@ impl Selector {
         let patterns = self.keys.iter().flatten().filter(|pattern| pattern.is_prefix);
         let some = patterns.map(|pattern| (&pattern.text[..pattern.text.len() - 1], pattern.access));
         all.into_iter().chain(some).map(|(text, access)| {
-            Prefix::new(text, |row| self.commands.contains(row.id) && access.contains(row.keys[0].access))
+            Prefix::new(text, |id| self.commands.contains(id), |row| access.contains(row.keys[0].access))
         })
     }
 

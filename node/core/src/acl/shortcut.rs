@@ -2,13 +2,16 @@
 //! of the user's first prefixes. All others take the full check.
 
 use crate::{
-    command_table::{Command, Flags, TABLE},
+    command_table::{Command, CommandId, Flags, TABLE},
     database::Database,
-    resp::Args,
+    resp::{Args, Start},
 };
 
 /// How many prefixes a shortcut has at most, since each connection has its own.
 const PREFIXES_MAX: usize = 16;
+
+/// As an unsigned number, it is more than the length of any key.
+const FORBIDDEN: i8 = -1;
 
 /// Requests that are known to be allowed. The default allows none.
 #[derive(Clone, Debug, Default)]
@@ -18,14 +21,14 @@ pub struct Shortcut {
 }
 
 /// A prefix of keys, and the commands that may do with such a key all that they can.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Prefix {
-    /// One bit for each row of the table.
-    commands: [u64; TABLE.len().div_ceil(64)],
+    /// For each row of the table: the length of `start`, or [`FORBIDDEN`]. So one comparison checks the command, and that
+    /// the key is long enough.
+    lengths: [i8; TABLE.len()],
     text: Box<[u8]>,
-    /// The first eight bytes of the text as a number, and the bits that they cover.
-    word: u64,
-    mask: u64,
+    /// Stored keys that begin like this are allowed, whichever database is selected.
+    start: Start,
 }
 
 impl Shortcut {
@@ -36,32 +39,46 @@ impl Shortcut {
 
     /// Returns `true` if a request is allowed. `false` decides nothing. Its keys are as they are stored.
     #[inline(always)]
-    pub fn allows(&self, command: &Command, args: Args<'_>, database: Database) -> bool {
+    pub fn allows(&self, command: &Command, args: &Args<'_>) -> bool {
+        self.first.allows(command, args) || self.others.iter().any(|prefix| prefix.allows(command, args))
+    }
+
+    /// As [`allows`](Self::allows). It is slower, and also knows long prefixes and all databases.
+    #[inline]
+    pub fn allows_in(&self, database: Database, command: &Command, args: Args<'_>) -> bool {
         let Some(name) = args.get(1).and_then(|key| database.name_of(key)) else { return false };
-        self.first.allows(command, name) || self.others.iter().any(|prefix| prefix.allows(command, name))
+        let allows = |it: &Prefix| it.lengths[command.id as usize] != FORBIDDEN && name.starts_with(&it.text);
+        allows(&self.first) || self.others.iter().any(allows)
     }
 }
 
 impl Prefix {
-    pub(super) fn new(text: &[u8], is_allowed: impl Fn(&Command) -> bool) -> Self {
-        let start = text.iter().take(size_of::<u64>());
-        let word = start.clone().rfold(0, |word, byte| word << 8 | u64::from(*byte));
-        let mut prefix =
-            Self { text: text.into(), word, mask: start.fold(0, |mask, _| mask << 8 | 0xff), ..Self::default() };
+    /// `has_command` returns whether the selector has a command, and `has_access` whether the pattern lets it use a key.
+    pub(super) fn new(
+        text: &[u8],
+        has_command: impl Fn(CommandId) -> bool,
+        has_access: impl Fn(&Command) -> bool,
+    ) -> Self {
+        // The empty prefix also matches the stored keys of other databases. Their prefixes are not ASCII.
+        let is_plain = text.first().map_or_else(|| has_command(CommandId::Select), u8::is_ascii);
+        let start = if is_plain { Start::new(text) } else { Start::default() };
+        let mut prefix = Self { text: text.into(), start, ..Self::default() };
         // SORT_RO has one key, too.
-        for row in TABLE.iter().filter(|row| row.has_only_first_key && !row.is(Flags::PATTERNS) && is_allowed(row)) {
-            prefix.commands[row.id as usize / 64] |= 1 << (row.id as usize % 64);
+        let rows = TABLE.iter().filter(|row| row.has_only_first_key && !row.is(Flags::PATTERNS));
+        for row in rows.filter(|row| has_command(row.id) && has_access(row)) {
+            prefix.lengths[row.id as usize] = text.len().try_into().unwrap_or(i8::MAX);
         }
         prefix
     }
 
     #[inline(always)]
-    fn allows(&self, command: &Command, name: &[u8]) -> bool {
-        let matches = match name.first_chunk() {
-            Some(start) if u64::from_le_bytes(*start) & self.mask != self.word => false,
-            Some(start) if self.text.len() <= start.len() => true,
-            _ => name.starts_with(&self.text),
-        };
-        matches && self.commands[command.id as usize / 64] & 1 << (command.id as usize % 64) != 0
+    fn allows(&self, command: &Command, args: &Args<'_>) -> bool {
+        args.begins_with(1, i32::from(self.lengths[command.id as usize]).cast_unsigned(), &self.start)
+    }
+}
+
+impl Default for Prefix {
+    fn default() -> Self {
+        Self { lengths: [FORBIDDEN; _], text: Box::default(), start: Start::default() }
     }
 }

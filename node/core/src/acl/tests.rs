@@ -12,7 +12,7 @@ use crate::{
     command_table::{TABLE, resolve},
     database::Database,
     limits::USER_RULES_MAX,
-    resp::ArgsBuf,
+    resp::{ArgsBuf, Limits, Parsed, Parser},
 };
 
 pub(super) const DIALECT: Dialect = Dialect { hash, all_channels: false };
@@ -73,16 +73,18 @@ proptest! {
 
     #[test]
     fn shortcut_allows_nothing_that_the_full_check_denies(
-        rules in "(\\+@all|\\+@read|\\+set) (%R|%W|)~a{0,10}[*?]?( %R~a{0,9}b\\*)?( \\(\\+del ~b\\*\\))?",
-        key in "a{0,10}b?x{0,9}",
-        (stored, selected) in (0..2_i64, 0..2_i64),
+        rules in "(\\+@all|\\+@read|\\+set) (%R|%W|)~a{0,18}[*?]?( %R~a{0,9}b\\*)?( \\(\\+del ~b\\*\\))?",
+        key in "a{0,18}b?x{0,9}",
+        name in "a{0,20}",
+        (stored, selected) in select(vec![(0, 0), (1, 0), (1, 1)]),
     ) {
         // No pattern may follow the one for all keys.
         prop_assume!(!rules.contains(" ~* %"));
         let (user, [stored, database]) = (user(&rules), [stored, selected].map(|it| Database::new(it).unwrap()));
-        let args: ArgsBuf = [b"name", &stored.stored(key.as_bytes())[..], b"GET", b"b"].into_iter().collect();
+        let args: ArgsBuf = [name.as_bytes(), &stored.stored(key.as_bytes())[..], b"GET", b"b"].into_iter().collect();
         let shortcut = user.shortcut();
-        for command in TABLE.iter().filter(|command| shortcut.allows(command, args.as_args(), database)) {
+        let allows = |command| shortcut.allows(command, &args.as_args()) || shortcut.allows_in(database, command, args.as_args());
+        for command in TABLE.iter().filter(|command| allows(command)) {
             prop_assert_eq!(user.check(&Request { command, args: args.as_args(), database }), Ok(()), "{}", command.name);
         }
     }
@@ -91,6 +93,18 @@ proptest! {
     fn any_file_is_read_or_refused(text in "(user |u |[-+~%&(><#!@|)R \n]|get|all|config){0,30}") {
         _ = file::parse(text.as_bytes(), DIALECT);
     }
+}
+
+#[test]
+fn shortcut_knows_keys_of_any_length_as_clients_send_them() {
+    let allows = |rules, key: &str| {
+        let (request, mut parser) = (format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len()), Parser::new());
+        let Ok(Parsed::Request { args, .. }) = parser.parse(request.as_bytes(), &Limits::default()) else { panic!() };
+        user(rules).shortcut().allows(resolve(args).unwrap(), &args)
+    };
+    assert!(allows("+@all -@dangerous ~*", "") && allows("+get ~a*", "a") && allows("+get ~a* ~b:*", "b:1"));
+    assert!(allows("+get ~sixteen:letters:*", "sixteen:letters:1"));
+    assert!(!allows("+get ~sixteen:letters:*", "Sixteen:letters:1") && !allows("+get ~ab*", "a"));
 }
 
 #[test]

@@ -17,6 +17,35 @@ pub(super) struct Span {
     pub(super) len: u32,
 }
 
+/// Up to 16 bytes, prepared for [`Args::begins_with`]. The default matches no argument.
+#[derive(Clone, Copy, Debug)]
+pub struct Start {
+    /// The length less 16, which wraps.
+    offset: usize,
+    /// The bytes, at the end of two words, each with the bits that they cover.
+    words: [(u64, u64); 2],
+}
+
+impl Start {
+    const BYTES: usize = 16;
+
+    /// Prepares `text`. If it is too long, the result matches no argument.
+    pub fn new(text: &[u8]) -> Self {
+        let Some(unused) = Self::BYTES.checked_sub(text.len()) else { return Self::default() };
+        let (mut words, mut masks) = ([[0; _]; 2], [[0; _]; 2]);
+        words.as_flattened_mut()[unused..].copy_from_slice(text);
+        masks.as_flattened_mut()[unused..].fill(u8::MAX);
+        let words = [0, 1].map(|at| (u64::from_le_bytes(words[at]), u64::from_le_bytes(masks[at])));
+        Self { offset: unused.wrapping_neg(), words }
+    }
+}
+
+impl Default for Start {
+    fn default() -> Self {
+        Self { offset: 0, words: [(u64::MAX, 0); 2] }
+    }
+}
+
 /// A borrowed view of the arguments of one request, the command's name first.
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
@@ -51,6 +80,18 @@ impl<'a> Args<'a> {
     #[inline]
     pub fn get(&self, index: usize) -> Option<&'a [u8]> {
         self.spans.get(index).map(|&span| self.slice(span))
+    }
+
+    /// Returns `true` if the argument at `index` has at least `len_min` bytes and begins with `start`, which must not be
+    /// longer than that. It compares the 16 bytes that end with the start, so it returns `false` where there are fewer.
+    /// In RESP, at least 16 bytes precede each argument of a command.
+    #[inline(always)]
+    pub fn begins_with(&self, index: usize, len_min: u32, start: &Start) -> bool {
+        let Some(span) = self.spans.get(index).filter(|span| span.len >= len_min) else { return false };
+        let Some(rest) = self.bytes.get(start.offset.wrapping_add(span.start as usize)..) else { return false };
+        let ([first, second, ..], _) = rest.as_chunks() else { return false };
+        let fits = |bytes: &[u8; 8], (word, mask): (u64, u64)| u64::from_le_bytes(*bytes) & mask == word;
+        fits(second, start.words[1]) && fits(first, start.words[0])
     }
 
     /// Returns the arguments in order.

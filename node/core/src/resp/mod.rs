@@ -14,7 +14,7 @@ pub mod reply;
 pub mod request;
 pub mod value;
 
-pub use args::{Args, ArgsBuf};
+pub use args::{Args, ArgsBuf, Start};
 pub use pipeline::Pipeline;
 pub use reply::{Protocol, Reply};
 pub use request::{Limits, Parsed, Parser, ProtocolError};
