@@ -21,6 +21,7 @@ use std::{
         },
     },
     thread::Thread,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use clock::Time;
@@ -127,9 +128,10 @@ impl Users {
     /// [`UsersError`]; nothing changed.
     pub fn configure(&self, auth: &Auth, now: Time) -> Result<(), UsersError> {
         let (password, file) = (auth.password().map_err(UsersError::Password)?, configured(auth)?);
+        let written = auth.aclfile.as_deref().map_or(now, |path| written_at(path, now));
         self.change(|state| {
             let hash = password.as_ref().map(hash_of);
-            state.users.configure(file, hash, now);
+            state.users.configure(file, written, hash, now);
             if state.configured != password {
                 state.users.require(hash);
                 (state.configured, state.password) = (password.clone(), password);
@@ -347,6 +349,18 @@ pub fn configured(auth: &Auth) -> Result<Vec<User>, UsersError> {
 fn read(path: &Path, dialect: Dialect) -> Result<Vec<User>, UsersError> {
     let text = config::text::read(path).map_err(|error| UsersError::Io(path.to_owned(), error))?;
     file::parse(&text, dialect).map_err(|error| UsersError::File(path.to_owned(), error))
+}
+
+/// Returns the latest time at which a file may have been written, by the clock of this node.
+fn written_at(path: &Path, now: Time) -> Time {
+    // The kernel stamps files with a coarse clock.
+    const SLACK_MS: u64 = 100;
+    // Reproducible images and packages give all files a time in 1970 or 1980.
+    const MADE_UP_BEFORE: Duration = Duration::from_secs(1_000_000_000);
+    let modified = fs::metadata(path).and_then(|it| it.modified()).ok();
+    let age = modified.filter(|at| *at > UNIX_EPOCH + MADE_UP_BEFORE).and_then(|at| at.elapsed().ok());
+    let age_ms = age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+    Time::from_unix_ms((now.unix_ms() + SLACK_MS).saturating_sub(age_ms))
 }
 
 /// Replaces a file, so that a reader finds either the old or the new content. Only its owner may read it.

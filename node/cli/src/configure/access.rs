@@ -31,7 +31,7 @@ const PERMISSIONS: [(&str, &str); 3] = [
         "monitor",
         "resetchannels -@all +ping +select +info +role +dbsize +config|get +client|list +client|setname +client|setinfo \
          +cluster|info +cluster|nodes +cluster|shards +cluster|slots +latency|latest +latency|histogram +memory|stats \
-         +slowlog|len +region|status +region|lag",
+         +slowlog|len +time +region|status +region|lag",
     ),
 ];
 

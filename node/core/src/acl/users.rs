@@ -92,7 +92,7 @@ impl Users {
 
     /// Returns what has to be persisted; `None` if the configuration says it all.
     pub fn saved(&self) -> Option<&Saved> {
-        (!self.saved.changes.is_empty()).then_some(&self.saved)
+        (!self.saved.changes.is_empty() || self.is_in_file(self.saved.password)).then_some(&self.saved)
     }
 
     /// Returns the names whose user was added, changed or deleted since the last call.
@@ -101,18 +101,22 @@ impl Users {
     }
 
     /// Takes the configuration, at the start and at a reload. A password that a client has set stays in use until the
-    /// configured one changes.
-    pub fn configure(&mut self, file: Vec<User>, password: Option<Hash>, now: Time) {
+    /// configured one changes. A line does not replace a change that was made after the file was `written`.
+    pub fn configure(&mut self, file: Vec<User>, written: Time, password: Option<Hash>, now: Time) {
         let before = self.set_file(file);
         let differs = |name: &&String| before.get(*name) != self.saved.lines.get(*name);
         let edited: BTreeSet<_> = before.keys().chain(self.saved.lines.keys()).filter(differs).cloned().collect();
         for name in edited {
-            if self.saved.changes.get(&name).is_some() {
+            let is_removed = !self.file.contains_key(&name);
+            if self.saved.changes.get(&name).is_some_and(|change| is_removed || change.at <= written) {
                 self.saved.changes.set(&name, self.file.get(&name).map(|user| text(user, &NO_REQUEST)), now);
             }
         }
         let is_changed = self.saved.changes.get(DEFAULT).is_some_and(|text| text.code.is_some());
-        if std::mem::replace(&mut self.saved.password, password) != password && password.is_some() && is_changed {
+        let former = std::mem::replace(&mut self.saved.password, password);
+        // ACL SAVE writes `requirepass` to the file, where it would hide its successor.
+        let is_hidden = is_changed || self.is_in_file(former) && !self.is_in_file(password);
+        if former != password && password.is_some() && is_hidden {
             self.set_password(password, now);
         }
         self.resolve_all();
@@ -133,7 +137,7 @@ impl Users {
         self.require(password);
     }
 
-    /// Returns whether `requirepass` is set. Rules for the passwords of `default` remove it.
+    /// Returns whether `requirepass` is set. The rule `nopass` for `default` removes it.
     pub const fn has_password(&self) -> bool {
         self.password.is_some()
     }
@@ -154,7 +158,8 @@ impl Users {
             let user = user.with(rules.iter().copied(), self.dialect).map_err(ChangeError::Rule)?;
             self.change([(name, Some(text(&user, &request)))].into_iter(), now).map_err(ChangeError::TooLarge)?;
         }
-        if name == DEFAULT && has_passwords {
+        // Other rules only hide `requirepass`. It has to apply again if a file gives `default` the rule `nopass`.
+        if name == DEFAULT && has_passwords && self.defined(name).is_some_and(|user| user.needs_no_password()) {
             self.password = None;
         }
         self.resolve(name);
@@ -177,7 +182,9 @@ impl Users {
     /// # Errors
     /// [`TooLarge`]; nothing changed.
     pub fn load(&mut self, file: Vec<User>, now: Time) -> Result<(), TooLarge> {
-        let mut texts: BTreeMap<_, _> = self.present.keys().map(|name| (name.clone(), None)).collect();
+        // Other nodes may keep the line of a removed user. An empty text hides it, and is never forgotten.
+        let removal = |name: &String| (name.clone(), (name != DEFAULT && self.file.contains_key(name)).then(Vec::new));
+        let mut texts: BTreeMap<_, _> = self.present.keys().map(removal).collect();
         texts.extend(file.iter().map(|user| (user.name().to_owned(), Some(text(user, &NO_REQUEST)))));
         self.change(texts.iter().map(|(name, text)| (name.as_str(), text.clone())), now)?;
         self.set_file(file);
@@ -213,6 +220,12 @@ impl Users {
         }
         self.saved.changes = changes;
         Ok(())
+    }
+
+    /// Returns whether the file gives `default` this password.
+    fn is_in_file(&self, password: Option<Hash>) -> bool {
+        let user = self.file.get(DEFAULT).filter(|user| !user.needs_no_password());
+        user.zip(password).is_some_and(|(user, password)| user.accepts(&password))
     }
 
     /// Returns the digests of the file before.
@@ -275,7 +288,7 @@ mod tests {
     fn start(saved: Option<&Saved>, file: &str, password: Option<&str>, second: u64) -> Users {
         let mut users = Users::new(saved.cloned().unwrap_or_default(), DIALECT);
         let password = password.map(|password| (DIALECT.hash)(password.as_bytes()));
-        users.configure(file::parse(file.as_bytes(), DIALECT).unwrap(), password, at(second));
+        users.configure(file::parse(file.as_bytes(), DIALECT).unwrap(), at(second), password, at(second));
         users.require(password);
         users
     }
@@ -311,6 +324,22 @@ mod tests {
     }
 
     #[test]
+    fn file_that_is_older_than_a_change_does_not_undo_it() {
+        let mut node = start(None, "", None, 1);
+        set(&mut node, "u on >a", 2).unwrap();
+        node.delete("u", at(4));
+        node.configure(file::parse(b"user u on >a", DIALECT).unwrap(), at(3), None, at(5));
+        assert_eq!(accepted(&node, "u"), "");
+    }
+
+    #[test]
+    fn requirepass_can_be_changed_after_it_was_written_to_the_file() {
+        let mut node = start(None, "", Some("a"), 1);
+        node.note_written();
+        assert_eq!(accepted(&start(node.saved(), "user default on >a", Some("b"), 2), "default"), "b");
+    }
+
+    #[test]
     fn deleted_user_of_the_file_stays_deleted() {
         let mut node = start(None, "user u on >a", None, 1);
         assert!(node.delete("u", at(2)) && !node.delete("u", at(2)) && !node.delete("default", at(2)));
@@ -338,6 +367,14 @@ mod tests {
         let rotated = start(node.saved(), "", Some("b"), 6);
         assert_eq!(accepted(&rotated, "default"), "b");
         assert!(rotated.default_user().line().ends_with(b"-keys"));
+    }
+
+    #[test]
+    fn requirepass_applies_again_when_a_file_is_loaded() {
+        let mut node = start(None, "", Some("a"), 1);
+        set(&mut node, "default >c", 2).unwrap();
+        node.load(Vec::new(), at(3)).unwrap();
+        assert_eq!(accepted(&node, "default"), "a");
     }
 
     #[test]
