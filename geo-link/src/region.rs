@@ -252,6 +252,11 @@ impl Region {
         self.links(|links| links.has_caught_up())
     }
 
+    /// See [`Links::is_being_refilled`].
+    pub fn is_being_refilled(&self) -> bool {
+        self.links(|links| links.is_being_refilled())
+    }
+
     /// Returns whether the store is complete and has evicted nothing.
     pub(crate) fn has_everything(&self) -> bool {
         self.is_complete() && self.links(|links| links.has_everything(&self.store))

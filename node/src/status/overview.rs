@@ -22,10 +22,12 @@ use serde_json::{Value, json};
 use super::Status;
 use crate::{process, server::Server};
 
+const REFILLS: &str = "this node is getting the data of the other regions";
+
 /// What a node tells the admin server of another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Summary {
-    /// Why the node is not ready.
+    /// Why the node is not ready, or should get no clients from other regions.
     not_ready: Option<String>,
     /// Whether it hands its shard over, or has done so.
     is_leaving: bool,
@@ -72,7 +74,10 @@ impl Summary {
         });
         let progress = server.links.with(|region| region.progress(server.clock.now())).unwrap_or_default();
         let is_leaving = server.ending.is_cancelled() || server.cluster.is_replica();
-        Self { not_ready: server.readiness(now).err(), is_leaving, progress, figures }
+        // A node that has started during a cut is ready, and is refilled later.
+        let is_refilled = server.links.with(geo_link::Region::is_being_refilled) == Some(true);
+        let refills = || (is_refilled && !server.cluster.is_replica()).then(|| REFILLS.to_owned());
+        Self { not_ready: server.readiness(now).err().or_else(refills), is_leaving, progress, figures }
     }
 }
 

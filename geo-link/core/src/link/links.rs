@@ -128,6 +128,11 @@ impl<E> Links<E> {
         self.refill.has_caught_up()
     }
 
+    /// Returns whether a region that has all data is sending a clone. That cannot be so in all regions at once.
+    pub fn is_being_refilled(&self) -> bool {
+        self.refill.clones_complete()
+    }
+
     /// Returns whether a greeting recommends this node for a clone. The clone of a node that has evicted, or is owed
     /// values, would have gaps.
     pub fn has_everything(&self, store: &Store) -> bool {

@@ -255,6 +255,11 @@ impl Refill {
         self.stage == Stage::Through
     }
 
+    /// Returns whether a complete region is being cloned.
+    pub(crate) fn clones_complete(&self) -> bool {
+        matches!(self.stage, Stage::Cloning(region) if self.streams_of(region).any(|stream| stream.is_complete))
+    }
+
     /// Returns the region that is being cloned.
     pub(crate) const fn cloning(&self) -> Option<RegionId> {
         if let Stage::Cloning(region) = self.stage { Some(region) } else { None }

@@ -76,6 +76,33 @@ fn any_node_of_a_cluster_answers_for_all_its_shards() {
     });
 }
 
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn region_that_has_restarted_during_a_cut_is_unavailable_while_it_is_refilled() {
+    if !is_installed("curl") {
+        return;
+    }
+    with_lab(&of_one_node(&["--regions=a,b"]), |lab| {
+        let fill = "for n = 1, 20000 do redis.call('SET', n, redis.sha1hex(n)) end return 1";
+        lab.region("b").run::<u8>(&["EVAL", fill, "0"])?;
+        lab.until_caught_up()?;
+        lab.wan.partition(&["a"])?;
+        lab.regions[0].kill()?;
+        lab.regions[0].restart()?;
+        until_says(lab.region("a"), "", 200, "")?;
+
+        lab.wan.change("b", "a", &json!({ "rate_mbit": 0.1 }))?;
+        lab.wan.heal()?;
+        until_says(lab.region("a"), "", 503, "the data of the other regions")?;
+        until_says(lab.region("b"), "", 200, "")?;
+
+        lab.wan.change("b", "a", &json!({ "rate_mbit": 1_000 }))?;
+        until_says(lab.region("a"), "", 200, "")?;
+        ensure!(lab.region("a").run::<u64>(&["DBSIZE"])? == 20_000, "the region is available without all keys");
+        Ok(())
+    });
+}
+
 fn delay_to(lab: &Lab, to: &str, delay_ms: u32) -> Result<()> {
     let mut others = lab.regions.iter().filter(|region| region.name != to);
     others.try_for_each(|from| lab.wan.change(&from.name, to, &json!({ "delay_ms": delay_ms })))
