@@ -43,6 +43,7 @@ clients:
   service:
     type: ClusterIP
     annotations: {}
+    loadBalancerSourceRanges: []
     # Whether it also offers the admin port, 9379: for the console, and for clients that choose a region.
     admin: false
 
@@ -52,6 +53,9 @@ links:
     type: ClusterIP
     annotations: {}
     loadBalancerSourceRanges: []
+
+# Allows an upgrade while some nodes are not ready, such as one that repairs them. A shard can lose its keys then.
+upgradeWhileUnready: false
 
 node:
   # Any keys of config/reference.toml, by section. A change restarts the nodes, one at a time.
@@ -68,6 +72,7 @@ node:
     requests: { cpu: "1", memory: 2Gi }
     limits: { memory: 2Gi }
   # The volume holds the node's id and the cluster map, not the keys. It cannot change after the installation.
+  # Snapshots need twice `maxmemory`.
   storage:
     size: 1Gi
     # The cluster's default if empty.

@@ -166,6 +166,13 @@ impl Release<'_> {
         let primary = self.until_complete(2, 2)?.into_iter().find(|member| member.slots > 0).context("no primary")?;
         let [claim, pod] = [format!("pvc/state-{}", primary.pod), format!("pod/{}", primary.pod)];
         self.kubectl(&["delete", "--wait=false", &claim, &pod])?;
+        let is_whole = || Ok::<_, anyhow::Error>(self.nodes()?["status"]["readyReplicas"] == 4);
+        let is_replaced = || self.ids().is_ok_and(|ids| !ids.contains(&primary.id));
+        poll("the pod is not ready", || Ok((!is_whole()? || is_replaced()).then_some(())))?;
+        match self.helm(&["upgrade", "meridian", &chart(), "--reuse-values", "--dry-run=server"]) {
+            Ok(_) => ensure!(is_whole()?, "an upgrade is accepted while a node is down"),
+            Err(refusal) => ensure!(refusal.to_string().contains("only 3 of 4 nodes are ready"), "{refusal}"),
+        }
         poll("the node is replaced", || Ok((!self.ids()?.contains(&primary.id)).then_some(())))?;
         self.until_complete(2, 2).map(drop)
     }
@@ -194,11 +201,15 @@ impl Release<'_> {
         poll(&format!("{} has {shards} shards of {size} nodes", self.region), || {
             let (members, share) = (self.members()?, 16_384 / shards);
             let primaries = members.iter().filter(|member| member.slots.abs_diff(share) <= share / 20).count();
-            let set =
-                self.plane.read(&format!("/apis/apps/v1/namespaces/{}/statefulsets/meridian-node", self.region))?;
+            let set = self.nodes()?;
             let has_pods = ["replicas", "readyReplicas"].iter().all(|count| set["status"][count] == shards * size);
             Ok((has_pods && members.len() == shards * size && primaries == shards).then_some(members))
         })
+    }
+
+    /// Returns the StatefulSet.
+    fn nodes(&self) -> Result<serde_json::Value> {
+        self.plane.read(&format!("/apis/apps/v1/namespaces/{}/statefulsets/meridian-node", self.region))
     }
 
     fn members(&self) -> Result<Vec<Member>> {

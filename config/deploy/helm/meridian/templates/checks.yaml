@@ -24,9 +24,18 @@
 {{- fail "clients would have no port: set clients.plainText or secrets.clients" }}
 {{- end }}
 
+{{- if and (dig "node" "admin_tls" false .Values.node.config) (not .Values.secrets.clients) }}
+{{- fail "admin_tls needs the certificate secrets.clients" }}
+{{- end }}
+
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "meridian.name" .) "-node") }}
 {{- $installed := dig "metadata" "annotations" "meridian/region" "" . }}
 {{- if and $installed (ne $installed (include "meridian.region" $)) }}
 {{- fail (printf "this release is the region %s, and cannot become %s" $installed (include "meridian.region" $)) }}
+{{- end }}
+{{- /* Kubernetes restarts the last pods first, even if the only other node of their shard is down. */}}
+{{- $ready := int (dig "status" "readyReplicas" 0 .) }}
+{{- if and (gt $ready 0) (lt $ready (int .spec.replicas)) (not $.Values.upgradeWhileUnready) }}
+{{- fail (printf "only %d of %d nodes are ready, so a restart could empty a shard: wait, or set upgradeWhileUnready" $ready (int .spec.replicas)) }}
 {{- end }}
 {{- end }}

@@ -56,6 +56,9 @@ metadata:
   annotations: {{ toJson .Values.clients.service.annotations }}
 spec:
   type: {{ .Values.clients.service.type }}
+  {{- with .Values.clients.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector:
     {{- include "meridian.component" $node | nindent 4 }}
   ports:
