@@ -147,7 +147,9 @@ export function headline({ regions, links }) {
   }
   const unwell = regions.flatMap((region) => region.nodes ?? []).filter((node) => !isWell(node)).length;
   if (unwell) return ["warn", `${plural(unwell, "node")} ${unwell === 1 ? "is" : "are"} not ready`, lag];
-  const marked = links.filter((link) => link.tone !== "good").length;
-  if (marked) return ["warn", `${marked} of ${links.length} links ${marked === 1 ? "is" : "are"} not current`, lag];
+  for (const [tone, words] of [["warn", "not current"], ["unknown", "in an unknown state"]]) {
+    const marked = links.filter((link) => link.tone === tone).length;
+    if (marked) return ["warn", `${marked} of ${links.length} links ${marked === 1 ? "is" : "are"} ${words}`, lag];
+  }
   return ["good", links.length ? `All ${regions.length} regions are current` : `${regions[0].name} is serving`, lag];
 }
