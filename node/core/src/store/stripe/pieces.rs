@@ -351,7 +351,9 @@ impl Knowledge<'_> {
     fn has_missed(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let here = self.stripe.seen.of(self.slot);
         // The stamp of an expiry may lie after the last write of its origin, which the origin's own region knows.
-        let is_after_last = |seen: &Seen| self.sender.region == Some(origin.region()) && seen.at(origin) < time;
+        let is_after_last = |seen: &Seen| {
+            self.sender.region == Some(origin.region()) && seen.listed(origin).is_some_and(|last| last < time)
+        };
         origin.region() != self.stripe.hlc.origin().region()
             && !self.sender.seen.is_some_and(is_after_last)
             && !Self::has_had(&here, stamp)
