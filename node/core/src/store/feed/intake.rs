@@ -139,6 +139,7 @@ impl Intake {
         }
         let is_primary = stripe.hlc.origin().incarnation() != Incarnation::UNBORN;
         self.has_taken = self.is_move() && is_primary && store.owned().is_some_and(|owned| owned.contains(first));
+        let mut has_named_all = false;
         for item in items {
             // The data of a slot that was not requested would stay here without an owner.
             if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
@@ -152,7 +153,15 @@ impl Intake {
                 before.inspect(|(at, key, before)| stripe.report_arrival(*at, key, before, now.wall));
             } else {
                 self.take_of_slot(store, &mut stripe, item, now);
+                has_named_all = match item {
+                    FeedItem::SlotForgotten { .. } => true,
+                    FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => false,
+                    _ => has_named_all,
+                };
             }
+        }
+        if has_named_all {
+            self.drop_forgotten(store, &mut stripe, first, now);
         }
         drop(stripe);
         if self.restamping.as_ref().is_some_and(|(_, kept)| kept.len() > KEPT_MAX) {
@@ -160,6 +169,17 @@ impl Intake {
             self.drop_replaced(store);
         }
         Ok(())
+    }
+
+    /// Drops what the source of a whole slot has forgotten, while parts of large collections are still to come. The
+    /// end of the scan does so again, with the exact floor.
+    #[cold]
+    fn drop_forgotten(&self, store: &Store, stripe: &mut Stripe, slot: Slot, now: Now) {
+        let Some(whole @ Whole { forgotten: Some(forgotten), .. }) = self.whole.get(&slot) else { return };
+        let time = forgotten.latest.iter().map(|(_, time)| time).max().unwrap_or_default();
+        let (floor, rules_agree) = (Stamp { time, ..Stamp::ZERO }, !self.prefixes_differ(store));
+        let end = WholeEnd { source: self.source, rules_agree, floor, seen: &Seen::new(), now: now.wall };
+        stripe.finish_whole(slot, whole, end, &store.matrix());
     }
 
     /// Processes an item that is not about a single slot.

@@ -105,8 +105,12 @@ impl Lane {
         let mut looks = 0;
         let is_sent = scan.step(stripe, context, self.caught_up, &mut looks, emit);
         self.jobs.take_over(context);
-        if is_sent {
-            scan.stage = Stage::Ending;
+        let has_forgotten =
+            scan.whole && context.vocabulary == Vocabulary::All && stripe.floor(scan.slot) > Stamp::ZERO;
+        let has_just_sent = is_sent && !matches!(std::mem::replace(&mut scan.stage, Stage::Ending), Stage::Ending);
+        if has_just_sent && has_forgotten && !self.jobs.is_empty() {
+            // All keys were named, so the forgotten ones end in this run, and not after the large collections.
+            emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: stripe.forgotten(scan.slot) });
         }
         if !is_sent || !self.jobs.is_empty() {
             self.scan = Some(scan);
@@ -122,7 +126,7 @@ impl Lane {
                 emit(&if part.life == part.stamp { lack } else { FeedItem::Part { slot, part } });
             }
         }
-        if whole && context.vocabulary == Vocabulary::All && stripe.floor(slot) > Stamp::ZERO {
+        if has_forgotten {
             let mut forgotten = stripe.forgotten(slot);
             if context.other_region().is_some_and(|region| context.matrix.retired(region).is_some()) {
                 forgotten.widen_for(&seen.of(slot), &claimed, context.matrix);

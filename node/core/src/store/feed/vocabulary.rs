@@ -93,7 +93,8 @@ pub enum FeedItem<'a> {
         /// What the sender has seen.
         seen: Seen,
     },
-    /// What the sender has forgotten in a slot that it sends whole. The end of the scan follows.
+    /// What the sender has forgotten in a slot that it sends whole. The end of the scan follows. If that has to wait for
+    /// large collections, this item also comes as soon as all keys were named.
     SlotForgotten {
         /// The slot.
         slot: Slot,
