@@ -68,6 +68,8 @@ pub(in crate::store) struct Merged {
     pub(in crate::store) has_changed: bool,
     /// Whether something has changed that no stamp stands for.
     pub(in crate::store) is_regained: bool,
+    /// Whether members were dropped that lie under the key's floor already. The end of the copy will not show that.
+    pub(in crate::store) has_dropped_old: bool,
     /// Whether the piece has a live member, or an expiry.
     pub(in crate::store) shows_use: bool,
     /// Whether a copy has begun, and not ended.
@@ -411,6 +413,7 @@ impl Collection {
         };
         self.members.view().changes(from, (Time::ZERO, 0), look);
         merged.is_regained |= !ended.is_empty();
+        merged.has_dropped_old |= !ended.is_empty() && gone <= self.head.gone;
         for (name, rest) in ended {
             _ = match rest {
                 Some(rest) => self.members.set(rest.member(&name)),

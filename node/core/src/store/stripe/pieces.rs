@@ -222,7 +222,7 @@ impl Stripe {
                 self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             }
         }
-        if is_whole && !merged.is_copying && (merged.is_regained || is_old) {
+        if is_whole && (merged.has_dropped_old || !merged.is_copying && (merged.is_regained || is_old)) {
             self.note_regained(at, now);
         }
     }
