@@ -51,10 +51,15 @@ fn main() -> Result<()> {
     count_replication()
 }
 
+/// Returns the instructions of a request. It subtracts a short run from a long one, so connecting does not count.
 fn count(node: &LoneNode, request: Request) -> Result<u64> {
-    control("--zero", node.process.pid())?;
-    Flood::new(request, KEYS, 16).send_all(node.port, REQUESTS)?;
-    Ok(dump(node.process.pid(), node.dir.path(), "server::connection")? / REQUESTS)
+    let run = |requests| {
+        control("--zero", node.process.pid())?;
+        Flood::new(request, KEYS, 16).send_all(node.port, requests)?;
+        dump(node.process.pid(), node.dir.path(), "server::connection")
+    };
+    let short = run(REQUESTS / 10)?;
+    Ok((run(REQUESTS / 10 + REQUESTS)? - short) / REQUESTS)
 }
 
 /// Prints what a record costs the threads that run a link between two regions of one node.
