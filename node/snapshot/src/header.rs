@@ -8,7 +8,7 @@
 
 use clock::{Incarnation, Origin, RegionId, State, Time};
 use node_core::{
-    cluster::{NodeId, Place, Warm},
+    cluster::{NodeId, Place, Unused, Warm},
     store::Store,
 };
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,8 @@ impl Header {
     /// Returns what the cluster has to know, if this is the snapshot of one of its nodes.
     pub fn warm(&self, accepts_loss: bool) -> Option<Warm> {
         let place = self.place.clone()?;
-        Some(Warm { last_of: self.stop.map(|_| place.run), place, is_linked: self.is_linked, accepts_loss })
+        let (last_of, unused) = (self.stop.map(|_| place.run), Unused::default());
+        Some(Warm { last_of, unused, place, is_linked: self.is_linked, accepts_loss })
     }
 
     /// Checks whether a node may load this snapshot.

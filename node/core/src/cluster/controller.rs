@@ -401,7 +401,8 @@ impl Controller {
 /// Returns whether a snapshot has the last state of the run in which the shard's primary was promoted. That run may have
 /// ended before it learned of a hand-over, but not of a failover: its clock would have had to jump.
 fn is_final(shard: &Shard, file: Saved) -> bool {
-    file.last_of == Some(shard.run) && (file.held.incarnation == shard.incarnation || shard.has_all)
+    let is_last = file.last_of == Some(shard.run) || file.unused.runs.contains(&Some(shard.run));
+    is_last && (file.held.incarnation == shard.incarnation || shard.has_all)
 }
 
 /// Ranks nodes by the data they hold: first by how recent the primary is that they followed, then by how far they

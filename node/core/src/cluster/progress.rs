@@ -164,8 +164,11 @@ impl Progress {
 
     /// Returns the note for a process that stops in this `run`, if it has not got beyond loading its snapshot.
     pub(super) fn unused(&self, run: Run) -> Option<Unused> {
-        let (warm, _) = self.warm.as_ref().filter(|(_, stage)| *stage == Stage::Loaded)?;
-        warm.last_of.map(|_| Unused { saved_by: warm.place.run, run })
+        let (warm, _) = self.warm.as_ref().filter(|(_, stage)| matches!(stage, Stage::Found | Stage::Loaded))?;
+        let mut runs = warm.unused.runs;
+        runs.rotate_right(1);
+        runs[0] = Some(run);
+        warm.last_of.map(|_| Unused { saved_by: warm.last_of, runs })
     }
 
     pub(super) fn warm(&self) -> Option<&Warm> {

@@ -7,7 +7,7 @@
 //!   knows of every delete since, and sends only what the snapshot lacks. The replica serves nothing before that.
 //! - **A primary** loads the snapshot of its own clean stop, if the map still named that run: no node has served the
 //!   shard since. The [`Controller`](super::Controller) promotes it as after a hand-over. A process that is
-//!   stopped while it loads leaves a [note](Unused), so the same holds for the next one.
+//!   stopped before it has loaded that snapshot leaves a [note](Unused), so the same holds for the next one.
 //! - **With `accept_loss`** a primary loads any snapshot of its shard, if no node has a live copy.
 //!
 //! If the history breaks before a replica has caught up, it drops what it has loaded.
@@ -47,20 +47,22 @@ pub struct Warm {
     pub place: Place,
     /// The run whose last state it has, if it was written at a clean stop.
     pub last_of: Option<Run>,
+    /// The later runs that have not used it.
+    pub unused: Unused,
     /// Whether other regions may have had its keys.
     pub is_linked: bool,
     /// Whether the operator accepts that later changes are lost.
     pub accepts_loss: bool,
 }
 
-/// The note of a process that has begun to load the snapshot of a clean stop, and has stopped before it did anything
-/// else. The snapshot has the last state of that process, too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The latest runs that have found the snapshot of a clean stop, and have stopped before they got beyond loading it. The
+/// snapshot has their last state, too. A run cannot know whether it was promoted just before its stop, so several count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unused {
     /// The run that has written the snapshot.
-    pub(super) saved_by: Run,
-    /// The run of the process.
-    pub(super) run: Run,
+    pub(super) saved_by: Option<Run>,
+    /// The latest comes first.
+    pub(super) runs: [Option<Run>; 8],
 }
 
 /// What a node tells the leader about its snapshot.
@@ -70,6 +72,8 @@ pub struct Saved {
     pub held: Held,
     /// See [`Warm::last_of`].
     pub last_of: Option<Run>,
+    /// See [`Warm::unused`].
+    pub unused: Unused,
     /// See [`Warm::is_linked`].
     pub is_linked: bool,
     /// See [`Warm::accepts_loss`].
@@ -123,8 +127,7 @@ impl Warm {
     /// Takes the note of an earlier process into account, if it is about this snapshot.
     #[must_use]
     pub fn with_note(self, note: Option<Unused>) -> Self {
-        let later = note.filter(|note| note.saved_by == self.place.run).map(|note| note.run);
-        Self { last_of: self.last_of.map(|run| later.unwrap_or(run)), ..self }
+        Self { unused: note.filter(|note| note.saved_by == self.last_of).unwrap_or_default(), ..self }
     }
 
     /// Loads the snapshot with `read`, if it fits the first map that gives this run a role.
@@ -188,7 +191,7 @@ impl Warm {
     }
 
     pub(super) fn saved(&self) -> Saved {
-        let Self { ref place, last_of, is_linked, accepts_loss } = *self;
-        Saved { held: place.held, last_of, is_linked, accepts_loss }
+        let Self { ref place, last_of, unused, is_linked, accepts_loss } = *self;
+        Saved { held: place.held, last_of, unused, is_linked, accepts_loss }
     }
 }
