@@ -17,6 +17,7 @@ use super::{
 
 /// A request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "most requests are reports")]
 pub enum Request {
     /// From every node to the leader, several times within the length of a lease.
     Report(Report),

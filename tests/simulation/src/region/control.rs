@@ -59,7 +59,7 @@ impl Region {
                 let map = self.raft.maps[map].clone();
                 self.processes[index].controller.handle_outcome(term, &map);
             }
-            What::Reported(report, asked) => self.reported(index, report, asked),
+            What::Reported(report, asked) => self.reported(index, *report, asked),
             What::Confirmed(asked, map) => self.answer(asked, map),
             What::Standing(asked, reply) => {
                 self.sequencer(index, |sequencer, node| sequencer.handle_answer(node, asked, &reply));
@@ -198,7 +198,7 @@ impl Region {
         let now = process.clock.at(self.now);
         let (node, held) = (process.node.clone(), process.held(now));
         let report = process.sequencer.report(node, (held, process.progress.saved()), suspects);
-        self.send(index, self.raft.leader, What::Reported(report, now.monotonic));
+        self.send(index, self.raft.leader, What::Reported(Box::new(report), now.monotonic));
     }
 
     /// Returns the nodes that a node suspects.

@@ -71,7 +71,7 @@ pub(crate) enum What {
     Asked(ProcessId, WorkId, Box<SequencerRequest>),
     Leadership,
     Outcome(Term, usize),
-    Reported(Report, Duration),
+    Reported(Box<Report>, Duration),
     Confirmed(Asked, usize),
     Standing(Duration, ReportReply),
     Dial(u64),

@@ -62,7 +62,9 @@ impl Region {
             (Broken::IgnoresTerms, What::Confirmed(asked, map)) => {
                 What::Confirmed(Asked { term: term.unwrap_or(asked.term), ..asked }, map)
             }
-            (_, What::Reported(report, asked)) => What::Reported(self.distort_report(broken, index, report), asked),
+            (_, What::Reported(report, asked)) => {
+                What::Reported(Box::new(self.distort_report(broken, index, *report)), asked)
+            }
             (Broken::WithdrawsWhatItGave, what @ (What::Look | What::Worked(..))) => {
                 let mut transfers = process.sequencer.transfers().clone();
                 let mut prepared = process.map.moving_slots().filter_map(|(_, moving)| moving.prepared);
