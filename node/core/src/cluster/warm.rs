@@ -45,7 +45,7 @@ pub struct Place {
 pub struct Warm {
     /// Where it was written.
     pub place: Place,
-    /// The run whose last state it has, if it was written at a clean stop.
+    /// The run that has written it at a clean stop; `None` for any other snapshot.
     pub last_of: Option<Run>,
     /// The later runs that have not used it.
     pub unused: Unused,
