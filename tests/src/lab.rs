@@ -203,14 +203,15 @@ impl Lab {
     /// # Errors
     /// If a region is still behind at the deadline.
     pub fn until_caught_up(&self) -> Result<()> {
-        let start = Instant::now();
+        // Just after a restart or a promotion, stamps lie up to so far ahead, and the lag does not count them.
+        let (start, ahead) = (Instant::now(), clock::limits::MAX_DRIFT_DEFAULT.as_secs_f64());
         for region in &self.regions {
             for primary in region.primaries()? {
                 until(&format!("{} has caught up", primary.name), || {
                     let (waited, status) = (start.elapsed().as_secs_f64(), primary.status()?);
                     let links = &status.links.incoming;
                     let current =
-                        links.iter().filter(|link| link.up && link.lag_seconds.is_some_and(|lag| lag < waited));
+                        links.iter().filter(|link| link.up && link.lag_seconds.is_some_and(|lag| lag + ahead < waited));
                     ensure!(status.complete && current.count() == self.regions.len() - 1, "{status:?}");
                     Ok(Some(()))
                 })?;

@@ -14,6 +14,9 @@
 //! nothing is subtracted. The reported lag can therefore be too high by the difference between the clocks, but it is
 //! never too low by more than the measurement error.
 //!
+//! Stamps themselves lie ahead of their clock just after a restart or a promotion, by up to `max_drift`. The lag is too
+//! low by as much, until the clock has reached them.
+//!
 //! Until something of a region was seen, its lag is the age of this process.
 
 use std::time::Duration;
