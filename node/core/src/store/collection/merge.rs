@@ -442,6 +442,11 @@ impl Collection {
             gone if self.head.is_lacking() => gone,
             gone => gone.max(witness.floor_if_repeated(&piece.head)),
         };
+        if let Some(stamps) = self.members.adopt(piece.leaf, cleared.max(gone)) {
+            merged.shows_use = true;
+            self.head.note(stamps[1]);
+            return stamps.into_iter().for_each(|stamp| merged.note(stamp));
+        }
         let is_new = self.members.view().ranks() + self.members.removed() == 0;
         for member in piece.leaf.members() {
             if member.stamp <= cleared {

@@ -32,6 +32,7 @@
 //! merge     what the receiver makes of it
 //! ```
 
+mod adopt;
 mod coding;
 mod edit;
 mod ending;

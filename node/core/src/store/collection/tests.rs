@@ -13,7 +13,7 @@ use super::{
     Collection, Cut, Head, Name, Piece, Place, Push, Shape, Stored, TRIM, TRIMMABLE, Wanted,
     coding::Reader,
     ending::Ending,
-    leaf::Member,
+    leaf::{self, Leaf, Member},
     members::{Members, digest_of},
     number_of,
     tally::Tally,
@@ -146,6 +146,32 @@ proptest! {
                 }
             }
             prop_assert!(members.view().iter().map(|(_, value)| value).eq(queue.iter().map(|value| &value[..])));
+        }
+    }
+
+    #[test]
+    fn adopted_leaf_equals_its_members_one_by_one(
+        shape in select(&Shape::ALL),
+        sent in vec((vec(0..3_u8, 0..3), 0..3_u8, 1..9_u64), 1..5),
+        floor in 0..3_u64,
+    ) {
+        let (mut bytes, mut single) = (Vec::new(), Members::new(shape));
+        for (name, value, time) in &sent {
+            let value = [*value];
+            let member = Member::plain(&name[..], Some(&value), stamp(*time, 1));
+            leaf::append(&mut bytes, &member);
+            single.set(member);
+        }
+        let times = || sent.iter().map(|(.., time)| stamp(*time, 1));
+        let (least, greatest) = (times().min().unwrap(), times().max().unwrap());
+        let (mut adopted, (counts, expected)) = (Members::new(shape), single.packed().unwrap());
+        if let Some(stamps) = adopted.adopt(Leaf(&bytes), stamp(floor, 1)) {
+            prop_assert!(stamps == [least, greatest] && least > stamp(floor, 1));
+            prop_assert_eq!(adopted.packed().map(|(counts, leaf)| (counts, leaf.0)), Some((counts, expected.0)));
+            prop_assert_eq!(adopted.adopt(Leaf(&bytes), Stamp::ZERO), None);
+        } else {
+            prop_assert!(expected.0 != bytes || least <= stamp(floor, 1) || shape == Shape::Stream);
+            prop_assert!(adopted.view().is_empty());
         }
     }
 
