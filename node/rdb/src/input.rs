@@ -10,6 +10,9 @@ use crate::{Bytes, Error, Result, lzf};
 /// What each string costs of the budget beyond its bytes: about its place in a list.
 const STRING_COST: u64 = size_of::<Bytes<'_>>() as u64 + 8;
 
+/// For how many things of a list there is room before the first is read.
+const RESERVED_MAX: u64 = 128;
+
 /// Bytes that are not read yet, and how much memory may still be spent on them.
 pub(crate) struct Input<'a> {
     pub(crate) rest: &'a [u8],
@@ -66,7 +69,11 @@ impl<'a> Input<'a> {
         let count = self.length()?;
         self.budget =
             self.budget.checked_sub(count.saturating_mul(size_of::<T>().max(1) as u64)).ok_or(Error::TooLarge)?;
-        (0..count).map(|_| read(self)).collect()
+        let mut list = Vec::with_capacity(count.min(RESERVED_MAX) as usize);
+        for _ in 0..count {
+            list.push(read(self)?);
+        }
+        Ok(list)
     }
 
     pub(crate) fn string(&mut self) -> Result<Bytes<'a>> {

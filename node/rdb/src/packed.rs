@@ -19,12 +19,20 @@ enum Element<'b> {
     String(&'b [u8]),
 }
 
+/// What differs between listpacks and ziplists.
+#[derive(Clone, Copy)]
+struct Format {
+    name: &'static str,
+    header_bytes: usize,
+    element: for<'b> fn(&mut &'b [u8]) -> Option<Element<'b>>,
+}
+
 pub(crate) fn listpack<'a>(input: &mut Input<'a>) -> Result<Vec<Bytes<'a>>> {
-    unpack(input, "listpack", 6, listpack_element)
+    unpack(input, Format { name: "listpack", header_bytes: 6, element: listpack_element })
 }
 
 pub(crate) fn ziplist<'a>(input: &mut Input<'a>) -> Result<Vec<Bytes<'a>>> {
-    unpack(input, "ziplist", 10, ziplist_element)
+    unpack(input, Format { name: "ziplist", header_bytes: 10, element: ziplist_element })
 }
 
 pub(crate) fn intset<'a>(input: &mut Input<'a>) -> Result<Vec<Bytes<'a>>> {
@@ -38,22 +46,30 @@ pub(crate) fn intset<'a>(input: &mut Input<'a>) -> Result<Vec<Bytes<'a>>> {
     }
 }
 
-fn unpack<'a>(
+fn unpack<'a>(input: &mut Input<'a>, format: Format) -> Result<Vec<Bytes<'a>>> {
+    match input.string()? {
+        Bytes::Borrowed(packed) => elements(input, packed, Bytes::Borrowed, format),
+        Bytes::Owned(packed) => elements(input, &packed, |bytes| bytes.to_vec().into(), format),
+    }
+}
+
+fn elements<'a, 'p>(
     input: &mut Input<'a>,
-    name: &'static str,
-    header_bytes: usize,
-    element: for<'b> fn(&mut &'b [u8]) -> Option<Element<'b>>,
+    packed: &'p [u8],
+    keep: impl Fn(&'p [u8]) -> Bytes<'a>,
+    Format { name, header_bytes, element }: Format,
 ) -> Result<Vec<Bytes<'a>>> {
-    let (packed, invalid) = (input.string()?, Error::Invalid(name));
+    let invalid = Error::Invalid(name);
     let (header, mut rest) = packed.split_at_checked(header_bytes).ok_or(invalid)?;
-    let mut elements = Vec::new();
+    let count = unsigned(&mut &header[header_bytes - 2..], 2);
+    // No element has less than two bytes.
+    let mut elements = Vec::with_capacity(count.unwrap_or(0).min(rest.len() / 2));
     while rest != [END] {
         elements.push(match element(&mut rest).ok_or(invalid)? {
             Element::Integer(number) => input.digits(number)?,
-            Element::String(bytes) => input.spend(bytes.len() as u64).map(|()| bytes.to_vec().into())?,
+            Element::String(bytes) => input.spend(bytes.len() as u64).map(|()| keep(bytes))?,
         });
     }
-    let count = unsigned(&mut &header[header_bytes - 2..], 2);
     let is_counted = count == Some(elements.len()) || count == Some(UNCOUNTED.into());
     if is_counted && unsigned(&mut &*header, 4) == Some(packed.len()) { Ok(elements) } else { Err(invalid) }
 }

@@ -139,8 +139,10 @@ impl<R: Read> Reader<R> {
         if head.length as usize > bytes_max {
             return Err(ReadError::Invalid(place));
         }
-        let mut payload = vec![0; head.length as usize];
-        self.input.read_exact(&mut payload)?;
+        let mut payload = Vec::with_capacity(head.length as usize);
+        if (&mut self.input).take(head.length.into()).read_to_end(&mut payload)? < head.length as usize {
+            return Err(ReadError::CutShort(place));
+        }
         Ok(Block { kind: head.kind, place, checksum: head.checksum, payload })
     }
 
