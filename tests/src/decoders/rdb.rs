@@ -39,6 +39,10 @@ fn entries(file: &[u8], piece: usize) -> (Vec<Entry<'_>>, bool) {
 pub fn payloads(bytes: &[u8]) {
     let sealed = [bytes, &crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(bytes).to_le_bytes()].concat();
     drop(payload::restore_libraries(&sealed, BYTES_MAX));
+    // A store takes far longer than a payload that is refused.
+    if payload::restore(&sealed, BYTES_MAX).is_err() {
+        return;
+    }
     let store = store();
     for words in [&[&b"RESTORE"[..], b"key", b"0", &sealed][..], &[b"DUMP", b"key"], &[b"DEL", b"key"]] {
         run_command(&store, &words.iter().collect::<ArgsBuf>(), Protocol::Resp3, BYTES_MAX);

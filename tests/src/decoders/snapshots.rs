@@ -1,17 +1,39 @@
 //! The reader of snapshot files.
 
 use clock::{Incarnation, Origin, Time};
-use node_core::store::{Store, StoreOptions};
+use geo_link_core::stream::Unpacker;
+use node_core::{
+    resp::Protocol,
+    store::{Store, StoreOptions},
+};
 use snapshot::{Header, PARTS, Reader, Writer};
 
-use super::{NOW, origin};
+use super::{NOW, origin, run_command};
+
+const BYTES_MAX: usize = 1 << 20;
+
+/// A key of each type, and the command that creates it. What was loaded under these names is read and changed.
+const WRITES: [(&str, &str); 9] = [
+    ("a", "SET value"),
+    ("{a}a", "SET value EX 100"),
+    ("b", "INCR"),
+    ("c", "HSET a 1 b 2"),
+    ("{c}c", "HSETEX EX 100 FIELDS 1 a 1"),
+    ("d", "SADD a b"),
+    ("e", "ZADD 1 a 2 b"),
+    ("f", "RPUSH a b"),
+    ("g", "XADD MAXLEN 1 * a 1"),
+];
 
 /// Loads the bytes as a file. A fuzzer cannot guess checksums, so they are also loaded as a header, and as a batch of
 /// the part that their first byte names, each with correct checksums.
 pub fn snapshots(bytes: &[u8]) {
     load(bytes);
     load(&snapshot::seal(bytes, []));
-    if let Some((part, batch)) = bytes.split_first() {
+    // A store takes far longer than a batch that is refused.
+    if let Some((part, batch)) = bytes.split_first()
+        && Unpacker::new().unpack(batch, BYTES_MAX).is_ok()
+    {
         load(&snapshot::seal(&header().encode(), [(part % PARTS as u8, batch)]));
     }
 }
@@ -26,16 +48,16 @@ fn load(file: &[u8]) {
             NOW.wall,
             NOW.wall,
         );
+        for (key, write) in WRITES {
+            ["DUMP", write, "DUMP", "DEL"].into_iter().for_each(|command| run(&store, key, command));
+        }
     }
 }
 
 /// Returns a file, its header and its batches.
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let store = store(origin(1));
-    for key in [&b"a"[..], b"b", b"{a}c"] {
-        let at = store.address(key);
-        store.lock(store.stripe_of(at.slot)).write(at, key, b"value", None, NOW.wall).expect("the heap has room");
-    }
+    WRITES.into_iter().for_each(|(key, write)| run(&store, key, write));
     let file = Writer::write_all(&store, &header(), NOW).expect("nothing changes meanwhile");
     let (mut reader, _) = Reader::open(&file[..], file.len() as u64).expect("the file is intact");
     let mut seeds = vec![header().encode()];
@@ -44,6 +66,13 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     }
     seeds.push(file);
     seeds
+}
+
+/// Runs a command, with the key after its first word.
+fn run(store: &Store, key: &str, command: &str) {
+    let mut words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
+    words.insert(1, key.as_bytes());
+    run_command(store, &words.iter().collect(), Protocol::Resp3, BYTES_MAX);
 }
 
 fn header() -> Header {
