@@ -66,6 +66,8 @@ pub struct Status {
     pub keys_loaded: usize,
     /// How many refused files the state directory had at the start.
     pub refused: usize,
+    /// Whether the start has left an intact snapshot unused, before any map was asked.
+    pub is_unfit: bool,
 }
 
 /// A snapshot on the disk.

@@ -284,6 +284,9 @@ pub const LARGEST_KEYS_MAX: usize = 1_000;
 /// time.
 pub const TICKETS_PER_HOLD: usize = 64;
 
+/// How many runs in a row a primary may stop before it has loaded its snapshot. Policy: the next one may start empty.
+pub const SNAPSHOT_UNUSED_RUNS_MAX: usize = 8;
+
 /// The most members, with the removed ones, that lie in the entry of their key. Policy: the collection becomes a tree.
 pub const PACKED_MEMBERS_MAX: usize = 128;
 

@@ -228,6 +228,11 @@ pub(crate) fn refuse(dir: &Path, reason: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns whether a directory has a snapshot that is not set aside.
+pub(crate) fn exists(dir: &Path) -> bool {
+    dir.join(FILE).exists()
+}
+
 /// Returns how many snapshots were set aside in a directory.
 pub(crate) fn count_refused(dir: &Path) -> usize {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();

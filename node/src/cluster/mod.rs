@@ -325,6 +325,11 @@ impl Cluster {
         sequencer.place(&replication.progress.lock(), now)
     }
 
+    /// Returns whether the snapshot of this start does not fit the history of its shard.
+    pub fn has_dropped_snapshot(&self) -> bool {
+        self.running.get().is_some_and(|running| running.replication.progress.lock().has_dropped_snapshot())
+    }
+
     /// Returns the note that this node leaves at its stop instead of a snapshot, if any.
     pub fn unused(&self) -> Option<Unused> {
         let replication = &self.running.get()?.replication;

@@ -27,6 +27,8 @@ pub struct Progress {
     failed_over: (Epoch, Epoch),
     /// The snapshot of this start, until the node has caught up or has no use for it.
     warm: Option<(Warm, Stage)>,
+    /// Whether that snapshot did not fit, before or after it was loaded.
+    has_dropped_snapshot: bool,
 }
 
 impl Progress {
@@ -175,8 +177,13 @@ impl Progress {
         self.warm.as_ref().map(|(warm, _)| warm)
     }
 
+    /// Returns whether the snapshot of this start was found to be outdated, so that its keys are not served.
+    pub const fn has_dropped_snapshot(&self) -> bool {
+        self.has_dropped_snapshot
+    }
+
     pub(super) fn forget_snapshot(&mut self) {
-        self.warm = None;
+        (self.warm, self.has_dropped_snapshot) = (None, true);
     }
 
     /// Records that the store gets the snapshot, which knows of the refusal at this epoch.
@@ -188,7 +195,11 @@ impl Progress {
     /// Records the last failover before a new assignment. Returns whether a loaded snapshot has to be dropped.
     pub(super) fn record_history(&mut self, failed_over: Epoch, is_primary: bool) -> bool {
         self.failed_over.0 = failed_over;
-        self.warm.take_if(|(warm, _)| !warm.survives(failed_over, is_primary)).is_some()
+        let is_outdated = self.warm().is_some_and(|warm| !warm.survives(failed_over, is_primary));
+        if is_outdated {
+            self.forget_snapshot();
+        }
+        is_outdated
     }
 
     /// Records that the store stamps under this incarnation, but must not serve yet.

@@ -21,7 +21,7 @@ use clock::{Incarnation, Time};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterMap, Epoch, Held, Id, NodeId, Progress, Run, feeds::FeedHost};
-use crate::{slot::SlotSet, store::Store};
+use crate::{limits::SNAPSHOT_UNUSED_RUNS_MAX, slot::SlotSet, store::Store};
 
 /// Where in the history of its shard a snapshot was written. Snapshots store it: new fields need a default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub struct Unused {
     /// The run that has written the snapshot.
     pub(super) saved_by: Option<Run>,
     /// The latest comes first.
-    pub(super) runs: [Option<Run>; 8],
+    pub(super) runs: [Option<Run>; SNAPSHOT_UNUSED_RUNS_MAX],
 }
 
 /// What a node tells the leader about its snapshot.

@@ -152,6 +152,7 @@ fn publish_snapshots(server: &Server) {
     gauge!(names::SNAPSHOT_TIMESTAMP_SECONDS).set(status.last.map_or(0, |last| last.at.unix_seconds()));
     gauge!(names::SNAPSHOT_DURATION_SECONDS).set(status.took.unwrap_or_default().as_secs_f64());
     gauge!(names::SNAPSHOT_LOADED_KEYS).set(status.keys_loaded as f64);
+    gauge!(names::SNAPSHOT_OUTDATED).set(u8::from(status.is_unfit || server.cluster.has_dropped_snapshot()));
     gauge!(names::SNAPSHOTS_REFUSED).set(status.refused as f64);
 }
 
@@ -171,6 +172,7 @@ fn describe() {
     describe_gauge!(names::SNAPSHOT_TIMESTAMP_SECONDS, "when this process last saved a snapshot; 0 if it never has");
     describe_gauge!(names::SNAPSHOT_DURATION_SECONDS, "how long the last snapshot took");
     describe_gauge!(names::SNAPSHOT_LOADED_KEYS, "keys that were loaded from a snapshot at the start");
+    describe_gauge!(names::SNAPSHOT_OUTDATED, "1 if the start found an intact snapshot whose keys cannot be served");
     describe_gauge!(names::SNAPSHOTS_REFUSED, "refused snapshots in the state directory at the start");
     describe_gauge!(names::BUILD_INFO, "1, with the version as a label");
     describe_gauge!(

@@ -116,6 +116,7 @@ impl Node {
         }
         server.snapshots.status().changes = server.store.log_end();
         server.snapshots.status().refused = path.as_deref().map_or(0, snapshots::count_refused);
+        server.snapshots.status().is_unfit = !has_snapshot && path.as_deref().is_some_and(snapshots::exists);
         let certificates =
             certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
         let (housekeeping, sweeper) = Housekeeping::new(server.clone(), dir, certificates);

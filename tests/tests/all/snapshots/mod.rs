@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, Node, info, of_one_node, operate_regions, until, with_lab};
 use redis::Value;
 
+const OUTDATED: &str = "meridian_snapshot_outdated";
 const AT_STOP: &str = "--node-set=snapshot.at_stop=true";
 const ACCEPT_LOSS: &str = "--node-set=snapshot.accept_loss=true";
 
@@ -45,12 +46,14 @@ fn snapshot_that_may_hold_a_deleted_key_is_not_loaded() {
         run(node, "SET deleted 1; SAVE; DEL deleted")?;
         crash_and_start(node)?;
         ensure!(!has(node, "deleted")? && has_logged(node, "snapshot.accept_loss is not set")?, "SAVE was trusted");
+        ensure!(node.metric(OUTDATED)? == 1.0, "the keys are gone without a reason");
 
         run(node, "SET deleted 1")?;
         run(node, "SHUTDOWN SAVE").expect_err("the node closes the connection");
         node.until_ended()?;
         node.restart()?;
         ensure!(node.run::<u8>(&["DEL", "deleted"])? == 1, "SHUTDOWN SAVE has lost a key");
+        ensure!(node.metric(OUTDATED)? == 0.0, "a loaded snapshot counts as outdated");
         crash_and_start(node)?;
         ensure!(!has(node, "deleted")?, "the snapshot of a clean stop was trusted twice");
         Ok(())
