@@ -19,6 +19,8 @@ pub(in crate::store) trait Witness {
     fn breaks(&self, rule: Sabotage) -> bool;
     /// Returns whether the receiver copies the source, and so holds what the source holds.
     fn is_copy(&self) -> bool;
+    /// Returns whether a stamp lies behind the frontier. A copy has that from its original, which may have forgotten it.
+    fn is_settled(&self, stamp: Stamp) -> bool;
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     fn has_seen(&self, stamp: Stamp) -> bool;
     /// As [`has_seen`](Self::has_seen), unless only the base says so. That also passes regions that are unknown here.
@@ -426,7 +428,8 @@ impl Collection {
     /// The delete may also be an expiry that the original has not carried out yet, so call this before merging that.
     fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
-        let is_forgotten = witness.is_copy() && piece.can_vouch() && sent.cleared < cleared && cleared <= sent.gone;
+        let is_old = cleared <= sent.gone || witness.is_settled(cleared);
+        let is_forgotten = witness.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;
         if is_forgotten && piece.leaf.members().any(|member| member.value.is_some() && member.stamp <= cleared) {
             self.head.cleared = sent.cleared;
         }
@@ -456,7 +459,9 @@ impl Collection {
             merged.shows_use |= member.value.is_some();
             // The original has forgotten the removal, and then accepted a stranger's older member.
             let is_undone = |held: Member<'_>| {
-                is_copied && held.value.is_none() && held.stamp <= piece.head.gone && member.value.is_some()
+                let is_old =
+                    held.stamp <= piece.head.gone || member.stamp < held.stamp && witness.is_settled(held.stamp);
+                is_copied && held.value.is_none() && member.value.is_some() && is_old
             };
             // A later removal may be forgotten, although this one is not.
             let says_nothing = |held: &Member<'_>| {

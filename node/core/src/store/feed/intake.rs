@@ -294,7 +294,7 @@ impl Intake {
                 }
                 let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
                 if self.source == Source::Original && record.stamp.time <= stripe.settings.frontier() {
-                    make_way_for_old(stripe, at, &record);
+                    make_way_for_old(stripe, at, record.key, record.stamp);
                 }
                 let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
                 let deletes_again = record.state == State::Tombstone
@@ -385,6 +385,9 @@ impl Intake {
         if self.source == Source::Region && !rule.shares_values_with(own) {
             let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
+        }
+        if self.source == Source::Original && piece.stamp.time <= stripe.settings.frontier() {
+            make_way_for_old(stripe, at, piece.key, piece.stamp);
         }
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
         let outcome = stripe.apply_piece(
@@ -514,18 +517,18 @@ impl Intake {
     }
 }
 
-/// Prepares a copy for a record that lies behind the frontier.
+/// Prepares a copy for a record or a piece whose stamp lies behind the frontier.
 ///
 /// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its original has
 /// forgotten it already, and then accepted a stranger's older value.
 #[cold]
-fn make_way_for_old(stripe: &mut Stripe, at: Address, record: &Record<'_>) {
+fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
     let is_in_the_way = |handle: &Handle| {
         let held = Entry::at(&stripe.heap, *handle);
-        let is_newer = record.stamp < held.stamp() && held.stamp().time <= stripe.settings.frontier();
+        let is_newer = stamp < held.stamp() && held.stamp().time <= stripe.settings.frontier();
         held.kind() == Kind::Tombstone && !held.is_collection() && is_newer
     };
-    if let Some(handle) = stripe.find(at, record.key).filter(is_in_the_way) {
+    if let Some(handle) = stripe.find(at, key).filter(is_in_the_way) {
         stripe.forget_as(at.slot, handle, false);
     }
 }

@@ -394,6 +394,10 @@ impl Witness for Knowledge<'_> {
         self.sender.source == Source::Original
     }
 
+    fn is_settled(&self, stamp: Stamp) -> bool {
+        stamp.time <= self.stripe.settings.frontier()
+    }
+
     fn has_seen(&self, stamp: Stamp) -> bool {
         // A slot that moves back here has been dropped, with the writes of this origin.
         if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
