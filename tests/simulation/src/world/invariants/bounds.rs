@@ -11,8 +11,9 @@ use super::World;
 pub(in crate::world) const WINDOW_BYTES: usize = 4 * 1024;
 /// The approximate size of the items in a batch.
 pub(in crate::world) const BATCH_BYTES: usize = 1_024;
-/// How much larger a batch may be, because of its last record, the end of a scan, and what its region has seen.
-const BATCH_MORE: usize = 2 * 1_024;
+/// How much larger a batch may be, because of what its region has seen, and of its last run. That may be all of a slot,
+/// with about 100 keys.
+const BATCH_MORE: usize = 6 * 1_024;
 /// The same in a world with collections, where the last run has a piece of each large one in its slot.
 const PIECES_MORE: usize = 64 * 1_024;
 
