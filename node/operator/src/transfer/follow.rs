@@ -189,7 +189,9 @@ impl Follower {
     pub(super) async fn step(&mut self, patience: Duration) -> Result<()> {
         let mut batches = Vec::new();
         if !(patience.is_zero() && self.changes.is_empty()) {
-            _ = timeout(patience, self.changes.recv_many(&mut batches, WAITING_BATCHES_MAX)).await;
+            // A full copy goes chunk by chunk, so that the next one is read while the target works.
+            let count = if self.is_replica && self.applied.is_none() { 1 } else { WAITING_BATCHES_MAX };
+            _ = timeout(patience, self.changes.recv_many(&mut batches, count)).await;
         }
         let (mut repeated, now_ms) = (Vec::new(), keys::now_ms());
         for change in batches.into_iter().flatten() {
