@@ -27,8 +27,10 @@ const REFILLS: &str = "this node is getting the data of the other regions";
 /// What a node tells the admin server of another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Summary {
-    /// Why the node is not ready, or should get no clients from other regions.
+    /// Why the node is not ready.
     not_ready: Option<String>,
+    /// Whether it is a primary that gets the data of other regions. One that has started during a cut is ready meanwhile.
+    is_refilled: bool,
     /// Whether it hands its shard over, or has done so.
     is_leaving: bool,
     progress: Progress,
@@ -74,10 +76,9 @@ impl Summary {
         });
         let progress = server.links.with(|region| region.progress(server.clock.now())).unwrap_or_default();
         let is_leaving = server.ending.is_cancelled() || server.cluster.is_replica();
-        // A node that has started during a cut is ready, and is refilled later.
-        let is_refilled = server.links.with(geo_link::Region::is_being_refilled) == Some(true);
-        let refills = || (is_refilled && !server.cluster.is_replica()).then(|| REFILLS.to_owned());
-        Self { not_ready: server.readiness(now).err().or_else(refills), is_leaving, progress, figures }
+        let is_refilled =
+            server.links.with(geo_link::Region::is_being_refilled) == Some(true) && !server.cluster.is_replica();
+        Self { not_ready: server.readiness(now).err(), is_refilled, is_leaving, progress, figures }
     }
 }
 
@@ -181,7 +182,8 @@ impl Overview {
         let (server, cluster) = (&self.server, &self.server.cluster);
         let has_successor = self.map.replicas(shard).any(|(replica, _)| !self.has_failed(replica));
         let reason = match self.summaries.get(&primary) {
-            Some(summary) => summary.not_ready.clone().filter(|_| !(summary.is_leaving && has_successor)),
+            Some(summary) if summary.is_leaving && has_successor => None,
+            Some(summary) => summary.not_ready.clone().or_else(|| summary.is_refilled.then(|| REFILLS.to_owned())),
             None if primary == cluster.me => server.readiness(server.clock.now()).err(),
             None => self.has_failed(primary).then(|| "its primary does not respond".to_owned()),
         }?;
