@@ -254,7 +254,8 @@ pub(crate) fn run(server: &Arc<Server>, dir: &Path) {
     let mut schedule = interval.map(|interval| Schedule::new(interval, server.clock.now().monotonic));
     while !server.stopping.is_cancelled() {
         let (now, status) = (server.clock.now().monotonic, server.snapshots.status().clone());
-        let is_due = schedule.is_some_and(|schedule| schedule.is_due(now))
+        schedule.iter_mut().for_each(|schedule| schedule.handle_map(now, &server.cluster.map(), server.cluster.me));
+        let is_due = schedule.as_ref().is_some_and(|schedule| schedule.is_due(now))
             && server.may_save().is_ok()
             && (status.last.is_none() || server.store.log_end() != status.changes);
         if status.is_wanted || is_due {

@@ -51,7 +51,7 @@ use crate::limits::{DIAL_MAX, WAIT_CHECK_INTERVAL};
 #[derive(Debug)]
 pub struct Cluster {
     /// This node.
-    pub(crate) me: NodeId,
+    pub me: NodeId,
     /// Whether a Raft group holds the map: `cluster-enabled` in the terms of Redis. If not, the map is constant, and
     /// clients are never told of slots.
     pub is_enabled: bool,

@@ -1,9 +1,11 @@
 //! The nodes of a cluster start from their snapshots, and no deleted key returns.
 
-use anyhow::{Context, Result, ensure};
-use meridian_tests::{Lab, Node, Region, kill, terminate, until, with_lab};
+use std::time::UNIX_EPOCH;
 
-use super::{ACCEPT_LOSS, AT_STOP, READS, WRITES, first, has, has_logged, run, second, stop_and_start};
+use anyhow::{Context, Result, ensure};
+use meridian_tests::{Keys, Lab, Node, Region, kill, operate, terminate, until, with_lab};
+
+use super::{ACCEPT_LOSS, AT_STOP, OUTDATED, READS, WRITES, first, has, has_logged, run, second, stop_and_start};
 
 const ALONE: [&str; 3] = ["--regions=a", "--primaries=1", "--replicas=2"];
 const LINKED: [&str; 4] = ["--regions=a,b", "--primaries=1", "--replicas=1", AT_STOP];
@@ -62,10 +64,30 @@ fn old_snapshots_are_only_served_if_that_is_accepted() {
             for node in &region.nodes {
                 let found = until("the node serves", || Ok(Some(run(node, "READONLY; EXISTS deleted")?)))?;
                 ensure!(found[1] == redis::Value::Int(flags.len() as i64), "{found:?} at {} with {flags:?}", node.name);
+                ensure!(!flags.is_empty() || node.metric(OUTDATED)? == 1.0, "{} shows no reason", node.name);
             }
             Ok(())
         });
     }
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn schedule_keeps_the_keys_of_moved_slots_through_a_crash_of_all_nodes() {
+    with_lab(
+        &["--regions=a", "--primaries=2", "--replicas=0", ACCEPT_LOSS, "--node-set=snapshot.interval=1h"],
+        |lab| {
+            let (keys, region) = (Keys::new("key", 200), &lab.regions[0]);
+            keys.write(region)?;
+            region.nodes.iter().try_for_each(|node| run(node, "SAVE").map(drop))?;
+            operate(lab, &region.nodes[0].name, &["rebalance", "--weight=0=300", "--yes"])?;
+            let moved = UNIX_EPOCH.elapsed()?.as_secs_f64();
+            let has_saved = |node: &Node| node.metric("meridian_snapshot_timestamp_seconds").is_ok_and(|at| at > moved);
+            until("the new owner has saved", || Ok(region.nodes.iter().any(has_saved).then_some(())))?;
+            restart_all(&mut lab.regions[0], kill)?;
+            keys.until_held(&lab.regions[0])
+        },
+    );
 }
 
 #[test]
