@@ -517,7 +517,7 @@ impl Intake {
     }
 }
 
-/// Prepares a copy for a record or a piece whose stamp lies behind the frontier.
+/// Prepares a copy for a record or a piece that lies behind the frontier.
 ///
 /// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its original has
 /// forgotten it already, and then accepted a stranger's older value.
