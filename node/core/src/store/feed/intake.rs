@@ -41,6 +41,8 @@ pub struct Intake {
     whole: BTreeMap<Slot, Whole>,
     /// The slot of which the source has last said what it has seen, and that.
     source_seen: Option<(Slot, Seen)>,
+    /// The [birth](Stripe::overlapped_birth) of an origin that the source only seems to have seen in that slot.
+    overlapped_birth: Option<Time>,
     /// The slots that are accepted; `None` means all.
     slots: Option<SlotSet>,
     /// The stamp of the last record, until another item of a key arrives.
@@ -246,7 +248,12 @@ impl Intake {
                     stripe.reset_fills(*slot);
                 }
             }
-            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, seen.clone())),
+            FeedItem::SlotSeen { slot, seen } => {
+                self.source_seen = Some((*slot, seen.clone()));
+                if self.source == Source::Region {
+                    self.overlapped_birth = stripe.overlapped_birth(*slot, seen, &store.matrix());
+                }
+            }
             FeedItem::SlotForgotten { slot, forgotten } => {
                 if self.source == Source::Original {
                     stripe.count_floor_for(*slot, forgotten.regions);
@@ -390,13 +397,9 @@ impl Intake {
             make_way_for_old(stripe, at, piece.key, piece.stamp);
         }
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
-        let outcome = stripe.apply_piece(
-            at,
-            piece,
-            Sender { source: self.source, region: self.region, seen, row: sender_seen },
-            has_room,
-            now,
-        )?;
+        let overlapped_birth = seen.and(self.overlapped_birth);
+        let sender = Sender { source: self.source, region: self.region, seen, overlapped_birth, row: sender_seen };
+        let outcome = stripe.apply_piece(at, piece, sender, has_room, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
         // that lacks a collection cannot tell what it has lost of it.
         let is_kept = || self.source == Source::Original || !piece.is_unsure();

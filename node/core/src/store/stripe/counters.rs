@@ -69,7 +69,7 @@ impl Stripe {
         row: &Seen,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let sender = Sender { source: Source::Region, region: None, seen: None, row };
+        let sender = Sender { source: Source::Region, region: None, seen: None, overlapped_birth: None, row };
         self.apply_content(at, record.key, &Content::of_string(record, &mut Vec::new()), sender, true, now)
     }
 
@@ -80,7 +80,8 @@ impl Stripe {
         part: &Part<'_>,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let sender = Sender { source: Source::Region, region: None, seen: None, row: &Seen::new() };
+        let sender =
+            Sender { source: Source::Region, region: None, seen: None, overlapped_birth: None, row: &Seen::new() };
         self.apply_content(at, part.key, &Content::of_part(part), sender, true, now)
     }
 }

@@ -22,6 +22,8 @@ pub(in crate::store) struct Sender<'a> {
     pub(in crate::store) region: Option<RegionId>,
     /// What it has seen of the slot, if it has said so.
     pub(in crate::store) seen: Option<&'a Seen>,
+    /// The [birth](Stripe::overlapped_birth) of an origin that it only seems to have seen.
+    pub(in crate::store) overlapped_birth: Option<Time>,
     /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
     pub(in crate::store) row: &'a Seen,
 }
@@ -434,7 +436,7 @@ impl Witness for Knowledge<'_> {
             // A former primary's watermark says nothing about the deletes of its successor.
             return false;
         }
-        if self.is_overlapped(last) {
+        if self.is_overlapped(last) || self.sender.overlapped_birth.is_some_and(|birth| birth < until) {
             return false;
         }
         let reached = |origin| {
