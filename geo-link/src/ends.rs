@@ -176,7 +176,7 @@ where
         biased;
         has_read = pipe.turn(true) => drop(has_read?),
         () = news, if wants_news => drop(end.listen(at.store, at.now())),
-        () = yield_now(), if has_frames || has_room && end.sender.poll_items(now) => {}
+        () = yield_now(), if has_frames || has_room && (end.sender.poll_items(now) || end.sender.has_more(now)) => {}
         () = sleep_until(instant(now, deadline)) => {}
     }
     Ok(())

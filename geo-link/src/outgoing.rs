@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use clock::{Now, Origin};
 use geo_link_core::{
+    limits::LARGE_ITEM_BYTES,
     link::{Departures, fill, handle_sender_event},
     stream::{Audit, Packed, Phase, Refusal, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
 };
@@ -106,6 +107,7 @@ fn sender_options(region: &Region) -> SenderOptions {
         reconnect_max: options.reconnect_max,
         timeout: options.timeout,
         frame_bytes_max: options.frame_bytes_max,
+        large_item_bytes: Some(LARGE_ITEM_BYTES),
         // Greater than the epochs of earlier processes that sent the writes of this incarnation.
         epoch: region.now().wall.unix_ms(),
         ..SenderOptions::new(&region.name, origin, birth)

@@ -24,6 +24,23 @@ pub const DATABASES_SINCE: u16 = 5;
 /// The first version that carries published messages.
 pub const MESSAGES_SINCE: u16 = 5;
 
+/// The first version whose batches carry fragments.
+pub const FRAGMENTS_SINCE: u16 = 5;
+
+/// On a link, small records overtake a value of this many bytes or more. A shorter one takes 50 ms at 10 Mbit/s.
+pub const LARGE_ITEM_BYTES: usize = 64 * 1024;
+
+/// Fragments may make a round trip longer by half, or by this time if that is more.
+pub const QUEUE_DELAY_MIN: Duration = Duration::from_millis(25);
+
+/// A round trip counts as the least for one to two of these periods.
+pub const LEAST_TRIP_PERIOD: Duration = Duration::from_secs(10);
+
+/// The bodies that wait behind a long one may take the window of the stream, divided by this number.
+///
+/// Policy: the feed is not polled, and nothing is overtaken.
+pub const WAITING_SHARE: usize = 4;
+
 /// The most bytes of a message with its channel. A longer one is dropped: no subscriber would take it.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 

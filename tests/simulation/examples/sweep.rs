@@ -4,8 +4,8 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `warm`, `linked` or `snapshots`. With the name of
-//! an oracle or invariant, only that one judges; `all` stands for all.
+//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `warm`, `linked`, `snapshots` or `overtaking`.
+//! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
 
@@ -15,7 +15,8 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KINDS: [&str; 8] = ["calm", "stormy", "collections", "streams", "fields", "warm", "linked", "snapshots"];
+const KINDS: [&str; 9] =
+    ["calm", "stormy", "collections", "streams", "fields", "warm", "linked", "snapshots", "overtaking"];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -34,6 +35,7 @@ fn main() -> ExitCode {
         "warm" => WorldOptions { only, ..WorldOptions::with_warm_restarts(seed) },
         "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
         "snapshots" => WorldOptions { only, ..WorldOptions::with_snapshots(seed) },
+        "overtaking" => WorldOptions { only, ..WorldOptions::with_overtaking(seed) },
         _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
     };
     if count == 0 {

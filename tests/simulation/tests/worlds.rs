@@ -26,6 +26,8 @@ const SEEDS_WITH_COLLECTIONS: u64 = 32;
 const SEEDS_WITH_STREAMS: u64 = 12;
 /// How many worlds with fields that expire one run has.
 const SEEDS_WITH_FIELDS: u64 = 16;
+/// How many worlds with overtaking one run has.
+const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
 const SEEDS_WITH_WARM_RESTARTS: u64 = 16;
 /// In how many worlds a broken rule must be detected.
@@ -94,6 +96,13 @@ fn regions_keep_their_promises_with_fields() {
         readings += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["fields"];
     }
     println!("{readings} readings of fields were judged");
+}
+
+#[test]
+fn regions_keep_their_promises_with_overtaking() {
+    for options in Seeds::choose("", SEEDS_WITH_OVERTAKING).all().map(WorldOptions::with_overtaking) {
+        World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
+    }
 }
 
 #[test]
@@ -212,6 +221,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
         WorldOptions { seed, has_snapshots: true, .. } => (seed, "with_snapshots"),
         WorldOptions { seed, restarts_linked: true, .. } => (seed, "with_linked_restarts"),
         WorldOptions { seed, has_warm_restarts: true, .. } => (seed, "with_warm_restarts"),
+        WorldOptions { seed, has_overtaking: true, .. } => (seed, "with_overtaking"),
         WorldOptions { seed, has_fields: true, .. } => (seed, "with_fields"),
         WorldOptions { seed, has_streams: true, .. } => (seed, "with_streams"),
         WorldOptions { seed, has_collections: true, .. } => (seed, "with_collections"),

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, Region, entries, note, of_one_node, set, until, with_lab};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
+use redis::Commands;
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
@@ -56,6 +57,29 @@ fn burst_of_writes_to_one_key_crosses_a_slow_link_as_few_records() {
         note(&format!("{WRITES} writes to one key crossed the link as {records} records"));
         ensure!(records < WRITES as u64 / 2, "{records} records of {WRITES} writes: nothing was conflated");
         Ok(())
+    });
+}
+
+#[test]
+fn small_writes_overtake_a_large_value_on_a_thin_link() {
+    with_lab(&["--regions=a,b", "--primaries=1", "--replicas=1", "--wan=none"], |lab| {
+        let lab: &Lab = lab;
+        let [a, b] = ["a", "b"].map(|name| lab.region(name));
+        let (mut large, mut client) = (vec![0; 8_000_000], a.connect()?);
+        Pcg64Mcg::seed_from_u64(7).fill(&mut large[..]);
+        // At this rate the value needs two minutes.
+        lab.wan.change("a", "b", &serde_json::json!({ "rate_mbit": 0.5 }))?;
+        client.set::<_, _, ()>("{large}", &large)?;
+        client.set::<_, _, ()>("{large}:next", "behind it")?;
+        for number in 0..3 {
+            client.set::<_, _, ()>("small", number)?;
+            b.until_result(&["GET", "small"], &Some(number))?;
+        }
+        ensure!(b.run::<u8>(&["EXISTS", "{large}", "{large}:next"])? == 0, "nothing of its slot overtakes a value");
+        lab.wan.change("a", "b", &serde_json::json!({ "rate_mbit": 1_000 }))?;
+        b.until_result(&["GET", "{large}:next"], &Some("behind it".to_owned()))?;
+        ensure!(b.run::<Vec<u8>>(&["GET", "{large}"])? == large);
+        lab.check_no_counted_loss()
     });
 }
 

@@ -19,6 +19,9 @@ const LZ4: u8 = 1;
 /// An LZ4 block that may refer to the dictionary.
 const LZ4_WITH_DICTIONARY: u8 = 2;
 
+/// Added to the codec of a body that begins with the fragments before it, and has nothing to do with the dictionary.
+pub(super) const FRAGMENTED: u8 = 0x80;
+
 /// The last body of a connection whose length is within [`DICTIONARY_BYTES`].
 #[derive(Debug, Default)]
 pub(super) struct Dictionary(Vec<u8>);

@@ -4,7 +4,9 @@
 //! `seen` (`row`), `checksums` and requests (`lack`); `schedule` decides when a sender sends, and `pace` limits how
 //! fast. `ends` drives them: it decides in which order an end takes in frames, handles events, moves records and
 //! answers. Published messages travel in a `parcel`, according to the receiver's `interest`, and wait in a `backlog`.
+//! `overtaking` lets small records pass a large one, whose fragments leave within an `allowance`.
 
+mod allowance;
 mod backlog;
 mod batch;
 mod body;
@@ -14,12 +16,14 @@ mod ends;
 mod frame;
 mod interest;
 mod lack;
+mod overtaking;
 mod pace;
 mod parcel;
 mod receiver;
 mod row;
 mod schedule;
 mod sender;
+mod sender_options;
 
 pub(crate) use backlog::Backlog;
 pub use batch::{Batch, Envelope, Packed, Packer, Unpacker};
@@ -32,4 +36,5 @@ pub use lack::Lack;
 pub use parcel::{Message, Parcel};
 pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions};
 pub use row::SeenRow;
-pub use sender::{Phase, Sender, SenderEvent, SenderOptions};
+pub use sender::{Phase, Sender, SenderEvent};
+pub use sender_options::SenderOptions;

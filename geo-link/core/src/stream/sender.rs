@@ -34,11 +34,11 @@
 //! # Backpressure
 //! The feed is not polled while `window_bytes` are unacknowledged, or after more was sent than a
 //! [limit](Sender::set_rate) allows. Nothing else is needed: the log refers to records and does not contain them, so a
-//! key that is overwritten in the meantime is sent once, and nothing is queued here.
+//! key that is overwritten in the meantime is sent once. Only what waits behind a
+//! [large value](super::overtaking) is queued here.
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    ops::RangeInclusive,
     time::Duration,
 };
 
@@ -47,81 +47,20 @@ use node_core::store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{
-        BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, MESSAGES_SINCE,
-        ORPHANS_INTERVAL, PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+        BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT,
+        MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, WAITING_SHARE,
     },
     stream::{
         Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel, Refusal,
-        StreamEnd, TimeRange, Want, Welcome,
+        SenderOptions, StreamEnd, TimeRange, Want, Welcome,
         frame::put_ask,
+        overtaking::{Body, Overtaking, payload_bytes},
         pace::Pace,
         put_bye,
         row::{SeenRow, reads_base},
         schedule::Schedule,
     },
 };
-
-/// How a link sends.
-#[derive(Clone, Debug)]
-pub struct SenderOptions {
-    /// The name of the region that sends.
-    pub name: String,
-    /// The origin of its writes.
-    pub origin: Origin,
-    /// All stamps of that origin are later than this time.
-    pub birth: Time,
-    /// The slots that the next greeting claims.
-    pub claim: Claim,
-    /// The number of the last connection before the first one of this sender. A sender that continues for another one
-    /// of the same origin starts after that sender's number.
-    pub epoch: u64,
-    /// How often the link sends a heartbeat when there are no writes.
-    pub heartbeat: Duration,
-    /// The same after the store has not changed for some seconds. It has no effect unless it is longer.
-    pub idle_heartbeat: Duration,
-    /// How many bytes may be in flight until the peer has applied them.
-    pub window_bytes: usize,
-    /// The approximate size of a batch in bytes, before compression.
-    pub batch_bytes: usize,
-    /// The least time between two batches that are not full.
-    pub batch_delay: Duration,
-    /// The first pause before dialling again; it doubles with each failed attempt.
-    pub reconnect_min: Duration,
-    /// The longest pause before dialling again.
-    pub reconnect_max: Duration,
-    /// How long the peer may be silent before the connection is closed.
-    pub timeout: Duration,
-    /// The longest frame that is accepted, in bytes.
-    pub frame_bytes_max: usize,
-    /// The versions of the protocol that may be used.
-    pub versions: RangeInclusive<u16>,
-    /// Whether batches are compressed.
-    pub compresses: bool,
-}
-
-impl SenderOptions {
-    /// Returns the defaults for the region called `name`, whose current incarnation is `origin`, born at `birth`.
-    pub fn new(name: &str, origin: Origin, birth: Time) -> Self {
-        Self {
-            name: name.to_owned(),
-            origin,
-            birth,
-            claim: Claim::all(),
-            epoch: 0,
-            heartbeat: Duration::from_millis(50),
-            idle_heartbeat: Duration::ZERO,
-            window_bytes: 32 * 1024 * 1024,
-            batch_bytes: 64 * 1024,
-            batch_delay: Duration::from_millis(1),
-            reconnect_min: Duration::from_millis(50),
-            reconnect_max: Duration::from_secs(5),
-            timeout: Duration::from_secs(5),
-            frame_bytes_max: FRAME_BYTES_MAX,
-            versions: PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION,
-            compresses: true,
-        }
-    }
-}
 
 /// The phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,6 +134,9 @@ pub struct Sender {
     packer: Packer,
     /// The pushed items form a complete batch.
     is_sealed: bool,
+    /// One of them is large.
+    is_long: bool,
+    overtaking: Overtaking,
     sequence: u64,
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
@@ -216,6 +158,8 @@ pub struct Sender {
     greetings: Vec<u8>,
     /// Messages that follow the pushed items.
     parcel: Option<Parcel>,
+    /// How many bodies have to have left `overtaking` before them, once that is known.
+    parcel_behind: Option<u64>,
     /// The numbers of messages that were sent after each batch. The acknowledgement of a later one confirms them.
     unconfirmed: VecDeque<(u64, usize)>,
     /// The messages that the peer wants, if that has changed.
@@ -227,6 +171,8 @@ pub struct Sender {
 struct InFlight {
     sequence: u64,
     bytes: usize,
+    /// The part of that which belongs to a long body.
+    long_bytes: usize,
 }
 
 impl Sender {
@@ -238,6 +184,7 @@ impl Sender {
             has_fallen_back: false,
             packer: if options.compresses { Packer::new() } else { Packer::plain() },
             schedule: Schedule::new(&options, Duration::ZERO),
+            overtaking: Overtaking::new(options.large_item_bytes.unwrap_or(0), options.window_bytes / WAITING_SHARE),
             options,
             phase: Phase::Down,
             at: Duration::ZERO,
@@ -250,6 +197,7 @@ impl Sender {
             peer_frame_bytes_max: FRAME_BYTES_MAX,
             body: BodyWriter::new(),
             is_sealed: false,
+            is_long: false,
             sequence: 0,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
@@ -264,6 +212,7 @@ impl Sender {
             events: VecDeque::new(),
             greetings: Vec::new(),
             parcel: None,
+            parcel_behind: None,
             unconfirmed: VecDeque::new(),
             interest: None,
         }
@@ -435,6 +384,7 @@ impl Sender {
     pub fn push(&mut self, item: &FeedItem<'_>) -> usize {
         // Records of other origins arrive in batches, on this thread. Waiting for them costs no wake-up.
         self.records += usize::from(item.stamp().is_some_and(|stamp| stamp.origin == self.options.origin));
+        self.is_long |= self.options.large_item_bytes.is_some_and(|large| payload_bytes(item) >= large);
         if let FeedItem::SlotEnd { slot, floor, seen } = item
             && !reads_base(self.version)
         {
@@ -589,7 +539,21 @@ impl Sender {
 
     /// Returns whether items may be pushed, due or not. For callers that forward items as they arrive.
     pub fn takes_items(&self) -> bool {
-        self.phase == Phase::Streaming && !self.is_sealed && self.has_window()
+        self.phase == Phase::Streaming && !self.is_sealed && self.has_window() && !self.is_body_due()
+    }
+
+    /// Returns whether a body that has waited, or a fragment of it, can be sent now.
+    pub fn has_more(&self, now: Now) -> bool {
+        self.has_waited() && self.pace.is_paid(now.monotonic)
+    }
+
+    /// The same, apart from the rate limit.
+    fn has_waited(&self) -> bool {
+        !self.overtaking.is_empty() && self.has_window() && (self.is_body_due() || self.overtaking.has_fragment())
+    }
+
+    fn is_body_due(&self) -> bool {
+        self.overtaking.is_due(self.pace.batch_bytes(usize::MAX))
     }
 
     /// Appends the data to send to `out`. Returns the size of the batch, if there was one.
@@ -598,29 +562,50 @@ impl Sender {
     /// conflated, items that were taken out cannot.
     pub fn poll_transmit(&mut self, now: Now, out: &mut Vec<u8>) -> Option<Packed> {
         out.append(&mut self.greetings);
-        if !std::mem::take(&mut self.is_sealed) || !self.is_up() {
-            self.put_parcel(now, out);
-            return None;
-        }
+        let is_sealed = std::mem::take(&mut self.is_sealed) && self.is_up();
         let size = self.body.bytes() + FRAME_OVERHEAD_MAX / 2;
-        if size > self.peer_frame_bytes_max {
+        if is_sealed && size > self.peer_frame_bytes_max {
             // Its messages would arrive without the writes before them.
             self.unconfirmed.extend(self.parcel.take().map(|parcel| (u64::MAX, parcel.count())));
             self.end(StreamEnd::TooLarge(size));
             return None;
         }
-        let packed = self.pack(now, out);
+        let packed = if is_sealed && self.divide() {
+            Some(self.pack(now, out))
+        } else if !self.has_more(now) {
+            None
+        } else if self.is_body_due() {
+            self.pack_waiting(now, out)
+        } else {
+            Some(self.pack(now, out))
+        };
         self.put_parcel(now, out);
-        if self.is_hurried && !self.schedule.has_news() {
+        if packed.is_some() && self.is_hurried && !self.schedule.has_news() && self.overtaking.is_empty() {
             self.is_hurried = false;
             // A batch without a watermark is answered at once.
             self.pack(now, out);
         }
-        Some(packed)
+        packed
+    }
+
+    /// Takes the items that have to wait out of the batch. Returns whether the rest is still a reason to send it.
+    fn divide(&mut self) -> bool {
+        let fits = || self.overtaking.admits(self.body.bytes(), self.pace.batch_bytes(usize::MAX));
+        let passes = self.overtaking.is_empty() && (!self.is_long || self.version < FRAGMENTS_SINCE || fits());
+        if passes || self.body.is_empty() {
+            return true;
+        }
+        self.overtaking.divide(&mut self.body, &mut self.row);
+        self.is_long = false;
+        !self.body.is_empty()
     }
 
     fn put_parcel(&mut self, now: Now, out: &mut Vec<u8>) {
-        let Some(parcel) = self.parcel.take() else { return };
+        if self.parcel.is_none() || *self.parcel_behind.get_or_insert(self.overtaking.taken()) > self.overtaking.gone()
+        {
+            return;
+        }
+        let (Some(parcel), _) = (self.parcel.take(), self.parcel_behind.take()) else { return };
         parcel.put(out);
         self.pace.note_sent(now.monotonic, parcel.bytes());
         match self.unconfirmed.back_mut() {
@@ -629,10 +614,30 @@ impl Sender {
         }
     }
 
-    /// Appends the pushed items to `out`, as the next batch.
+    /// Appends the pushed items to `out` as the next batch, with a fragment if one may leave.
     fn pack(&mut self, now: Now, out: &mut Vec<u8>) -> Packed {
+        let row = self.row.take_if(|_| self.overtaking.is_empty());
+        let (envelope, most) = (self.next_envelope(now, row), self.pace.batch_bytes(self.options.batch_bytes));
+        let fragment = self.overtaking.take_fragment(most);
+        let packed = self.packer.pack_with(&envelope, &mut self.body, fragment, out);
+        let long_bytes = if std::mem::take(&mut self.is_long) { packed.wire_bytes } else { fragment.len() };
+        self.note_sent(now, packed, long_bytes)
+    }
+
+    /// Appends the body that has waited longest to `out`, as the next batch.
+    fn pack_waiting(&mut self, now: Now, out: &mut Vec<u8>) -> Option<Packed> {
+        let waiting = self.overtaking.pop()?;
+        let envelope = self.next_envelope(now, waiting.row);
+        let (packed, long_bytes) = match waiting.body {
+            Body::Short(mut body) => (self.packer.pack(&envelope, &mut body, out), 0),
+            Body::Long(body) => (self.packer.pack_long(&envelope, &body, out), body.unsent()),
+        };
+        Some(self.note_sent(now, packed, long_bytes))
+    }
+
+    fn next_envelope(&mut self, now: Now, row: Option<SeenRow>) -> Envelope {
         self.sequence += 1;
-        let envelope = Envelope {
+        Envelope {
             version: self.version,
             origin: self.options.origin,
             epoch: self.epoch,
@@ -640,10 +645,13 @@ impl Sender {
             round: self.round,
             sent: now.wall,
             range: TimeRange::EMPTY,
-            seen: self.row.take().map(|row| row.for_version(self.version)),
-        };
-        let packed = self.packer.pack(&envelope, &mut self.body, out);
-        self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes });
+            seen: row.map(|row| row.for_version(self.version)),
+        }
+    }
+
+    fn note_sent(&mut self, now: Now, packed: Packed, long_bytes: usize) -> Packed {
+        self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes, long_bytes });
+        self.overtaking.note_sent(long_bytes);
         self.in_flight_bytes += packed.wire_bytes;
         self.pace.note_sent(now.monotonic, packed.wire_bytes);
         packed
@@ -658,6 +666,7 @@ impl Sender {
             Phase::Dialling => None,
             Phase::Greeting => Some(self.at + GREETING_TIMEOUT),
             Phase::Waiting if has_room && self.has_window() => Some(silent.min(self.schedule.due())),
+            Phase::Streaming if has_room && self.has_waited() => Some(silent.min(self.pace.next(Duration::ZERO))),
             Phase::Streaming if has_room && self.has_window() => Some(silent.min(self.pace.next(self.schedule.due()))),
             Phase::Waiting | Phase::Streaming => Some(silent),
         }
@@ -666,8 +675,7 @@ impl Sender {
     fn handle_welcome(&mut self, now: Now, welcome: Welcome) {
         let Welcome { origin, birth, frame_bytes_max, round, want } = welcome;
         // Items from a feed for an earlier welcome do not answer this one.
-        self.body = BodyWriter::new();
-        self.is_sealed = false;
+        self.drop_items();
         (self.round, self.has_asked) = (round, false);
         if self.phase == Phase::Greeting {
             self.peer = Some(origin);
@@ -687,10 +695,15 @@ impl Sender {
         if ack.sequence > self.sequence {
             return Err(Malformed::Acknowledgement(ack.sequence));
         }
+        let mut long_bytes = 0;
         while let Some(batch) = self.in_flight.pop_front_if(|batch| batch.sequence <= ack.sequence) {
+            long_bytes += batch.long_bytes;
             self.in_flight_bytes -= batch.bytes;
             self.attempts = 0;
         }
+        let round_trip =
+            ack.echo.map(|echo| now.wall.since(echo.asked).saturating_sub(echo.answered.since(echo.received)));
+        self.overtaking.handle_answer(now.monotonic, long_bytes, round_trip);
         while self.unconfirmed.pop_front_if(|(after, _)| *after < ack.sequence).is_some() {}
         if ack.held != self.is_held {
             self.is_held = ack.held;
@@ -730,9 +743,15 @@ impl Sender {
         self.at = at;
     }
 
-    fn forget_connection(&mut self) {
+    fn drop_items(&mut self) {
         self.body = BodyWriter::new();
-        self.is_sealed = false;
+        (self.is_sealed, self.is_long) = (false, false);
+        self.overtaking.clear();
+    }
+
+    fn forget_connection(&mut self) {
+        self.drop_items();
+        self.overtaking.forget_connection();
         self.sequence = 0;
         self.in_flight.clear();
         self.in_flight_bytes = 0;
@@ -741,7 +760,7 @@ impl Sender {
         self.has_asked = false;
         self.deaf.clear();
         self.greetings.clear();
-        self.parcel = None;
+        (self.parcel, self.parcel_behind) = (None, None);
         self.unconfirmed.clear();
     }
 

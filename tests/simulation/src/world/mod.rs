@@ -144,6 +144,8 @@ pub struct WorldOptions {
     pub restarts_linked: bool,
     /// Whether the nodes of clusters start from snapshots.
     pub has_snapshots: bool,
+    /// Whether ordinary values count as large on links, so that other records overtake them.
+    pub has_overtaking: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -175,6 +177,7 @@ impl WorldOptions {
             has_warm_restarts: false,
             restarts_linked: false,
             has_snapshots: false,
+            has_overtaking: false,
             time,
             pace: None,
             broken: None,
@@ -199,6 +202,11 @@ impl WorldOptions {
     /// As [`with_collections`](Self::with_collections), for a world that also has hashes whose fields expire.
     pub const fn with_fields(seed: u64) -> Self {
         Self { has_fields: true, ..Self::with_collections(seed) }
+    }
+
+    /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.
+    pub const fn with_overtaking(seed: u64) -> Self {
+        Self { has_overtaking: true, has_collections: !seed.is_multiple_of(3), ..Self::with_collections(seed) }
     }
 
     /// Returns the options of a world with warm restarts. The seed also decides its weather and its types of values.
@@ -234,6 +242,11 @@ impl WorldOptions {
             _ => 1,
         };
         self.pace.unwrap_or(drawn)
+    }
+
+    /// Returns the size from which a value is overtaken on links: that of a longer string, or of a piece.
+    fn large_item_bytes(&self) -> Option<usize> {
+        self.has_overtaking.then_some([8, 48, 160][self.seed as usize % 3])
     }
 
     /// Returns the heartbeat interval of links.

@@ -75,6 +75,7 @@ impl World {
             timeout: TIMEOUT,
             window_bytes: self.window_bytes(),
             batch_bytes: BATCH_BYTES,
+            large_item_bytes: self.options.large_item_bytes(),
             // Greater than the epoch of any earlier sender of this incarnation.
             epoch: now.wall.unix_ms(),
             ..SenderOptions::new(NAMES[region], incarnation.origin, incarnation.birth)

@@ -110,6 +110,11 @@ impl<'a> Items<'a> {
         Self { columns, last, has_failed: false }
     }
 
+    pub(super) fn of_columns(columns: [&'a [u8]; COLUMNS]) -> Self {
+        let [kinds, origins, times, slots, seens, expiries, lengths, keys, values] = columns;
+        Self::new(Columns { kinds, origins, times, slots, seens, expiries, lengths, keys, values }, Last::default())
+    }
+
     /// Returns how many items are left.
     pub(in crate::stream) const fn left(&self) -> usize {
         self.columns.kinds.len()

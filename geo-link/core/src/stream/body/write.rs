@@ -7,7 +7,7 @@ use node_core::{
     store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
 };
 
-use super::{COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
+use super::{COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Items, Last, TimeRange, kind};
 use crate::{
     limits::ORIGINS_MAX,
     stream::row::{BASE, sent_base},
@@ -142,6 +142,11 @@ impl BodyWriter {
     /// Returns the range of all stamps.
     pub const fn range(&self) -> TimeRange {
         self.range
+    }
+
+    /// Returns the items that were added.
+    pub(in crate::stream) fn items(&self) -> impl Iterator<Item = FeedItem<'_>> {
+        Items::of_columns(self.columns().map(Vec::as_slice)).map(|item| item.expect("this process wrote the columns"))
     }
 
     /// Replaces the contents of `out` with the body, and clears the columns.
