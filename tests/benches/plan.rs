@@ -21,18 +21,24 @@ struct Load {
     reads: u32,
     writes: u32,
     pipeline: u32,
+    /// The fields of each key, if the keys are hashes.
+    fields: Option<u32>,
 }
 
 fn main() -> Result<()> {
-    compare(Load { regions: 2, keys: 500_000, value: 100, reads: 40_000, writes: 10_000, pipeline: 20 })?;
-    compare(Load { regions: 3, keys: 100_000, value: 1_000, reads: 2_000, writes: 500, pipeline: 1 })?;
-    compare(Load { regions: 2, keys: 300_000, value: 400, reads: 15_000, writes: 5_000, pipeline: 5 })
+    let first =
+        Load { regions: 2, keys: 500_000, value: 100, reads: 40_000, writes: 10_000, pipeline: 20, fields: None };
+    compare(first)?;
+    compare(Load { regions: 3, keys: 100_000, value: 1_000, reads: 2_000, writes: 500, pipeline: 1, ..first })?;
+    compare(Load { keys: 300_000, value: 400, reads: 15_000, writes: 5_000, pipeline: 5, ..first })?;
+    compare(Load { keys: 50_000, value: 50, fields: Some(10), ..first })
 }
 
 fn compare(load: Load) -> Result<()> {
-    let Load { regions, keys, value, reads, writes, pipeline } = load;
+    let Load { regions, keys, value, reads, writes, pipeline, fields } = load;
     let flags = format!("plan --json --regions={regions} --keys={keys} --key-size=16 --value-size={value}");
     let flags = format!("{flags} --reads={reads} --writes={writes} --pipeline={pipeline}");
+    let flags = flags + &fields.map(|fields| format!(" --type=hash --members={fields}")).unwrap_or_default();
     let planned: serde_json::Value =
         serde_json::from_slice(&Command::new(meridian()?).args(flags.split(' ')).output()?.stdout)?;
 
@@ -42,7 +48,10 @@ fn compare(load: Load) -> Result<()> {
     let (first, mut client) = (&lab.regions[0], lab.regions[0].connect()?);
     for start in (0..keys).step_by(1_000) {
         let mut sets = redis::pipe();
-        (start..start + 1_000).for_each(|number| _ = sets.set_ex(key(number), vec![0_u8; value], 3_600));
+        for (number, field) in (start..start + 1_000).flat_map(|key| (0..fields.unwrap_or(1)).map(move |it| (key, it)))
+        {
+            write(&mut sets, number, fields.map(|_| field), &vec![0; value]);
+        }
         sets.exec(&mut client)?;
     }
     lab.until_settled("filled")?;
@@ -73,17 +82,28 @@ fn send(region: &Region, load: Load) -> Result<()> {
     let sent = pace(all / load.pipeline, DURATION, |number| {
         let mut pipeline = redis::pipe();
         for _ in 0..load.pipeline {
-            let key = key(random.random_range(0..load.keys));
+            let (place, field) =
+                (random.random_range(0..load.keys), load.fields.map(|all| random.random_range(0..all)));
             if number.is_multiple_of(all / load.writes) {
                 random.fill_bytes(&mut value);
-                pipeline.set_ex(key, &value, 3_600);
+                write(&mut pipeline, place, field, &value);
+            } else if let Some(field) = field {
+                pipeline.hget(key(place), field);
             } else {
-                pipeline.get(key);
+                pipeline.get(key(place));
             }
         }
         Ok(pipeline.exec(&mut client)?)
     });
     sent.map(drop)
+}
+
+/// Adds the write of a string, or of a field whose name takes the first byte of the value.
+fn write(pipeline: &mut redis::Pipeline, number: u32, field: Option<u32>, value: &[u8]) {
+    match field {
+        Some(field) => pipeline.hset(key(number), field, &value[1..]),
+        None => pipeline.set_ex(key(number), value, 3_600),
+    };
 }
 
 fn key(number: u32) -> String {

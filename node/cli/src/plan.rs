@@ -8,13 +8,16 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{Args, value_parser};
+use clap::{Args, ValueEnum, value_parser};
 use config::Size;
+use node_core::limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX};
 use operator::USAGE;
 use serde_json::json;
 
 /// Bytes per entry beyond key and value: header with an expiry, rounding, table, and ticket and ghost for eviction.
 const ENTRY_BYTES: f64 = 60.0;
+/// What a collection takes beyond that, in bytes.
+const COLLECTION_BYTES: f64 = 58.0;
 /// An entry over 2 KiB is rounded up by the allocator, on average by this factor.
 const LARGE_ROUNDING: f64 = 1.1;
 /// The resident set stays below `maxmemory` times this factor, plus [`PROCESS_BYTES`].
@@ -28,6 +31,8 @@ const BYTE_US: f64 = 0.001;
 /// The same for each end of a stream: per batch, and per record.
 const BATCH_US: f64 = 45.0;
 const RECORD_US: f64 = 2.0;
+/// A command or a record of a collection takes this many times as long as that of a string.
+const COLLECTION_FACTOR: f64 = 2.0;
 /// Cores that an idle node takes.
 const IDLE_CORES: f64 = 0.01;
 /// The share of its cores that a node should use, so that peaks and new replicas have room.
@@ -50,9 +55,15 @@ pub(crate) struct PlanArgs {
     /// Mean length of a key
     #[arg(long, value_name = "SIZE", default_value = "32")]
     key_size: Size,
-    /// Mean length of a value
+    /// Mean length of a value, or of a member with its name
     #[arg(long, value_name = "SIZE")]
     value_size: Size,
+    /// The type of the keys, unless they are strings. Each read and each write is then about one member
+    #[arg(long = "type", value_name = "TYPE", requires = "members")]
+    collection: Option<Collection>,
+    /// Mean number of members of a key
+    #[arg(long, requires = "collection", value_parser = value_parser!(u32).range(1..))]
+    members: Option<u32>,
     /// Reads per second in each region
     #[arg(long, default_value_t = 0)]
     reads: u32,
@@ -80,6 +91,27 @@ pub(crate) struct PlanArgs {
     /// Print the estimate as one line of JSON
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Collection {
+    Hash,
+    Set,
+    Zset,
+    List,
+    Stream,
+}
+
+impl Collection {
+    /// Returns the bytes beyond its own of a member: in a packed collection, in a large one, and on a link.
+    const fn overheads(self) -> [f64; 3] {
+        match self {
+            Self::Hash | Self::Set => [7.0, 16.0, 16.0],
+            Self::Zset => [16.0, 46.0, 28.0],
+            Self::List => [8.0, 13.0, 16.0],
+            Self::Stream => [27.0, 34.0, 28.0],
+        }
+    }
 }
 
 /// What each region needs.
@@ -110,23 +142,42 @@ impl PlanArgs {
         })
     }
 
+    /// Returns the memory that a key takes, in bytes.
+    fn entry_bytes(&self) -> f64 {
+        let (key, value) = (self.key_size.as_u64() as f64, self.value_size.as_u64() as f64);
+        let Some((collection, members)) = self.collection.zip(self.members.map(f64::from)) else {
+            return ENTRY_BYTES + (key + value) * if key + value > 2_048.0 { LARGE_ROUNDING } else { 1.0 };
+        };
+        let [packed, large, _] = collection.overheads();
+        let overhead = match collection {
+            _ if members <= PACKED_MEMBERS_MAX as f64 && members * (value + packed) <= PACKED_BYTES_MAX as f64 => {
+                packed
+            }
+            // The order by scores has each name a second time.
+            Collection::Zset => large + value,
+            _ => large,
+        };
+        ENTRY_BYTES + COLLECTION_BYTES + key + members * (value + overhead)
+    }
+
     fn estimate(&self, shards: u32) -> Estimate {
         let (parts, others) = (f64::from(shards), f64::from(self.regions - 1));
         let bytes = self.key_size.as_u64() as f64 + self.value_size.as_u64() as f64;
         let (reads, writes) = (f64::from(self.reads) / parts, f64::from(self.writes) / parts);
         let batches = |records: f64| (records / f64::from(self.pipeline)).clamp(BATCHES.0, BATCHES.1);
-        let per_record = |records: f64| records * (RECORD_US + bytes * BYTE_US) / 1e6;
+        let factor = if self.collection.is_some() { COLLECTION_FACTOR } else { 1.0 };
+        let per_record = |records: f64| records * (RECORD_US * factor + bytes * BYTE_US) / 1e6;
         let stream = |records: f64| batches(records) * BATCH_US / 1e6 + per_record(records);
-        let command_us = TURN_US / f64::from(self.pipeline) + COMMAND_US + bytes * BYTE_US;
-        let record_bytes = bytes * f64::from(self.compressed) / 100.0 + RECORD_BYTES;
+        let command_us = TURN_US / f64::from(self.pipeline) + COMMAND_US * factor + bytes * BYTE_US;
+        let member_bytes = self.collection.map_or(0.0, |collection| collection.overheads()[2]);
+        let record_bytes = bytes * f64::from(self.compressed) / 100.0 + RECORD_BYTES + member_bytes;
         let (links, replicas, all_writes) = (2.0 * others, f64::from(self.replicas), writes * (others + 1.0));
         // A gateway has one thread, and one gateway may fail. A single node has its gateway inside.
         let working = (parts * links * per_record(writes) / BUSY_SHARE).ceil().max(1.0);
         let gateways = if self.regions == 1 || shards == 1 && self.replicas == 0 { 0.0 } else { working + 1.0 };
         Estimate {
             shards,
-            maxmemory: self.keys as f64 / parts
-                * (ENTRY_BYTES + bytes * if bytes > 2_048.0 { LARGE_ROUNDING } else { 1.0 }),
+            maxmemory: self.keys as f64 / parts * self.entry_bytes(),
             client_cores: IDLE_CORES + (reads + writes) * command_us / 1e6,
             stream_cores: (links * stream(writes) + replicas * stream(all_writes)).min(1.0),
             record_cores: links * per_record(writes) + replicas * per_record(all_writes),

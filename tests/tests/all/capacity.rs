@@ -80,6 +80,10 @@ fn plan_adds_shards_for_memory_or_cores_and_refuses_what_cannot_fit() -> Result<
     // 112 GB of entries, of which a machine of 16 GiB holds 15.6.
     ensure!(shards("--keys=100000000")? == Ok(8));
     ensure!(shards("--keys=1000 --reads=2000000")?.ok() > shards("--keys=1000 --reads=2000000 --pipeline=16")?.ok());
+    // A large sorted set keeps each name twice.
+    let collections = |kind: &str| shards(&format!("--keys=100000 --members=1000 --type={kind}"));
+    ensure!(collections("hash")? == Ok(7) && collections("zset")? == Ok(14));
+    ensure!(shards("--keys=1000 --members=10")? == Err(Some(2)), "a string has no members");
     ensure!(shards("--keys=1000 --node-memory=1mb")? == Err(Some(2)));
     Ok(())
 }
