@@ -47,7 +47,7 @@ pub const RING_BUSY_FROM: usize = 8;
 pub const RING_CALM_CALLS: u32 = 64;
 
 /// The most bytes that pass through io_uring in one read or write. Policy: more take a system call of their own.
-pub const RING_BUFFER_BYTES: usize = 16 * 1024;
+pub const RING_BUFFER_BYTES: usize = 20 * 1024;
 
 /// A worker's buffers for such reads; a power of two. Policy: without a free one, a read takes its own system call.
 pub const RING_BUFFERS: u16 = 64;
@@ -65,7 +65,8 @@ pub const RING_COMPLETIONS: u32 = 4_096;
 /// is two polls. With a hundred active connections, more frequent polling finds little and costs system calls.
 pub const EVENT_INTERVAL: u32 = 256;
 
-/// Growth of the buffer of an incomplete request at a time, or a quarter of it, whatever size the client announces.
+/// Growth of the buffer of an incomplete request at a time, or its size if that is more, whatever size the client
+/// announces. The last step may be half as large again.
 pub const PENDING_GROWTH_BYTES: usize = 1024 * 1024;
 
 /// The kernel's queue of connections that are not accepted yet; Redis's `tcp-backlog`.

@@ -20,7 +20,7 @@
 use std::{
     mem,
     sync::{
-        LazyLock, Once,
+        LazyLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -28,7 +28,11 @@ use std::{
 
 use clock::Time;
 use config::{Allowance, Memory};
-use node_core::{keyspace::Keyspace, limits::MOVED_PER_HOLD, store::Stripe};
+use node_core::{
+    keyspace::Keyspace,
+    limits::MOVED_PER_HOLD,
+    store::{Census, Stripe},
+};
 
 use crate::{
     allocator::{self, give_back},
@@ -56,7 +60,7 @@ const YIELD_MARGIN: usize = 16 * 1024 * 1024;
 const BYTES_PER_LOG_RECORD: usize = 512;
 
 /// The default log is not shortened below this length, which takes 1 MiB.
-const LOG_RECORDS_MIN: u64 = 1 << 16;
+pub const LOG_RECORDS_MIN: u64 = 1 << 16;
 
 /// For each byte that the resident set is over, entries get this many bytes less. With 8, the resident set settles 2%
 /// over the limit if the process holds a fifth more memory than it uses.
@@ -93,8 +97,15 @@ const PURGE_MAX: Duration = Duration::from_millis(100);
 /// The minimum that a percentage in `maxmemory-clients` stands for: enough for some replies of a mebibyte.
 const CLIENT_BUFFERS_MIN: usize = 16 * 1024 * 1024;
 
+/// From this many bytes of entries on, a node without a limit uses huge pages. Each thread and each size of block would
+/// take one in an empty process.
+const HUGE_PAGES_FROM: usize = 8 * 1024 * 1024;
+
+/// The allocator leaves gaps after values of 2^n bytes or more. They cost no memory unless they lie in a huge page.
+const GAPS_FROM_BITS: usize = 16;
+
 /// How long housekeeping works on the heap without a rest.
-const WORK_MAX: Duration = Duration::from_micros(250);
+pub const WORK_MAX: Duration = Duration::from_micros(250);
 
 /// The resident set of the process when it had started: program, runtimes and empty tables.
 static START_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -136,6 +147,7 @@ pub struct MemoryLimiter {
     /// The limit of the last round.
     limit: usize,
     lowering: Option<Lowering>,
+    has_huge_pages: bool,
 }
 
 /// The steps after the limit was lowered.
@@ -166,8 +178,11 @@ impl MemoryLimiter {
         self.follow_limit(limit, used, has_compacted || is_evicting);
         self.move_together(server, &mut rest);
         give_back();
+        let wants_huge_pages = limit == 0 && gains_by_huge_pages(used, || server.store.census());
+        if mem::replace(&mut self.has_huge_pages, wants_huge_pages) != wants_huge_pages {
+            allow_huge_pages(wants_huge_pages);
+        }
         if limit != 0 {
-            use_small_pages();
             let yielded = || entries_max(limit, counted_bytes(), server.clients.buffer_bytes());
             if self.lowering.is_some() {
                 // The first step.
@@ -237,9 +252,7 @@ pub fn prepare(config: &Memory) -> anyhow::Result<usize> {
     allocator::configure();
     let maxmemory = config.maxmemory;
     let limit = limit(maxmemory).map_err(|why| anyhow::anyhow!("memory.maxmemory is {maxmemory}, but {why}"))?;
-    if limit != 0 {
-        use_small_pages();
-    }
+    allow_huge_pages(false);
     if let Some(fitting_bytes) = container::capacity_bytes().map(room).filter(|room| limit > *room) {
         tracing::warn!(%maxmemory, fitting_bytes, "maxmemory does not fit into the container or machine");
     }
@@ -328,18 +341,24 @@ fn compact(stripes: usize, time_max: Duration, mut compact_one: impl FnMut(usize
     has_compacted
 }
 
-/// Prevents the kernel from giving the process 2 MiB where it asks for 4 KiB. At a limit of 256 MiB that added 70 MiB.
-///
-/// Without a limit this is not called: memory is sufficient, and large pages make access to it faster.
-fn use_small_pages() {
+/// Returns whether huge pages make access to so many `used` bytes faster, and waste little.
+fn gains_by_huge_pages(used: usize, census: impl FnOnce() -> Census) -> bool {
+    let large_bytes_min = |sizes: &[usize]| -> usize {
+        (GAPS_FROM_BITS..).zip(&sizes[GAPS_FROM_BITS + 1..]).map(|(bits, count)| count << bits).sum()
+    };
+    used >= HUGE_PAGES_FROM && large_bytes_min(&census().sizes) < used / 4
+}
+
+/// Sets whether the kernel may give the process 2 MiB where it asks for 4 KiB. That makes access faster, but at a limit
+/// of 256 MiB it added 70 MiB. Huge pages stay off if they were when the process started.
+pub fn allow_huge_pages(allow: bool) {
     #[cfg(target_os = "linux")]
     {
-        static ONCE: Once = Once::new();
-        ONCE.call_once(|| {
-            if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-                tracing::warn!(%error, "transparent huge pages stay on, so the process may exceed its memory limit");
-            }
-        });
+        use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+        static WERE_OFF: LazyLock<bool> = LazyLock::new(|| transparent_huge_pages_are_disabled().unwrap_or(false));
+        if !*WERE_OFF && let Err(error) = disable_transparent_huge_pages(!allow) {
+            tracing::warn!(%error, "transparent huge pages stay on, so the process may exceed its memory limit");
+        }
     }
 }
 

@@ -17,6 +17,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use lab::{LabArgs, leash};
+use meridian_node::memory::allow_huge_pages;
 use operator::{
     USAGE,
     cluster::{self, ClusterCommand},
@@ -73,7 +74,13 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    // Parsing alone would take several huge pages, which a server keeps for good.
+    allow_huge_pages(false);
     let Arguments { command, until_stdin_closes } = Arguments::parse();
+    if !matches!(command, Command::Node(_) | Command::Gateway(_)) {
+        // The nodes of a lab inherit the setting.
+        allow_huge_pages(true);
+    }
     let outcome = run(command, until_stdin_closes);
     outcome.unwrap_or_else(|error| {
         eprintln!("meridian: {error:#}");

@@ -259,3 +259,14 @@ fn only_clients_that_do_not_read_are_closed_when_replies_use_too_much_memory() {
     client.ask("CONFIG SET maxmemory-clients 0", &[], b"+OK\r\n");
     client.ask("CONFIG GET maxmemory-clients", &[], b"*2\r\n$17\r\nmaxmemory-clients\r\n$1\r\n0\r\n");
 }
+
+#[test]
+fn large_values_take_little_more_than_their_size() {
+    const VALUE: usize = 400_000;
+    let process = Process::start("");
+    let (mut client, value) = (process.connect(), vec![b'x'; VALUE]);
+    let before = process.resident();
+    (0..500).for_each(|key| client.ask(&format!("SET {key}"), &[&value], b"+OK\r\n"));
+    let grown = process.resident() - before;
+    assert!(grown < 500 * VALUE / 100 * 105, "{grown}");
+}

@@ -273,6 +273,9 @@ pub const EVICTION_STEPS_MAX: usize = 1_024;
 /// Values ahead of the frontier that eviction passes over in a row. Policy: the next one is evicted.
 pub const EVICTION_DEFERRALS_MAX: usize = 8;
 
+/// GET lends a value of this many bytes or more to its connection. A shorter one is copied, since a loan ends the turn.
+pub const LENT_BYTES_MIN: usize = 12 * 1024;
+
 /// The longest value that is compressed, in bytes: that holds its stripe for some milliseconds. Policy: a longer one is
 /// stored as it is.
 pub const COMPRESSED_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -2,26 +2,35 @@
 
 use std::{
     collections::VecDeque,
-    io,
+    io::{self, IoSlice},
     pin::Pin,
     task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
 use tokio::io::AsyncWrite;
 
 use super::{socket::ClientSocket, worker::Worker};
 use crate::limits::FAREWELL_BYTES_MAX;
 
+const VALUE_END: &[u8] = b"\r\n";
+
 /// Replies in their order. Each buffer ends with a whole reply.
 #[derive(Default)]
 pub(super) struct Backlog {
-    buffers: VecDeque<Vec<u8>>,
+    buffers: VecDeque<Buffer>,
     /// The bytes of all buffers.
     held: usize,
     /// The bytes of the first buffer that are sent.
     sent: usize,
     /// Whether TLS still holds bytes.
     is_unflushed: bool,
+}
+
+/// Replies, of which the last may end with a lent value.
+struct Buffer {
+    output: Vec<u8>,
+    loan: Option<Bytes>,
 }
 
 impl Backlog {
@@ -47,29 +56,35 @@ impl Backlog {
         cx: &mut Context<'_>,
         stream: &mut ClientSocket,
         output: Vec<u8>,
+        loan: Option<Bytes>,
         worker: &Worker,
     ) -> io::Result<()> {
-        worker.stats.written_bytes.add(output.len() as u64);
-        if self.is_empty() && poll_write_all(cx, stream, &output, &mut self.sent)?.is_ready() {
+        let buffer = Buffer { output, loan };
+        worker.stats.written_bytes.add(buffer.len() as u64);
+        if self.is_empty() && buffer.poll_write(cx, stream, &mut self.sent)?.is_ready() {
             self.is_unflushed = Pin::new(stream).poll_flush(cx)?.is_pending();
-            worker.give_back(output);
+            worker.give_back(buffer.output);
         } else {
-            self.push(output);
+            self.keep(buffer);
         }
         Ok(())
     }
 
     /// Adds replies at the end.
-    pub(super) fn push(&mut self, mut output: Vec<u8>) {
-        output.shrink_to_fit();
-        self.held += output.len();
-        self.buffers.push_back(output);
+    pub(super) fn push(&mut self, output: Vec<u8>) {
+        self.keep(Buffer { output, loan: None });
+    }
+
+    fn keep(&mut self, mut buffer: Buffer) {
+        buffer.output.shrink_to_fit();
+        self.held += buffer.len();
+        self.buffers.push_back(buffer);
     }
 
     /// Sends all replies.
     pub(super) fn poll_send(&mut self, cx: &mut Context<'_>, stream: &mut ClientSocket) -> Poll<io::Result<()>> {
         while let Some(first) = self.buffers.front() {
-            ready!(poll_write_all(cx, stream, first, &mut self.sent))?;
+            ready!(first.poll_write(cx, stream, &mut self.sent))?;
             self.held -= first.len();
             self.buffers.pop_front();
         }
@@ -82,25 +97,36 @@ impl Backlog {
     /// Drops all but the first buffer, which may be partly sent. Returns `false` if that is too large to keep.
     pub(super) fn cut_short(&mut self) -> bool {
         self.buffers.truncate(1);
-        self.held = self.buffers.front().map_or(0, Vec::len);
+        self.held = self.buffers.front().map_or(0, Buffer::len);
         self.held <= FAREWELL_BYTES_MAX
     }
 }
 
-/// Writes `bytes` from `sent` on, which is zero again when all are written.
-#[inline]
-fn poll_write_all(
-    cx: &mut Context<'_>,
-    stream: &mut ClientSocket,
-    bytes: &[u8],
-    sent: &mut usize,
-) -> Poll<io::Result<()>> {
-    while *sent < bytes.len() {
-        match ready!(Pin::new(&mut *stream).poll_write(cx, &bytes[*sent..]))? {
-            0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-            written => *sent += written,
-        }
+impl Buffer {
+    #[inline]
+    fn len(&self) -> usize {
+        self.output.len() + self.loan.as_ref().map_or(0, |value| value.len() + VALUE_END.len())
     }
-    *sent = 0;
-    Poll::Ready(Ok(()))
+
+    /// Writes the bytes from `sent` on, which is zero again when all are written.
+    #[inline]
+    fn poll_write(&self, cx: &mut Context<'_>, stream: &mut ClientSocket, sent: &mut usize) -> Poll<io::Result<()>> {
+        while *sent < self.len() {
+            let stream = Pin::new(&mut *stream);
+            let written = match &self.loan {
+                None => stream.poll_write(cx, &self.output[*sent..]),
+                Some(value) => {
+                    let mut parts = &mut [&self.output[..], value, VALUE_END].map(IoSlice::new)[..];
+                    IoSlice::advance_slices(&mut parts, *sent);
+                    stream.poll_write_vectored(cx, parts)
+                }
+            };
+            match ready!(written)? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => *sent += written,
+            }
+        }
+        *sent = 0;
+        Poll::Ready(Ok(()))
+    }
 }

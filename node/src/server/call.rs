@@ -9,14 +9,15 @@
 //! command of a script.
 
 use node_core::{
-    command_table::{Command, Flags, Group},
+    command_table::{Command, CommandId, Flags, Group},
     keyspace::{Keyspace, KnownKey},
     resp::{Args, Reply},
 };
 
 use super::{
     execute::{Flow, Turn},
-    session::Session,
+    handover,
+    session::{Replies, Session},
     worker::Worker,
 };
 use crate::{
@@ -51,8 +52,18 @@ pub(super) fn from_connection(
         worker.server.show_request(session, command, args, Source::Client);
     }
     let keyspace = &mut Keyspace::of_request(&worker.server.store, turn.now, session.client.id, known);
-    let reply = &mut Reply::new(output, session.protocol).up_to(worker.server.parameters.output_bytes_max());
-    call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn))
+    let (issued, mut loan) = (session.buffered.is_some().then(|| handover::begin(keyspace, &args[1])), None);
+    let reply = Reply::new(output, session.protocol).up_to(worker.server.parameters.output_bytes_max());
+    let reply = &mut reply.lending_to((command.id == CommandId::Get).then_some(&mut loan));
+    let flow = call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn));
+    if let Some(issued) = issued {
+        handover::end(keyspace, &args[1], issued, &mut session.buffered);
+    }
+    if loan.is_some() {
+        // Nothing can follow the value in this turn.
+        (session.loan, turn.flush_bytes) = (loan.filter(|_| session.replies == Replies::On), 0);
+    }
+    flow
 }
 
 /// Calls a command of a transaction or a script, and writes its reply or its error.

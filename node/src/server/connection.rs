@@ -10,6 +10,8 @@
 //! keys that the commands of a pipeline will read are fetched into the processor's cache together beforehand
 //! ([`prefetch`](node_core::store::Store::prefetch)).
 //!
+//! A large value of GET is not copied: the store lends it, and it goes from there to the socket. That ends the turn.
+//!
 //! # A client that does not read yet
 //! Many clients send a whole pipeline before they read anything. When the socket takes no more replies, the connection
 //! therefore goes on reading. It keeps the requests, and executes them only while that keeps less than their replies
@@ -125,7 +127,9 @@ impl Connection {
                     break;
                 }
                 let Wire { stream, backlog, .. } = &mut self.wire;
-                poll_fn(|cx| Poll::Ready(backlog.send(cx, stream, mem::take(&mut output), &worker))).await?;
+                let loan = &mut self.requests.session.loan;
+                poll_fn(|cx| Poll::Ready(backlog.send(cx, stream, mem::take(&mut output), loan.take(), &worker)))
+                    .await?;
             }
             if !self.wire.backlog.is_empty() && !matches!(next, Next::Close | Next::Refuse) {
                 Box::pin(self.until_client_reads(&worker)).await?;

@@ -13,6 +13,7 @@ mod backlog;
 pub(crate) mod call;
 mod connection;
 pub(crate) mod execute;
+mod handover;
 pub(crate) mod proxy;
 mod requests;
 #[cfg_attr(not(target_os = "linux"), path = "ring/absent.rs")]

@@ -8,10 +8,12 @@ use std::{mem, ops::Range};
 use node_core::{
     keyspace::KnownKey,
     resp::{Args, Limits, Parsed, Parser, Reply},
+    store::BufferedValue,
 };
 
 use super::{
     execute::{Flow, Turn},
+    handover,
     session::Session,
     worker::Worker,
 };
@@ -61,10 +63,40 @@ impl Requests {
     /// Executes the complete requests that were kept.
     pub(super) fn execute_pending(&mut self, worker: &Worker) -> (Vec<u8>, Next) {
         let mut output = worker.take_output();
+        if let Some(next) = self.hand_over(worker, &mut output) {
+            self.note_pending();
+            return (output, next);
+        }
         let progress = execute(&mut self.parser, &mut self.session, worker, self.pending.unread(), &mut output);
         self.pending.consume(progress.consumed, progress.missing);
         self.note_pending();
         (output, progress.next)
+    }
+
+    /// Executes the first request that was kept, if its buffer can be [handed over](handover).
+    fn hand_over(&mut self, worker: &Worker, output: &mut Vec<u8>) -> Option<Next> {
+        let Self { session, parser, pending } = self;
+        if pending.needed < READ_BYTES || !pending.unread().starts_with(b"*") || !session.is_authenticated() {
+            return None;
+        }
+        // The connection's own parser keeps its place in a request that is executed in the usual way.
+        let (mut fresh, first, mut limits) =
+            (Parser::new(), pending.unread(), worker.server.parameters.request_limits());
+        limits.arguments_max = limits.arguments_max.min(handover::ARGUMENTS_MAX);
+        let Ok(Parsed::Request { args, consumed }) = fresh.parse(first, &limits) else { return None };
+        let mut turn = worker.begin_turn(session);
+        let (request, place) = handover::prepare(args, &pending.bytes, session, &turn)?;
+        let rest = first[consumed..].to_vec();
+        *parser = fresh;
+        session.buffered = Some(BufferedValue { buffer: mem::take(&mut pending.bytes), place });
+        let progress = execute_one(session, worker, (request.as_args(), None), 0..consumed, output, &mut turn);
+        match session.buffered.take() {
+            Some(BufferedValue { buffer, .. }) if progress.as_ref().is_some_and(|it| it.consumed == 0) => {
+                pending.bytes = buffer;
+            }
+            _ => *pending = Pending { needed: rest.len(), bytes: rest, start: 0 },
+        }
+        Some(progress.map_or(Next::Read, |progress| progress.next))
     }
 
     /// Counts the kept bytes as buffers of the client.
@@ -170,6 +202,9 @@ fn execute_one(
     Some(Progress { consumed, missing: 0, next })
 }
 
+/// Room for the arguments after a large value, so that they do not make the buffer move.
+const OPTIONS_BYTES: usize = 256;
+
 /// Bytes that were read and not executed.
 #[derive(Default)]
 pub(super) struct Pending {
@@ -219,13 +254,25 @@ impl Pending {
     /// Returns the buffer with room for the next read. It grows with what has arrived, since the client merely claims
     /// the size of its request.
     pub(super) fn with_room(&mut self) -> &mut Vec<u8> {
+        let missing = self.needed.saturating_sub(self.len());
+        if self.bytes.capacity() - self.bytes.len() >= missing.clamp(1, READ_BYTES) && self.needed >= READ_BYTES {
+            return &mut self.bytes;
+        }
+        if missing > READ_BYTES / 2 && missing >= self.len() / 4 {
+            // The rest of a large value. It gets room for what the store puts before it.
+            let (start, step) = (BufferedValue::HEADER_BYTES_MAX, PENDING_GROWTH_BYTES.max(self.len()));
+            let room = if missing <= step + step / 2 { missing } else { step };
+            let mut bytes = Vec::with_capacity(start + self.len() + room + OPTIONS_BYTES);
+            bytes.resize(start, 0);
+            bytes.extend_from_slice(self.unread());
+            (self.bytes, self.start) = (bytes, start);
+            return &mut self.bytes;
+        }
         if self.start >= self.len() / 4 {
             self.bytes.drain(..mem::take(&mut self.start));
         }
-        let (missing, step) = (self.needed.saturating_sub(self.len()), self.bytes.len() / 4);
         if self.bytes.capacity() - self.bytes.len() < missing.clamp(1, READ_BYTES) {
-            let wanted = if missing > READ_BYTES { missing.min(step.max(PENDING_GROWTH_BYTES)) } else { step };
-            self.bytes.reserve_exact(wanted.max(READ_BYTES));
+            self.bytes.reserve_exact(READ_BYTES.max(self.bytes.len() / 4));
         }
         &mut self.bytes
     }

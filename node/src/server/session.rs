@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-use node_core::{database::Database, resp::Protocol};
+use bytes::Bytes;
+use node_core::{database::Database, resp::Protocol, store::BufferedValue};
 
 use super::{proxy::Proxied, wait::Wait};
 use crate::{
@@ -82,6 +83,10 @@ pub(crate) struct Session {
     pub(crate) wait: Wait,
     pub(crate) backup: BackupWish,
     pub(crate) replies: Replies,
+    /// The value of the running request, if that has only a [stand-in](super::handover).
+    pub(crate) buffered: Option<BufferedValue>,
+    /// The value with which the replies of the last turn end. The store has lent it.
+    pub(crate) loan: Option<Bytes>,
     pub(crate) over_tls: bool,
     pub(crate) cluster: ClusterSession,
     /// The proxy's state, if this is a client of the proxy.
@@ -108,6 +113,8 @@ impl Session {
             wait: Wait::default(),
             backup: BackupWish::default(),
             replies: Replies::default(),
+            buffered: None,
+            loan: None,
             over_tls: false,
             cluster: ClusterSession::default(),
             proxied: None,

@@ -85,6 +85,7 @@ impl<'w> Client<'w> {
         let (mut output, mut turn) = (Vec::new(), self.worker.begin_turn(&mut self.session));
         let known = args.as_args().get(1).map(|key| (key, self.worker.server.store.address(key)));
         let flow = self.worker.execute(&mut self.session, args.as_args(), known, &mut output, &mut turn);
+        self.session.loan.take().into_iter().for_each(|value| output.extend([&value[..], b"\r\n"].concat()));
         (output, flow)
     }
 

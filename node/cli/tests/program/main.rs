@@ -6,6 +6,7 @@ mod peer;
 mod raw;
 mod server;
 mod server_dumps;
+mod server_large_values;
 mod server_operation;
 mod server_pipelines;
 mod server_protocol;

@@ -15,21 +15,14 @@
 //! error.
 
 use super::{Call, CommandError, Done, expire::ExpiryForm};
-use crate::{
-    keyspace::WrongType,
-    store::{Class, Expiry},
-};
+use crate::store::{Class, Expiry};
 
 /// `GET key`
 ///
 /// # Errors
 /// [`CommandError::WrongType`].
 pub fn get(call: &mut Call<'_, '_, '_>) -> Done {
-    call.keyspace.with(&call.args[1], |mut key| {
-        call.reply.bulk_or_null(key.read_string()?.map(|found| found.value));
-        Ok::<_, WrongType>(())
-    })?;
-    Ok(())
+    Ok(call.keyspace.with(&call.args[1], |key| key.read_string_into(call.reply))?)
 }
 
 /// `MGET key [key …]`

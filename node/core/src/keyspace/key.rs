@@ -11,7 +11,8 @@ use clock::{Stamp, Time};
 
 use crate::{
     command::CommandError,
-    resp::ArgsBuf,
+    limits::LENT_BYTES_MIN,
+    resp::{ArgsBuf, Reply},
     store::{
         Access, Address, Asking, Class, Computed, Edit, Expiry, Found, HeapFull, Lookup, PastUse, Present, Shape,
         Stripe, Taken, View,
@@ -235,6 +236,28 @@ impl Key<'_> {
     #[inline(always)]
     pub fn read_string(&mut self) -> Result<Option<Found<'_>>, WrongType> {
         self.read().map(Value::string).transpose()
+    }
+
+    /// [Reads](Self::read_string) a string into a reply, or a null. A large one is lent if the reply takes that.
+    ///
+    /// # Errors
+    /// [`WrongType`].
+    #[inline(always)]
+    pub fn read_string_into(mut self, reply: &mut Reply<'_>) -> Result<(), WrongType> {
+        match self.read_string()?.map(|found| found.value) {
+            Some(value) if value.len() >= LENT_BYTES_MIN && reply.takes_loan(value.len()) => self.lend_to(reply),
+            value => reply.bulk_or_null(value),
+        }
+        Ok(())
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn lend_to(mut self, reply: &mut Reply<'_>) {
+        match self.stripe.lend_read(self.at, self.stored, self.now) {
+            Some(value) => reply.lent_bulk(value),
+            None => reply.bulk_or_null(self.peek_string().ok().flatten().map(|found| found.value)),
+        }
     }
 
     /// As [`peek`](Self::peek), for a string.

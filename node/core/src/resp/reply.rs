@@ -12,6 +12,8 @@
 
 use std::{fmt, io::Write as _};
 
+use bytes::Bytes;
+
 use crate::number;
 
 /// The version of the protocol that a connection has agreed on with HELLO.
@@ -52,6 +54,8 @@ pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
     bytes_max: usize,
+    /// The place for a value that follows the buffer, if the caller can send one.
+    loan: Option<&'a mut Option<Bytes>>,
 }
 
 /// The start of an array whose length is not known yet. It has to be passed to [`Reply::end_array`].
@@ -64,7 +68,7 @@ pub struct OpenArray {
 impl<'a> Reply<'a> {
     /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Self { out, protocol, bytes_max: usize::MAX }
+        Self { out, protocol, bytes_max: usize::MAX, loan: None }
     }
 
     /// Sets how much the buffer may hold. A command whose reply can be far larger than the data stops beyond that, so
@@ -73,6 +77,18 @@ impl<'a> Reply<'a> {
     #[inline]
     pub const fn up_to(self, bytes_max: usize) -> Self {
         Self { bytes_max, ..self }
+    }
+
+    /// Lets the reply end with a [lent](Self::lent_bulk) value. The caller sends the buffer, the value and CR LF.
+    #[must_use]
+    #[inline]
+    pub const fn lending_to(self, loan: Option<&'a mut Option<Bytes>>) -> Self {
+        Self { loan, ..self }
+    }
+
+    /// Returns whether the reply may end with a lent value of this length.
+    pub const fn takes_loan(&self, length: usize) -> bool {
+        self.loan.is_some() && self.out.len() + HEADER_BYTES_MAX + length + 2 <= self.bytes_max
     }
 
     /// Returns whether the buffer holds more than it may.
@@ -181,6 +197,13 @@ impl<'a> Reply<'a> {
         self.header(b'$', bytes.len());
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// Ends the reply with a bulk string, which is not copied if the reply [takes a loan](Self::takes_loan).
+    pub fn lent_bulk(&mut self, bytes: Bytes) {
+        let Some(loan) = self.loan.take() else { return self.bulk(&bytes) };
+        self.header(b'$', bytes.len());
+        *loan = Some(bytes);
     }
 
     /// Writes text as a bulk string.

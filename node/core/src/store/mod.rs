@@ -65,7 +65,7 @@ pub use self::{
         changes::Changes,
         intake::{Intake, OutcomeCounts},
     },
-    memory::{Census, Counters, HeapFull, LogPosition, Share},
+    memory::{BufferedValue, Census, Counters, HeapFull, LogPosition, Share},
     node::{OutOfMemory, ParseTokenError, Reached, Store, StoreOptions, StripeGuard, Token, Wait},
     progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable},
     records::{

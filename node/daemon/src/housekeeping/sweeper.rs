@@ -18,11 +18,12 @@ use std::{
     collections::VecDeque,
     sync::{Arc, atomic::Ordering::Relaxed},
     thread,
+    time::Duration,
 };
 
 use clock::{Now, Time};
 use meridian_node::{
-    memory::{self, MemoryLimiter},
+    memory::{self, MemoryLimiter, WORK_MAX},
     server::Server,
 };
 use node_core::limits::{COLLECT_ITEMS, SWEEP_VISITS};
@@ -31,7 +32,7 @@ use super::{
     idle::{Activity, Idle},
     lone::Lone,
 };
-use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_HOLDS_MIN, SWEEP_MAX};
+use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_HOLDS_MIN, SWEEP_MAX, SWEEP_RESTS_MAX};
 
 /// The state of the thread.
 pub(crate) struct Sweeper {
@@ -77,10 +78,17 @@ impl Sweeper {
         let stripes = self.server.store.stripes();
         // Stripes take turns: locks are not fair, and a waiting command would not get one between two holds.
         let mut due: VecDeque<_> = (0..stripes).map(|step| ((self.stripe + step) % stripes, 1)).collect();
+        let (mut resumed, mut worked, mut rests) = (began.monotonic, Duration::ZERO, SWEEP_RESTS_MAX);
         while let Some((stripe, holds)) = due.pop_front() {
             self.stripe = stripe;
-            if self.server.clock.now().monotonic.saturating_sub(began.monotonic) > SWEEP_MAX {
+            let unbroken = self.server.clock.now().monotonic.saturating_sub(resumed);
+            if worked + unbroken > SWEEP_MAX {
                 return;
+            }
+            if unbroken >= WORK_MAX && rests > 0 {
+                // A worker on the same core would wait until the sweep has ended.
+                thread::yield_now();
+                (resumed, worked, rests) = (self.server.clock.now().monotonic, worked + unbroken, rests - 1);
             }
             if self.sweep_once(began.wall, holds) {
                 due.push_back((stripe, holds + 1));

@@ -287,6 +287,9 @@ fn build_store(
         log_records: memory::log_records(&config.memory) as usize,
         hash_seed: rand::random(),
     });
+    if !config.cluster.listen.is_on() && !config.gateway.listen.is_on() {
+        store.shorten_log(memory::LOG_RECORDS_MIN as usize);
+    }
     let (settings, memory) = (store.settings(), &config.memory);
     settings.set_max_memory(max_memory);
     settings.set_compress_from(memory.compress_from.as_usize());

@@ -54,6 +54,8 @@ fn options(shared: &Shared) -> SenderOptions {
     SenderOptions {
         reconnect_max: FEED_RECONNECT_MAX,
         timeout: FEED_SILENCE_MAX,
+        // Within a region, processor time is scarcer than bandwidth.
+        compresses: false,
         ..SenderOptions::new("node", origin, birth)
     }
 }

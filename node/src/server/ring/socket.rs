@@ -4,7 +4,7 @@
 //! plain reads and writes, and the ring only reports when the socket is ready.
 
 use std::{
-    io::{self, Write},
+    io::{self, IoSlice, Write},
     net::{Shutdown, TcpStream},
     pin::Pin,
     rc::Rc,
@@ -45,8 +45,8 @@ impl State {
         self.output == Output::Free && self.unsent.len() + bytes <= RING_BUFFER_BYTES
     }
 
-    /// Writes the unsent bytes without the ring, and then as many of `bytes` as fit.
-    fn write_directly(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    /// Writes the unsent bytes without the ring, and then as much of `parts` as fits.
+    fn write_directly(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         if self.output != Output::Free {
             return Err(io::ErrorKind::WouldBlock.into());
         }
@@ -54,14 +54,23 @@ impl State {
             let count = self.stream.write(&self.unsent)?;
             self.unsent = self.unsent.split_off(count);
         }
-        if bytes.is_empty() { Ok(0) } else { self.stream.write(bytes) }
+        match parts {
+            [] => Ok(0),
+            [bytes] => self.stream.write(bytes),
+            _ => self.stream.write_vectored(parts),
+        }
     }
 }
 
 impl Shared {
-    fn poll_write_directly(&mut self, number: usize, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write_directly(
+        &mut self,
+        number: usize,
+        cx: &Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         let socket = &mut self.sockets[number];
-        match socket.write_directly(bytes) {
+        match socket.write_directly(parts) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             written => return Poll::Ready(written),
         }
@@ -110,7 +119,7 @@ impl AsyncWrite for Socket {
         let shared = &mut *self.ring.shared.borrow_mut();
         let socket = &mut shared.sockets[self.number];
         if !socket.has_room_for(bytes.len()) {
-            return shared.poll_write_directly(self.number, cx, bytes);
+            return shared.poll_write_directly(self.number, cx, &[IoSlice::new(bytes)]);
         }
         if socket.unsent.is_empty() {
             socket.unsent = shared.spare.pop().unwrap_or_default();
@@ -118,6 +127,14 @@ impl AsyncWrite for Socket {
         socket.unsent.extend_from_slice(bytes);
         shared.schedule(self.number);
         Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.ring.shared.borrow_mut().poll_write_directly(self.number, cx, parts)
     }
 
     /// The driver writes what was accepted, without a further call.

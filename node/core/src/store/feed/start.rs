@@ -35,7 +35,8 @@ impl Feed {
             feed.owned.iter().for_each(|slots| store.note_fed(consumer.region(), slots));
         }
         for index in 0..store.stripes() {
-            let stripe = store.lock(index);
+            let mut stripe = store.lock(index);
+            stripe.log.note_reader();
             let mut lane = Lane { slots: feed.slots.clone(), overlap, ..Lane::new(stripe.log.start()) };
             lane.queue_lost(&stripe, |origin| scope.contains(origin), &feed.seen);
             if scope == Scope::Everything {
@@ -80,7 +81,8 @@ impl Feed {
         let mut feed = Self::new(Scope::Everything, consumer, SeenTable::new(SlotRange::ALL));
         let slots = Arc::new(slots);
         for index in 0..store.stripes() {
-            let stripe = store.lock(index);
+            let mut stripe = store.lock(index);
+            stripe.log.note_reader();
             // The scans send everything that the log names.
             let mut lane = Lane { slots: Some(slots.clone()), ..Lane::new(stripe.log.end()) };
             lane.wanted(stripe.slots()).iter().flat_map(SlotRange::iter).for_each(|slot| lane.queue(slot));

@@ -140,6 +140,8 @@ impl LogPosition {
 pub(in crate::store) struct Log {
     items: Vec<Item>,
     capacity: usize,
+    /// The capacity once there is a reader.
+    capacity_max: usize,
     /// The index of the oldest item; it moves once the ring is full.
     oldest: usize,
     /// The number of the oldest item in the ring.
@@ -153,7 +155,21 @@ pub(in crate::store) struct Log {
 impl Log {
     /// Creates an empty ring for `capacity` items, at least one. Memory is allocated as it fills.
     pub(in crate::store) fn new(capacity: usize) -> Self {
-        Self { items: Vec::new(), capacity: capacity.max(1), oldest: 0, start: 0, lost: Seen::new(), renumbered: 0 }
+        let (capacity, lost) = (capacity.max(1), Seen::new());
+        Self { items: Vec::new(), capacity, capacity_max: capacity, oldest: 0, start: 0, lost, renumbered: 0 }
+    }
+
+    /// Lets the ring grow to no more than `capacity` items until it [has a reader](Self::note_reader).
+    pub(in crate::store) fn shorten(&mut self, capacity: usize) {
+        self.capacity = capacity.max(self.items.len()).clamp(1, self.capacity);
+    }
+
+    /// Gives the ring its full capacity.
+    pub(in crate::store) fn note_reader(&mut self) {
+        if self.capacity < self.capacity_max {
+            self.items.rotate_left(mem::take(&mut self.oldest));
+            self.capacity = self.capacity_max;
+        }
     }
 
     #[inline(always)]
@@ -271,6 +287,17 @@ mod tests {
     fn item(time: u64) -> Item {
         let slot = Slot::new(7).unwrap();
         Item::key(slot, KeyHash::ZERO, Stamp { time: Time::from_ntp64(time), ..Stamp::ZERO })
+    }
+
+    #[test]
+    fn short_ring_keeps_its_order_when_it_grows_for_a_reader() {
+        let mut log = Log::new(6);
+        log.shorten(3);
+        (1..=4).for_each(|time| log.append(item(time)));
+        log.note_reader();
+        (5..=8).for_each(|time| log.append(item(time)));
+        let held: Vec<_> = log.items(LogPosition(0)..log.end()).collect();
+        assert_eq!(held, (3..=8).map(|time| (LogPosition(time - 1), item(time))).collect::<Vec<_>>());
     }
 
     #[test]

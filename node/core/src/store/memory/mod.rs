@@ -11,6 +11,7 @@ mod table;
 
 pub use self::{
     census::{Census, Counters, Share},
+    entry::BufferedValue,
     heap::HeapFull,
     log::LogPosition,
 };
@@ -19,7 +20,7 @@ pub(super) use self::{
     heap::{Handle, Heap},
     log::{Item, Log, Subject},
     news::News,
-    table::{Bucket, NEVER, SlotTable},
+    table::{Bucket, SlotTable},
 };
 
 /// Frees a buffer. Kept out of line, so that unlocking a stripe saves no registers.

@@ -20,9 +20,6 @@ use super::{
 };
 use crate::store::{cpu, records::KeyHash};
 
-/// The value of `due_ms` if no entry of the slot expires.
-pub(in crate::store) const NEVER: u64 = u64::MAX;
-
 /// The bits of a place that number the buckets of a segment. Together with those of a prefix they are 31, which is what
 /// SCAN has room for.
 const NUMBER_BITS: u32 = 31 - PREFIX_BITS;
@@ -71,8 +68,6 @@ pub(in crate::store) struct SlotTable {
     pub(in crate::store) lost: Time,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(in crate::store) fills_dropped: Time,
-    /// No entry expires before this, in milliseconds since the Unix epoch.
-    pub(in crate::store) due_ms: u64,
     /// How many of the entries are values.
     pub(in crate::store) values: u32,
     /// How many of these are in other databases than the first.
@@ -100,7 +95,6 @@ impl SlotTable {
             floor_regions: 0,
             lost: Time::ZERO,
             fills_dropped: Time::ZERO,
-            due_ms: NEVER,
             has_early_drops: false,
             is_unswept: false,
         }

@@ -207,6 +207,11 @@ impl Store {
         }
     }
 
+    /// Keeps only so many changes in the log until the first feed begins, for a node that may never have one.
+    pub fn shorten_log(&self, records: usize) {
+        (0..self.stripes()).for_each(|index| self.lock(index).log.shorten(records / self.stripes()));
+    }
+
     /// Returns the address of `key`.
     #[inline(always)]
     pub fn address(&self, key: &[u8]) -> Address {

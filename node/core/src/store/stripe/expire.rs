@@ -21,7 +21,7 @@ use super::{Stripe, fields::has_expired_fields};
 use crate::{
     slot::Slot,
     store::{
-        memory::{Bucket, Entry, NEVER},
+        memory::{Bucket, Entry},
         records::{Address, Expiry, Kind},
     },
 };
@@ -47,9 +47,15 @@ pub struct Swept {
     pub complete: bool,
 }
 
-/// The position at which the sweep continues.
+/// The time at which a table is due if nothing in it expires.
+const NEVER: u64 = u64::MAX;
+
+/// When the tables are due, and the position at which the sweep continues.
 #[derive(Debug)]
 pub(super) struct SweepHand {
+    /// For each table: no entry expires before this, in milliseconds since the Unix epoch. In the tables themselves, each
+    /// look would wait for memory, and a round of an idle node would take milliseconds.
+    tables_due_ms: Box<[u64]>,
     table: usize,
     /// Where in that table, if the walk over it has begun.
     bucket: Option<Bucket>,
@@ -60,8 +66,18 @@ pub(super) struct SweepHand {
 }
 
 impl SweepHand {
-    pub(in crate::store) const fn new() -> Self {
-        Self { table: 0, bucket: None, due_ms: NEVER, rounds_ms: [0; 2] }
+    pub(super) fn new(tables: usize) -> Self {
+        Self { tables_due_ms: vec![NEVER; tables].into(), table: 0, bucket: None, due_ms: NEVER, rounds_ms: [0; 2] }
+    }
+
+    /// Notes that something in a table expires at this time.
+    #[inline]
+    pub(super) fn note_due(&mut self, table: usize, due_ms: u64) {
+        self.tables_due_ms[table] = self.tables_due_ms[table].min(due_ms);
+    }
+
+    pub(super) fn note_empty(&mut self, table: usize) {
+        self.tables_due_ms[table] = NEVER;
     }
 }
 
@@ -98,7 +114,7 @@ impl Stripe {
         let (now_ms, due) = (now.unix_ms(), &mut self.collections.due);
         due.now = now;
         if self.census.volatile == 0 && self.sweep.bucket.is_none() {
-            due.are_expected = due.are_expected && self.tables.iter().any(|table| table.due_ms != NEVER);
+            due.are_expected = due.are_expected && self.sweep.tables_due_ms.iter().any(|due| *due != NEVER);
         }
         if self.census.volatile == 0 && !due.are_expected {
             return Swept { complete: true, ..swept };
@@ -108,14 +124,14 @@ impl Stripe {
             if swept.visited >= visits_max {
                 return swept;
             }
-            let due = self.tables[self.sweep.table].due_ms < now_ms;
+            let due = self.sweep.tables_due_ms[self.sweep.table] < now_ms;
             if due || self.sweep.bucket.is_some() {
                 self.sweep_slot(now, visits_max, &mut swept);
             }
             if self.sweep.bucket.is_none() {
-                self.sweep.table = (self.sweep.table + 1) % self.tables.len();
-                if self.sweep.table == 0 {
-                    self.sweep.rounds_ms = [self.sweep.rounds_ms[1], now_ms];
+                self.sweep.table += 1;
+                if self.sweep.table == self.tables.len() {
+                    (self.sweep.table, self.sweep.rounds_ms) = (0, [self.sweep.rounds_ms[1], now_ms]);
                 }
             }
         }
@@ -128,7 +144,7 @@ impl Stripe {
         let Some(slot) = self.slots.at(index) else { return };
         let from = self.sweep.bucket.unwrap_or_else(|| {
             // A write during a pause of the walk lowers this time again.
-            self.tables[index].due_ms = NEVER;
+            self.sweep.note_empty(index);
             self.tables[index].first_bucket()
         });
         let (heap, mut due_ms, mut ended) = (&self.heap, self.sweep.due_ms, Vec::new());
@@ -157,8 +173,7 @@ impl Stripe {
         });
         self.sweep.due_ms = if self.sweep.bucket.is_some() { due_ms } else { NEVER };
         if self.sweep.bucket.is_none() {
-            let table = &mut self.tables[index];
-            table.due_ms = table.due_ms.min(due_ms);
+            self.sweep.note_due(index, due_ms);
         }
         hidden.into_iter().for_each(|handle| self.note_change(slot, handle));
         swept.expired += ended.len() + hashes.len();

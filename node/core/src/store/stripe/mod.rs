@@ -10,6 +10,7 @@
 //! - The log has an item for every stamp that was installed, of lives and of parts. Items that the log drops are
 //!   remembered as lost.
 
+mod adopt;
 mod apply;
 mod census;
 mod collections;
@@ -70,7 +71,7 @@ use super::{
     eviction::{Access, Evictor, Order, PastUse, access},
     fills::Fills,
     graveyard::Graveyard,
-    memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, NEVER, SlotTable, entry},
+    memory::{Census, Counters, Entry, Handle, Heap, HeapFull, Item, Log, LogPosition, SlotTable, entry},
     progress::SeenTable,
     records::{Address, Expiry, KeyHash, Kind, Ledger, Prefixes, Record, State},
     settings::Settings,
@@ -204,7 +205,7 @@ impl Stripe {
             prefixes: Arc::default(),
             ledger,
             hasher,
-            sweep: SweepHand::new(),
+            sweep: SweepHand::new(slots.count()),
             writer: 0,
             has_news: false,
             has_own_news: false,
@@ -474,8 +475,7 @@ impl Stripe {
     #[inline]
     pub(super) fn note_due(&mut self, slot: Slot, expiry: Option<Expiry>) {
         if let Some(expiry) = expiry {
-            let table = self.table_mut(slot);
-            table.due_ms = table.due_ms.min(expiry.unix_ms());
+            self.sweep.note_due(self.slots.index(slot), expiry.unix_ms());
         }
     }
 
@@ -553,9 +553,9 @@ impl Stripe {
     /// Removes all entries of a slot for good. The caller raises the floor.
     pub(super) fn remove_all(&mut self, slot: Slot) {
         self.readers.tell_slot(slot, self.writer);
+        self.sweep.note_empty(self.slots.index(slot));
         let table = self.table_mut(slot);
         let bytes = table.bytes();
-        table.due_ms = NEVER;
         let handles = table.take_all();
         self.table_bytes -= bytes;
         for handle in handles {
@@ -570,9 +570,10 @@ impl Stripe {
         if self.table_bytes == 0 && self.heap.used_bytes() == 0 {
             return;
         }
-        for table in &mut self.tables {
+        for (index, table) in self.tables.iter_mut().enumerate() {
             drop(table.take_all());
-            (table.values, table.others, table.due_ms) = (0, 0, NEVER);
+            (table.values, table.others) = (0, 0);
+            self.sweep.note_empty(index);
         }
         self.table_bytes = 0;
         self.heap = Heap::new();

@@ -2,6 +2,7 @@
 //!
 //! A read sees the value of a key's record, or else its fill. A write issues a stamp and installs a record.
 
+use bytes::Bytes;
 use clock::{Stamp, Time};
 
 use super::{EditError, Stripe, collections::shape_of, shelf::Shelf};
@@ -49,6 +50,12 @@ impl Stripe {
         self.counters.hits += 1;
         let touched = |before| self.evictor.touched(before, now, &self.settings);
         Some(found(entry::touch(&mut self.heap, handle, touched).plain(&mut self.unpacked), &self.collections))
+    }
+
+    /// Returns the large string that the last [`read`](Self::read) has found, without a copy.
+    pub(crate) fn lend_read(&mut self, at: Address, key: &[u8], now: Time) -> Option<Bytes> {
+        let handle = self.find_value(at, key, now)?;
+        entry::lend_value(&mut self.heap, handle, &mut self.unpacked)
     }
 
     /// Looks up a key without recording an access. A value that has expired is still dropped.

@@ -27,10 +27,12 @@
 
 mod write;
 
+use bytes::Bytes;
 use clock::{Origin, Stamp, Time};
 
+pub use self::write::BufferedValue;
 pub(in crate::store) use self::write::{
-    replace, replace_by_partial, replace_in_place, restamp_in_place, set_end, set_end_stamp, set_stamp, store,
+    adopt, replace, replace_by_partial, replace_in_place, restamp_in_place, set_end, set_end_stamp, set_stamp, store,
     store_collection, store_copy, store_fill, store_partial, touch, value_mut,
 };
 use super::heap::{Handle, Heap};
@@ -273,20 +275,19 @@ impl<'a> Entry<'a> {
 
     /// Returns the bytes of a wide copy with another kind and another value.
     fn with_value(self, kind: u8, value: &[u8]) -> Vec<u8> {
+        let (head, tail) = self.around(kind, value.len());
+        [&head, value, tail].concat()
+    }
+
+    /// Returns what such a copy has before and after a value of this length.
+    fn around(self, kind: u8, length: usize) -> (Vec<u8>, &'a [u8]) {
         let (key, former, end) = self.lengths();
-        let (start, lengths) = (end + key, [key, value.len()].map(|length| (length as u32).to_le_bytes()));
+        let (start, lengths) = (end + key, [key, length].map(|length| (length as u32).to_le_bytes()));
         let expiry = self.expiry().map(|expiry| expiry.unix_ms().to_le_bytes());
-        let mut copy = [
-            &self.0[..LENGTHS],
-            lengths.as_flattened(),
-            expiry.as_slice().as_flattened(),
-            &self.0[self.end_stamp()..start],
-            value,
-            &self.0[start + former..self.size()],
-        ]
-        .concat();
-        copy[0] = copy[0] & !KIND_MASK | kind | WIDE;
-        copy
+        let (lengths, expiry) = (lengths.as_flattened(), expiry.as_slice().as_flattened());
+        let mut head = [&self.0[..LENGTHS], lengths, expiry, &self.0[self.end_stamp()..start]].concat();
+        head[0] = head[0] & !KIND_MASK | kind | WIDE;
+        (head, &self.0[start + former..self.size()])
     }
 
     #[inline(always)]
@@ -376,6 +377,17 @@ impl<'a> Entry<'a> {
     fn array<const N: usize>(self, at: usize) -> [u8; N] {
         *self.0[at..].first_chunk().expect("a block contains its whole header")
     }
+}
+
+/// Returns the value of a large string without a copy. If it is compressed, its [plain](Entry::plain) entry has to be
+/// in `unpacked`, and is taken from there.
+pub(in crate::store) fn lend_value(heap: &mut Heap, handle: Handle, unpacked: &mut Vec<u8>) -> Option<Bytes> {
+    let block = match Entry::at(heap, handle) {
+        held if held.is_collection() => return None,
+        held if held.is_compressed() => Bytes::from(std::mem::take(unpacked)),
+        _ => heap.lend(handle)?,
+    };
+    Some(block.slice_ref(Entry(&block).value()))
 }
 
 /// Returns the number of bytes before the key, according to the flags.

@@ -1,5 +1,7 @@
 //! Writes entries: to new blocks, and in place.
 
+use std::ops::Range;
+
 use clock::Stamp;
 
 use super::{
@@ -7,19 +9,59 @@ use super::{
     NARROW_KEY_BITS, PARTIAL, STAMP, STAMP_SIZE, TERMS, WIDE, WIDE_END, header_size, is_near, kind_bits,
 };
 use crate::store::{
-    memory::heap::{Handle, Heap, HeapFull},
+    memory::heap::{Handle, Heap, HeapFull, SMALL_MAX},
     records::{Change, Expiry, Fill, Kind, Part, Record, State, Terms},
 };
+
+/// A value in a buffer that the store may keep.
+#[derive(Debug)]
+pub struct BufferedValue {
+    /// The buffer. To be kept, it needs room for a header and the key before the value, and little else.
+    pub buffer: Vec<u8>,
+    /// Where the value is.
+    pub place: Range<usize>,
+}
+
+impl BufferedValue {
+    /// The most bytes that an entry needs before its value, beside the key.
+    pub const HEADER_BYTES_MAX: usize = header_size(WIDE | EXPIRES | CHANGED);
+}
+
+/// A buffer is kept if no more than one in this many bytes of it are unused.
+const UNUSED_SHARE: usize = 32;
+
+/// Replaces the entry at `handle` by one that differs only in its value. The value is copied only if its buffer is unfit.
+///
+/// # Errors
+/// [`HeapFull`]; nothing changed.
+pub(in crate::store) fn adopt(heap: &mut Heap, handle: Handle, value: BufferedValue) -> Result<Handle, HeapFull> {
+    let (BufferedValue { mut buffer, place }, held) = (value, Entry::at(heap, handle));
+    let (head, tail) = held.around(kind_bits(Kind::Value), place.len());
+    let is_tight = buffer.capacity() - place.len() <= place.len() / UNUSED_SHARE;
+    let adopted = match place.start.checked_sub(head.len()).filter(|_| is_tight && place.len() > SMALL_MAX) {
+        Some(start) => {
+            buffer[start..place.start].copy_from_slice(&head);
+            buffer.truncate(place.end);
+            buffer.extend_from_slice(tail);
+            heap.adopt(buffer, start)?
+        }
+        None if tail.is_empty() && place.len() > SMALL_MAX => {
+            let copy = heap.allocate_large(head.len() + place.len(), &buffer[place])?;
+            heap.bytes_mut(copy)[..head.len()].copy_from_slice(&head);
+            copy
+        }
+        None => store_copy(heap, &[&head, &buffer[place], tail].concat())?,
+    };
+    heap.release(handle);
+    Ok(adopted)
+}
 
 /// Writes `record` to a new block.
 ///
 /// # Errors
 /// [`HeapFull`]; nothing changed.
 pub(in crate::store) fn store(heap: &mut Heap, record: &Record<'_>, access: u32) -> Result<Handle, HeapFull> {
-    let layout = Layout::of(record, None);
-    let handle = heap.allocate(layout.size)?;
-    layout.write(heap.bytes_mut(handle), record, access);
-    Ok(handle)
+    Layout::of(record, None).store(heap, record, access)
 }
 
 /// Writes the bytes of an entry to a new block.
@@ -46,12 +88,10 @@ pub(in crate::store) fn store_collection(
 ) -> Result<Handle, HeapFull> {
     let mut layout = Layout::of(record, None);
     layout.flags = layout.flags & !KIND_MASK | kind_bits(kind) | COLLECTION;
-    let Some(former) = former else {
-        let handle = heap.allocate(layout.size)?;
-        layout.write(heap.bytes_mut(handle), record, access);
-        return Ok(handle);
-    };
-    put(heap, former, &layout, record, access)
+    match former {
+        Some(former) => put(heap, former, &layout, record, access),
+        None => layout.store(heap, record, access),
+    }
 }
 
 /// Writes a fill to a new block.
@@ -77,9 +117,7 @@ pub(in crate::store) fn store_fill(heap: &mut Heap, fill: &Fill<'_>, access: u32
 /// [`HeapFull`]; nothing changed.
 pub(in crate::store) fn store_partial(heap: &mut Heap, part: &Part<'_>) -> Result<Handle, HeapFull> {
     let (record, layout) = partial(part);
-    let handle = heap.allocate(layout.size)?;
-    layout.write(heap.bytes_mut(handle), &record, 0);
-    Ok(handle)
+    layout.store(heap, &record, 0)
 }
 
 /// Writes such a marker in place of an entry of an older life of the key, as [`replace`] does.
@@ -155,8 +193,7 @@ fn put(heap: &mut Heap, handle: Handle, layout: &Layout, record: &Record<'_>, ac
         layout.write(heap.bytes_mut(handle), record, access);
         return Ok(handle);
     }
-    let new = heap.allocate(layout.size)?;
-    layout.write(heap.bytes_mut(new), record, access);
+    let new = layout.store(heap, record, access)?;
     heap.release(handle);
     Ok(new)
 }
@@ -185,6 +222,15 @@ pub(in crate::store) fn replace_in_place<const IS_COLLECTION: bool>(
 /// Replaces the 24 bits that eviction keeps by the result of `after`. Returns the entry.
 #[inline(always)]
 pub(in crate::store) fn touch(heap: &mut Heap, handle: Handle, after: impl FnOnce(u32) -> u32) -> Entry<'_> {
+    if handle.is_large() {
+        // A block that is lent would be copied for a write.
+        let before = Entry::at(heap, handle).access();
+        let after = after(before);
+        if after != before {
+            write_access(heap.bytes_mut(handle), after);
+        }
+        return Entry::at(heap, handle);
+    }
     let block = heap.bytes_mut(handle);
     let before = Entry(block).access();
     let after = after(before);
@@ -273,12 +319,26 @@ impl Layout {
         Self { flags, size: header_size(flags) + record.key.len() + value, expiry, end }
     }
 
+    /// Writes the record to a new block.
+    fn store(&self, heap: &mut Heap, record: &Record<'_>, access: u32) -> Result<Handle, HeapFull> {
+        if self.size > SMALL_MAX {
+            let handle = heap.allocate_large(self.size, value_of(record))?;
+            self.write_head(heap.bytes_mut(handle), record, access);
+            return Ok(handle);
+        }
+        let handle = heap.allocate(self.size)?;
+        self.write(heap.bytes_mut(handle), record, access);
+        Ok(handle)
+    }
+
     fn write(&self, block: &mut [u8], record: &Record<'_>, access: u32) {
-        let value = match record.state {
-            State::Value { bytes, .. } => bytes,
-            State::Tombstone | State::Evicted => &[][..],
-        };
-        let block = &mut block[..self.size];
+        self.write_head(block, record, access).copy_from_slice(value_of(record));
+    }
+
+    /// Writes the header and the key. Returns the place of the value.
+    #[inline(always)]
+    fn write_head<'b>(&self, block: &'b mut [u8], record: &Record<'_>, access: u32) -> &'b mut [u8] {
+        let (value, block) = (value_of(record), &mut block[..self.size]);
         block[0] = self.flags;
         write_access(block, access);
         write_life(block, record.stamp, self.expiry);
@@ -296,7 +356,14 @@ impl Layout {
         }
         let (key, rest) = block[end..].split_at_mut(record.key.len());
         key.copy_from_slice(record.key);
-        rest.copy_from_slice(value);
+        rest
+    }
+}
+
+const fn value_of<'r>(record: &Record<'r>) -> &'r [u8] {
+    match record.state {
+        State::Value { bytes, .. } => bytes,
+        State::Tombstone | State::Evicted => &[],
     }
 }
 

@@ -95,14 +95,12 @@ impl Heap {
                 bytes += page.bytes.len().max(cpu::LINE);
             } else {
                 let block = &mut self.large[self.renewed - self.pages.len()];
-                if block.capacity() > GROUPED_MAX {
+                if block.cost() > GROUPED_MAX {
                     bytes += cpu::LINE;
                     continue;
                 }
-                let mut new = Vec::with_capacity(block.capacity());
-                new.extend_from_slice(block);
-                bytes += new.capacity().max(cpu::LINE);
-                *block = new;
+                block.renew();
+                bytes += block.cost().max(cpu::LINE);
             }
             if bytes >= bytes_max {
                 return;

@@ -9,8 +9,8 @@
 //! - The size of a new page is an eighth of what its class already has, between 512 bytes and 16 KiB. A node has 64
 //!   stripes with 160 classes each: if every page had 16 KiB, the last page of each class alone could take 160 MiB.
 //! - A *handle* is the number of a page and of a block in it, 31 bits: 16 GiB of small blocks per stripe. The top bit
-//!   marks a *large* block, which is a `Vec` of the general allocator and can grow in place. Its capacity is the size
-//!   that the allocator reserves, rounding included, so that the rounding is counted.
+//!   marks a *large* block, which is a `Vec` of the general allocator. It can grow in place, and be lent. Its capacity
+//!   is the size that the allocator reserves, rounding included, so that the rounding is counted.
 //! - A page whose last block is freed goes back to the allocator. `compact` empties sparse pages, so that memory does
 //!   not stay tied to sizes that are not in use any more.
 //!
@@ -18,9 +18,13 @@
 //! never foreign memory. The only table entry with a handle to a block owns that block.
 
 mod compact;
+mod large;
 
 use std::mem;
 
+use bytes::Bytes;
+
+use self::large::Large;
 use crate::store::cpu;
 
 /// Size of the largest page, in bytes.
@@ -65,7 +69,7 @@ impl Handle {
         Self((page as u32) << INDEX_BITS | index as u32)
     }
 
-    const fn is_large(self) -> bool {
+    pub(super) const fn is_large(self) -> bool {
         self.0 & LARGE != 0
     }
 
@@ -141,7 +145,7 @@ pub(in crate::store) struct Heap {
     blocks: Vec<u32>,
     /// Per class, the number of blocks in use.
     live: Vec<u32>,
-    large: Vec<Vec<u8>>,
+    large: Vec<Large>,
     large_vacant: Vec<u32>,
     used: usize,
     held: usize,
@@ -187,7 +191,7 @@ impl Heap {
     /// [`HeapFull`]; nothing changed.
     pub(super) fn allocate(&mut self, size: usize) -> Result<Handle, HeapFull> {
         if size > SMALL_MAX {
-            return self.allocate_large(size);
+            return self.allocate_large(size, &[]);
         }
         let class = class_of(size.max(BLOCK_MIN));
         let block = usize::from(CLASS_SIZE[class]);
@@ -215,9 +219,9 @@ impl Heap {
     /// Frees a block. Its first byte reads zero until the block is used again.
     pub(in crate::store) fn release(&mut self, handle: Handle) {
         if handle.is_large() {
-            let block = mem::take(&mut self.large[handle.large_index()]);
-            self.used -= block.capacity();
-            self.held -= block.capacity();
+            let bytes = mem::take(&mut self.large[handle.large_index()]).cost();
+            self.used -= bytes;
+            self.held -= bytes;
             self.large_vacant.push(handle.large_index() as u32);
             return;
         }
@@ -248,11 +252,16 @@ impl Heap {
     #[inline]
     pub(in crate::store) fn bytes(&self, handle: Handle) -> &[u8] {
         if handle.is_large() {
-            &self.large[handle.large_index()]
+            self.large[handle.large_index()].bytes()
         } else {
             let page = &self.pages[handle.page()];
             &page.bytes[page.offset(handle)..]
         }
+    }
+
+    /// Returns the bytes of a large block as they are now, for as long as the caller likes.
+    pub(super) fn lend(&mut self, handle: Handle) -> Option<Bytes> {
+        handle.is_large().then(|| self.large[handle.large_index()].lend())
     }
 
     /// Begins to load what tells the address of a block.
@@ -268,7 +277,7 @@ impl Heap {
     pub(in crate::store) fn prefetch(&self, handle: Handle) {
         let (bytes, block) = match self.pages.get(handle.page()) {
             Some(page) => (&page.bytes[page.offset(handle)..], usize::from(page.block)),
-            None => (&self.large[handle.large_index()][..], PREFETCHED_BYTES),
+            None => (self.large[handle.large_index()].bytes(), PREFETCHED_BYTES),
         };
         let bytes = &bytes[..block.min(PREFETCHED_BYTES)];
         for byte in [bytes.first(), bytes.get(cpu::LINE), bytes.get(2 * cpu::LINE), bytes.last()] {
@@ -280,7 +289,7 @@ impl Heap {
     #[inline]
     pub(super) fn bytes_mut(&mut self, handle: Handle) -> &mut [u8] {
         if handle.is_large() {
-            &mut self.large[handle.large_index()]
+            self.large[handle.large_index()].bytes_mut()
         } else {
             let page = &mut self.pages[handle.page()];
             let offset = page.offset(handle);
@@ -294,14 +303,14 @@ impl Heap {
         places: std::ops::Range<usize>,
     ) -> (impl Iterator<Item = Handle>, Option<usize>) {
         let next = Some(places.end).filter(|next| *next < self.large.len());
-        let used = places.filter(|place| self.large.get(*place).is_some_and(|block| !block.is_empty()));
+        let used = places.filter(|place| self.large.get(*place).is_some_and(|block| !block.bytes().is_empty()));
         (used.map(|place| Handle(LARGE | place as u32)), next)
     }
 
     /// Returns the bytes that the block costs.
     pub(in crate::store) fn block_size(&self, handle: Handle) -> usize {
         if handle.is_large() {
-            self.large[handle.large_index()].capacity()
+            self.large[handle.large_index()].cost()
         } else {
             let page = &self.pages[handle.page()];
             usize::from(page.block)
@@ -327,17 +336,30 @@ impl Heap {
             return false;
         }
         let block = &mut self.large[handle.large_index()];
-        let before = block.capacity();
-        block.resize(size, 0);
-        self.used = self.used - before + block.capacity();
-        self.held = self.held - before + block.capacity();
+        let before = block.cost();
+        block.resize(size);
+        self.used = self.used - before + block.cost();
+        self.held = self.held - before + block.cost();
         true
     }
 
-    fn allocate_large(&mut self, size: usize) -> Result<Handle, HeapFull> {
+    /// Allocates a large block of `size` bytes that ends with `end`. That part is written only once.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub(super) fn allocate_large(&mut self, size: usize, end: &[u8]) -> Result<Handle, HeapFull> {
         let mut block = Vec::with_capacity(if size <= ROUNDED_MAX { rounded(size) } else { size });
-        block.resize(size, 0);
-        let bytes = block.capacity();
+        block.resize(size - end.len(), 0);
+        block.extend_from_slice(end);
+        self.adopt(block, 0)
+    }
+
+    /// Makes a large block of what a buffer has from `start` on.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub(super) fn adopt(&mut self, buffer: Vec<u8>, start: usize) -> Result<Handle, HeapFull> {
+        let (bytes, block) = (buffer.capacity(), Large::new(buffer, start));
         let index = match self.large_vacant.pop() {
             Some(index) => {
                 self.large[index as usize] = block;
