@@ -107,6 +107,16 @@ pub fn pin_threads(pid: u32, name: &str, core: usize) -> Result<()> {
     Ok(())
 }
 
+/// Lets the calling thread, and the processes that it starts, run on all cores again.
+///
+/// # Errors
+/// If the system refuses.
+pub fn unpin() -> Result<()> {
+    let mut cores = CpuSet::new();
+    (0..CpuSet::MAX_CPU).for_each(|core| cores.set(core));
+    Ok(sched_setaffinity(None, &cores)?)
+}
+
 /// The processor time that all threads of a process have used so far, as the kernel counts it: in steps of 10 ms.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CpuTime {

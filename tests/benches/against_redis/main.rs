@@ -7,11 +7,15 @@
 //! ```text
 //! cargo bench -p meridian-tests --bench against_redis [-- [ROUNDS] [PART…]]
 //! ```
-//! The parts are `strings`, `collections`, `streams`, `channels` and `memory`.
+//! The parts are `strings`, `values`, `collections`, `streams`, `channels` and `memory`. The part `values` draws
+//! `docs/value_sizes.svg`.
 //! `VALKEY_SERVER=PATH[:PATH…]` replaces redis-server, and the ratios refer to the best of these peers.
 //! `MERIDIAN_OTHER_BINARY=PATH` adds another build of Meridian. The last row of strings needs `ulimit -n 20000`.
 
+#[path = "../flood/mod.rs"]
 mod flood;
+mod plot;
+mod values;
 
 use std::{
     env,
@@ -108,9 +112,10 @@ const IN_MEMORY: &[(&str, Filling, u64)] = &[
 
 fn main() -> Result<()> {
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(ROUNDS);
-    let parts = ["strings", "collections", "streams", "channels", "memory"];
+    let parts = ["strings", "values", "collections", "streams", "channels", "memory"];
     let parts = parts.map(|part| env::args().any(|argument| argument == part));
-    let [strings, collections, streams, channels, memory] = if parts.contains(&true) { parts } else { [true; _] };
+    let [strings, values, collections, streams, channels, memory] =
+        if parts.contains(&true) { parts } else { [true; _] };
     let peers = env::var_os("VALKEY_SERVER").unwrap_or_else(|| "redis-server".into());
     let builds = [meridian()?.into()].into_iter().chain(env::var_os("MERIDIAN_OTHER_BINARY").map(PathBuf::from));
     let programs = Programs { peers: env::split_paths(&peers).collect(), builds: builds.collect() };
@@ -119,6 +124,9 @@ fn main() -> Result<()> {
     println!("times: microseconds per command (user + kernel), median of {rounds} rounds, and ratio to the best peer");
     if strings {
         programs.compare_times(&programs.start_with(STRINGS)?, ON_STRINGS, KEYS, rounds)?;
+    }
+    if values {
+        values::compare(&programs, rounds)?;
     }
     if collections {
         programs.compare_times(&programs.start_with(COLLECTIONS)?, ON_COLLECTIONS, MEMBERS, rounds)?;
@@ -141,13 +149,14 @@ struct Programs {
 }
 
 impl Programs {
-    fn compare_times(&self, servers: &[Server], rows: &[Row], numbers: u64, rounds: usize) -> Result<()> {
-        for &(request, pipeline, connections, commands) in rows {
+    /// Returns the ratio of each row.
+    fn compare_times(&self, servers: &[Server], rows: &[Row], numbers: u64, rounds: usize) -> Result<Vec<f64>> {
+        let compare = |&(request, pipeline, connections, commands): &Row| {
             let flood = Flood::new(request, numbers, pipeline);
             print!("{:<35.34}by {pipeline:<3}{connections:>5} clients", request.0);
-            self.compare_row(servers, commands, rounds, |server| server.measure(&flood, connections, commands))?;
-        }
-        Ok(())
+            self.compare_row(servers, commands, rounds, |server| server.measure(&flood, connections, commands))
+        };
+        rows.iter().map(compare).collect()
     }
 
     fn compare_streams(&self, rounds: usize) -> Result<()> {
@@ -155,7 +164,7 @@ impl Programs {
         for server in &servers {
             redis::cmd("XGROUP").arg(&create).exec(&mut server.connect()?)?;
         }
-        self.compare_times(&servers, ON_STREAMS, MEMBERS, rounds)
+        self.compare_times(&servers, ON_STREAMS, MEMBERS, rounds).map(drop)
     }
 
     fn compare_channels(&self, rounds: usize) -> Result<()> {
@@ -168,14 +177,14 @@ impl Programs {
         Ok(())
     }
 
-    /// Lets the servers take turns, and prints their times.
+    /// Lets the servers take turns, and prints their times. Returns the ratio of the first build to the best peer.
     fn compare_row(
         &self,
         servers: &[Server],
         commands: u64,
         rounds: usize,
         measure: impl Fn(&Server) -> Result<CpuTime>,
-    ) -> Result<()> {
+    ) -> Result<f64> {
         let mut runs = vec![Vec::new(); servers.len()];
         for _ in 0..rounds {
             for (server, runs) in servers.iter().zip(&mut runs) {
@@ -190,7 +199,7 @@ impl Programs {
             print!("{all:>8.2} ({user:.2}+{kernel:.2}) {:.2}", time.sum().div_duration_f64(best));
         }
         println!();
-        Ok(())
+        Ok(medians[self.peers.len()].sum().div_duration_f64(best))
     }
 
     fn compare_memory(&self) -> Result<()> {

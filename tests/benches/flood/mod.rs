@@ -19,6 +19,8 @@ use rand_pcg::Pcg64Mcg;
 pub(crate) const CONNECTIONS: u64 = 50;
 /// How many pipelines are prepared at least. Each connection starts with a different one.
 const PREPARED: u64 = 4_096;
+/// The same in bytes, for large requests.
+const PREPARED_BYTES: u64 = 64 << 20;
 /// The size of a value, in bytes.
 const VALUE_BYTES: usize = 100;
 /// How often a command has the words that it repeats.
@@ -31,8 +33,9 @@ const LIMITER: &str = "local count = redis.call('INCR', KEYS[1]) \
 
 /// The words of a command, and the number of lines of its reply.
 ///
-/// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, `LIMITER` for the
-/// script of a rate limiter, and `STAR` for an asterisk. The words after `*` come ten times, and `@` counts them.
+/// `#` stands for a number of 12 digits, `%` for a number without padding, `VALUE` for 100 bytes, `VALUE7` for 7,
+/// `LIMITER` for the script of a rate limiter, and `STAR` for an asterisk. The words after `*` come ten times, and `@`
+/// counts them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request(pub(crate) &'static str, pub(crate) usize);
 
@@ -47,7 +50,7 @@ impl Request {
         out.extend(format!("*{}\r\n", text.split_whitespace().count()).bytes());
         for word in text.split_whitespace() {
             let word = match word {
-                "VALUE" => "v".repeat(VALUE_BYTES),
+                _ if let Some(size) = word.strip_prefix("VALUE") => "v".repeat(size.parse().unwrap_or(VALUE_BYTES)),
                 "LIMITER" => LIMITER.to_owned(),
                 "STAR" => "*".to_owned(),
                 "%" => number().to_string(),
@@ -73,7 +76,8 @@ impl Flood {
     pub(crate) fn new(request: Request, numbers: u64, commands: u64) -> Self {
         let mut rng = Pcg64Mcg::seed_from_u64(numbers);
         let needed = numbers / commands / if request.0.contains('*') { REPEATS as u64 } else { 1 };
-        Self::prepare(request, PREPARED.max(needed), commands, |_| rng.random_range(0..numbers))
+        let fitting = PREPARED_BYTES / Self::prepare(request, 1, commands, |_| 0).bytes.len() as u64;
+        Self::prepare(request, PREPARED.min(fitting).max(needed), commands, |_| rng.random_range(0..numbers))
     }
 
     /// Prepares this many commands, each with a number of its own. They are a multiple of 1,000.
@@ -153,8 +157,15 @@ struct Connection<'s> {
 
 impl Connection<'_> {
     fn send(&mut self, flood: &Flood) -> Result<()> {
-        // The socket buffer is larger than any pipeline, and is empty now.
-        self.stream.write_all(&flood.bytes[flood.pipelines[self.next].clone()])?;
+        let mut unsent = &flood.bytes[flood.pipelines[self.next].clone()];
+        while !unsent.is_empty() {
+            match self.stream.write(unsent) {
+                Ok(count) => unsent = &unsent[count..],
+                // Only a pipeline with short replies is larger than the socket's buffer.
+                Err(error) if error.kind() == ErrorKind::WouldBlock => std::hint::spin_loop(),
+                Err(error) => return Err(error.into()),
+            }
+        }
         self.next = (self.next + 1) % flood.pipelines.len();
         self.awaited = flood.lines;
         Ok(())
