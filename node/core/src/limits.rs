@@ -274,7 +274,7 @@ pub const EVICTION_STEPS_MAX: usize = 1_024;
 pub const EVICTION_DEFERRALS_MAX: usize = 8;
 
 /// GET lends a value of this many bytes or more to its connection. A shorter one is copied, since a loan ends the turn.
-pub const LENT_BYTES_MIN: usize = 12 * 1024;
+pub const LENT_BYTES_MIN: usize = 48 * 1024;
 
 /// The longest value that is compressed, in bytes: that holds its stripe for some milliseconds. Policy: a longer one is
 /// stored as it is.

@@ -215,7 +215,23 @@ pub(super) struct Pending {
     needed: usize,
 }
 
+/// Returns whether a request of which so many bytes have `arrived` waits for much of a large value.
+const fn awaits_large_value(arrived: usize, missing: usize) -> bool {
+    missing > READ_BYTES / 2 && missing >= arrived / 4
+}
+
 impl Pending {
+    /// Copies the start of such a request to a buffer that the store can keep.
+    #[cold]
+    fn for_large_value(arrived: &[u8], missing: usize) -> Self {
+        let (start, step) = (BufferedValue::HEADER_BYTES_MAX, PENDING_GROWTH_BYTES.max(arrived.len()));
+        let room = if missing <= step + step / 2 { missing } else { step };
+        let mut bytes = Vec::with_capacity(start + arrived.len() + room + OPTIONS_BYTES);
+        bytes.resize(start, 0);
+        bytes.extend_from_slice(arrived);
+        Self { bytes, start, needed: arrived.len() + missing }
+    }
+
     pub(super) const fn len(&self) -> usize {
         self.bytes.len() - self.start
     }
@@ -235,7 +251,9 @@ impl Pending {
 
     /// Copies the rest of the shared buffer.
     fn keep(&mut self, rest: &[u8], missing: usize) {
-        if !rest.is_empty() {
+        if awaits_large_value(rest.len(), missing) {
+            *self = Self::for_large_value(rest, missing);
+        } else if !rest.is_empty() {
             self.bytes.extend_from_slice(rest);
         }
         self.needed = rest.len() + missing;
@@ -258,14 +276,8 @@ impl Pending {
         if self.bytes.capacity() - self.bytes.len() >= missing.clamp(1, READ_BYTES) && self.needed >= READ_BYTES {
             return &mut self.bytes;
         }
-        if missing > READ_BYTES / 2 && missing >= self.len() / 4 {
-            // The rest of a large value. It gets room for what the store puts before it.
-            let (start, step) = (BufferedValue::HEADER_BYTES_MAX, PENDING_GROWTH_BYTES.max(self.len()));
-            let room = if missing <= step + step / 2 { missing } else { step };
-            let mut bytes = Vec::with_capacity(start + self.len() + room + OPTIONS_BYTES);
-            bytes.resize(start, 0);
-            bytes.extend_from_slice(self.unread());
-            (self.bytes, self.start) = (bytes, start);
+        if awaits_large_value(self.len(), missing) {
+            *self = Self::for_large_value(self.unread(), missing);
             return &mut self.bytes;
         }
         if self.start >= self.len() / 4 {

@@ -29,7 +29,7 @@ fn values_of_any_size_come_back_in_every_kind_of_storage() {
         let server = Server::start(options().toml(toml));
         let mut client = server.connect();
         for (seed, bytes) in
-            [12_287, 12_288, 65_535, 65_536, 100_000, 500_000, 1_600_000, 5_000_000].into_iter().enumerate()
+            [49_151, 49_152, 65_535, 65_536, 100_000, 500_000, 1_600_000, 5_000_000].into_iter().enumerate()
         {
             let (value, key) = (value(bytes, seed), "k".repeat(1 + 200 * (seed % 3)));
             client.ask(&format!("SELECT {}", seed % 2), &[], OK);
