@@ -33,8 +33,9 @@ pub const LARGE_ITEM_BYTES: usize = 64 * 1024;
 /// Fragments may make a round trip longer by half, or by this time if that is more.
 pub const QUEUE_DELAY_MIN: Duration = Duration::from_millis(25);
 
-/// A round trip counts as the least for one to two of these periods.
-pub const LEAST_TRIP_PERIOD: Duration = Duration::from_secs(10);
+/// While bytes arrive that complete nothing for an owner, its gateway sends it an empty batch this often. Otherwise the
+/// owner would take the stream for broken, and a long body would never arrive.
+pub const ARRIVING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The bodies that wait behind a long one may take the window of the stream, divided by this number.
 ///

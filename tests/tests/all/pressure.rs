@@ -85,6 +85,19 @@ fn small_writes_overtake_a_large_value_on_a_thin_link() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
+fn value_that_takes_longer_than_the_timeout_of_a_stream_reaches_a_cluster() {
+    with_lab(&["--regions=a,b", "--primaries=1", "--replicas=1", "--wan=none"], |lab| {
+        let mut large = vec![0; 1_000_000];
+        Pcg64Mcg::seed_from_u64(7).fill(&mut large[..]);
+        // For eight seconds, the gateway of `b` has nothing for its primary.
+        lab.wan.change("a", "b", &serde_json::json!({ "rate_mbit": 1 }))?;
+        lab.region("a").connect()?.set::<_, _, ()>("large", &large)?;
+        lab.region("b").until_result(&["STRLEN", "large"], &large.len())
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn link_that_is_reset_repeatedly_loses_nothing() {
     const KEYS: usize = 2_000;
     const RESETS: usize = 10;

@@ -17,7 +17,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    limits::{BUFFER_BYTES_KEPT, DICTIONARY_SINCE, LZ4_RATIO_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN},
+    limits::{
+        BUFFER_BYTES_KEPT, DICTIONARY_SINCE, LARGE_ITEM_BYTES, LZ4_RATIO_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+    },
     stream::{
         BodyError, BodyWriter, FrameKind, Items, Layout, Malformed, TimeRange,
         codec::{Dictionary, FRAGMENTED, STORED},
@@ -234,6 +236,8 @@ pub struct Batch {
     pub envelope: Envelope,
     /// The size of the batch.
     pub packed: Packed,
+    /// Whether it has a fragment, or may have a large item. Its sender then measures the link by the answer.
+    pub is_timed: bool,
     layout: Layout,
     raw: Vec<u8>,
 }
@@ -299,7 +303,8 @@ impl Unpacker {
             seen: SeenRow::from_wire(row)?,
         };
         let packed = Packed { count: count as usize, raw_bytes, wire_bytes: payload.len() + FRAME_HEAD_BYTES };
-        Ok(Batch { envelope, packed, layout, raw })
+        let is_timed = !fragment.is_empty() || raw_bytes >= LARGE_ITEM_BYTES;
+        Ok(Batch { envelope, packed, is_timed, layout, raw })
     }
 
     /// Restores a body that claims to have `raw_bytes`.

@@ -13,7 +13,6 @@
 use std::{
     collections::{BTreeSet, VecDeque},
     mem,
-    time::Duration,
 };
 
 use node_core::{
@@ -33,7 +32,7 @@ pub(super) struct Overtaking {
     waiting: VecDeque<Waiting>,
     /// The number of bodies that have left or were dropped.
     gone: u64,
-    allowance: Allowance,
+    pub(super) allowance: Allowance,
 }
 
 /// A body that waits.
@@ -158,19 +157,9 @@ impl Overtaking {
         }
     }
 
-    /// Notes that so many bytes of long bodies were sent.
-    pub(super) const fn note_sent(&mut self, bytes: usize) {
-        self.allowance.note_sent(bytes);
-    }
-
-    /// Handles an answer that confirms so many bytes of long bodies.
-    pub(super) fn handle_answer(&mut self, now: Duration, bytes: usize, round_trip: Option<Duration>) {
-        self.allowance.handle_answer(now, bytes, round_trip);
-    }
-
     /// Several fragments are in flight at a time, so that the link does not rest while one is answered.
     fn fragment_bytes(&self) -> usize {
-        self.allowance.bytes().div_ceil(4).min(self.large_bytes)
+        self.allowance.bytes().div_ceil(8).min(self.large_bytes)
     }
 
     fn holds(&self, slot: Slot) -> bool {

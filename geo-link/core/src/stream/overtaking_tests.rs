@@ -32,6 +32,7 @@ struct Link {
     sender: Sender,
     receiver: Receiver,
     bytes_per_second: u32,
+    delay: Duration,
     /// When the line has sent all that it was given.
     free: Duration,
     /// Frames on their way to the receiver and to the sender, each with the time of its arrival.
@@ -47,7 +48,8 @@ impl Link {
         sender.handle_connected(START);
         let receiver = Receiver::new(ReceiverOptions::new(origin(2), START.wall), START);
         let (ways, arrived) = Default::default();
-        let mut link = Self { now: START, sender, receiver, bytes_per_second, free: Duration::ZERO, ways, arrived };
+        let mut link =
+            Self { now: START, sender, receiver, bytes_per_second, delay: DELAY, free: Duration::ZERO, ways, arrived };
         link.run(3 * DELAY);
         link.write(&[]);
         link.run(3 * DELAY);
@@ -72,6 +74,23 @@ impl Link {
         self.sender.fed(self.now, Polled::Drained);
     }
 
+    /// Sends a large record, and a small one every 100 ms until that has arrived. Returns how long they have taken.
+    fn transfer(&mut self, bytes: usize) -> (Duration, Vec<Duration>) {
+        self.arrived.clear();
+        let (began, mut written) = (self.now.monotonic, Vec::new());
+        self.write(&[("large", &noise(bytes))]);
+        while !self.arrived.iter().any(|(name, _)| name == "large") {
+            assert!(written.len() < 300, "the large record does not arrive");
+            self.run(100 * MS);
+            let key = format!("small{}", written.len());
+            self.write(&[(&key, b"value")]);
+            written.push((key, self.now.monotonic));
+        }
+        self.run(1_000 * MS);
+        assert!(self.arrival("watermark") >= self.arrival("large"));
+        (self.arrival("large") - began, written.iter().map(|(key, at)| self.arrival(key) - *at).collect())
+    }
+
     fn run(&mut self, time: Duration) {
         for _ in 0..time.as_millis() {
             let (now, mut has_sent) = (self.now, true);
@@ -80,12 +99,12 @@ impl Link {
                 has_sent = self.sender.poll_transmit(now, &mut out).is_some();
                 let takes = Duration::from_secs(out.len() as u64) / self.bytes_per_second;
                 self.free = self.free.max(now.monotonic) + takes;
-                self.ways[0].push_back((self.free + DELAY, out));
+                self.ways[0].push_back((self.free + self.delay, out));
             }
             self.receive();
             let (mut out, mut inbox) = (Vec::new(), self.inbox(1));
             self.receiver.poll_transmit(now, &mut out);
-            self.ways[1].push_back((now.monotonic + DELAY, out));
+            self.ways[1].push_back((now.monotonic + self.delay, out));
             while let Some((kind, payload)) = inbox.next_frame().unwrap() {
                 self.sender.handle_frame(now, kind, payload).unwrap();
             }
@@ -139,31 +158,37 @@ impl Link {
 
 #[test]
 fn small_records_pass_a_large_one_on_a_thin_link_which_stays_busy() {
-    let (mut link, large) = (Link::new(THIN), noise(5 * THIN as usize));
-    let (began, mut written) = (link.now.monotonic, Vec::new());
-    link.write(&[("large", &large)]);
-    for number in 0..60 {
-        link.run(100 * MS);
-        written.push((format!("small{number}"), link.now.monotonic));
-        link.write(&[(&written[number].0, b"value")]);
-    }
-    link.run(200 * MS);
-    let longest = written.iter().map(|(key, at)| link.arrival(key) - *at).max().unwrap();
-    assert!(longest < DELAY + 100 * MS, "{longest:?}");
-    assert!(link.arrival("large") - began < 5_500 * MS, "{:?}", link.arrival("large") - began);
-    assert!(link.arrival("watermark") >= link.arrival("large"));
+    let mut link = Link::new(THIN);
+    let (took, waits) = link.transfer(5 * THIN as usize);
+    assert!(took < 5_500 * MS, "{took:?}");
+    // The first fragments leave before the rate is known.
+    assert!(waits.iter().all(|wait| *wait < DELAY + 250 * MS), "{waits:?}");
+    assert!(waits[5..].iter().all(|wait| *wait < DELAY + 100 * MS), "{waits:?}");
 }
 
 #[test]
 fn large_records_soon_take_one_trip_on_a_wide_link() {
-    let (mut link, large, mut took) = (Link::new(100 * THIN), noise(500_000), Duration::ZERO);
-    for number in 0..3 {
-        let (key, began) = (format!("large{number}"), link.now.monotonic);
-        link.write(&[(&key, &large)]);
-        link.run(1_000 * MS);
-        took = link.arrival(&key) - began;
-    }
-    assert!(took < DELAY + 10 * MS, "{took:?}");
+    let mut link = Link::new(100 * THIN);
+    let took = [500_000; 2].map(|bytes| link.transfer(bytes).0);
+    assert!(took[0] < 3 * DELAY + 10 * MS && took[1] < DELAY + 10 * MS, "{took:?}");
+}
+
+#[test]
+fn one_transfer_is_enough_to_notice_that_a_link_has_become_thin() {
+    let mut link = Link::new(1_000 * THIN);
+    (0..4).for_each(|_| _ = link.transfer(3_000_000));
+    link.bytes_per_second = THIN;
+    let [_, (took, waits)] = [3_000_000; 2].map(|bytes| link.transfer(bytes));
+    assert!(took < 2_700 * MS && waits.iter().all(|wait| *wait < DELAY + 100 * MS), "{took:?} {waits:?}");
+}
+
+#[test]
+fn longer_route_is_not_taken_for_a_queue_for_long() {
+    let mut link = Link::new(100 * THIN);
+    // No round trip of the new route is known when the transfer begins.
+    link.delay = 5 * DELAY;
+    let (took, _) = link.transfer(8_000_000);
+    assert!(took < 20 * 2 * link.delay, "{took:?}");
 }
 
 #[test]

@@ -442,6 +442,7 @@ impl Receiver {
         // The sender may be waiting: to learn the round trip, to send more, or to know that it has caught up.
         let had_watermark = std::mem::replace(&mut self.had_watermark, self.has_watermark);
         self.owes_answer |= !(self.has_watermark && had_watermark)
+            || batch.is_timed
             || self.unanswered_bytes >= UNANSWERED_BYTES_MAX
             || now.monotonic >= self.answered + self.options.answer_delay;
         self.note_forwarded(now, batch)

@@ -51,8 +51,9 @@ use crate::{
         MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, WAITING_SHARE,
     },
     stream::{
-        Ack, Audit, BodyWriter, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel, Refusal,
-        SenderOptions, StreamEnd, TimeRange, Want, Welcome,
+        Ack, Audit, BodyWriter, Echo, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel,
+        Refusal, SenderOptions, StreamEnd, TimeRange, Want, Welcome,
+        allowance::Flight,
         frame::put_ask,
         overtaking::{Body, Overtaking, payload_bytes},
         pace::Pace,
@@ -172,7 +173,7 @@ struct InFlight {
     sequence: u64,
     bytes: usize,
     /// The part of that which belongs to a long body.
-    long_bytes: usize,
+    long: Option<Flight>,
 }
 
 impl Sender {
@@ -650,8 +651,8 @@ impl Sender {
     }
 
     fn note_sent(&mut self, now: Now, packed: Packed, long_bytes: usize) -> Packed {
-        self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes, long_bytes });
-        self.overtaking.note_sent(long_bytes);
+        let long = (long_bytes > 0).then(|| self.overtaking.allowance.note_sent(now.monotonic, long_bytes));
+        self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes, long });
         self.in_flight_bytes += packed.wire_bytes;
         self.pace.note_sent(now.monotonic, packed.wire_bytes);
         packed
@@ -695,15 +696,15 @@ impl Sender {
         if ack.sequence > self.sequence {
             return Err(Malformed::Acknowledgement(ack.sequence));
         }
-        let mut long_bytes = 0;
+        let allowance = &mut self.overtaking.allowance;
+        if let Some(Echo { asked, received, answered }) = ack.echo {
+            allowance.handle_round_trip(now.monotonic, now.wall.since(asked).saturating_sub(answered.since(received)));
+        }
         while let Some(batch) = self.in_flight.pop_front_if(|batch| batch.sequence <= ack.sequence) {
-            long_bytes += batch.long_bytes;
+            batch.long.into_iter().for_each(|flight| allowance.handle_arrival(now.monotonic, flight));
             self.in_flight_bytes -= batch.bytes;
             self.attempts = 0;
         }
-        let round_trip =
-            ack.echo.map(|echo| now.wall.since(echo.asked).saturating_sub(echo.answered.since(echo.received)));
-        self.overtaking.handle_answer(now.monotonic, long_bytes, round_trip);
         while self.unconfirmed.pop_front_if(|(after, _)| *after < ack.sequence).is_some() {}
         if ack.held != self.is_held {
             self.is_held = ack.held;

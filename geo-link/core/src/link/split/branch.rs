@@ -13,7 +13,7 @@ use node_core::store::{FeedItem, Polled, SeenTable};
 
 use super::Owner;
 use crate::{
-    limits::WATERMARKS_INTERVAL,
+    limits::{ARRIVING_INTERVAL, WATERMARKS_INTERVAL},
     stream::{
         Audit, FrameKind, Interest, Lack, Malformed, Parcel, Phase, Refusal, SeenRow, Sender, SenderEvent,
         SenderOptions, StreamEnd, Want,
@@ -43,6 +43,8 @@ pub struct Branch {
     is_urgent: bool,
     /// When watermarks alone are next worth a batch, in monotonic time.
     watermarks_at: Duration,
+    /// When the first bytes have come from the stream's sender since the last batch to the owner.
+    arriving_since: Option<Duration>,
     /// The batches of the stream of which this owner received a part: the number of the batch, and that of the part.
     parts: VecDeque<(u64, u64)>,
     /// The last batch of the stream whose part the owner was asked to acknowledge at once.
@@ -91,6 +93,7 @@ impl Branch {
             has_items: false,
             is_urgent: false,
             watermarks_at: Duration::ZERO,
+            arriving_since: None,
             parts,
             hurried: 0,
             interest: Interest::default(),
@@ -184,7 +187,7 @@ impl Branch {
 
     /// Joins a new round of `sender`. Returns whether the owner wants a clone, and what it has seen.
     pub(super) fn join_round(&mut self, sender: Origin) -> Option<(bool, SeenTable)> {
-        self.is_in = self.want.is_some();
+        (self.is_in, self.arriving_since) = (self.want.is_some(), None);
         self.wants_all = self.want.as_ref().is_some_and(|want| want.covers(&self.owner.slots, sender));
         self.parts.clear();
         match self.want.take()? {
@@ -208,15 +211,20 @@ impl Branch {
         }
     }
 
-    /// Marks the pushed items as this owner's part of the stream's batch `batch`.
-    pub(super) fn seal(&mut self, now: Now, batch: u64, row: Option<&SeenRow>) {
+    /// Marks the pushed items as this owner's part of the stream's batch `batch`. If that `is_timed`, the owner is asked
+    /// to acknowledge all its parts at once.
+    pub(super) fn seal(&mut self, now: Now, batch: u64, row: Option<&SeenRow>, is_timed: bool) {
         if let Some(row) = row {
             self.sender.set_row(row.clone());
         }
         if self.has_items {
             self.parts.push_back((batch, self.sender.latest() + 1));
-            self.send_due(now);
         }
+        if is_timed && self.is_in && self.first_open().is_some() {
+            self.sender.hurry(now);
+            (self.has_items, self.is_urgent) = (true, true);
+        }
+        self.send_due(now);
     }
 
     /// Makes a batch of the pushed items, unless they are only watermarks and follow another batch closely.
@@ -224,6 +232,16 @@ impl Branch {
         if self.has_items && (self.is_urgent || now.monotonic >= self.watermarks_at) {
             self.sender.fed(now, Polled::Drained);
             (self.has_items, self.is_urgent, self.watermarks_at) = (false, false, now.monotonic + WATERMARKS_INTERVAL);
+            self.arriving_since = None;
+        }
+    }
+
+    /// Notes that bytes have come from the stream's sender. Tells the owner if that has gone on without a batch for it.
+    pub(super) fn note_arriving(&mut self, now: Now) {
+        let since = *self.arriving_since.get_or_insert(now.monotonic);
+        if now.monotonic >= since + ARRIVING_INTERVAL && self.is_in && self.sender.takes_items() {
+            (self.has_items, self.is_urgent) = (true, true);
+            self.send_due(now);
         }
     }
 

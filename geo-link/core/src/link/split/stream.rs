@@ -159,8 +159,9 @@ impl Split {
     }
 
     /// Notes that bytes have arrived from the sender, even if they are not a whole frame yet.
-    pub const fn handle_bytes(&mut self, now: Now) {
+    pub fn handle_bytes(&mut self, now: Now) {
         self.receiver.handle_bytes(now);
+        self.branches.iter_mut().for_each(|branch| branch.note_arriving(now));
     }
 
     /// Handles a frame of the sender. Call this only while [`wants_frames`](Self::wants_frames) returns true.
@@ -451,7 +452,7 @@ impl Split {
         }
         self.split = batch.envelope.sequence;
         let row = batch.envelope.seen.as_ref();
-        self.branches.iter_mut().for_each(|branch| branch.seal(now, self.split, row));
+        self.branches.iter_mut().for_each(|branch| branch.seal(now, self.split, row, batch.is_timed));
         Ok(self.receiver.note_forwarded(now, batch))
     }
 
