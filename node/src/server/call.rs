@@ -16,8 +16,8 @@ use node_core::{
 
 use super::{
     execute::{Flow, Turn},
-    handover,
     session::{Replies, Session},
+    stand_in,
     worker::Worker,
 };
 use crate::{
@@ -52,12 +52,12 @@ pub(super) fn from_connection(
         worker.server.show_request(session, command, args, Source::Client);
     }
     let keyspace = &mut Keyspace::of_request(&worker.server.store, turn.now, session.client.id, known);
-    let (issued, mut loan) = (session.buffered.is_some().then(|| handover::begin(keyspace, &args[1])), None);
+    let (issued, mut loan) = (session.buffered.is_some().then(|| stand_in::begin(keyspace, &args[1])), None);
     let reply = Reply::new(output, session.protocol).up_to(worker.server.parameters.output_bytes_max());
     let reply = &mut reply.lending_to((command.id == CommandId::Get).then_some(&mut loan));
     let flow = call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn));
     if let Some(issued) = issued {
-        handover::end(keyspace, &args[1], issued, &mut session.buffered);
+        stand_in::end(keyspace, &args[1], issued, &mut session.buffered);
     }
     if loan.is_some() {
         // Nothing can follow the value in this turn.

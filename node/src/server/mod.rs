@@ -13,7 +13,6 @@ mod backlog;
 pub(crate) mod call;
 mod connection;
 pub(crate) mod execute;
-mod handover;
 pub(crate) mod proxy;
 mod requests;
 #[cfg_attr(not(target_os = "linux"), path = "ring/absent.rs")]
@@ -21,6 +20,7 @@ mod ring;
 mod routed;
 pub(crate) mod session;
 mod socket;
+mod stand_in;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod tls;

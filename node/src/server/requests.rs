@@ -13,8 +13,8 @@ use node_core::{
 
 use super::{
     execute::{Flow, Turn},
-    handover,
     session::Session,
+    stand_in,
     worker::Worker,
 };
 use crate::limits::{PENDING_GROWTH_BYTES, READ_BYTES, TURN_BYTES_MAX};
@@ -63,7 +63,7 @@ impl Requests {
     /// Executes the complete requests that were kept.
     pub(super) fn execute_pending(&mut self, worker: &Worker) -> (Vec<u8>, Next) {
         let mut output = worker.take_output();
-        if let Some(next) = self.hand_over(worker, &mut output) {
+        if let Some(next) = self.execute_large_set(worker, &mut output) {
             self.note_pending();
             return (output, next);
         }
@@ -73,8 +73,8 @@ impl Requests {
         (output, progress.next)
     }
 
-    /// Executes the first request that was kept, if its buffer can be [handed over](handover).
-    fn hand_over(&mut self, worker: &Worker, output: &mut Vec<u8>) -> Option<Next> {
+    /// Executes the first request that was kept, if it is a SET that can run with a [stand-in](stand_in).
+    fn execute_large_set(&mut self, worker: &Worker, output: &mut Vec<u8>) -> Option<Next> {
         let Self { session, parser, pending } = self;
         if pending.needed < READ_BYTES || !pending.unread().starts_with(b"*") || !session.is_authenticated() {
             return None;
@@ -82,10 +82,10 @@ impl Requests {
         // The connection's own parser keeps its place in a request that is executed in the usual way.
         let (mut fresh, first, mut limits) =
             (Parser::new(), pending.unread(), worker.server.parameters.request_limits());
-        limits.arguments_max = limits.arguments_max.min(handover::ARGUMENTS_MAX);
+        limits.arguments_max = limits.arguments_max.min(stand_in::ARGUMENTS_MAX);
         let Ok(Parsed::Request { args, consumed }) = fresh.parse(first, &limits) else { return None };
         let mut turn = worker.begin_turn(session);
-        let (request, place) = handover::prepare(args, &pending.bytes, session, &turn)?;
+        let (request, place) = stand_in::prepare(args, &pending.bytes, session, &turn)?;
         let rest = first[consumed..].to_vec();
         *parser = fresh;
         session.buffered = Some(BufferedValue { buffer: mem::take(&mut pending.bytes), place });

@@ -83,7 +83,7 @@ pub(crate) struct Session {
     pub(crate) wait: Wait,
     pub(crate) backup: BackupWish,
     pub(crate) replies: Replies,
-    /// The value of the running request, if that has only a [stand-in](super::handover).
+    /// The value of the running request, if that has only a [stand-in](super::stand_in).
     pub(crate) buffered: Option<BufferedValue>,
     /// The value with which the replies of the last turn end. The store has lent it.
     pub(crate) loan: Option<Bytes>,

@@ -1,4 +1,4 @@
-//! Hands the buffer of a large SET over to the store, so that its value is not copied.
+//! Gives the buffer of a large SET to the store, so that its value is not copied.
 //!
 //! The arguments of a request borrow its buffer. So the command runs with a short stand-in for the value, and with all
 //! its checks and options. If it has stored the stand-in, the buffer takes its place before the stripe is released.
