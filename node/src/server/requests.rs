@@ -84,6 +84,10 @@ impl Requests {
             (Parser::new(), pending.unread(), worker.server.parameters.request_limits());
         limits.arguments_max = limits.arguments_max.min(stand_in::ARGUMENTS_MAX);
         let Ok(Parsed::Request { args, consumed }) = fresh.parse(first, &limits) else { return None };
+        if first.len() - consumed > OPTIONS_BYTES {
+            // The store would not keep such a buffer, and each SET of a pipeline would copy all requests after it.
+            return None;
+        }
         let mut turn = worker.begin_turn(session);
         let (request, place) = stand_in::prepare(args, &pending.bytes, session, &turn)?;
         let rest = first[consumed..].to_vec();
