@@ -3,6 +3,7 @@
 use std::{
     fs,
     io::{BufRead, BufReader},
+    net::{SocketAddr, TcpListener},
     path::Path,
     process::{Command, Stdio},
     time::Instant,
@@ -16,6 +17,9 @@ use crate::{Gateway, Node, Region, Wan, meridian, process::ChildProcess, share::
 
 /// How many lines of each log the message of a failed test includes.
 const LOG_LINES: usize = 25;
+
+/// The distance of the WAN's control port from the first port of a lab; see `meridian lab --help`.
+const WAN_CONTROL: u16 = 300;
 
 /// Running regions, with the WAN between them.
 #[derive(Debug)]
@@ -32,6 +36,7 @@ pub struct Lab {
     pub process: ChildProcess,
     /// The folder of all files.
     pub dir: TempDir,
+    _ports: Option<TcpListener>,
     _share: Share,
 }
 
@@ -140,9 +145,19 @@ impl Lab {
         }
         let Description { regions, wan, prometheus } =
             serde_json::from_str(&line).with_context(|| format!("not JSON: {line}"))?;
-        let regions = regions.into_iter().map(|region| region.started(dir.path())).collect::<Result<_>>()?;
+        let regions: Vec<_> = regions.into_iter().map(|region| region.started(dir.path())).collect::<Result<_>>()?;
+        let ports = wan.is_none().then(|| hold_ports(&regions)).transpose()?;
         let (control, wan_pid) = wan.map(|wan| (wan.control, wan.pid)).unzip();
-        Ok(Self { regions, wan: Wan::at(control.as_deref()), wan_pid, prometheus, process, dir, _share: share })
+        Ok(Self {
+            regions,
+            wan: Wan::at(control.as_deref()),
+            wan_pid,
+            prometheus,
+            process,
+            dir,
+            _ports: ports,
+            _share: share,
+        })
     }
 
     /// Returns a region by name.
@@ -238,6 +253,15 @@ impl Lab {
     pub fn last_words(&self) -> String {
         last_words(self.dir.path())
     }
+}
+
+/// Keeps other labs out of the ports of a lab without a WAN, by taking the control port that the WAN would have.
+///
+/// Such a lab ends with its last node and releases its ports, although the test may start the nodes again.
+fn hold_ports(regions: &[Region]) -> Result<TcpListener> {
+    let addresses = regions.iter().flat_map(|region| &region.nodes).map(|node| node.addr.parse::<SocketAddr>());
+    let first = addresses.flatten().map(|address| address.port()).min().context("no node has an address")?;
+    TcpListener::bind(("127.0.0.1", first - 1 + WAN_CONTROL)).context("cannot hold the ports of the lab")
 }
 
 /// Returns the last log lines of every process whose log is in this folder.
