@@ -293,3 +293,26 @@ impl Pending {
         &mut self.bytes
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Pending, Requests};
+    use crate::server::testing::{Client, lone_worker};
+
+    /// A copy of the rest for each SET would be quadratic.
+    #[test]
+    fn large_set_leaves_the_requests_behind_it_in_place() {
+        let worker = lone_worker();
+        let Client { session, _admission, .. } = Client::of(&worker);
+        let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$100000\r\n{}\r\n", "v".repeat(100_000));
+        let mut requests = Requests::new(session);
+        requests.pending = Pending { bytes: set.repeat(50).into_bytes(), start: 0, needed: set.len() };
+        let (buffer, mut replies) = (requests.pending.bytes.as_ptr(), Vec::new());
+        requests.pending.bytes.pop();
+        while requests.pending.is_due() {
+            replies.extend(requests.execute_pending(&worker).0);
+            assert_eq!(requests.pending.bytes.as_ptr(), buffer);
+        }
+        assert_eq!(replies, b"+OK\r\n".repeat(49));
+    }
+}
