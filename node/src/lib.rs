@@ -31,6 +31,7 @@ pub mod process;
 pub mod rates;
 pub mod regions;
 pub mod resp_client;
+pub mod rests;
 mod scripts;
 pub mod server;
 mod slowlog;

@@ -37,6 +37,7 @@ use node_core::{
 use crate::{
     allocator::{self, give_back},
     container, process,
+    rests::Rests,
     server::Server,
 };
 
@@ -72,10 +73,10 @@ const ENTRIES_SHARE_MIN: usize = 2;
 
 /// The step by which the limit for entries falls. The excess is evicted before the next step, so no write waits for
 /// more than that.
-const EVICTION_STEP_BYTES: usize = 256 * 1024;
+const EVICTION_STEP_BYTES: usize = 64 * 1024;
 
 /// How much of the excess the next write may evict after a limit was lowered.
-const EVICTED_AT_ONCE_BYTES: usize = 4 * EVICTION_STEP_BYTES;
+const EVICTED_AT_ONCE_BYTES: usize = 1024 * 1024;
 
 /// The time limits of a round for compacting, for moving and for evicting, each. Policy: the next round continues.
 const TEND_MAX: Duration = Duration::from_millis(10);
@@ -104,34 +105,8 @@ const HUGE_PAGES_FROM: usize = 8 * 1024 * 1024;
 /// The allocator leaves gaps after values of 2^n bytes or more. They cost no memory unless they lie in a huge page.
 const GAPS_FROM_BITS: usize = 16;
 
-/// How long housekeeping works on the heap without a rest.
-pub const WORK_MAX: Duration = Duration::from_micros(250);
-
 /// The resident set of the process when it had started: program, runtimes and empty tables.
 static START_BYTES: AtomicUsize = AtomicUsize::new(0);
-
-/// Divides work on the heap into short pieces.
-struct Rests {
-    last: Instant,
-    yields: bool,
-}
-
-impl Rests {
-    fn new(yields: bool) -> Self {
-        Self { last: Instant::now(), yields }
-    }
-
-    /// If a rest is due, returns the freed memory and lets other threads run. The caller holds no stripe.
-    fn take(&mut self) {
-        if self.last.elapsed() >= WORK_MAX {
-            give_back();
-            if self.yields {
-                std::thread::yield_now();
-            }
-            self.last = Instant::now();
-        }
-    }
-}
 
 /// Keeps the process within its memory limit, as a part of housekeeping.
 #[derive(Debug, Default)]
@@ -166,17 +141,15 @@ impl MemoryLimiter {
         let buffers_max = client_buffers_max(server.parameters.maxmemory_clients(), limit);
         let value_max = if limit == 0 { usize::MAX } else { limit };
         server.clients.limit_buffers(buffers_max, value_max, server.clock.now().monotonic);
-        // A worker on the same core would wait until the round has ended. Near the limit, memory matters more.
         let is_calm = limit == 0 || entries_max(limit, counted_bytes(), 0) == limit;
-        let mut rest = Rests::new(is_calm);
-        let has_compacted = compact(server.store.stripes(), TEND_MAX, |index| {
-            rest.take();
-            server.store.lock(index).compact()
-        });
+        // Far over the limit, memory matters more than latency.
+        let rest_max = if is_pressing(server) { Duration::ZERO } else { 2 * TEND_MAX };
+        let compact_one = |index| server.store.lock(index).compact();
+        let has_compacted = compact(server.store.stripes(), TEND_MAX, Rests::of(rest_max), compact_one);
         self.has_compacted |= has_compacted;
         let (used, is_evicting) = (server.store.settings().used_bytes(), server.store.settings().entries_max() > limit);
         self.follow_limit(limit, used, has_compacted || is_evicting);
-        self.move_together(server, &mut rest);
+        self.move_together(server, Rests::of(rest_max));
         give_back();
         let wants_huge_pages = limit == 0 && gains_by_huge_pages(used, || server.store.census());
         if mem::replace(&mut self.has_huge_pages, wants_huge_pages) != wants_huge_pages {
@@ -188,7 +161,7 @@ impl MemoryLimiter {
                 // The first step.
                 _ = server.store.make_room(now);
             }
-            evict_to(if self.lowering.is_some() { limit } else { yielded() }, server, now);
+            evict_to(if self.lowering.is_some() { limit } else { yielded() }, server, Rests::of(rest_max), now);
         }
         has_compacted || self.to_move > 0 || self.lowering.is_some() || !is_calm
     }
@@ -213,12 +186,12 @@ impl MemoryLimiter {
     }
 
     /// Moves a part of the heap, if moving all of it once is worthwhile.
-    fn move_together(&mut self, server: &Server, rest: &mut Rests) {
+    fn move_together(&mut self, server: &Server, mut rests: Rests) {
         let used = server.store.settings().used_bytes();
         self.note_overhead(counted_bytes().saturating_sub(used + server.clients.buffer_bytes()), used);
-        let (began, mut moved) = (Instant::now(), 0);
-        while self.to_move > 0 && moved < MOVED_PER_ROUND && began.elapsed() < TEND_MAX {
-            rest.take();
+        let mut moved = 0;
+        while self.to_move > 0 && moved < MOVED_PER_ROUND && rests.worked() < TEND_MAX {
+            rests.take(give_back);
             server.store.lock(self.stripe).renew(MOVED_PER_HOLD);
             self.stripe = (self.stripe + 1) % server.store.stripes();
             self.to_move = self.to_move.saturating_sub(MOVED_PER_HOLD);
@@ -320,7 +293,7 @@ pub fn is_pressing(server: &Server) -> bool {
 pub(crate) fn purge(keyspace: &mut Keyspace<'_>) {
     // Goes through the keyspace, because a transaction may hold all stripes.
     let (stripes, began) = (keyspace.store().stripes(), Instant::now());
-    compact(stripes, PURGE_MAX, |index| keyspace.on_stripe(index, Stripe::compact));
+    compact(stripes, PURGE_MAX, Rests::of(Duration::ZERO), |index| keyspace.on_stripe(index, Stripe::compact));
     let holds = keyspace.store().settings().used_bytes() / MOVED_PER_HOLD;
     for index in (0..stripes).cycle().take(holds).take_while(|_| began.elapsed() < PURGE_MAX) {
         keyspace.on_stripe(index, |stripe| stripe.renew(MOVED_PER_HOLD));
@@ -330,13 +303,15 @@ pub(crate) fn purge(keyspace: &mut Keyspace<'_>) {
 
 /// Empties mostly unused pages of the heap. `compact_one` empties one page of a stripe, which bounds the delay of
 /// commands, and returns whether there was one. So does this function.
-fn compact(stripes: usize, time_max: Duration, mut compact_one: impl FnMut(usize) -> bool) -> bool {
-    let began = Instant::now();
-    let mut sparse: Vec<_> = (0..stripes).filter(|index| compact_one(*index)).collect();
-    let has_compacted = !sparse.is_empty();
-    while !sparse.is_empty() && began.elapsed() < time_max {
+fn compact(stripes: usize, time_max: Duration, mut rests: Rests, mut compact_one: impl FnMut(usize) -> bool) -> bool {
+    let (mut sparse, mut has_compacted) = (Vec::from_iter(0..stripes), false);
+    while !sparse.is_empty() && rests.worked() < time_max {
         // Stripes take turns: locks are not fair, and a waiting command would not get one between two pages.
-        sparse.retain(|index| compact_one(*index));
+        sparse.retain(|index| {
+            rests.take(give_back);
+            compact_one(*index)
+        });
+        has_compacted |= !sparse.is_empty();
     }
     has_compacted
 }
@@ -363,12 +338,12 @@ pub fn allow_huge_pages(allow: bool) {
 }
 
 /// Sets the limit for entries, and evicts the excess.
-fn evict_to(wanted: usize, server: &Server, now: Time) {
+fn evict_to(wanted: usize, server: &Server, mut rests: Rests, now: Time) {
     let settings = server.store.settings();
-    let (began, mut entries_max) = (Instant::now(), settings.entries_max());
     // No steps are needed down to the present memory use.
-    entries_max = entries_max.min(settings.used_bytes().max(wanted));
-    while entries_max > wanted && began.elapsed() < TEND_MAX {
+    let mut entries_max = settings.entries_max().min(settings.used_bytes().max(wanted));
+    while entries_max > wanted && rests.worked() < TEND_MAX {
+        rests.take(|| ());
         entries_max = wanted.max(entries_max.saturating_sub(EVICTION_STEP_BYTES));
         settings.set_entries_max(entries_max);
         // If the policy does not allow evictions, writes are refused.

@@ -32,9 +32,6 @@ pub(crate) const JUMP_WARN_MIN: Duration = Duration::from_millis(100);
 /// How long housekeeping may sweep and collect in one round: a quarter of its interval, like Redis's active expiry.
 pub(crate) const SWEEP_MAX: Duration = Duration::from_millis(25);
 
-/// How often a sweep lets other threads run. Policy: it goes on without a rest, since it has much to do.
-pub(crate) const SWEEP_RESTS_MAX: usize = 16;
-
 /// Sweeps of a stripe in one round, even if few of the entries have expired.
 pub(crate) const SWEEP_HOLDS_MIN: usize = 8;
 

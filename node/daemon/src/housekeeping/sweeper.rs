@@ -18,12 +18,12 @@ use std::{
     collections::VecDeque,
     sync::{Arc, atomic::Ordering::Relaxed},
     thread,
-    time::Duration,
 };
 
 use clock::{Now, Time};
 use meridian_node::{
-    memory::{self, MemoryLimiter, WORK_MAX},
+    memory::{self, MemoryLimiter},
+    rests::Rests,
     server::Server,
 };
 use node_core::limits::{COLLECT_ITEMS, SWEEP_VISITS};
@@ -32,7 +32,7 @@ use super::{
     idle::{Activity, Idle},
     lone::Lone,
 };
-use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_HOLDS_MIN, SWEEP_MAX, SWEEP_RESTS_MAX};
+use crate::limits::{HOUSEKEEPING_INTERVAL, SWEEP_HOLDS_MIN, SWEEP_MAX};
 
 /// The state of the thread.
 pub(crate) struct Sweeper {
@@ -78,18 +78,13 @@ impl Sweeper {
         let stripes = self.server.store.stripes();
         // Stripes take turns: locks are not fair, and a waiting command would not get one between two holds.
         let mut due: VecDeque<_> = (0..stripes).map(|step| ((self.stripe + step) % stripes, 1)).collect();
-        let (mut resumed, mut worked, mut rests) = (began.monotonic, Duration::ZERO, SWEEP_RESTS_MAX);
+        let mut rests = Rests::of(SWEEP_MAX);
         while let Some((stripe, holds)) = due.pop_front() {
             self.stripe = stripe;
-            let unbroken = self.server.clock.now().monotonic.saturating_sub(resumed);
-            if worked + unbroken > SWEEP_MAX {
+            if rests.worked() > SWEEP_MAX {
                 return;
             }
-            if unbroken >= WORK_MAX && rests > 0 {
-                // A worker on the same core would wait until the sweep has ended.
-                thread::yield_now();
-                (resumed, worked, rests) = (self.server.clock.now().monotonic, worked + unbroken, rests - 1);
-            }
+            rests.take(|| ());
             if self.sweep_once(began.wall, holds) {
                 due.push_back((stripe, holds + 1));
             }
