@@ -23,7 +23,7 @@ fn main() -> Result<()> {
     let pid = info(&mut client, "process_id")? as u32;
     pin(std::process::id(), 0)?;
     pin(pid, 0)?;
-    pin_threads(pid, "housekeeping", 1)?;
+    pin_threads(pid, "sweeper", 1)?;
     let mut keys: Vec<_> = (0..KEYS).map(|number| format!("key:{number:012}")).collect();
     println!("value  data MB  resident MB  ratio   GETs  p99.99 us  longest us  over 1 ms");
     for (length, written) in [(0, 0), (100, KEYS), (1_000, KEYS / 20 * 19), (60, KEYS / 20 * 19)] {
