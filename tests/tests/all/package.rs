@@ -42,8 +42,8 @@ impl Root {
         build.envs([("DPKG_DEB_COMPRESSOR_TYPE", "gzip"), ("DPKG_DEB_COMPRESSOR_LEVEL", "1")]);
         // Cargo's build is replaced by a script that provides the program under test, for the profile `dist` only.
         let cargo = r#"[ "$1" = build ] || exec "$REAL_CARGO" "$@"
-            [ "$3" = dist ] && cd "$CARGO_TARGET_DIR" && mkdir dist && ln -s "$PROGRAM" dist/meridian"#;
-        build.env("REAL_CARGO", env!("CARGO"));
+            [ "$3" = dist ] && cd "$CARGO_TARGET_DIR" && mkdir -p "$8/dist" && ln -s "$PROGRAM" "$8/dist/meridian""#;
+        build.env("REAL_CARGO", env!("CARGO")).env("MERIDIAN_PGO", "off");
         mock(out.path(), "cargo", cargo)?;
         build.env("PATH", path_with(out.path())?).env("CARGO_TARGET_DIR", out.path()).env("PROGRAM", meridian()?);
         let packages = succeed(build.arg(out.path()).env_remove("MERIDIAN_BINARY"))?;
