@@ -161,7 +161,8 @@ impl MemoryLimiter {
                 // The first step.
                 _ = server.store.make_room(now);
             }
-            evict_to(if self.lowering.is_some() { limit } else { yielded() }, server, Rests::of(rest_max), now);
+            let wanted = if self.lowering.is_some() { limit } else { yielded() };
+            evict_to(wanted, limit, server, Rests::of(rest_max), now);
         }
         has_compacted || self.to_move > 0 || self.lowering.is_some() || !is_calm
     }
@@ -337,19 +338,24 @@ pub fn allow_huge_pages(allow: bool) {
     }
 }
 
-/// Sets the limit for entries, and evicts the excess.
-fn evict_to(wanted: usize, server: &Server, mut rests: Rests, now: Time) {
+/// Sets the limit for entries, and evicts the excess. Stops if a client has changed `limit`, from which `wanted` follows.
+fn evict_to(wanted: usize, limit: usize, server: &Server, mut rests: Rests, now: Time) {
     let settings = server.store.settings();
     // No steps are needed down to the present memory use.
     let mut entries_max = settings.entries_max().min(settings.used_bytes().max(wanted));
     while entries_max > wanted && rests.worked() < TEND_MAX {
         rests.take(|| ());
+        if settings.max_memory() != limit {
+            break;
+        }
         entries_max = wanted.max(entries_max.saturating_sub(EVICTION_STEP_BYTES));
         settings.set_entries_max(entries_max);
         // If the policy does not allow evictions, writes are refused.
         _ = server.store.make_room(now);
     }
-    settings.set_entries_max(entries_max.max(wanted));
+    if settings.max_memory() == limit {
+        settings.set_entries_max(entries_max.max(wanted));
+    }
 }
 
 /// Returns how many bytes of `limit` entries may use in a process that holds `resident` bytes, of which `buffers` are
