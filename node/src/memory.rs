@@ -345,17 +345,14 @@ fn evict_to(wanted: usize, limit: usize, server: &Server, mut rests: Rests, now:
     let mut entries_max = settings.entries_max().min(settings.used_bytes().max(wanted));
     while entries_max > wanted && rests.worked() < TEND_MAX {
         rests.take(|| ());
-        if settings.max_memory() != limit {
-            break;
-        }
         entries_max = wanted.max(entries_max.saturating_sub(EVICTION_STEP_BYTES));
-        settings.set_entries_max(entries_max);
+        if !settings.set_entries_max(entries_max, limit) {
+            return;
+        }
         // If the policy does not allow evictions, writes are refused.
         _ = server.store.make_room(now);
     }
-    if settings.max_memory() == limit {
-        settings.set_entries_max(entries_max.max(wanted));
-    }
+    settings.set_entries_max(entries_max.max(wanted), limit);
 }
 
 /// Returns how many bytes of `limit` entries may use in a process that holds `resident` bytes, of which `buffers` are

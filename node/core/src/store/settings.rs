@@ -3,9 +3,12 @@
 //! Nearly all are atomics with relaxed ordering: each value is independent of the others, and it is harmless
 //! if a stripe sees a change a moment later.
 
-use std::sync::atomic::{
-    AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
-    Ordering::{Relaxed, Release},
+use std::sync::{
+    Mutex, PoisonError,
+    atomic::{
+        AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
+        Ordering::{Relaxed, Release},
+    },
 };
 
 use clock::{RegionId, Time};
@@ -92,6 +95,8 @@ pub struct Settings {
     max_memory: AtomicUsize,
     /// The part of the memory limit that entries may use.
     entries_max: AtomicUsize,
+    /// Held while these two limits change.
+    limits: Mutex<()>,
     policy: AtomicU8,
     /// What the policy and the limit need to know about the use of entries.
     usage: AtomicU8,
@@ -142,6 +147,7 @@ impl Default for Settings {
         Self {
             max_memory: AtomicUsize::new(0),
             entries_max: AtomicUsize::new(0),
+            limits: Mutex::new(()),
             policy: AtomicU8::new(EvictionPolicy::default() as u8),
             usage: AtomicU8::new(Usage::Time as u8),
             policy_version: AtomicU32::new(0),
@@ -209,6 +215,7 @@ impl Settings {
 
     /// Sets the memory limit, and how much entries may use for now.
     pub fn set_limits(&self, bytes: usize, entries_max: usize) {
+        let _limits = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
         if (self.max_memory.swap(bytes, Relaxed) == 0) != (bytes == 0) {
             self.note_policy();
         }
@@ -222,9 +229,15 @@ impl Settings {
         self.entries_max.load(Relaxed)
     }
 
-    /// Sets the bytes that entries, tables and tombstones may use; zero means no limit.
-    pub fn set_entries_max(&self, bytes: usize) {
-        self.entries_max.store(bytes, Relaxed);
+    /// Sets how many `bytes` of the memory limit entries, tables and tombstones may use, if that limit is still
+    /// `max_memory`. Returns whether it is.
+    pub fn set_entries_max(&self, bytes: usize, max_memory: usize) -> bool {
+        let _limits = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_current = self.max_memory() == max_memory;
+        if is_current {
+            self.entries_max.store(bytes, Relaxed);
+        }
+        is_current
     }
 
     /// Returns the policy that decides which entries are evicted at the limit.
@@ -439,5 +452,28 @@ impl Settings {
     /// Returns the bytes that tombstones and markers use.
     pub fn tombstone_bytes(&self) -> usize {
         self.tombstone_bytes.load(Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::Settings;
+
+    #[test]
+    fn share_of_a_former_limit_never_outlasts_the_change() {
+        let settings = Settings::default();
+        for next in [0, 50, 200].repeat(100) {
+            settings.set_max_memory(100);
+            assert!(settings.set_entries_max(90, 100));
+            assert_eq!(settings.entries_max(), 90);
+            thread::scope(|scope| {
+                scope.spawn(|| (0..1_000).all(|_| settings.set_entries_max(80, 100)));
+                scope.spawn(|| settings.set_max_memory(next));
+            });
+            assert!(!settings.set_entries_max(80, 100));
+            assert_eq!(settings.entries_max(), next);
+        }
     }
 }
