@@ -46,3 +46,20 @@ impl Rests {
         self.left = self.left.saturating_sub(self.resumed - paused);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, Instant, PIECE, Rests, thread};
+
+    #[test]
+    fn rests_are_no_work_and_end_when_their_time_is_used_up() {
+        let (began, mut rests, mut finished) = (Instant::now(), Rests::of(PIECE), 0);
+        for _ in 0..3 {
+            thread::sleep(PIECE);
+            rests.take(|| finished += 1);
+            assert_eq!(rests.left, Duration::ZERO);
+        }
+        assert_eq!(finished, 3);
+        assert!((3 * PIECE..=began.elapsed() - PIECE).contains(&rests.worked));
+    }
+}
