@@ -8,6 +8,8 @@
 mod certify;
 mod configure;
 mod gateway;
+#[cfg(target_os = "linux")]
+mod huge_pages;
 mod node;
 mod plan;
 mod shipped;
@@ -74,11 +76,9 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    // Parsing alone would take several huge pages, which a server keeps for good.
-    allow_huge_pages(false);
     let Arguments { command, until_stdin_closes } = Arguments::parse();
     if !matches!(command, Command::Node(_) | Command::Gateway(_)) {
-        // The nodes of a lab inherit the setting.
+        // They are off from the start, and the nodes of a lab would inherit that.
         allow_huge_pages(true);
     }
     let outcome = run(command, until_stdin_closes);

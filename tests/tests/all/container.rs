@@ -48,6 +48,16 @@ fn empty_node_reports_no_fragmentation() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn empty_node_has_no_huge_pages() -> Result<()> {
+    let node = LoneNode::start(&[], "")?;
+    node.connect()?;
+    let memory = fs::read_to_string(format!("/proc/{}/smaps_rollup", node.process.pid()))?;
+    let huge = memory.lines().find_map(|line| line.strip_prefix("AnonHugePages:")).map(str::trim);
+    ensure!(huge == Some("0 kB"), "{memory}");
+    Ok(())
+}
+
 /// Starts a node in a [`container`].
 fn start(prepare: &str) -> Result<Option<LoneNode>> {
     let configuration = "[memory]\nmaxmemory = \"75%\"\nmaxmemory_policy = \"allkeys-s3fifo\"\n";
