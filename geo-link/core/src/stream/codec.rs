@@ -53,11 +53,10 @@ impl Dictionary {
         raw_bytes: usize,
         raw: &mut Vec<u8>,
     ) -> Result<(), Malformed> {
-        raw.resize(raw_bytes, 0);
+        raw.resize(if codec == STORED { 0 } else { raw_bytes }, 0);
         let length = match codec {
-            STORED if body.len() != raw_bytes => Ok(body.len()),
             STORED => {
-                raw.copy_from_slice(body);
+                raw.extend_from_slice(body);
                 Ok(body.len())
             }
             LZ4 => decompress_into(body, raw),
