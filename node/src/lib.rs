@@ -38,7 +38,6 @@ mod slowlog;
 pub mod snapshots;
 mod stats;
 pub mod status;
-pub mod ticks;
 mod tracking;
 mod transaction;
 pub mod users;

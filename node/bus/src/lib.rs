@@ -71,6 +71,7 @@ mod listener;
 mod posts;
 #[cfg(test)]
 mod tests;
+pub mod ticks;
 
 use std::io;
 

@@ -26,12 +26,13 @@ use std::{
     time::Duration,
 };
 
+use bus::ticks::next_tick;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::{
     Raft, ServerState,
     raft::{VoteRequest, VoteResponse},
 };
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{
     limits::{BALLOT, ELECTION, ELECTION_CHECK_INTERVAL, WITNESS_WAIT},
@@ -99,10 +100,11 @@ pub(super) struct Elections {
 impl Elections {
     /// Stands for election whenever no leader is heard, until Raft has ended. If the disk fails, ends Raft.
     pub(super) async fn run(self) {
-        let mut pause = Duration::ZERO;
+        let mut check = Instant::now();
         let (mut wait, mut attempts, mut heard) = (self.draw(), 0, self.heard.state().at);
         loop {
-            sleep(std::mem::replace(&mut pause, ELECTION_CHECK_INTERVAL)).await;
+            sleep_until(check).await;
+            check = next_tick(ELECTION_CHECK_INTERVAL);
             if self.promises.failure().is_some() {
                 _ = self.raft.shutdown().await;
                 return;
@@ -120,7 +122,7 @@ impl Elections {
             let Some(ballot) = self.ballot() else { continue };
             let left = (wait + ballot.leader_timeout(self.promises.pace())).saturating_sub(last.elapsed());
             if !ballot.is_sole() && !left.is_zero() {
-                pause = pause.min(left);
+                check = check.min(Instant::now() + left);
                 continue;
             }
             let patience = patience(self.promises.pace(), attempts);

@@ -34,7 +34,7 @@ use node_core::cluster::{
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
-use crate::{limits::GATEWAY_RECHECK, ticks::ticks};
+use crate::limits::GATEWAY_RECHECK;
 
 /// See the head of this file.
 pub struct Gateways {
@@ -195,10 +195,12 @@ impl Gateways {
     /// Waits until a stream to this region should no longer use this gateway. After [`Suitability::Gone`] the stream
     /// has to be closed; after [`Suitability::Outranked`] it may end in good order, at a suitable time.
     pub async fn until_displaced(&self, region: RegionId, gateway: &Attachment) -> Suitability {
-        let mut checks = ticks(GATEWAY_RECHECK);
         loop {
+            // Together with the heartbeats of the streams.
+            let now = self.clock.now();
+            let pause = now.next_tick(GATEWAY_RECHECK) - now.monotonic;
             match self.suitability(region, gateway) {
-                Suitability::Right => _ = checks.tick().await,
+                Suitability::Right => sleep(pause).await,
                 displaced => return displaced,
             }
         }

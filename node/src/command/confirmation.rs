@@ -161,7 +161,7 @@ fn replicated(server: &Server, until: Time) -> usize {
 }
 
 fn is_leased(server: &Server) -> bool {
-    !server.cluster.is_enabled || server.cluster.has_lease(server.clock.now().monotonic)
+    !server.cluster.is_enabled || server.cluster.has_lease(server.clock.uptime())
 }
 
 impl Question {

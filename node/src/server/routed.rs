@@ -1,8 +1,8 @@
 //! Cluster checks of a turn: whether a request belongs to this node, and whether the node may answer it.
 //!
-//! The routing and the validity of the lease are determined once, at the start of a turn, with the turn's own reading
-//! of the clock. [`Turns`](node_core::turns::Turns) tracks the turn from before that until its end. So a thread that
-//! publishes another routing can wait until no turn uses the former one.
+//! The routing and the validity of the lease are determined once, at the start of a turn.
+//! [`Turns`](node_core::turns::Turns) tracks the turn from before that until its end. So a thread that publishes
+//! another routing can wait until no turn uses the former one.
 //!
 //! # Keys and slots
 //! All keys of a command have to lie in one slot (else CROSSSLOT), and so do all keys in the commands of a transaction.
@@ -19,10 +19,10 @@
 //!
 //! For reads this is harmless: they were requested while the lease was valid, so their result was current at some
 //! moment between request and reply. But a write that no replica has received is lost by the promotion, and its reply
-//! would come after that. So if a turn has written anything, the lease is checked again before the replies leave, with
-//! a clock that also counts while the machine sleeps ([`Worker::may_acknowledge`]).
+//! would come after that. So if a turn has written anything, the lease is checked again before the replies leave
+//! ([`Worker::may_acknowledge`]). Both checks use a clock that also counts while the machine sleeps.
 //!
-//! The moment between that check and the system call remains. A write acknowledged then counts as one that "a primary
+//! The moment between the second check and the system call remains. A write acknowledged then counts as one that "a primary
 //! lost before any replica had it", and `WAIT` closes that window.
 
 use std::{mem, sync::Arc, time::Duration};
@@ -76,7 +76,7 @@ impl<'w> Routed<'w> {
             cluster,
             store: &worker.server.store,
             routing,
-            leased: cluster.has_lease(now),
+            leased: cluster.has_lease(if cluster.is_enabled { worker.server.clock.uptime() } else { now }),
             loading,
             now,
             _turn: turn,

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use bus::{Bus, Channel};
+use bus::{Bus, Channel, ticks::ticks};
 use clock::{Incarnation, Time};
 use meridian_node::{
     cluster::{
@@ -28,7 +28,6 @@ use meridian_node::{
     },
     names,
     server::Server,
-    ticks::ticks,
 };
 use metrics::{counter, histogram};
 use node_core::cluster::{

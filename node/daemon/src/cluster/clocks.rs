@@ -2,9 +2,9 @@
 //! while its clock disagrees with most of them. Also detects that this machine has slept, so that no lease lasts longer
 //! than it should.
 
-use bus::Channel;
+use bus::{Channel, ticks::ticks};
 use clock::Exchange;
-use meridian_node::{limits::TURN_PAUSE, ticks::ticks};
+use meridian_node::limits::TURN_PAUSE;
 use node_core::{
     cluster::{
         Clocks, Lease, NodeId,

@@ -3,17 +3,19 @@
 //!
 //! Answers go out in rounds. A round takes all reports that have arrived, confirms once that this node still leads, and
 //! answers them all. So a region of a hundred nodes costs one round trip to a majority every [`ROUND_INTERVAL`], not
-//! one for each report.
+//! one for each report. There is no round without a report.
 
 use std::{sync::Arc, time::Duration};
 
+use bus::ticks::{next_tick, ticks};
 use clock::OsClock;
-use meridian_node::{cluster::gateways::Gateways, ticks::ticks};
+use meridian_node::cluster::gateways::Gateways;
 use node_core::cluster::{Controller, MapCommand, NodeId, Report, ReportReply, Run, Term};
 use raft::{ControlPlane, Proposed};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
+    time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -44,12 +46,15 @@ impl ControlLoop {
         let (mut proposals, mut settling) = (JoinSet::new(), JoinSet::new());
         let (mut maps, mut leadership) = (self.plane.map(), self.plane.leadership());
         let mut settlements = ticks(SETTLE_INTERVAL);
-        let mut rounds = ticks(ROUND_INTERVAL);
+        let mut round = Instant::now();
         loop {
             let leads = self.controller.term().is_some();
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 Some(reported) = self.reports.recv() => {
+                    if waiting.is_empty() {
+                        round = next_tick(ROUND_INTERVAL);
+                    }
                     if !self.take(reported, &mut waiting) {
                         continue;
                     }
@@ -71,7 +76,7 @@ impl ControlLoop {
                 Some(Ok((term, outcome))) = proposals.join_next() => self.proposed(term, outcome),
                 Some(_) = settling.join_next() => {}
                 _ = settlements.tick(), if leads => self.settle(&mut settling),
-                _ = rounds.tick(), if leads => self.round(&mut waiting).await,
+                () = sleep_until(round), if !waiting.is_empty() => self.round(&mut waiting).await,
             }
             self.propose(&mut proposals);
         }
@@ -102,7 +107,7 @@ impl ControlLoop {
     /// Answers all waiting reports, if this node still leads. Otherwise the nodes report again, perhaps to another
     /// leader.
     async fn round(&mut self, waiting: &mut Vec<Waiting>) {
-        if !waiting.is_empty() && self.plane.confirm_leadership().await.is_ok() {
+        if self.plane.confirm_leadership().await.is_ok() {
             self.controller.handle_map(&self.plane.map().borrow());
             let now = self.now();
             for (term, node, run, answer) in waiting.drain(..) {

@@ -19,10 +19,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, mem};
 
-use bus::Channel;
+use bus::{Channel, ticks::ticks};
 use clock::Incarnation;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use meridian_node::{limits::MARK_OVERDUE, ticks::ticks};
+use meridian_node::limits::MARK_OVERDUE;
 use node_core::cluster::{
     NodeId,
     control::{Request, Response},

@@ -16,10 +16,9 @@ use std::{
     time::Duration,
 };
 
-use bus::{Bus, CallError, Channel};
+use bus::{Bus, CallError, Channel, ticks::ticks};
 use config::PeerAddress;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use meridian_node::ticks::ticks;
 use node_core::{
     cluster::{
         ClusterMap, Peer,

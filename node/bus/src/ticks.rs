@@ -9,9 +9,17 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// Creates a timer that fires at once, and then at each multiple of `period`. Setting the wall clock does not move it.
 pub fn ticks(period: Duration) -> Interval {
-    let (now, wall) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-    let past = Duration::from_nanos_u128(wall.as_nanos() % period.as_nanos());
-    let mut ticks = interval_at(now.checked_sub(past).unwrap_or(now), period);
+    let mut ticks = interval_at(last_tick(period), period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks
+}
+
+/// Returns the next multiple of `period`.
+pub fn next_tick(period: Duration) -> Instant {
+    last_tick(period) + period
+}
+
+fn last_tick(period: Duration) -> Instant {
+    let (now, wall) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    now.checked_sub(Duration::from_nanos_u128(wall.as_nanos() % period.as_nanos())).unwrap_or(now)
 }
