@@ -1,4 +1,4 @@
-//! The allocator, and its options that are only available through its C interface.
+//! The allocator, and its settings that are only available through its C interface.
 //!
 //! mimalloc is fast without tuning. The store keeps its data in a heap of its own; the allocator serves buffers,
 //! replies and tables, whose sizes suit it well.
@@ -9,7 +9,7 @@
 //! MB stayed, but only 19 MB with this option off. Under a load of values that change their sizes, the resident set is
 //! 15% smaller.
 
-#![allow(unsafe_code, reason = "mimalloc has no safe interface for its options")]
+#![allow(unsafe_code, reason = "mimalloc has no safe interface for its settings")]
 
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
 
@@ -27,6 +27,33 @@ pub(crate) fn configure() {
     // SAFETY: the option exists in mimalloc 3, which the manifest requires, and accepts this value. The call stores a
     // number that frees read. Another thread would read the old or the new number, and both are valid.
     unsafe { mi_option_set(PAGE_RECLAIM_ON_FREE, NEVER) }
+}
+
+/// Gives mimalloc a first arena that never has huge pages. Has to be called before the first allocation.
+///
+/// Threads and tables begin there, with many gaps. Once a process allows huge pages, the kernel would fill these gaps
+/// in the background: 16 MB, for no measurable gain in speed. If the system refuses a step, only this saving is lost.
+#[cfg(target_os = "linux")]
+pub(crate) fn begin_with_small_pages() {
+    use std::ptr::null_mut;
+
+    use libmimalloc_sys::{mi_manage_os_memory_ex, mi_process_init};
+    use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous};
+
+    /// The smallest arena, and room to align it.
+    const BYTES: usize = (32 << 20) + (64 << 10);
+    let access = ProtFlags::READ | ProtFlags::WRITE;
+    // SAFETY: without an address, the mapping replaces nothing.
+    let Ok(start) = (unsafe { mmap_anonymous(null_mut(), BYTES, access, MapFlags::PRIVATE) }) else { return };
+    // SAFETY: this advice changes no content.
+    _ = unsafe { madvise(start, BYTES, Advice::LinuxNoHugepage) };
+    // SAFETY: mimalloc initialises itself only once, however often this is called.
+    unsafe { mi_process_init() };
+    let (is_committed, is_pinned, is_zero, any_node, is_exclusive) = (true, false, true, -1, false);
+    // SAFETY: the mapping is as described, is never removed, and has no other user. The arena's id is optional.
+    unsafe {
+        mi_manage_os_memory_ex(start, BYTES, is_committed, is_pinned, is_zero, any_node, is_exclusive, null_mut())
+    };
 }
 
 /// Returns the free pages of all threads to the system, on the calling thread.

@@ -217,6 +217,13 @@ impl MemoryLimiter {
     }
 }
 
+/// Keeps huge pages out of what a process needs to start. Call it before the first allocation.
+#[cfg(target_os = "linux")]
+pub fn begin() {
+    allow_huge_pages(false);
+    allocator::begin_with_small_pages();
+}
+
 /// Sets up the memory of the process. Call it before the store is built and threads start, since each of them would
 /// take huge pages. Returns the [`limit`].
 ///

@@ -3,7 +3,7 @@
 
 #![allow(unsafe_code, reason = "a function that runs before `main` is named in a section of the program's file")]
 
-use meridian_node::memory::allow_huge_pages;
+use meridian_node::memory;
 
 // SAFETY: the C library calls each function in this section once. This one ignores its arguments, and needs nothing
 // that Rust's runtime sets up.
@@ -12,5 +12,5 @@ use meridian_node::memory::allow_huge_pages;
 static BEFORE_MAIN: extern "C" fn() = turn_off;
 
 extern "C" fn turn_off() {
-    allow_huge_pages(false);
+    memory::begin();
 }
