@@ -38,10 +38,17 @@ pub(crate) fn begin_with_small_pages() {
     use std::ptr::null_mut;
 
     use libmimalloc_sys::{mi_manage_os_memory_ex, mi_process_init};
-    use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous};
+    use rustix::{
+        mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous},
+        process::{Resource, getrlimit},
+    };
 
     /// The smallest arena, and room to align it.
     const BYTES: usize = (32 << 20) + (64 << 10);
+    // If addresses are limited, mimalloc has to reserve its own arena now, before the C library takes them for threads.
+    if getrlimit(Resource::As).current.is_some() {
+        return;
+    }
     let access = ProtFlags::READ | ProtFlags::WRITE;
     // SAFETY: without an address, the mapping replaces nothing.
     let Ok(start) = (unsafe { mmap_anonymous(null_mut(), BYTES, access, MapFlags::PRIVATE) }) else { return };

@@ -58,6 +58,15 @@ fn empty_node_has_no_huge_pages() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn node_with_few_addresses_holds_its_data() -> Result<()> {
+    let node = LoneNode::start(&["sh", "-c", r#"ulimit -v 524288 && exec "$@""#, "sh"], "")?;
+    let (mut client, value) = (node.connect()?, "v".repeat(10_000));
+    (0..5_000).try_for_each(|key| redis::cmd("SET").arg(key).arg(&value).exec(&mut client))?;
+    ensure!(redis::cmd("DBSIZE").query::<u32>(&mut client)? == 5_000);
+    Ok(())
+}
+
 /// Starts a node in a [`container`].
 fn start(prepare: &str) -> Result<Option<LoneNode>> {
     let configuration = "[memory]\nmaxmemory = \"75%\"\nmaxmemory_policy = \"allkeys-s3fifo\"\n";
