@@ -92,6 +92,9 @@ const COMPACTED_PER_ROUND_MIN: usize = 256 * 1024;
 /// use divided by this number.
 const OVERHEAD_GROWTH: usize = 32;
 
+/// How many bytes a worker reads from its clients between two calls of [`relieve`].
+pub(crate) const RELIEVE_EVERY_BYTES: u64 = 4 * 1024 * 1024;
+
 /// How long `MEMORY PURGE` may compact, while other clients of its worker wait. Policy: housekeeping does the rest.
 const PURGE_MAX: Duration = Duration::from_millis(100);
 
@@ -295,6 +298,15 @@ pub(crate) fn set_limit(server: &Server, limit: usize) {
 pub fn is_pressing(server: &Server) -> bool {
     let limit = server.store.settings().max_memory();
     limit != 0 && entries_max(limit, counted_bytes(), 0) <= limit / ENTRIES_SHARE_MIN
+}
+
+/// Returns freed memory if the process is far over its limit. Large values cannot use the memory of the small ones that
+/// they evict, and can fill a whole cache between two rounds.
+#[cold]
+pub(crate) fn relieve(server: &Server) {
+    if is_pressing(server) {
+        give_back();
+    }
 }
 
 /// Returns unused memory at once, for `MEMORY PURGE`.

@@ -129,6 +129,20 @@ fn the_resident_set_stays_near_the_limit_for_all_value_sizes() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
+fn large_values_that_evict_small_ones_cause_no_peak() {
+    const LIMIT: usize = 200 * MIB;
+    let process = Process::start("maxmemory = \"200MiB\"\nmaxmemory_policy = \"allkeys-s3fifo\"");
+    let mut client = process.connect();
+    for size in [17_000, 2_000_000] {
+        let value = vec![b'x'; size];
+        (0..2 * LIMIT / size).for_each(|key| client.ask(&format!("SET {size}:{key}"), &[&value], b"+OK\r\n"));
+    }
+    let peak = process.bytes("VmHWM:");
+    assert!(peak <= LIMIT + LIMIT / 10 + PROCESS_BYTES, "{} MiB", peak / MIB);
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn a_lowered_limit_returns_memory_and_keeps_more_than_the_least_share() {
     const LIMIT: usize = 256 * MIB;
     let process = Process::start("log_records = 1024\nmaxmemory_policy = \"allkeys-random\"");

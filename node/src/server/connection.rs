@@ -174,7 +174,7 @@ impl Connection {
         if input.is_empty() {
             return Poll::Ready(Ok((Vec::new(), Next::Close)));
         }
-        worker.stats.read_bytes.add(input.len() as u64);
+        worker.note_read(input.len());
         Poll::Ready(Ok(self.requests.execute(worker, input)))
     }
 
@@ -311,7 +311,7 @@ impl Wire {
         let (read, held) = (poll_read_buf(Pin::new(&mut self.stream), cx, buffer)?, buffer.capacity());
         self.client.note_pending(pending.len(), held);
         if let Poll::Ready(count @ 1..) = read {
-            worker.stats.read_bytes.add(count as u64);
+            worker.note_read(count);
             self.client.note_active(worker.server.clock.now().monotonic);
         }
         read.map(Ok)

@@ -36,6 +36,7 @@ use crate::{
         DRAIN_MAX, EVENT_INTERVAL, OUTPUT_FLUSH_BYTES, OUTPUT_KEPT_BYTES, OUTPUTS_KEPT, READ_BYTES,
         SCRIPT_TEND_INTERVAL,
     },
+    memory,
     stats::{self, WorkerStats},
 };
 
@@ -125,6 +126,15 @@ impl Worker {
     /// Returns whether this worker can leave a request to the worker for long scripts.
     pub(crate) const fn has_aside(&self) -> bool {
         self.aside.is_some()
+    }
+
+    /// Counts bytes that a client has sent. The caller holds no stripe.
+    #[inline]
+    pub(super) fn note_read(&self, bytes: usize) {
+        self.stats.read_bytes.add(bytes as u64);
+        if self.stats.read_bytes.value() % memory::RELIEVE_EVERY_BYTES < bytes as u64 {
+            memory::relieve(&self.server);
+        }
     }
 
     /// Frees the scripts and libraries that the node no longer has.
