@@ -116,7 +116,7 @@ pub(crate) const EMPTY_AFTER: Duration = Duration::from_secs(30);
 
 /// How often a node checks whether the machine has slept. For this long, its clocks may lack the time of the sleep.
 /// Workers check the lease with a clock that never does.
-pub(crate) const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const SLEEP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often a node asks the others for their time.
 pub(crate) const CLOCK_ASK_INTERVAL: Duration = Duration::from_secs(1);
