@@ -357,7 +357,7 @@ pub fn allow_huge_pages(allow: bool) {
     }
 }
 
-/// Sets the limit for entries, and evicts the excess. Stops if a client has changed `limit`, from which `wanted` follows.
+/// Sets the limit for entries, and evicts the excess. Stops if a client has changed `limit` meanwhile.
 fn evict_to(wanted: usize, limit: usize, server: &Server, mut rests: Rests, now: Time) {
     let settings = server.store.settings();
     // No steps are needed down to the present memory use.

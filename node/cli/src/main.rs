@@ -78,7 +78,7 @@ enum Command {
 fn main() -> ExitCode {
     let Arguments { command, until_stdin_closes } = Arguments::parse();
     if !matches!(command, Command::Node(_) | Command::Gateway(_)) {
-        // They are off from the start, and the nodes of a lab would inherit that.
+        // Huge pages are off from the start, and the nodes of a lab would inherit that.
         allow_huge_pages(true);
     }
     let outcome = run(command, until_stdin_closes);

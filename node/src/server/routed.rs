@@ -22,8 +22,8 @@
 //! would come after that. So if a turn has written anything, the lease is checked again before the replies leave
 //! ([`Worker::may_acknowledge`]). Both checks use a clock that also counts while the machine sleeps.
 //!
-//! The moment between the second check and the system call remains. A write acknowledged then counts as one that "a primary
-//! lost before any replica had it", and `WAIT` closes that window.
+//! The moment between the second check and the system call remains. A write acknowledged then counts as one that
+//! "a primary lost before any replica had it", and `WAIT` closes that window.
 
 use std::{mem, sync::Arc, time::Duration};
 
