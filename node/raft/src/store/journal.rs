@@ -137,9 +137,10 @@ impl Journal {
     }
 
     /// Passes a vote to the disk that Raft may be about to cast. If Raft does not cast it, the disk holds a vote that
-    /// no node has seen. That is safe: after a restart this node grants no lower vote.
+    /// no node has seen. That is safe: after a restart this node grants no lower vote. A greater vote that Raft has cast
+    /// meanwhile stays on the disk.
     pub(super) fn promise(&mut self, vote: Vote) {
-        if self.promised == Some(vote) {
+        if self.promised == Some(vote) || self.vote > Some(vote) {
             return;
         }
         let is_news = self.promised.is_none_or(|promised| promised.leader_id() != vote.leader_id());
@@ -268,6 +269,15 @@ mod tests {
         journal.take().unwrap();
         journal.save_vote(Vote::new(1, 7));
         assert_eq!((journal.vote(), journal.voted_in()), (Some(Vote::new(1, 7)), 1));
+        assert!(journal.take().is_none());
+    }
+
+    #[test]
+    fn promise_does_not_replace_a_greater_vote_that_was_cast() {
+        let mut journal = Journal::read(None, None, None, None, []);
+        journal.save_vote(Vote::new(1, 9));
+        journal.take().unwrap();
+        journal.promise(Vote::new(1, 7));
         assert!(journal.take().is_none());
     }
 
