@@ -15,6 +15,11 @@
 //!
 //! The messages are openraft's own, so a node that runs openraft's election understands them.
 //!
+//! # Votes that openraft has not asked for
+//! After step 1, other members hold a vote for this node that its openraft does not know. openraft may still win an
+//! earlier term, and then meet that vote in an answer. It does not expect that: it stops leading but keeps the state of
+//! a leader, and never stands for election again. So answers show it such a vote as [a vote for no node](disowned).
+//!
 //! # Witnesses
 //! A gateway that votes in a region of two nodes has no data and grants no leases, so it must not lead for long. It
 //! stands for election last. It leads only if it has entries that the other nodes lack. Once one of them has these
@@ -276,6 +281,14 @@ impl Ballot {
     fn leader_timeout(&self, pace: Duration) -> Duration {
         if self.former.is_committed() { ELECTION.1 } else { (2 * pace).min(BALLOT.1) }
     }
+}
+
+/// Returns the vote in an answer as openraft may see it. A vote for the sender in a later term than that of its request
+/// becomes the lowest vote of that term, which is for no node. The sender then follows, and stands in the term after it.
+pub(super) fn disowned(answered: Vote, sent: &Vote) -> Vote {
+    const NO_NODE: Number = 0;
+    let (later, own) = (answered.leader_id(), sent.leader_id());
+    if later.node_id == own.node_id && later.term > own.term { Vote::new(later.term, NO_NODE) } else { answered }
 }
 
 /// Returns how long an attempt waits for votes: the time of a few writes on a disk like this node's, doubled with each

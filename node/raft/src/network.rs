@@ -32,6 +32,7 @@ use tokio::{
 };
 
 use super::{
+    elections::disowned,
     format,
     limits::{OWN_ENTRIES_WAIT, SNAPSHOT_MAX, UNREACHABLE_PAUSE},
     store::Promises,
@@ -61,6 +62,18 @@ pub(super) enum Request {
     Propose(MapCommand),
 }
 
+impl Request {
+    /// Returns the vote of the leader or candidate that sends this request.
+    pub(super) fn vote(&self) -> Option<Vote> {
+        match self {
+            Self::Append(request) => Some(request.vote),
+            Self::Vote(request) => Some(request.vote),
+            Self::Snapshot { vote, .. } => Some(*vote),
+            Self::Propose(_) => None,
+        }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RaftResponse {
     Append(AppendEntriesResponse<Number>),
@@ -75,6 +88,18 @@ pub(super) enum RaftResponse {
     Stopped,
     /// The message is for another node.
     Misdirected,
+}
+
+impl RaftResponse {
+    /// Returns the vote of the member that answers, if the answer has it.
+    fn vote_mut(&mut self) -> Option<&mut Vote> {
+        match self {
+            Self::Append(AppendEntriesResponse::HigherVote(vote))
+            | Self::Vote(VoteResponse { vote, .. })
+            | Self::Snapshot(vote) => Some(vote),
+            _ => None,
+        }
+    }
 }
 
 /// Why a message has no answer.
@@ -164,11 +189,16 @@ impl Network {
         request: Request,
         patience: Duration,
     ) -> Result<RaftResponse, Failure> {
-        let peer = self.bus.peer(self.addresses.of(to));
+        let (peer, sent) = (self.bus.peer(self.addresses.of(to)), request.vote());
         match peer.call(Channel::Raft, &Message { to: to.id, request }, patience).await? {
             RaftResponse::Stopped => Err(Failure::Stopped),
             RaftResponse::Misdirected => Err(Failure::Misdirected),
-            answer => Ok(answer),
+            mut answer => {
+                if let (Some(sent), Some(answered)) = (sent, answer.vote_mut()) {
+                    *answered = disowned(*answered, &sent);
+                }
+                Ok(answer)
+            }
         }
     }
 }

@@ -109,12 +109,7 @@ impl ControlPlane {
 
     /// Returns whether the sender of this request was given up for lost.
     pub(super) fn is_of_the_lost(&self, request: &Request) -> bool {
-        let vote = match request {
-            Request::Append(request) => request.vote,
-            Request::Vote(request) => request.vote,
-            Request::Snapshot { vote, .. } => *vote,
-            Request::Propose(_) => return false,
-        };
+        let Some(vote) = request.vote() else { return false };
         let is_lost = self.promises.lost().contains(&vote.leader_id().node_id);
         if is_lost {
             self.returned.call_once(|| {

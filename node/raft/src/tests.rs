@@ -19,11 +19,12 @@ use node_core::{
     },
     slot::{Slot, SlotSet},
 };
+use openraft::raft::VoteRequest;
 use tempfile::TempDir;
 use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
-use super::{ControlPlane, ProposeError, recovery::OutliveError};
+use super::{ControlPlane, ProposeError, recovery::OutliveError, types::Vote};
 
 #[tokio::test]
 async fn a_region_agrees_and_survives_its_leader() {
@@ -89,6 +90,30 @@ async fn region_on_slow_disks_agrees_and_survives_its_leader() {
     let gone = nodes.remove(nodes.iter().position(|node| node.id == leader).unwrap());
     gone.stop().await;
     assert_eq!(weigh(&nodes[0], 60).await, Ok(MapEvent::Weighed(ShardId(0))));
+    stop_all(nodes).await;
+}
+
+#[tokio::test]
+async fn leader_is_elected_again_if_a_member_has_voted_for_it_in_a_later_term() {
+    let nodes = Node::start_all(2).await;
+    found(&nodes[..1]).await;
+    let term = nodes[0].plane.leadership().borrow().term + 1;
+    nodes[1].vote_for(&nodes[0], term).await;
+    // The leader may lose its term before it can answer.
+    _ = nodes[0].plane.add_learner(nodes[1].id, nodes[1].address.to_string()).await;
+    nodes[1].map_at(1).await;
+    assert_eq!(weigh(&nodes[1], 50).await, Ok(MapEvent::Weighed(ShardId(0))));
+    assert!(nodes[1].plane.leadership().borrow().term > term);
+    stop_all(nodes).await;
+}
+
+#[tokio::test]
+async fn region_is_founded_if_a_voter_has_voted_for_the_founder_in_a_later_term() {
+    // The refusal of the first term arrives before the vote that would win that term.
+    let nodes = vec![Node::new(1).await, Node::on_slow_disk(2, Duration::from_millis(30)).await, Node::new(3).await];
+    nodes[2].vote_for(&nodes[0], 2).await;
+    found(&nodes).await;
+    assert_eq!(weigh(&nodes[2], 50).await, Ok(MapEvent::Weighed(ShardId(0))));
     stop_all(nodes).await;
 }
 
@@ -361,6 +386,12 @@ impl Node {
         let mut map = self.plane.map();
         let reached = timeout(PATIENCE, map.wait_for(|map| map.epoch() >= Epoch(epoch))).await;
         reached.expect("the map changes").unwrap().clone()
+    }
+
+    /// Grants a vote that `candidate` has asked for, but that its openraft does not know.
+    async fn vote_for(&self, candidate: &Self, term: u64) {
+        let request = VoteRequest::new(Vote::new(term, candidate.id.raft_number()), None);
+        assert!(self.plane.raft.vote(request).await.unwrap().vote_granted);
     }
 
     async fn stop(self) -> (TempDir, NodeId) {
