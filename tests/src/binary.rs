@@ -25,6 +25,27 @@ pub fn meridian() -> Result<&'static Path> {
     built.as_deref().map_err(|error| anyhow!("{error}"))
 }
 
+/// A profile of Cargo that is made for tests.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Profile {
+    pub(crate) name: &'static str,
+    /// Its folder in the build folder.
+    pub(crate) folder: &'static str,
+}
+
+impl Profile {
+    pub(crate) const DEV: Self = Self { name: "dev", folder: "debug" };
+    const FULL: Self = Self { name: "full", folder: "full" };
+
+    /// Returns the profile of the running test; `None` for any other profile, such as that of a bench.
+    pub(crate) fn of_test() -> Result<Option<Self>> {
+        // Tests run from BUILD/FOLDER/deps.
+        let test = env::current_exe()?;
+        let is_running = |profile: &Self| test.ancestors().nth(2).is_some_and(|path| path.ends_with(profile.folder));
+        Ok([Self::DEV, Self::FULL].into_iter().find(is_running))
+    }
+}
+
 fn build() -> Result<PathBuf> {
     if let Some(binary) = env::var_os(BINARY) {
         return Ok(binary.into());
@@ -32,11 +53,13 @@ fn build() -> Result<PathBuf> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
     // With the whole workspace and a test selected, cargo chooses the same features as `cargo test --workspace`, and so
     // finds everything already built. Benches get the program that users build.
-    let selection: &[&str] = if cfg!(debug_assertions) { &["--workspace", "--test=program"] } else { &[] };
+    let selection: &[&str] = match Profile::of_test()? {
+        Some(profile) => &["--workspace", "--test=program", "--profile", profile.name],
+        None => &["--release"],
+    };
     let build = escargot::CargoBuild::new().manifest_path(manifest).args(selection).bin("meridian");
     let run = variables_of_test()
         .fold(build, escargot::CargoBuild::env_remove)
-        .current_release()
         .run()
         .context("cannot build meridian; `cargo build --workspace --bin meridian` says why")?;
     Ok(run.path().to_owned())

@@ -19,7 +19,10 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use toml::Table;
 
-use crate::{binary::variables_of_test, note};
+use crate::{
+    binary::{Profile, variables_of_test},
+    note,
+};
 
 /// The environment variable with the path of the previous release's program.
 const BINARY: &str = "MERIDIAN_RELEASED_BINARY";
@@ -81,7 +84,7 @@ impl Release {
         Ok(binary)
     }
 
-    /// Puts its sources into a folder, with the profile of the version under test.
+    /// Puts its sources into a folder, with the profiles of the version under test.
     fn unpack(self, sources: &Path) -> Result<()> {
         let (repository, archive) = (Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), sources.join("sources.tar"));
         let mut command = Command::new("git");
@@ -90,7 +93,7 @@ impl Release {
         finish(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(sources))?;
         let read = |folder: &Path| anyhow::Ok(fs::read_to_string(folder.join("Cargo.toml"))?.parse::<Table>()?);
         let mut manifest = read(sources)?;
-        manifest["profile"]["dev"] = read(&repository)?["profile"]["dev"].clone();
+        manifest["profile"] = read(&repository)?["profile"].clone();
         Ok(fs::write(sources.join("Cargo.toml"), toml::to_string(&manifest)?)?)
     }
 
@@ -101,15 +104,17 @@ impl Release {
         fs::write(sources.join("clock/tests/empty.rs"), "//! Empty.\n")?;
         let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.args(["build", "--locked", "--quiet", "--workspace", "--bin=meridian", "--test=empty"]);
-        command.arg("--target-dir=target").current_dir(sources).env("CARGO_INCREMENTAL", "0");
+        let profile = Profile::of_test()?.unwrap_or(Profile::DEV);
+        command.args(["--profile", profile.name, "--target-dir=target"]);
+        command.current_dir(sources).env("CARGO_INCREMENTAL", "0");
         variables_of_test().for_each(|name| _ = command.env_remove(name));
-        // Only the version tells the release's packages from those under test. Tests run from BUILD/debug/deps.
+        // Only the version tells the release's packages from those under test. Tests run from BUILD/FOLDER/deps.
         if self.version() != env!("CARGO_PKG_VERSION") {
             let test = env::current_exe()?;
             command.env("CARGO_BUILD_BUILD_DIR", test.ancestors().nth(3).context("the test is in no build folder")?);
         }
         finish(&mut command)?;
-        Ok(sources.join("target/debug/meridian"))
+        Ok(sources.join("target").join(profile.folder).join("meridian"))
     }
 }
 
