@@ -15,7 +15,7 @@ use std::{
 use clock::{Incarnation, Origin, RegionId};
 use common::{Lab, Start, TestRegion};
 use geo_link::LinkOptions;
-use node_core::store::{Feed, FeedItem, Intake, Scope, Seen};
+use node_store::{Feed, FeedItem, Intake, Scope, Seen};
 
 const WRITES: u64 = 500_000;
 const LONE_WRITES: usize = 300;

@@ -13,10 +13,8 @@ use geo_link_core::{
     link::{Auditor, audit_is_conclusive, next_audit},
     stream::Audit,
 };
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{Digest, Digests, ScanPosition, Sections, Store},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{Digest, Digests, ScanPosition, Sections, Store};
 use tokio::{
     sync::watch,
     task::yield_now,

@@ -10,7 +10,7 @@ use geo_link_core::{
     limits::{GREETING_BYTES_MAX, SMALL_FRAME_BYTES_MAX},
     stream::{Malformed, Next, Receiver, ReceivingEnd, Sender, SendingEnd, Sink, Source, StreamEnd},
 };
-use node_core::store::Store;
+use node_store::Store;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::Notify,

@@ -17,7 +17,7 @@ use std::{
 
 use clock::{Origin, OsClock, Time};
 use geo_link_core::stream::Message;
-use node_core::store::Store;
+use node_store::Store;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 

@@ -15,10 +15,8 @@ use geo_link_core::{
         StreamEnd,
     },
 };
-use node_core::{
-    slot::SlotSet,
-    store::{Changes, FeedItem},
-};
+use node_protocol::slot::SlotSet;
+use node_store::{Changes, FeedItem};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::watch,

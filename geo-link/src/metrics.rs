@@ -6,7 +6,7 @@
 //! last scrape therefore shows no removed links.
 
 use metrics::{Counter, Histogram, counter, gauge, histogram};
-use node_core::store::OutcomeCounts;
+use node_store::OutcomeCounts;
 
 use crate::{
     names,

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use geo_link_core::{limits::FRAME_BYTES_MAX, link::RefillOptions};
-pub use node_core::cluster::Peer;
+pub use node_cluster::Peer;
 
 /// The options of a gateway.
 #[derive(Clone, Debug)]

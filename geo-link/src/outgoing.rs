@@ -11,7 +11,7 @@ use geo_link_core::{
     link::{Departures, fill, handle_sender_event},
     stream::{Audit, Packed, Phase, Refusal, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
 };
-use node_core::store::Feed;
+use node_store::Feed;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::watch,

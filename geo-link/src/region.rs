@@ -22,11 +22,9 @@ use geo_link_core::{
     link::{Behind, CloneProgress, Departures, LinkId, Links, LinksEvent, Welcomed, Wish},
     stream::{Hello, Interest, Message, Refusal},
 };
-use node_core::{
-    cluster::Paused,
-    slot::{SLOTS, SlotSet},
-    store::{Matrix, Seen, Store},
-};
+use node_cluster::Paused;
+use node_protocol::slot::{SLOTS, SlotSet};
+use node_store::{Matrix, Seen, Store};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 

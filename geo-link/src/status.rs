@@ -1,7 +1,7 @@
 //! The status of links: the `links` part of `/status`, ready for JSON.
 
 use geo_link_core::link::CloneProgress;
-use node_core::cluster::Paused;
+use node_cluster::Paused;
 use serde::Serialize;
 
 /// All links of a region.

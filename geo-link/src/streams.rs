@@ -7,7 +7,8 @@
 use std::{fmt, sync::Arc};
 
 use clock::OsClock;
-use node_core::{slot::SlotSet, store::Store};
+use node_protocol::slot::SlotSet;
+use node_store::Store;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 

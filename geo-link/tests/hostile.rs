@@ -11,10 +11,8 @@ use geo_link_core::{
     limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION},
     stream::{BodyWriter, Envelope, Hello, Packer, TimeRange},
 };
-use node_core::{
-    slot::Slot,
-    store::{Claim, FeedItem, Record, State},
-};
+use node_protocol::slot::Slot;
+use node_store::{Claim, FeedItem, Record, State};
 use rustls::{
     ClientConfig, RootCertStore,
     crypto::ring,

@@ -14,10 +14,8 @@ use geo_link::{
     Connect, GatewayEvent, Nodes, Owner, Owners, Peer, Splitter, Streams, TlsMaterial,
     tls::{self, Credentials},
 };
-use node_core::{
-    slot::{Slot, SlotRange, SlotSet},
-    store::{Feed, Intake, Polled, Store, StoreOptions},
-};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
+use node_store::{Feed, Intake, Polled, Store, StoreOptions};
 use tokio::{
     io::DuplexStream,
     net::{TcpListener, TcpStream},

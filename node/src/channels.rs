@@ -18,9 +18,10 @@ use std::{
 
 use bytes::Bytes;
 use geo_link_core::{limits::INTEREST_PATTERNS_MAX, link::Behind, stream::Interest};
-use node_core::{
-    acl::User,
-    glob::{self, Case},
+use node_acl::User;
+use node_protocol::{
+    glob,
+    glob::Case,
     resp::{Protocol, Reply},
 };
 use tokio::sync::Notify;

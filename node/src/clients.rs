@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::command_table::{Command, CommandId, TABLE};
+use node_protocol::command_table::{Command, CommandId, TABLE};
 
 use crate::{
     command::Signal,

@@ -15,7 +15,7 @@ use std::{
 };
 
 use clock::Time;
-use node_core::cluster::{Texts, TooLarge, Topic};
+use node_cluster::{Texts, TooLarge, Topic};
 use script::{Library, ScriptError};
 use tokio::sync::Notify;
 

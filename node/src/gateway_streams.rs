@@ -5,7 +5,7 @@ use std::{fmt, net, sync::Arc, thread};
 use anyhow::Context as _;
 use bus::{Arrival, Bus, BusStream, DialError};
 use geo_link::{Nodes, Owner, Owners, Splitter, tls::Credentials, tunnel::Tunnels};
-use node_core::cluster::{InboundStream, Opening};
+use node_cluster::{InboundStream, Opening};
 use tokio::{
     runtime::Builder,
     sync::{mpsc, oneshot, watch},

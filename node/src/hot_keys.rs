@@ -13,7 +13,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use heavykeeper::TopK;
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 use crate::limits::{HOT_KEY_BYTES_MAX, HOT_KEYS};
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use geo_link_core::{limits::INTEREST_CHANNELS_MAX, stream::Interest};
-use node_core::cluster::NodeId;
+use node_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 

@@ -1,4 +1,4 @@
-//! The server of a Meridian node: client connections, commands and replication, around [`node_core`].
+//! The server of a Meridian node: client connections, commands and replication, around the packages of `node/core`.
 //!
 //! Start with [`server`], which shows the path of a request. The package `meridian-daemon` makes a process of it.
 //! Operators and labs are clients of nodes, through [`bus::control`], [`resp_client`] and [`tls`].

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node_core::cluster::sequencer::limits::{HAND_OVER_MAX, SUCCESSION_MAX};
+use node_cluster::sequencer::limits::{HAND_OVER_MAX, SUCCESSION_MAX};
 
 /// Bytes that one read takes from a socket, into a buffer that all connections of a worker share.
 ///

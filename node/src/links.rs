@@ -23,7 +23,7 @@ use geo_link::{
     TlsMaterial,
 };
 use geo_link_core::stream::Message;
-use node_core::cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
+use node_cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

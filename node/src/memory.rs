@@ -28,11 +28,7 @@ use std::{
 
 use clock::Time;
 use config::{Allowance, Memory};
-use node_core::{
-    keyspace::Keyspace,
-    limits::MOVED_PER_HOLD,
-    store::{Census, Stripe},
-};
+use node_store::{Census, Stripe, keyspace::Keyspace, limits::MOVED_PER_HOLD};
 
 use crate::{
     allocator::{self, give_back},

@@ -18,9 +18,9 @@ use std::{
 };
 
 use clock::Time;
-use node_core::{
-    acl::NODE,
-    cluster::NodeId,
+use node_acl::NODE;
+use node_cluster::NodeId;
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::Args,

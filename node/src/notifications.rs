@@ -1,4 +1,4 @@
-//! Keyspace notifications: publishes the [events](node_core::store::Events) of the store on channels.
+//! Keyspace notifications: publishes the [events](node_store::Events) of the store on channels.
 //!
 //! A subscriber at the port of a node gets the events of that node's shard, as in Redis Cluster. One at a proxy port
 //! gets those of the whole region. They never leave the region: the others report a change when it arrives there.
@@ -7,7 +7,7 @@ use std::{cell::LazyCell, sync::Arc};
 
 use clock::OsClock;
 use config::EventClasses;
-use node_core::store::{Class, Store};
+use node_store::{Class, Store};
 
 use crate::{
     channels::{Audience, Channels, Message},
@@ -41,10 +41,8 @@ pub(crate) fn listen(store: &Store, channels: &Arc<Channels>, cluster: &Arc<Clus
 #[cfg(test)]
 mod tests {
     use config::EventClasses;
-    use node_core::{
-        slot::Slot,
-        store::{Classes, Eviction},
-    };
+    use node_protocol::slot::Slot;
+    use node_store::{Classes, Eviction};
 
     use crate::server::testing::{Client, lone_worker};
 

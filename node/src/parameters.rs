@@ -13,7 +13,7 @@ use std::{
 };
 
 use config::{Allowance, NodeConfig, Secret, Threshold};
-use node_core::resp::Limits;
+use node_protocol::resp::Limits;
 
 /// The parameters of a node. See the module documentation.
 #[derive(Debug)]

@@ -4,10 +4,8 @@
 use std::sync::PoisonError;
 
 use config::Prefix;
-use node_core::{
-    cluster::Peer,
-    store::{Prefixes, Reach, Rule, content_of},
-};
+use node_cluster::Peer;
+use node_store::{Prefixes, Reach, Rule, content_of};
 
 use crate::server::Server;
 
@@ -58,7 +56,7 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use config::NodeConfig;
-    use node_core::store::Rule;
+    use node_store::Rule;
 
     use crate::server::testing::lone_worker;
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use clock::RegionId;
-use node_core::cluster::{LinkOrders, Peer, RegionChange, Regions};
+use node_cluster::{LinkOrders, Peer, RegionChange, Regions};
 use tokio::sync::mpsc;
 
 use crate::limits::REGION_CHANGES_WAITING;

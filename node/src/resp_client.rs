@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BytesMut};
-use node_core::resp::{Protocol, Reply, Value, value::Decoder};
+use node_protocol::resp::{Protocol, Reply, Value, value::Decoder};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
     time::timeout,
@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> RespClient<S> {
 mod tests {
     use std::time::Duration;
 
-    use node_core::resp::Value;
+    use node_protocol::resp::Value;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
     use super::{Received, ReplyLimits, RespClient};

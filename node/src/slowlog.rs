@@ -10,7 +10,7 @@ use std::{
 };
 
 use clock::Now;
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::Args,
@@ -119,7 +119,7 @@ fn cut(argument: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use node_core::{
+    use node_protocol::{
         command_table::{Command, CommandId},
         resp::ArgsBuf,
     };

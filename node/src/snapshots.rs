@@ -7,7 +7,7 @@ use std::{
 };
 
 use clock::Time;
-use node_core::cluster::Place;
+use node_cluster::Place;
 use tokio::sync::SetOnce;
 
 use crate::server::Server;
@@ -60,7 +60,7 @@ pub struct Status {
     pub took: Option<Duration>,
     /// The last one that this process has saved.
     pub last: Option<Saved>,
-    /// The [changes](node_core::store::Store::log_end) that it covers, or those at the start.
+    /// The [changes](node_store::Store::log_end) that it covers, or those at the start.
     pub changes: u64,
     /// How many keys were loaded at the start.
     pub keys_loaded: usize,

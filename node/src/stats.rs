@@ -16,10 +16,8 @@ use std::{
     time::Duration,
 };
 
-use node_core::{
-    command_table::{CommandId, TABLE},
-    store::Counters,
-};
+use node_protocol::command_table::{CommandId, TABLE};
+use node_store::Counters;
 
 use crate::{limits::ERROR_KINDS, rates::Traffic};
 
@@ -403,7 +401,8 @@ impl Stats {
 mod tests {
     use std::time::Duration;
 
-    use node_core::{command_table::CommandId, store::Counters};
+    use node_protocol::command_table::CommandId;
+    use node_store::Counters;
 
     use super::{BUCKETS, Run, SHORT_NANOS_MAX, Stats, bucket, long_ticks};
 

@@ -1,6 +1,6 @@
 //! Client-side caching: clients that keep copies of values are told when these change.
 //!
-//! The store notes which client reads which key ([`note_reader`](node_core::store::Stripe::note_reader)) and reports
+//! The store notes which client reads which key ([`note_reader`](node_store::Stripe::note_reader)) and reports
 //! each change. This module finds the clients, and puts a message into the outbox of each. Its connection sends the
 //! outbox between two turns, so a message never overtakes the reply to an earlier read.
 //!
@@ -20,13 +20,12 @@ use std::{
     time::Instant,
 };
 
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
-    keyspace::Keyspace,
     resp::{Args, Protocol, Reply},
-    store::{Invalidation, NotedKey, Store},
 };
+use node_store::{Invalidation, NotedKey, Store, keyspace::Keyspace};
 
 pub(crate) use self::batch::Batch;
 use crate::{

@@ -16,14 +16,14 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use clock::Stamp;
-use node_core::{
-    acl::User,
+use node_acl::User;
+use node_protocol::{
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
-    keyspace::Keyspace,
     resp::{Args, ArgsBuf, Reply},
     slot::Slot,
 };
+use node_store::keyspace::Keyspace;
 
 use crate::{
     command::{self, Context, Done, Failure},

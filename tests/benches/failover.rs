@@ -17,7 +17,7 @@ use anyhow::{Context, Result};
 use meridian_tests::{
     Lab, ListedNode, Load, Node, Promise, key_of, members, operate, until, until_feeds, until_follows,
 };
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 const KILLS: usize = 10;
 /// The keys of the shard, with values of 100 bytes.

@@ -11,7 +11,7 @@ mod inner;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use node_core::{resp::Value, slot::Slot};
+use node_protocol::{resp::Value, slot::Slot};
 use redis::{Arg, Cmd, FromRedisValue};
 use scenario::history::{Key, Kind};
 pub use scenario::load::Failure;
@@ -26,7 +26,7 @@ mod limits {
     pub(super) const REFUSED_MAX: Duration = Duration::from_secs(20);
     pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(2);
     pub(super) const REDIRECTIONS_AT_ONCE: usize = 4;
-    pub(super) const REPLY_BYTES_MAX: usize = node_core::resp::value::REPLY_BYTES_MAX;
+    pub(super) const REPLY_BYTES_MAX: usize = node_protocol::resp::value::REPLY_BYTES_MAX;
 }
 
 /// A client that reports every error: see the module documentation.

@@ -4,7 +4,7 @@
 //! right beside the keys of the others.
 
 use anyhow::{Context, Result, ensure};
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 use redis::{Cmd, Connection, FromRedisValue, cmd};
 
 use crate::{Node, Region, members, until};

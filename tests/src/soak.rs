@@ -45,19 +45,19 @@ struct Simulation {
 const SIMULATIONS: [Simulation; 11] = [
     Simulation {
         seeds: "forgetting",
-        package: "meridian-node-core",
+        package: "meridian-store",
         test: "store",
         name: "forgetting::no_value_ever_comes_back_and_regions_agree_at_rest",
     },
     Simulation {
         seeds: "drifting",
-        package: "meridian-node-core",
+        package: "meridian-store",
         test: "store",
         name: "forgetting::a_region_comes_back_from_the_future_and_takes_nothing_with_it",
     },
     Simulation {
         seeds: "expiries",
-        package: "meridian-node-core",
+        package: "meridian-store",
         test: "store",
         name: "forgetting::regions_serve_the_latest_life_with_its_latest_expiry_or_nothing",
     },

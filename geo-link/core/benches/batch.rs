@@ -9,10 +9,8 @@ use geo_link_core::{
     limits::PROTOCOL_VERSION,
     stream::{BodyWriter, Envelope, Packer, TimeRange, Unpacker},
 };
-use node_core::{
-    slot::Slot,
-    store::{Expiry, FeedItem, Record, State},
-};
+use node_protocol::slot::Slot;
+use node_store::{Expiry, FeedItem, Record, State};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 

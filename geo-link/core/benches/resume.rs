@@ -18,7 +18,7 @@ use geo_link_core::{
     limits::PROTOCOL_VERSION,
     stream::{BodyWriter, Envelope, Packer, TimeRange, Want, Welcome},
 };
-use node_core::store::{Feed, FeedItem, Intake, Polled, Scope, Seen, Store, StoreOptions};
+use node_store::{Feed, FeedItem, Intake, Polled, Scope, Seen, Store, StoreOptions};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 

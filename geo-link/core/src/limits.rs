@@ -6,7 +6,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use node_core::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use node_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// The latest version of the protocol that this build speaks.
 pub const PROTOCOL_VERSION: u16 = 5;

@@ -8,10 +8,8 @@ use geo_link_core::{
     link::{fill, handle_sender_event},
     stream::{Ack, FrameKind, Inbox, Sender, SenderEvent, SenderOptions, SendingEnd, Source, Unpacker, Want, Welcome},
 };
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{Feed, FeedItem, Intake, Record, Seen, SeenTable, State, Store, StoreOptions},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{Feed, FeedItem, Intake, Record, Seen, SeenTable, State, Store, StoreOptions};
 
 const START: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(1) };
 const STEP: Duration = Duration::from_millis(1);

@@ -20,7 +20,7 @@ use std::{
 
 use clock::{Incarnation, Now, Offset, Origin, OsClock, RegionId, Time};
 use geo_link::{Gateway, GatewayEvent, GatewayOptions, Host, InStatus, LinkOptions, OutStatus, Peer, TlsMaterial};
-use node_core::store::{Store, StoreOptions};
+use node_store::{Store, StoreOptions};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -5,7 +5,7 @@
 use std::{io, net::TcpListener, sync::Arc, time::Duration};
 
 use geo_link::tls::Credentials;
-use node_core::cluster::control::{Request, Response};
+use node_cluster::control::{Request, Response};
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use crate::{Arrival, Bus, CallError, Channel, Handlers, Malformed, Version};

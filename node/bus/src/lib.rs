@@ -30,7 +30,7 @@
 //! Messages of calls and the first frame of a feed are MessagePack; structs are maps with field names, and enums carry
 //! the names of their variants. A reader ignores an unknown field. It refuses an unknown variant, and then closes the
 //! connection with all calls on it. It also reads structs as version 0.1.0 wrote them, as arrays without names. This
-//! leads to the rules for a change, which the tests of [`control`](node_core::cluster::control) demonstrate:
+//! leads to the rules for a change, which the tests of [`control`](node_cluster::control) demonstrate:
 //! 1. **What a version has sent stays as it is.** No field changes its type, name or place or is removed, no variant is
 //!    renamed.
 //! 2. **A new field is the last of its struct**, with `#[serde(default)]`: an older node ignores it, and sends none.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node_core::limits::NODES_MAX;
+use node_cluster::limits::NODES_MAX;
 
 use super::Channel;
 

@@ -10,7 +10,7 @@ use std::{
 
 use clap::{Args, ValueEnum, value_parser};
 use config::Size;
-use node_core::limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX};
+use node_store::limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX};
 use operator::USAGE;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use config::{Problem, Problems, Process};
 use meridian_node::{server::tls::Handshakes, users};
-use node_core::acl::{self, User};
+use node_acl::User;
 
 /// Reports problems with the certificates, passwords and users that a process's configuration names.
 pub fn credentials(process: &Process, problems: &mut Problems) {
@@ -23,7 +23,7 @@ pub fn credentials(process: &Process, problems: &mut Problems) {
     if let Err(error) = node.auth.password() {
         problems.add(Problem::new("the password cannot be read").at("auth.requirepass_file").label(error.to_string()));
     }
-    let guards = |user: &User| user.name() == acl::DEFAULT && !(user.is_open() && user.is_unrestricted());
+    let guards = |user: &User| user.name() == node_acl::DEFAULT && !(user.is_open() && user.is_unrestricted());
     match users::configured(&node.auth) {
         Ok(users) if node.auth.aclfile.is_some() && !users.iter().any(guards) => config::report_open(node, problems),
         Ok(_) => {}

@@ -56,7 +56,7 @@ pub(crate) const FIND_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const FIND_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Addresses that the name of a seed may have: as many as a region can have nodes.
-pub(crate) const SEED_ADDRESSES_MAX: usize = node_core::limits::NODES_MAX;
+pub(crate) const SEED_ADDRESSES_MAX: usize = node_cluster::limits::NODES_MAX;
 
 /// Reports that wait for the leader. Policy: one more is not answered, and its node reports again.
 pub(crate) const REPORTS_WAITING: usize = 4_096;
@@ -147,7 +147,7 @@ const _: () = assert!((ADMIN_CONNECTIONS_MAX as u64) < FILES_RESERVED && FILES_R
 
 const _: () = assert!(DRAIN_MAX.as_millis() + raft::limits::END_MAX.as_millis() < STOP_MAX.as_millis());
 
-const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_core::limits::GATEWAY_SILENCE_MAX.as_millis());
+const _: () = assert!(ATTACH_INTERVAL.as_millis() * 4 <= node_cluster::limits::GATEWAY_SILENCE_MAX.as_millis());
 
 #[cfg(test)]
 mod tests {

@@ -22,7 +22,7 @@ use meridian_node::{
     server::Server,
     snapshots::{NOT_CAUGHT_UP, Saved},
 };
-use node_core::cluster::{ClusterMap, Warm};
+use node_cluster::{ClusterMap, Warm};
 use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Unserved, Writer};
 use tokio_util::sync::CancellationToken;
 

@@ -36,11 +36,8 @@ use std::{
 };
 
 use clock::{State, StateError, limits::STATE_BYTES_MAX};
-use node_core::{
-    acl::Saved,
-    cluster::{Id, NodeId, ParseIdError, Regions, Run, Texts},
-    limits::LIBRARY_BYTES_MAX,
-};
+use node_acl::Saved;
+use node_cluster::{Id, NodeId, ParseIdError, Regions, Run, Texts, limits::LIBRARY_BYTES_MAX};
 
 const STATE: &str = "state";
 const NODE_ID: &str = "node-id";
@@ -386,7 +383,7 @@ mod tests {
     use std::{fs, os::unix::fs::MetadataExt, time::Instant};
 
     use clock::{Incarnation, RegionId, State, Time};
-    use node_core::cluster::{Id, NodeId, RegionChange, Regions};
+    use node_cluster::{Id, NodeId, RegionChange, Regions};
 
     use super::{REPLACE_INTERVAL, StateDir, StateDirError, former_node_ids};
 

@@ -19,10 +19,8 @@ use meridian_node::{
     credentials,
     resp_client::{ReplyLimits, RespClient},
 };
-use node_core::{
-    cluster::{ClusterMap, NodeId, Role},
-    resp::Value,
-};
+use node_cluster::{ClusterMap, NodeId, Role};
+use node_protocol::resp::Value;
 use operator::cluster::{Caller, Founding, FoundingError};
 use tokio::{net::TcpStream, time};
 
@@ -142,7 +140,7 @@ pub(super) async fn ask(address: SocketAddr, words: &[&str]) -> Option<Value> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use node_core::cluster::{Addresses, ClusterMap, Founder, Id, NodeId, Run};
+    use node_cluster::{Addresses, ClusterMap, Founder, Id, NodeId, Run};
     use operator::cluster::testing::{self, Region};
     use tokio::net::TcpListener;
 

@@ -7,7 +7,7 @@
 
 use std::net::SocketAddr;
 
-use node_core::cluster::Role;
+use node_cluster::Role;
 use serde::Serialize;
 
 use super::{

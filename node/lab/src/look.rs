@@ -15,7 +15,7 @@ use hyper::{
     header::{AUTHORIZATION, HOST},
 };
 use hyper_util::rt::TokioIo;
-use node_core::cluster::{ClusterMap, Role};
+use node_cluster::{ClusterMap, Role};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::{net::TcpStream, time};
 

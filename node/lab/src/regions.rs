@@ -3,7 +3,7 @@
 //! There are two views of a region: a full one that names every node, and a single line for small terminals. A region
 //! of one node is a single line in both.
 
-use node_core::cluster::{ClusterMap, Health, NodeId, ShardId};
+use node_cluster::{ClusterMap, Health, NodeId, ShardId};
 use operator::terminal::{Line, Style, grouped};
 
 use super::{
@@ -215,7 +215,7 @@ mod tests {
     use std::path::Path;
 
     use clap::Parser;
-    use node_core::cluster::{MapCommand, ShardId};
+    use node_cluster::{MapCommand, ShardId};
 
     use super::{Plan, Snapshot, bytes, cluster, in_brief, in_full, summary};
     use crate::{

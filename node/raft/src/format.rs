@@ -55,7 +55,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, rmp_serde::
 #[cfg(test)]
 mod tests {
     use clock::RegionId;
-    use node_core::cluster::{MapCommand, ShardId};
+    use node_cluster::{MapCommand, ShardId};
     use serde::{Deserialize, Serialize};
 
     use super::{decode, encode};
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn commands_are_read_with_names_and_without() {
-        let region = node_core::cluster::RegionChange::Remove { region: RegionId::MIN, last: None };
+        let region = node_cluster::RegionChange::Remove { region: RegionId::MIN, last: None };
         for command in [MapCommand::SetWeight { shard: ShardId(1), weight: 50 }, MapCommand::SetRegion(region)] {
             let proposal = Proposal::new(command, Some(3));
             assert_eq!(decode::<Proposal>(&encode(&proposal).unwrap()).unwrap(), proposal);

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::cluster::{ClusterMap, Group, MapCommand, choose_voters};
+use node_cluster::{ClusterMap, Group, MapCommand, choose_voters};
 use openraft::error::{InitializeError, RaftError};
 
 use super::{

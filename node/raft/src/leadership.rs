@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use node_core::cluster::NodeId;
+use node_cluster::NodeId;
 use openraft::{ServerState, metrics::RaftServerMetrics};
 use tokio::sync::watch;
 

@@ -12,7 +12,7 @@
 //! `elections` how a leader is elected in that case.
 //!
 //! # Members of the group
-//! All nodes of the region are members. Up to five are voters ([`choose_voters`](node_core::cluster::choose_voters)),
+//! All nodes of the region are members. Up to five are voters ([`choose_voters`](node_cluster::choose_voters)),
 //! the others are learners. A node joins as a learner and may become a voter later; a node that leaves the map is
 //! removed. In a region with two healthy nodes, a gateway votes with them. `recovery` describes what an operator can do
 //! after the permanent loss of a majority.
@@ -52,7 +52,7 @@ use std::{
 
 use bus::{Bus, Malformed, limits::ANSWER_MAX};
 use futures_util::future::BoxFuture;
-use node_core::cluster::{ClusterMap, MapCommand, MapEvent, NodeId, Refused, Term};
+use node_cluster::{ClusterMap, MapCommand, MapEvent, NodeId, Refused, Term};
 use openraft::{
     Config, Raft, SnapshotPolicy,
     error::{CheckIsLeaderError, ClientWriteError, Fatal, RaftError},

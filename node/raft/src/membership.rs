@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_core::cluster::{Group, NodeId, choose_voters, choose_witness};
+use node_cluster::{Group, NodeId, choose_voters, choose_witness};
 use openraft::{
     ChangeMembers,
     error::{ClientWriteError, RaftError},

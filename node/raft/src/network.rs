@@ -14,10 +14,7 @@ use std::{
 };
 
 use bus::{Bus, CallError, Channel};
-use node_core::{
-    cluster::{ClusterMap, MapCommand, NodeId},
-    limits::NODES_MAX,
-};
+use node_cluster::{ClusterMap, MapCommand, NodeId, limits::NODES_MAX};
 use openraft::{
     error::{
         Fatal, NetworkError, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,

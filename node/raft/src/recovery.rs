@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_core::cluster::control::{GroupStatus, Loss};
+use node_cluster::control::{GroupStatus, Loss};
 use openraft::{
     CommittedLeaderId, EntryPayload, Membership,
     raft::{AppendEntriesRequest, AppendEntriesResponse},

@@ -12,13 +12,11 @@ use std::{
 
 use bus::{Arrival, Bus, Handlers, Malformed, listen};
 use clock::{RegionId, Time};
-use node_core::{
-    cluster::{
-        Addresses, ClusterMap, Epoch, FoundShard, Founder, Group, Id, MapCommand, MapEvent, NodeId, Refused, Run,
-        ShardId, choose_voters, control::Loss,
-    },
-    slot::{Slot, SlotSet},
+use node_cluster::{
+    Addresses, ClusterMap, Epoch, FoundShard, Founder, Group, Id, MapCommand, MapEvent, NodeId, Refused, Run, ShardId,
+    choose_voters, control::Loss,
 };
+use node_protocol::slot::{Slot, SlotSet};
 use openraft::raft::VoteRequest;
 use tempfile::TempDir;
 use tokio::{task::JoinHandle, time::timeout};

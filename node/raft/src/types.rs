@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use node_core::cluster::{Id, MapCommand, MapEvent, NodeId, Refused};
+use node_cluster::{Id, MapCommand, MapEvent, NodeId, Refused};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(

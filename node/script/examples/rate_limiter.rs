@@ -9,7 +9,7 @@
 
 use std::hint::black_box;
 
-use node_core::resp::{Args, ArgsBuf, Protocol, Reply};
+use node_protocol::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Limits, LogLevel, Script};
 
 #[global_allocator]

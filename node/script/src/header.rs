@@ -2,7 +2,7 @@
 //!
 //! It is split into words as a line that a person types to the server is, with the same quotes and escapes.
 
-use node_core::resp::{ArgsBuf, Limits, Parsed, Parser};
+use node_protocol::resp::{ArgsBuf, Limits, Parsed, Parser};
 
 /// What the first line can lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

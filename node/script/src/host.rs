@@ -1,6 +1,6 @@
 //! What a script asks of its surroundings: commands, the log, and whether it may go on.
 
-use node_core::resp::{Args, Protocol};
+use node_protocol::resp::{Args, Protocol};
 
 /// What a running script asks of the node.
 pub trait Host {

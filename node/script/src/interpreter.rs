@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use node_core::resp::{Args, Reply};
+use node_protocol::resp::{Args, Reply};
 
 use crate::{
     analysis, base,

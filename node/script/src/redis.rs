@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use node_core::resp::{ArgsBuf, Protocol};
+use node_protocol::resp::{ArgsBuf, Protocol};
 use sha1_smol::Sha1;
 
 use crate::{

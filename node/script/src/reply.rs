@@ -3,7 +3,7 @@
 //! A reply of a command comes from the host and is trusted to be whole. A value of a script can be anything, so what is
 //! written is bounded by the memory of the run.
 
-use node_core::{
+use node_protocol::{
     number::{parse_double, parse_i64},
     resp::{Protocol, Reply},
 };

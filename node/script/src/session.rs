@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use node_core::resp::{ArgsBuf, Protocol};
+use node_protocol::resp::{ArgsBuf, Protocol};
 
 use crate::{
     libraries::cjson::Configurations, limits::BUFFER_BYTES_KEPT, lua::Position, random::Random, registration::Loading,

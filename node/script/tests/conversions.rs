@@ -1,7 +1,7 @@
 //! Replies of commands in RESP3 become values of Lua, and come back. Such replies need commands that the host of the
 //! other tests does not have. What scripts make of them was observed in Redis 7.0.15.
 
-use node_core::resp::{Args, ArgsBuf, Protocol, Reply};
+use node_protocol::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Limits, LogLevel, Script};
 
 /// A host whose only command gives a certain reply.

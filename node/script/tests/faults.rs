@@ -1,6 +1,6 @@
 //! The published faults of Lua 5.1 that `LUA.md` lists, and the memory that stays between runs.
 
-use node_core::resp::{Args, ArgsBuf, Protocol, Reply};
+use node_protocol::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Library, Limits, LogLevel, Script};
 
 const MIB: usize = 1 << 20;

@@ -3,7 +3,7 @@
 mod host;
 
 use host::Server;
-use node_core::resp::{Args, ArgsBuf, Protocol, Reply};
+use node_protocol::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Limits, LogLevel, Script, ScriptError};
 
 /// The memory of a run in these tests.

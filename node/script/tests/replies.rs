@@ -6,7 +6,7 @@ mod host;
 mod requests;
 
 use host::Server;
-use node_core::resp::{ArgsBuf, Protocol};
+use node_protocol::resp::{ArgsBuf, Protocol};
 use requests::{random::Requests, redis::Redis};
 
 const PROTOCOLS: [Protocol; 2] = [Protocol::Resp2, Protocol::Resp3];

@@ -1,6 +1,6 @@
 //! The blocks of a file, and the parts that they belong to. The crate's documentation has the layout.
 
-use node_core::slot::{SLOTS, Slot, SlotRange};
+use node_protocol::slot::{SLOTS, Slot, SlotRange};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Into how many ranges the slots are divided. At most this many threads load a file.

@@ -7,10 +7,8 @@
 //! In a cluster the map decides instead of the state directory: see [`Warm`].
 
 use clock::{Incarnation, Origin, RegionId, State, Time};
-use node_core::{
-    cluster::{NodeId, Place, Unused, Warm},
-    store::Store,
-};
+use node_cluster::{NodeId, Place, Unused, Warm};
+use node_store::Store;
 use serde::{Deserialize, Serialize};
 
 /// What a snapshot says about itself.

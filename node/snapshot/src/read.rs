@@ -7,7 +7,7 @@ use geo_link_core::{
     limits::FRAME_BYTES_MAX,
     stream::{Malformed, Unpacker},
 };
-use node_core::store::{Changes, FeedItem, HeapFull, Intake, Seen, Store};
+use node_store::{Changes, FeedItem, HeapFull, Intake, Seen, Store};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{

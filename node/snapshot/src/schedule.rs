@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use node_core::{
-    cluster::{ClusterMap, NodeId},
-    slot::SlotSet,
-};
+use node_cluster::{ClusterMap, NodeId};
+use node_protocol::slot::SlotSet;
 
 /// The longest pause after a snapshot that has failed.
 const RETRY: Duration = Duration::from_secs(60);

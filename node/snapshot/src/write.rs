@@ -3,10 +3,8 @@
 
 use clock::{Now, Origin};
 use geo_link_core::stream::{BodyWriter, Envelope, Packer, TimeRange};
-use node_core::{
-    slot::SlotSet,
-    store::{Feed, FeedItem, Polled, Store},
-};
+use node_protocol::slot::SlotSet;
+use node_store::{Feed, FeedItem, Polled, Store};
 
 use crate::{
     Header,

@@ -1,4 +1,4 @@
-//! The gateways that this node knows, and connections through them: the I/O around [`node_core::cluster::gateways`].
+//! The gateways that this node knows, and connections through them: the I/O around [`node_cluster::gateways`].
 //!
 //! A gateway attaches with a call on the control channel, and receives the map if its own is older. A stream to another
 //! region begins with [`Gateways::connect_through`]. It tries the gateways, best first, until one has connected to that
@@ -8,7 +8,7 @@
 //! The owner of such a stream also waits for [`Gateways::until_displaced`]. A gateway that is frozen or cut off closes
 //! no connection, so only its silence shows the failure, within [`GATEWAY_SILENCE_MAX`].
 //!
-//! [`GATEWAY_SILENCE_MAX`]: node_core::limits::GATEWAY_SILENCE_MAX
+//! [`GATEWAY_SILENCE_MAX`]: node_cluster::limits::GATEWAY_SILENCE_MAX
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ use geo_link::{
         greeting::{self, Wanted},
     },
 };
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, NodeId,
     control::{Attach, GatewayState, Response},
     gateways::{Attachment, Gateways as Known, Suitability},

@@ -30,14 +30,12 @@ use bytes::Bytes;
 use clock::{RegionId, Time};
 use config::Secret;
 use metrics::counter;
-use node_core::{
-    cluster::{
-        Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Place, Role, Routing, Run,
-        Sequencer, SequencerOptions, ShardId, Unused,
-        control::{Request, Response},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Place, Role, Routing, Run,
+    Sequencer, SequencerOptions, ShardId, Unused,
+    control::{Request, Response},
 };
+use node_protocol::slot::SlotSet;
 use tokio::{
     sync::{Notify, watch},
     time::timeout,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use clock::Time;
-use node_core::cluster::{ClusterMap, NodeId};
+use node_cluster::{ClusterMap, NodeId};
 
 /// What one node observes of another, or of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,14 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::{RegionId, Time};
-use node_core::{
-    cluster::{
-        Addresses, ClusterMap, Followers, FoundShard, Founder, Id, MapCommand, NodeId, NodeState, Run,
-        SequencerOptions, ShardId, Transfers,
-        sequencer::{Hold, limits::HOLD_BUDGET},
-    },
-    slot::{SLOTS, SlotRange, SlotSet},
+use node_cluster::{
+    Addresses, ClusterMap, Followers, FoundShard, Founder, Id, MapCommand, NodeId, NodeState, Run, SequencerOptions,
+    ShardId, Transfers,
+    sequencer::{Hold, limits::HOLD_BUDGET},
 };
+use node_protocol::slot::{SLOTS, SlotRange, SlotSet};
 
 use super::Cluster;
 

@@ -2,10 +2,8 @@
 
 use std::{pin::pin, sync::Arc};
 
-use node_core::{
-    cluster::{Access, Epoch, Route},
-    slot::Slot,
-};
+use node_cluster::{Access, Epoch, Route};
+use node_protocol::slot::Slot;
 use tokio::runtime::Builder;
 
 use super::{
@@ -89,7 +87,7 @@ fn node_that_a_peer_refuses_is_not_ready_until_its_next_incarnation() {
     let worker = crate::server::testing::lone_worker();
     let (server, now) = (&worker.server, worker.server.clock.now());
     server.ready.store(true, std::sync::atomic::Ordering::Relaxed);
-    let other = node_core::cluster::Peer::new("eu-west", clock::RegionId::new(2).unwrap(), Vec::new());
+    let other = node_cluster::Peer::new("eu-west", clock::RegionId::new(2).unwrap(), Vec::new());
     server.regions.configure(vec![other]);
     assert!(server.readiness(now).unwrap_err().contains("waits for the data of the other regions"));
     server.links.follow_refill(server, now);

@@ -1,8 +1,9 @@
 //! ACL: shows and changes the [users](crate::users) of the region.
 
-use node_core::{
-    acl::{self, ChangeError, Fault, Request, RuleError, Selector},
-    command_table::{self, Categories, Rejection, TABLE},
+use node_acl::{ChangeError, Fault, Request, RuleError, Selector};
+use node_protocol::{
+    command_table,
+    command_table::{Categories, Rejection, TABLE},
     database::Database,
     number,
     resp::Reply,
@@ -25,7 +26,7 @@ impl From<UsersError> for Failure {
 
 /// `ACL SETUSER username [rule …]`
 pub(super) fn setuser(mut call: Context<'_, '_, '_>) -> Done {
-    let name = acl::name(&call.args[2]).map_err(|error| format!("ERR {error}"))?.to_owned();
+    let name = node_acl::name(&call.args[2]).map_err(|error| format!("ERR {error}"))?.to_owned();
     let (rules, now): (Vec<_>, _) = (call.args.from(3).iter().collect(), call.keyspace.now().wall);
     call.server().users.edit(|users| users.set(&name, &rules, now)).map_err(|error| match error {
         ChangeError::Rule(RuleError { rule, fault: fault @ Fault::Unmatched }) => {
@@ -43,8 +44,8 @@ pub(super) fn setuser(mut call: Context<'_, '_, '_>) -> Done {
 
 /// `ACL DELUSER username [username …]`
 pub(super) fn deluser(mut call: Context<'_, '_, '_>) -> Done {
-    let mut names: Vec<_> = call.args.from(2).iter().filter_map(|name| acl::name(name).ok()).collect();
-    if names.contains(&acl::DEFAULT) {
+    let mut names: Vec<_> = call.args.from(2).iter().filter_map(|name| node_acl::name(name).ok()).collect();
+    if names.contains(&node_acl::DEFAULT) {
         return Err(Failure::text("ERR The 'default' user cannot be removed"));
     }
     let now = call.keyspace.now().wall;
@@ -71,7 +72,7 @@ pub(super) fn save(call: Context<'_, '_, '_>) -> Done {
 
 /// Logs a change of users, applies it to the rest of the client's pipeline, and has the reply wait for it.
 fn note_change(Context { worker, session, args, .. }: &mut Context<'_, '_, '_>, users: &str) {
-    let (command, by) = (utf8(&args[1]).to_uppercase(), session.login.user().map(acl::User::name));
+    let (command, by) = (utf8(&args[1]).to_uppercase(), session.login.user().map(node_acl::User::name));
     tracing::info!(command, ?users, ?by, address = %session.client.address, "users changed");
     session.login.unsettled = Some(worker.server.users.version());
     worker.server.follow_users(session);
@@ -111,7 +112,7 @@ fn write_selector(selector: &Selector, reply: &mut Reply<'_>) {
 }
 
 /// `ACL LIST` and `ACL USERS`
-pub(super) fn list(call: Context<'_, '_, '_>, describe: fn(&acl::User) -> Vec<u8>) -> Done {
+pub(super) fn list(call: Context<'_, '_, '_>, describe: fn(&node_acl::User) -> Vec<u8>) -> Done {
     let users = call.server().users.all();
     call.reply.array(users.len());
     users.iter().for_each(|user| call.reply.bulk(&describe(user)));

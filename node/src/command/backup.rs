@@ -9,7 +9,8 @@
 //! step is made only when the socket has taken the last. The connection ends with the file, or without the mark if the
 //! backup fails.
 
-use node_core::{command::Backup, slot::SlotSet};
+use node_commands::Backup;
+use node_protocol::slot::SlotSet;
 
 use super::{Context, Done, Failure, script::functions, words::is};
 use crate::server::wait::{Asked, Reason};

@@ -1,6 +1,6 @@
-//! BLPOP and the other blocking commands: the waiting that [`node_core::command::blocking`] leaves to the shell.
+//! BLPOP and the other blocking commands: the waiting that [`node_commands::blocking`] leaves to the shell.
 //!
-//! A client that finds nothing joins the [queues](node_core::store::Waiters) of its keys, and its request is executed
+//! A client that finds nothing joins the [queues](node_store::Waiters) of its keys, and its request is executed
 //! again when it wakes. So it follows a slot that has moved. A write of any region wakes it.
 //!
 //! Clients are served in the order of their arrival: one that finds members lets an earlier one go first, unless that
@@ -12,12 +12,12 @@ use std::{
     time::Duration,
 };
 
-use node_core::{
-    command::blocking::Awaited,
+use node_commands::blocking::Awaited;
+use node_protocol::{
     command_table::{Command, CommandId},
     resp::{Args, ArgsBuf},
-    store::Ticket,
 };
+use node_store::Ticket;
 use tokio::{sync::Notify, time::timeout};
 
 use super::{Context, Done, Failure, execute_now};

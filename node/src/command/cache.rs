@@ -1,4 +1,4 @@
-//! CACHE GET and CACHE MGET: the waiting that [`node_core::command::cache`] leaves to the shell.
+//! CACHE GET and CACHE MGET: the waiting that [`node_commands::cache`] leaves to the shell.
 //!
 //! A reader that has to wait gets no reply yet, and its request is executed again when it wakes. So it is routed again,
 //! and follows a slot that has moved. Inside a transaction or a script nothing waits, as with the blocking commands of
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::command::cache::Read;
+use node_commands::cache::Read;
 use tokio::{sync::Notify, time::timeout};
 
 use super::{Context, Done, Failure};

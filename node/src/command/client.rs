@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::{acl, number, resp::Args};
+use node_protocol::{number, resp::Args};
 
 use super::{
     Context, Done, Failure,
@@ -182,7 +182,7 @@ pub(crate) fn describe(server: &Server, client: &Client, now: Duration) -> Strin
         line,
         " cmd={} user={} redir={redirect}",
         client.last_command().map_or("NULL", |command| command.name),
-        client.user().as_deref().unwrap_or(acl::DEFAULT)
+        client.user().as_deref().unwrap_or(node_acl::DEFAULT)
     );
     let _ = write!(line, " resp={}", client.protocol.load(Relaxed));
     let _ = writeln!(line, " lib-name={} lib-ver={}", labels.library, labels.library_version);
@@ -242,7 +242,10 @@ impl Filter {
             && address(self.local, client.local)
             && !self.spared.contains(&client.id)
             && self.of_type.is_none_or(|wanted| wanted == Type::of(client))
-            && self.user.as_ref().is_none_or(|name| name == client.user().as_deref().unwrap_or(acl::DEFAULT).as_bytes())
+            && self
+                .user
+                .as_ref()
+                .is_none_or(|name| name == client.user().as_deref().unwrap_or(node_acl::DEFAULT).as_bytes())
             && self.max_age.is_none_or(|least| now.saturating_sub(client.since) >= least)
     }
 }

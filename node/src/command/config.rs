@@ -10,13 +10,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use config::{Allowance, Secret, Size};
-use node_core::{
-    cluster::Addresses,
-    command_table::CommandId,
-    glob::{self, Case},
-    number,
-    store::{Classes, Counters, EvictionPolicy},
-};
+use node_cluster::Addresses;
+use node_protocol::{command_table::CommandId, glob, glob::Case, number};
+use node_store::{Classes, Counters, EvictionPolicy};
 
 use super::{
     Context, Done, Failure,
@@ -204,7 +200,7 @@ const PARAMETERS: &[Parameter] = &[
         name: "proto-max-bulk-len",
         read: |server| server.parameters.bulk_bytes_max.load(Relaxed).to_string(),
         change: Bytes(1 << 20, |server, bytes| {
-            let most = node_core::limits::VALUE_BYTES_MAX as u64;
+            let most = node_protocol::limits::VALUE_BYTES_MAX as u64;
             server.parameters.bulk_bytes_max.store(bytes.min(most) as u32, Relaxed);
         }),
     },

@@ -13,13 +13,13 @@
 use std::time::Duration;
 
 use clock::{RegionId, Time};
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId},
     number,
     resp::{Args, ArgsBuf},
     slot::SlotSet,
-    store::{ParseTokenError, Reached, Token, Wait},
 };
+use node_store::{ParseTokenError, Reached, Token, Wait};
 use tokio::time::{sleep, timeout};
 
 use super::{Failure, words};

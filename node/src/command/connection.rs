@@ -1,13 +1,12 @@
 //! PING, ECHO, SELECT, AUTH, HELLO, RESET, QUIT: commands about the connection itself.
 //!
-//! The proxies of other nodes log in as [`acl::NODE`]. Its secret is exchanged between nodes, so passwords can be
+//! The proxies of other nodes log in as [`node_acl::NODE`]. Its secret is exchanged between nodes, so passwords can be
 //! changed node by node.
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use node_core::{
-    acl,
-    command::rename::parse_database,
+use node_commands::rename::parse_database;
+use node_protocol::{
     database::Database,
     number,
     resp::{Args, Protocol},
@@ -93,7 +92,7 @@ pub(super) fn auth(call: Context<'_, '_, '_>) -> Done {
                  configuration is correct?",
             ));
         }
-        2 => (acl::DEFAULT.as_bytes(), &call.args[1]),
+        2 => (node_acl::DEFAULT.as_bytes(), &call.args[1]),
         3 => (&call.args[1], &call.args[2]),
         _ => return Err(Failure::SYNTAX),
     };

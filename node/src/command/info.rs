@@ -9,13 +9,9 @@ use std::{
     time::Duration,
 };
 
-use node_core::{
-    acl::Reason,
-    command_table::TABLE,
-    database::Database,
-    keyspace::Keyspace,
-    store::{Census, Counters, Share},
-};
+use node_acl::Reason;
+use node_protocol::{command_table::TABLE, database::Database};
+use node_store::{Census, Counters, Share, keyspace::Keyspace};
 
 use super::{Context, Done, connection::REDIS_VERSION};
 use crate::{channels::Kind, memory::Usage, process, server::Server};

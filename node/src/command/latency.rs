@@ -2,7 +2,10 @@
 
 use std::fmt::Write as _;
 
-use node_core::command_table::{self, Command, TABLE};
+use node_protocol::{
+    command_table,
+    command_table::{Command, TABLE},
+};
 
 use super::{Context, Done, Failure, words::utf8};
 use crate::{latency::Event, stats::CommandTotals};

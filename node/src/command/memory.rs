@@ -1,6 +1,6 @@
 //! MEMORY: reports on the use of memory. MEMORY USAGE, which is about a key, is in the core.
 
-use node_core::{keyspace::Keyspace, store::EvictionPolicy};
+use node_store::{EvictionPolicy, keyspace::Keyspace};
 
 use super::{Context, Done};
 use crate::{

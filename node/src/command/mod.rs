@@ -1,6 +1,6 @@
 //! Commands that concern the server and its connections: one file for each family.
 //!
-//! Commands on keys are pure functions in [`node_core::command`]. The commands here also need the session, the
+//! Commands on keys are pure functions in [`node_commands`]. The commands here also need the session, the
 //! configuration or the statistics. [`execute`] is the one place that tells the two kinds apart.
 
 mod acl;
@@ -28,12 +28,13 @@ mod words;
 
 use std::{borrow::Cow, sync::atomic::Ordering::Relaxed};
 
-use node_core::{
-    command::{Call, CommandError, ShellCommand, execute_hot},
-    command_table::{self, Command, Flags},
-    keyspace::Keyspace,
+use node_commands::{Call, CommandError, ShellCommand, execute_hot};
+use node_protocol::{
+    command_table,
+    command_table::{Command, Flags},
     resp::{Args, Reply},
 };
+use node_store::keyspace::Keyspace;
 
 use self::cluster::in_cluster;
 pub(crate) use self::{
@@ -151,7 +152,7 @@ fn execute_now(command: &Command, call: Context<'_, '_, '_>) -> Done {
         random: if command.is(Flags::RANDOM) { rand::random() } else { 0 },
         database: call.session.database,
     };
-    match node_core::command::execute(command.id, &mut in_core) {
+    match node_commands::execute(command.id, &mut in_core) {
         Ok(done) => Ok(done?),
         Err(id) => execute_here(id, command, call),
     }

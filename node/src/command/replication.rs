@@ -8,10 +8,8 @@
 //! WAIT waits for everything that this node has stamped so far, for any client. That includes the client's own last
 //! write, which is all that Redis promises.
 
-use node_core::{
-    cluster::{Follower, NodeId},
-    command_table::CommandId,
-};
+use node_cluster::{Follower, NodeId};
+use node_protocol::command_table::CommandId;
 
 use super::{Context, Done, Failure, Question};
 use crate::{cluster::Cluster, memory, server::Server};
@@ -33,7 +31,7 @@ pub(super) fn wait(call: Context<'_, '_, '_>) -> Done {
 
 /// `WAITAOF numlocal numreplicas timeout`. No node has an append-only file, so there is nothing to wait for.
 pub(super) fn waitaof(call: Context<'_, '_, '_>) -> Done {
-    let [local, replicas, timeout] = [1, 2, 3].map(|index| node_core::number::parse_i64(&call.args[index]));
+    let [local, replicas, timeout] = [1, 2, 3].map(|index| node_protocol::number::parse_i64(&call.args[index]));
     let (local, _) = local.zip(replicas).ok_or(Failure::NOT_AN_INTEGER)?;
     let refusal = match timeout {
         _ if !(0..=1).contains(&local) => "ERR value is out of range, value must between 0 and 1",

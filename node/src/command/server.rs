@@ -2,7 +2,9 @@
 
 use std::{sync::atomic::Ordering::Relaxed, thread, time::Duration};
 
-use node_core::{command::object::encoding_of, number, slot::Slot, store::Present};
+use node_commands::object::encoding_of;
+use node_protocol::{number, slot::Slot};
+use node_store::Present;
 
 use super::{
     Context, Done, Failure,
@@ -15,7 +17,7 @@ pub(super) fn hotkeys_get(call: Context<'_, '_, '_>) -> Done {
     let top = call.server().hot_keys.top();
     call.reply.array(top.len());
     top.iter().for_each(|hot| {
-        node_core::command::keyspace_wide::write_key_figure(&hot.key, "qps", hot.per_second as usize, call.reply)
+        node_commands::keyspace_wide::write_key_figure(&hot.key, "qps", hot.per_second as usize, call.reply)
     });
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! SWAPDB. [`node_core::command::swap`] has the exchange itself.
+//! SWAPDB. [`node_commands::swap`] has the exchange itself.
 
-use node_core::command::swap;
+use node_commands::swap;
 
 use super::{Context, Done, go_aside};
 use crate::limits::SWAP_AT_ONCE_KEYS;
@@ -26,7 +26,8 @@ pub(super) fn swapdb(call: Context<'_, '_, '_>) -> Done {
 
 #[cfg(test)]
 mod tests {
-    use node_core::{database::Database, keyspace::Keyspace};
+    use node_protocol::database::Database;
+    use node_store::keyspace::Keyspace;
 
     use crate::server::{
         execute::Flow,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use node_core::{number, resp::Args};
+use node_protocol::{number, resp::Args};
 
 use super::{
     Context, Done, Failure,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use node_core::{number, slot::Slot};
+use node_protocol::{number, slot::Slot};
 
 use super::Failure;
 

@@ -14,7 +14,7 @@ use std::{
     thread,
 };
 
-use node_core::keyspace::Keyspace;
+use node_store::keyspace::Keyspace;
 use tokio::{
     runtime::{Builder, LocalOptions},
     sync::{mpsc, oneshot},

@@ -8,11 +8,11 @@
 //! Whether a command may run is decided before: by [`execute`](super::execute) for a request, and by its host for a
 //! command of a script.
 
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId, Flags, Group},
-    keyspace::{Keyspace, KnownKey},
     resp::{Args, Reply},
 };
+use node_store::keyspace::{Keyspace, KnownKey};
 
 use super::{
     execute::{Flow, Turn},

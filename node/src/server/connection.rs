@@ -8,7 +8,7 @@
 //! A turn makes two system calls, however many commands it has; on a [`ring`](super::ring) many turns share one. It
 //! writes only after all other connections that were ready have had their turn ([`yield_to_ready_connections`]). The
 //! keys that the commands of a pipeline will read are fetched into the processor's cache together beforehand
-//! ([`prefetch`](node_core::store::Store::prefetch)).
+//! ([`prefetch`](node_store::Store::prefetch)).
 //!
 //! A large value of GET is not copied: the store lends it, and it goes from there to the socket. That ends the turn.
 //!

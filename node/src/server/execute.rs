@@ -23,11 +23,12 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::Now;
-use node_core::{
-    command_table::{self, Command, CommandId, Flags, Group, Rejection},
-    keyspace::{Keyspace, KnownKey},
+use node_protocol::{
+    command_table,
+    command_table::{Command, CommandId, Flags, Group, Rejection},
     resp::{Args, ArgsBuf, Reply, request::is_http},
 };
+use node_store::keyspace::{Keyspace, KnownKey};
 
 use super::{
     call,

@@ -1,7 +1,7 @@
 //! The server: the state that all threads of a node share, and the path of a request.
 //!
 //! ```text
-//! acceptor -> worker -> connection: read, parse -> execute -> call -> command or node_core::command -> reply, write
+//! acceptor -> worker -> connection: read, parse -> execute -> call -> command or node_commands -> reply, write
 //! ```
 //!
 //! The acceptor hands each connection to the next worker in turn, and the connection stays there. A worker is an OS
@@ -37,9 +37,9 @@ use std::{
 
 use clock::{Now, OsClock};
 use config::{NodeConfig, Secret};
-use node_core::{
-    command::swap::Swap,
-    store::Store,
+use node_commands::swap::Swap;
+use node_store::{
+    Store,
     turns::{PendingTurns, Turns},
 };
 use tokio::{

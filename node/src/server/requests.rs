@@ -5,11 +5,8 @@
 
 use std::{mem, ops::Range};
 
-use node_core::{
-    keyspace::KnownKey,
-    resp::{Args, Limits, Parsed, Parser, Reply},
-    store::BufferedValue,
-};
+use node_protocol::resp::{Args, Limits, Parsed, Parser, Reply};
+use node_store::{BufferedValue, keyspace::KnownKey};
 
 use super::{
     execute::{Flow, Turn},

@@ -1,7 +1,7 @@
 //! Cluster checks of a turn: whether a request belongs to this node, and whether the node may answer it.
 //!
 //! The routing and the validity of the lease are determined once, at the start of a turn.
-//! [`Turns`](node_core::turns::Turns) tracks the turn from before that until its end. So a thread that publishes
+//! [`Turns`](node_store::turns::Turns) tracks the turn from before that until its end. So a thread that publishes
 //! another routing can wait until no turn uses the former one.
 //!
 //! # Keys and slots
@@ -28,15 +28,13 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use arc_swap::Guard;
-use node_core::{
-    cluster::{Access, ClusterMap, Role, Route, Routing, common_slot},
+use node_cluster::{Access, ClusterMap, Role, Route, Routing, common_slot};
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
-    keyspace::KnownKey,
     resp::Args,
     slot::{Slot, SlotRange, SlotSet},
-    store::Store,
-    turns::InTurn,
 };
+use node_store::{Store, keyspace::KnownKey, turns::InTurn};
 
 use super::{execute::Admission, proxy::OF_ALL_SHARDS, session::Session, worker::Worker};
 use crate::{cluster::Cluster, command::Failure, limits::HOLD_MAX, transaction};

@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use node_core::{cluster::OfferReply, slot::Slot};
+use node_cluster::OfferReply;
+use node_protocol::slot::Slot;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

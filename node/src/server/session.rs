@@ -6,7 +6,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use node_core::{database::Database, resp::Protocol, store::BufferedValue};
+use node_protocol::{database::Database, resp::Protocol};
+use node_store::BufferedValue;
 
 use super::{proxy::Proxied, wait::Wait};
 use crate::{

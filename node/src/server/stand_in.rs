@@ -7,12 +7,12 @@
 use std::ops::Range;
 
 use clock::Time;
-use node_core::{
-    command_table::{self, CommandId},
-    keyspace::Keyspace,
+use node_protocol::{
+    command_table,
+    command_table::CommandId,
     resp::{Args, ArgsBuf},
-    store::BufferedValue,
 };
+use node_store::{BufferedValue, keyspace::Keyspace};
 
 use super::{execute::Turn, session::Session};
 use crate::{limits::READ_BYTES, transaction};

@@ -4,11 +4,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use clock::{Incarnation, Offset, Origin, OsClock, Time};
 use config::NodeConfig;
-use node_core::{
-    cluster::Regions,
-    resp::{ArgsBuf, Protocol, Value, value::Decoder},
-    store::{Store, StoreOptions},
-};
+use node_cluster::Regions;
+use node_protocol::resp::{ArgsBuf, Protocol, Value, value::Decoder};
+use node_store::{Store, StoreOptions};
 
 use super::{Server, ServerParts, execute::Flow, session::Session, worker::Worker};
 use crate::{clients::Admission, cluster::Cluster, mark::Mark, parameters::Parameters, regions::OtherRegions};

@@ -10,7 +10,9 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use node_core::{cluster::Routing, resp::Pipeline, store::Address};
+use node_cluster::Routing;
+use node_protocol::resp::Pipeline;
+use node_store::Address;
 use tokio::{
     net::TcpStream,
     runtime::{Builder, LocalOptions},

@@ -2,12 +2,8 @@
 
 use std::{net::IpAddr, sync::atomic::Ordering::Relaxed};
 
-use node_core::{
-    acl::{self, Event, Reason, Request},
-    command_table,
-    database::Database,
-    resp::ArgsBuf,
-};
+use node_acl::{Event, Reason, Request};
+use node_protocol::{command_table, database::Database, resp::ArgsBuf};
 
 use super::KeyList;
 use crate::server::Server;
@@ -43,7 +39,7 @@ pub enum Denied {
 /// # Errors
 /// [`Denied`]
 pub fn check(server: &Server, address: IpAddr, name: &[u8], password: &[u8], reading: Reading) -> Result<(), Denied> {
-    let name = if name.is_empty() { acl::DEFAULT.as_bytes() } else { name };
+    let name = if name.is_empty() { node_acl::DEFAULT.as_bytes() } else { name };
     let Some(user) = server.users.verify(name, password) else {
         let (event, client) =
             (Event::new(Reason::Auth, "toplevel", b"AUTH", name), format!("addr={address} port=admin"));

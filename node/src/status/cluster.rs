@@ -6,10 +6,8 @@
 
 use clock::{Now, Time};
 use metrics::gauge;
-use node_core::{
-    cluster::{ClusterMap, Health, Role},
-    slot::Slot,
-};
+use node_cluster::{ClusterMap, Health, Role};
+use node_protocol::slot::Slot;
 use serde::Serialize;
 
 use crate::{
@@ -131,13 +129,13 @@ fn slots_without_primary(cluster: &Cluster, map: &ClusterMap) -> usize {
 }
 
 fn clock_offsets(cluster: &Cluster) -> Vec<ClockOffset> {
-    let offset = |(node, seconds): (node_core::cluster::NodeId, f64)| ClockOffset { node: node.to_string(), seconds };
+    let offset = |(node, seconds): (node_cluster::NodeId, f64)| ClockOffset { node: node.to_string(), seconds };
     cluster.clock_offsets().into_iter().map(offset).collect()
 }
 
 fn replicas(cluster: &Cluster, now: Now) -> Vec<ReplicaStatus> {
     let followers = cluster.replication().map(|shared| shared.followers.all()).unwrap_or_default();
-    let status = |(id, follower): (node_core::cluster::NodeId, node_core::cluster::Follower)| ReplicaStatus {
+    let status = |(id, follower): (node_cluster::NodeId, node_cluster::Follower)| ReplicaStatus {
         node: id.to_string(),
         online: follower.is_online,
         lag_seconds: (follower.until > Time::ZERO).then(|| now.wall.since(follower.until).as_secs_f64()),

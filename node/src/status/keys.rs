@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, fmt::Write as _};
 
 use clock::Stamp;
-use node_core::{database::Database, store::Conflict};
+use node_protocol::database::Database;
+use node_store::Conflict;
 use serde_json::{Value, json};
 
 use crate::server::Server;

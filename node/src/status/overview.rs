@@ -12,7 +12,7 @@ use std::{
 use bus::{Channel, Version};
 use clock::Now;
 use geo_link_core::availability::{Progress, Report, majority_ahead};
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Health, NodeId, Shard, ShardId,
     control::{Request, Response},
 };

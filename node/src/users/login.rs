@@ -7,8 +7,8 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use node_core::{
-    acl::{self, Denial, Event, Reason, Request, Shortcut, User},
+use node_acl::{Denial, Event, Reason, Request, Shortcut, User};
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::Args,
@@ -69,7 +69,7 @@ impl Session {
 
     fn set_user(&mut self, user: Option<Arc<User>>) {
         self.client.set_user(user.as_ref().map(|user| user.name()));
-        self.client.is_node.store(user.as_ref().is_some_and(|user| user.name() == acl::NODE), Relaxed);
+        self.client.is_node.store(user.as_ref().is_some_and(|user| user.name() == node_acl::NODE), Relaxed);
         self.login.is_free = user.as_ref().is_some_and(|user| user.is_unrestricted());
         self.login.shortcut = user.as_ref().filter(|_| !self.login.is_free).map(|it| it.shortcut()).unwrap_or_default();
         (self.login.user, self.login.version) = (user, 0);
@@ -98,9 +98,9 @@ impl Server {
     /// Logs a connection in. After a failure it stays as it is.
     pub(crate) fn log_in(&self, session: &mut Session, name: &[u8], password: &[u8]) -> Result<(), Failure> {
         let user = match name {
-            _ if name == acl::DEFAULT.as_bytes() && self.keeps_out(&session.client) => return Err(PROTECTED),
-            _ if name == acl::NODE.as_bytes() => {
-                is_secret(&self.admission, password).then(|| Arc::new(User::unrestricted(acl::NODE)))
+            _ if name == node_acl::DEFAULT.as_bytes() && self.keeps_out(&session.client) => return Err(PROTECTED),
+            _ if name == node_acl::NODE.as_bytes() => {
+                is_secret(&self.admission, password).then(|| Arc::new(User::unrestricted(node_acl::NODE)))
             }
             _ => self.users.verify(name, password),
         };

@@ -1,4 +1,4 @@
-//! The users of a node, as its threads share them. [`node_core::acl`] has the rules.
+//! The users of a node, as its threads share them. [`node_acl`] has the rules.
 //!
 //! A connection keeps its own `Login`, and looks here only when the version has changed. A change closes the
 //! connections that it makes illegal, as in Redis. Its reply waits until it is on disk and at the other nodes.
@@ -26,13 +26,10 @@ use std::{
 
 use clock::Time;
 use config::{Auth, NodeConfig, PubsubDefault, Secret};
-pub use node_core::acl::User;
-use node_core::{
-    acl::{self, Dialect, Hash, Log, Request, Saved, file},
-    cluster::Texts,
-    command_table::Command,
-    database::Database,
-};
+pub use node_acl::User;
+use node_acl::{Dialect, Hash, Log, Request, Saved, file};
+use node_cluster::Texts;
+use node_protocol::{command_table::Command, database::Database};
 use ring::digest::{SHA256, digest};
 use tokio::{
     sync::{Notify, watch},
@@ -67,7 +64,7 @@ pub struct Users {
 
 #[derive(Debug)]
 struct State {
-    users: acl::Users,
+    users: node_acl::Users,
     /// The file of users.
     path: Option<PathBuf>,
     /// `requirepass` as it was configured, and as it is.
@@ -92,7 +89,7 @@ pub enum UsersError {
     File(PathBuf, file::FileError),
     /// The users are too large.
     #[error(transparent)]
-    TooLarge(#[from] node_core::cluster::TooLarge),
+    TooLarge(#[from] node_cluster::TooLarge),
     /// A line for this user would be read as something else.
     #[error("the user '{0}' cannot be written to a file: a pattern in a selector ends with a parenthesis")]
     Unprintable(String),
@@ -101,7 +98,7 @@ pub enum UsersError {
 impl Users {
     /// Creates the users of a node before it has read any: `default` may do everything.
     pub(crate) fn new(config: &NodeConfig, clients: Arc<Clients>, channels: Arc<Channels>) -> Self {
-        let users = acl::Users::new(Saved::default(), dialect(&config.auth));
+        let users = node_acl::Users::new(Saved::default(), dialect(&config.auth));
         let unless = |is_needed: bool| if is_needed { 0 } else { u64::MAX };
         Self {
             state: Mutex::new(State { users, path: None, configured: None, password: None }),
@@ -119,7 +116,7 @@ impl Users {
     /// Takes what was persisted. The node has to be [configured](Self::configure) afterwards.
     pub fn restore(&self, saved: Saved) {
         let users = &mut self.state().users;
-        *users = acl::Users::new(saved, users.dialect);
+        *users = node_acl::Users::new(saved, users.dialect);
     }
 
     /// Reads the password and the file of users, at the start and at a reload.
@@ -191,7 +188,7 @@ impl Users {
     }
 
     /// Changes users for a client.
-    pub(crate) fn edit<T>(&self, edit: impl FnOnce(&mut acl::Users) -> T) -> T {
+    pub(crate) fn edit<T>(&self, edit: impl FnOnce(&mut node_acl::Users) -> T) -> T {
         self.change(|state| edit(&mut state.users))
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use node_core::resp::ArgsBuf;
+use node_protocol::resp::ArgsBuf;
 
 use crate::server::{
     execute::Flow,

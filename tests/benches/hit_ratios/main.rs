@@ -25,10 +25,8 @@ use std::{
 use anyhow::{Result, ensure};
 use clock::{Incarnation, Origin, RegionId, Time};
 use meridian_tests::LoneNode;
-use node_core::{
-    slot::Slot,
-    store::{EvictionPolicy, Store, StoreOptions},
-};
+use node_protocol::slot::Slot;
+use node_store::{EvictionPolicy, Store, StoreOptions};
 use redis::cmd;
 use traces::Trace;
 

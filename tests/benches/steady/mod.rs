@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use meridian_tests::{Lab, ListedNode, Node, Region, members};
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 /// How many writes one pipeline has at least, unless the rate allows to send them one by one.
 const PIPELINE: u32 = 20;

@@ -5,7 +5,7 @@
 
 use std::{fmt, time::Duration};
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use serde::Serialize;
 
 use crate::{

@@ -20,7 +20,7 @@ use std::{
 };
 
 use clock::Stamp;
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use serde::{Serialize, Serializer};
 
 pub use crate::key::{Key, Kind};

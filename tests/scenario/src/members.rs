@@ -11,7 +11,7 @@
 
 use std::fmt;
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use serde::Serialize;
 
 use crate::{
@@ -49,7 +49,7 @@ pub struct Members {
 pub const LAST: &str = "last";
 
 /// The sizes of the few large batches: more than an entry holds, and more than a piece.
-const LARGE: [usize; 2] = [140, node_core::limits::PIECE_MEMBERS + 20];
+const LARGE: [usize; 2] = [140, node_store::limits::PIECE_MEMBERS + 20];
 /// How often a reader tries again if the type of a key changes under it.
 const READS_MAX: usize = 4;
 
@@ -231,7 +231,7 @@ impl fmt::Display for Members {
 
 #[cfg(test)]
 mod tests {
-    use node_core::resp::Value;
+    use node_protocol::resp::Value;
 
     use super::Type;
     use crate::{

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use node_core::{resp::Value, types::stream::Id};
+use node_protocol::resp::Value;
+use node_store::types::stream::Id;
 
 use crate::history::{Found, Key, RegionIndex, ValueId};
 

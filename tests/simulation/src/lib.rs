@@ -4,7 +4,7 @@ mod agenda;
 mod broken;
 mod journal;
 mod names;
-#[path = "../../../node/core/tests/store/support/parcel.rs"]
+#[path = "../../../node/core/store/tests/store/support/parcel.rs"]
 mod parcel;
 mod region;
 mod watch;

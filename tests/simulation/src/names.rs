@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use node_core::{database::Database, slot::Slot};
+use node_protocol::{database::Database, slot::Slot};
 use scenario::history::Key;
 
 /// How many slots have keys.

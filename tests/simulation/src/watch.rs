@@ -3,11 +3,8 @@
 use std::{cell::RefCell, collections::BTreeMap};
 
 use clock::{Stamp, Time};
-use node_core::{
-    database::Database,
-    slot::Slot,
-    store::{FeedItem, State, Store},
-};
+use node_protocol::{database::Database, slot::Slot};
+use node_store::{FeedItem, State, Store};
 
 use crate::names::tag;
 

@@ -8,7 +8,7 @@
 //! failing seed is printed with the command that replays it; see `seeds`. The crate `simulation` has the details of
 //! these worlds.
 
-#[path = "../../../node/core/tests/store/support/seeds.rs"]
+#[path = "../../../node/core/store/tests/store/support/seeds.rs"]
 mod seeds;
 
 use seeds::Seeds;

@@ -4,7 +4,7 @@
 //! some worlds, which shows that it can detect the fault. A failing seed is printed with the command that replays it;
 //! see `seeds`.
 
-#[path = "../../../node/core/tests/store/support/seeds.rs"]
+#[path = "../../../node/core/store/tests/store/support/seeds.rs"]
 mod seeds;
 
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use node_core::resp::{Args, ArgsBuf, Protocol, Reply};
+use node_protocol::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Limits, LogLevel, Script};
 
 const LIMITS: Limits = Limits { memory_bytes: 16 << 20 };

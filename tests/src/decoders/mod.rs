@@ -23,21 +23,21 @@ use geo_link_core::{
         Want, Welcome,
     },
 };
-use node_core::{
-    cluster::{
-        Addresses, Assignment, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Opening, Report, Run,
-        control::{Request, Response},
-        gossip::{Gossip, GossipOptions},
-    },
-    command::{Call, execute},
+use node_cluster::{
+    Addresses, Assignment, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Opening, Report, Run,
+    control::{Request, Response},
+    gossip::{Gossip, GossipOptions},
+};
+use node_commands::{Call, execute};
+use node_protocol::{
     command_table,
     database::Database,
-    glob::{self, Case},
-    keyspace::Keyspace,
+    glob,
+    glob::Case,
     resp::{ArgsBuf, Limits, Parsed, Parser, Protocol, Reply, value::Decoder},
     slot::{SlotRange, SlotSet},
-    store::{Intake, Seen, SeenTable, Store, StoreOptions, Token},
 };
+use node_store::{Intake, Seen, SeenTable, Store, StoreOptions, Token, keyspace::Keyspace};
 use sim_wan::topology::Topology;
 
 pub use self::{
@@ -101,7 +101,7 @@ fn parse_requests(bytes: &[u8], piece: usize) -> (Vec<Vec<Vec<u8>>>, bool) {
     for piece in bytes.chunks(piece) {
         buffer.extend_from_slice(piece);
         loop {
-            let mut pipeline = node_core::resp::Pipeline::default();
+            let mut pipeline = node_protocol::resp::Pipeline::default();
             let short = pipeline.read(&buffer, &Limits::DEFAULT).next();
             if let Some((args, end)) = short {
                 let is_same = match Parser::new().parse(&buffer, &Limits::DEFAULT) {

@@ -1,6 +1,6 @@
 //! The readers of RDB files, and of the payloads of RESTORE and FUNCTION RESTORE.
 
-use node_core::resp::{ArgsBuf, Protocol};
+use node_protocol::resp::{ArgsBuf, Protocol};
 use rdb::{Dialect, Entry, Field, Item, Reader, Value, Writer, payload, stream};
 
 use super::{run_command, store};

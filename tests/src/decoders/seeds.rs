@@ -8,16 +8,16 @@ use geo_link_core::{
     limits::PROTOCOL_VERSION,
     stream::{Ack, BodyWriter, Envelope, Hello, Packer, Refusal, TimeRange, Want, Welcome},
 };
-use node_core::{
-    cluster::{
-        Epoch, Founder, Id, InboundStream, Joins, MapCommand, MovingSlots, Opening, Purpose, Report, Run, ShardId,
-        control::{Request, Response},
-        gossip::{Gossip, GossipOptions},
-    },
+use node_cluster::{
+    Epoch, Founder, Id, InboundStream, Joins, MapCommand, MovingSlots, Opening, Purpose, Report, Run, ShardId,
+    control::{Request, Response},
+    gossip::{Gossip, GossipOptions},
+};
+use node_protocol::{
     database::Database,
     slot::{Slot, SlotRange, SlotSet},
-    store::{Claim, Expiry, FeedItem, Flush, Record, Seen, SeenTable, State},
 };
+use node_store::{Claim, Expiry, FeedItem, Flush, Record, Seen, SeenTable, State};
 
 use super::{NOW, map, node, origin};
 

@@ -2,10 +2,8 @@
 
 use clock::{Incarnation, Origin, Time};
 use geo_link_core::stream::Unpacker;
-use node_core::{
-    resp::Protocol,
-    store::{Store, StoreOptions},
-};
+use node_protocol::resp::Protocol;
+use node_store::{Store, StoreOptions};
 use snapshot::{Header, PARTS, Reader, Writer};
 
 use super::{NOW, origin, run_command};

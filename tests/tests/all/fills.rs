@@ -1,6 +1,6 @@
 //! Fills, reach and stampedes with real processes, and the examples of `docs/caching.md`.
 //!
-//! The promise itself is checked in virtual time: `node/core/tests/store/fills`.
+//! The promise itself is checked in virtual time: `node/core/store/tests/store/fills`.
 
 #[path = "../../../node/caching/read_through.rs"]
 #[allow(dead_code, reason = "the test stands in for `main`")]

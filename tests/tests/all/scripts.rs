@@ -10,7 +10,7 @@ mod requests;
 
 use anyhow::{Result, ensure};
 use meridian_tests::{Lab, Seed, of_one_node};
-use node_core::resp::Protocol;
+use node_protocol::resp::Protocol;
 use requests::{
     random::Requests,
     redis::{Connection, Redis},

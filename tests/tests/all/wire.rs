@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use meridian_tests::DEADLINE;
-use node_core::resp::{Protocol, Reply, Value, value::Decoder};
+use node_protocol::resp::{Protocol, Reply, Value, value::Decoder};
 
 pub(crate) struct Wire {
     stream: TcpStream,

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clock::{Incarnation, Origin, RegionId, Time};
-use node_core::store::{Claim, Matrix};
+use node_store::{Claim, Matrix};
 
 use crate::{
     limits::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN},
@@ -169,7 +169,7 @@ mod tests {
     use std::sync::Arc;
 
     use clock::{Incarnation, Origin, RegionId, Time};
-    use node_core::store::{Claim, Matrix};
+    use node_store::{Claim, Matrix};
 
     use super::{Admission, LinkId, announce, answered};
     use crate::{

@@ -28,7 +28,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use clock::{RegionId, Time};
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 use crate::stream::Audit;
 
@@ -140,10 +140,8 @@ mod tests {
     use std::time::Duration;
 
     use clock::{Incarnation, Origin, RegionId, Stamp, Time};
-    use node_core::{
-        slot::Slot,
-        store::{Digest, Record, State},
-    };
+    use node_protocol::slot::Slot;
+    use node_store::{Digest, Record, State};
 
     use super::{Auditor, next_audit};
     use crate::stream::Audit;

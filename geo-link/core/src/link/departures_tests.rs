@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{
-    slot::SlotRange,
-    store::{FeedItem, Polled, SeenTable},
-};
+use node_protocol::slot::SlotRange;
+use node_store::{FeedItem, Polled, SeenTable};
 use proptest::prelude::{any, proptest};
 
 use super::{Behind, Departures};

@@ -35,7 +35,8 @@
 //! A peer with valid certificates can withhold records that it should relay; nothing can force it to send them.
 
 use clock::{Origin, RegionId, Stamp, Time};
-use node_core::{slot::Slot, store::FeedItem};
+use node_protocol::slot::Slot;
+use node_store::FeedItem;
 
 use crate::stream::Malformed;
 
@@ -88,10 +89,8 @@ mod tests {
     use std::time::Duration;
 
     use clock::{Incarnation, Origin, RegionId, Stamp, Time};
-    use node_core::{
-        slot::{Slot, SlotRange},
-        store::{FeedItem, Flush, Record, Seen, State},
-    };
+    use node_protocol::slot::{Slot, SlotRange};
+    use node_store::{FeedItem, Flush, Record, Seen, State};
 
     use super::{check_own, of_known_regions};
     use crate::stream::Malformed;

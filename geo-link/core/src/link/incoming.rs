@@ -13,10 +13,8 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::Now;
-use node_core::{
-    slot::SlotSet,
-    store::{Asker, Claim, FeedItem, HeapFull, Intake, Matrix, OutcomeCounts, Store},
-};
+use node_protocol::slot::SlotSet;
+use node_store::{Asker, Claim, FeedItem, HeapFull, Intake, Matrix, OutcomeCounts, Store};
 use serde::Serialize;
 
 use crate::{
@@ -293,10 +291,8 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
-    use node_core::{
-        slot::{Slot, SlotRange, SlotSet},
-        store::{Feed, FeedItem, Flush, Intake, Scope, Seen, Store, StoreOptions},
-    };
+    use node_protocol::slot::{Slot, SlotRange, SlotSet};
+    use node_store::{Feed, FeedItem, Flush, Intake, Scope, Seen, Store, StoreOptions};
 
     use super::{CloneProgress, Incoming};
     use crate::{

@@ -2,7 +2,7 @@
 //!
 //! `lag(from) = now - least seen over all slots of the origins that speak for "from", each in its own slots`. Where an
 //! origin has reported nothing yet, or no origin speaks, the previous speakers count
-//! ([`Store::seen_of`](node_core::store::Store::seen_of)). Watermarks advance `seen` even without writes, so the lag of
+//! ([`Store::seen_of`](node_store::Store::seen_of)). Watermarks advance `seen` even without writes, so the lag of
 //! an idle link is one heartbeat plus its latency. The lag of a link that is down or held grows by one second per
 //! second. A relay does not tell which origins speak for a region, so while one is not heard, the latest origin of each
 //! slot counts.
@@ -32,7 +32,7 @@ pub(crate) fn certainly_ahead(estimate: Estimate) -> Duration {
     }
 }
 
-/// Returns the lag behind a region that is [seen up to `seen`](node_core::store::Store::seen_of), and whose clock is
+/// Returns the lag behind a region that is [seen up to `seen`](node_store::Store::seen_of), and whose clock is
 /// certainly `ahead` of the local one.
 pub(crate) fn lag(seen: Time, ahead: Duration, now: Time) -> Duration {
     now.since(seen.before(ahead))
@@ -43,7 +43,7 @@ mod tests {
     use std::time::Duration;
 
     use clock::{Estimate, Incarnation, Now, Offset, Origin, RegionId, Time};
-    use node_core::store::{Claim, FeedItem, Intake, Seen, Store, StoreOptions};
+    use node_store::{Claim, FeedItem, Intake, Seen, Store, StoreOptions};
 
     use super::certainly_ahead;
 

@@ -12,10 +12,8 @@ use std::{
 };
 
 use clock::{Estimate, Now, Origin, RegionId};
-use node_core::{
-    slot::SlotSet,
-    store::{Claim, Seen, Store},
-};
+use node_protocol::slot::SlotSet;
+use node_store::{Claim, Seen, Store};
 
 use crate::{
     link::{
@@ -310,10 +308,8 @@ mod tests {
     use std::{collections::BTreeSet, time::Duration};
 
     use clock::{Incarnation, Now, Origin, RegionId, Time};
-    use node_core::{
-        slot::SlotSet,
-        store::{Claim, Store, StoreOptions},
-    };
+    use node_protocol::slot::SlotSet;
+    use node_store::{Claim, Store, StoreOptions};
 
     use super::{Links, LinksEvent};
     use crate::{

@@ -2,7 +2,7 @@
 //! [`Source`](crate::stream::Source). The counterpart of `incoming`.
 
 use clock::{Now, Origin, RegionId};
-use node_core::store::{Feed, Polled, Scope, Store};
+use node_store::{Feed, Polled, Scope, Store};
 
 use crate::{
     link::admission::answered,

@@ -3,12 +3,12 @@
 //! A rule for a key prefix may list this region and leave the cloned one out. The clone then lacks those values,
 //! although `seen` covers them. The same holds if the cloned region is listed, but still waits for such values itself.
 //! In both cases the other peers send the slots as well, once. Until all of them have, the slots are
-//! [owed](node_core::store::Store::owed), and a primary that takes them over asks every peer again.
+//! [owed](node_store::Store::owed), and a primary that takes them over asks every peer again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use clock::RegionId;
-use node_core::slot::SlotSet;
+use node_protocol::slot::SlotSet;
 
 /// The owed slots of one store, and what each region has sent of them.
 #[derive(Clone, Debug, Default)]

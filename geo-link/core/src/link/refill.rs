@@ -41,7 +41,8 @@ use std::{
 };
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{slot::SlotSet, store::Store};
+use node_protocol::slot::SlotSet;
+use node_store::Store;
 
 use super::{LinkId, owed::Owed};
 use crate::stream::Want;
@@ -466,7 +467,7 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     use clock::{Incarnation, Origin, RegionId};
-    use node_core::slot::{SlotRange, SlotSet};
+    use node_protocol::slot::{SlotRange, SlotSet};
 
     use super::{Owed, Refill, RefillOptions, Wish};
     use crate::link::LinkId;

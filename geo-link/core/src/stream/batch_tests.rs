@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
-use node_core::{
+use node_protocol::{
     database::Database,
     slot::{Slot, SlotRange},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State, Terms},
 };
+use node_store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Record, Seen, State, Terms};
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use super::{Envelope, Packer, Unpacker, Wire, put_payload};

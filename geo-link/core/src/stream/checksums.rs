@@ -5,10 +5,8 @@
 use std::collections::BTreeMap;
 
 use clock::Time;
-use node_core::{
-    slot::{Slot, SlotSet},
-    store::Digest,
-};
+use node_protocol::slot::{Slot, SlotSet};
+use node_store::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -91,10 +89,8 @@ impl Audit {
 #[cfg(test)]
 mod tests {
     use clock::Time;
-    use node_core::{
-        slot::{Slot, SlotSet},
-        store::Digest,
-    };
+    use node_protocol::slot::{Slot, SlotSet};
+    use node_store::Digest;
 
     use super::Audit;
     use crate::{

@@ -10,10 +10,8 @@
 use std::time::Duration;
 
 use clock::{Now, Origin, Stamp, Time};
-use node_core::{
-    slot::Slot,
-    store::{Feed, FeedItem, HeapFull, Store},
-};
+use node_protocol::slot::Slot;
+use node_store::{Feed, FeedItem, HeapFull, Store};
 
 use crate::{
     limits::{FRAMES_PER_TURN, GREETING_BYTES_MAX, ITEMS_PER_TURN, MARK_RECHECK},

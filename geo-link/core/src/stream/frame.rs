@@ -14,10 +14,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use clock::{Origin, RegionId, Stamp, Time};
-use node_core::{
-    slot::SlotSet,
-    store::{Claim, Seen, SeenTable},
-};
+use node_protocol::slot::SlotSet;
+use node_store::{Claim, Seen, SeenTable};
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -4,10 +4,8 @@
 use std::sync::Arc;
 
 use clock::{Incarnation, Origin, RegionId, Time};
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{Claim, Seen, SeenTable},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{Claim, Seen, SeenTable};
 use proptest::{
     collection::btree_set,
     prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest},

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use node_core::glob::{self, Case};
+use node_protocol::{glob, glob::Case};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

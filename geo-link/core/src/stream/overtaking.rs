@@ -15,10 +15,8 @@ use std::{
     mem,
 };
 
-use node_core::{
-    slot::Slot,
-    store::{FeedItem, Fill, Piece, Record, State},
-};
+use node_protocol::slot::Slot;
+use node_store::{FeedItem, Fill, Piece, Record, State};
 
 use crate::stream::{BodyWriter, SeenRow, allowance::Allowance, batch::LongBody};
 

@@ -3,10 +3,8 @@
 use std::{collections::VecDeque, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{FeedItem, Flush, Polled, Record, SeenTable, State},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{FeedItem, Flush, Polled, Record, SeenTable, State};
 
 use crate::{
     limits::{FRAME_BYTES_MAX, LARGE_ITEM_BYTES},

@@ -30,10 +30,8 @@ use std::{
 };
 
 use clock::{Now, Origin, RegionId, Time, too_far_ahead};
-use node_core::{
-    slot::Slot,
-    store::{FeedItem, Fill, Piece, Record, Seen},
-};
+use node_protocol::slot::Slot;
+use node_store::{FeedItem, Fill, Piece, Record, Seen};
 
 use crate::{
     limits::{
@@ -283,7 +281,7 @@ impl Receiver {
     }
 
     /// Returns what the sender's region has seen, as last reported, for
-    /// [`Intake::take`](node_core::store::Intake::take). The report is slightly old, so that a few more records than
+    /// [`Intake::take`](node_store::Intake::take). The report is slightly old, so that a few more records than
     /// necessary count as concurrent.
     pub const fn sender_seen(&self) -> &Seen {
         &self.sender_seen

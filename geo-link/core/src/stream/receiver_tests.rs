@@ -3,10 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{Claim, FeedItem, Flush, Record, SeenTable, State},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{Claim, FeedItem, Flush, Record, SeenTable, State};
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
 use super::{Receiver, ReceiverEvent, ReceiverOptions};
@@ -317,7 +315,7 @@ fn delay_is_the_age_of_the_oldest_tail_record() {
     let scan = [
         FeedItem::SlotBegin { slot, whole: true },
         record(ago(400)),
-        FeedItem::SlotEnd { slot, floor: Some(Stamp::ZERO), seen: node_core::store::Seen::new() },
+        FeedItem::SlotEnd { slot, floor: Some(Stamp::ZERO), seen: node_store::Seen::new() },
         record(ago(30)),
         record(ago(20)),
     ];

@@ -19,10 +19,8 @@
 //! many origins make a message malformed. A missing run reads as "seen up to zero", which costs a scan but is safe.
 
 use clock::{Origin, Time};
-use node_core::{
-    slot::{SlotRange, SlotSet},
-    store::{Seen, SeenTable},
-};
+use node_protocol::slot::{SlotRange, SlotSet};
+use node_store::{Seen, SeenTable};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -175,10 +173,8 @@ pub(crate) fn read_origin(bits: u16) -> Result<Origin, Malformed> {
 #[cfg(test)]
 mod tests {
     use clock::{Incarnation, Origin, RegionId, Time};
-    use node_core::{
-        slot::{Slot, SlotRange, SlotSet},
-        store::{Seen, SeenTable},
-    };
+    use node_protocol::slot::{Slot, SlotRange, SlotSet};
+    use node_store::{Seen, SeenTable};
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
     use super::{Column, Row, SeenRow, Table};

@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use clock::Now;
-use node_core::store::Polled;
+use node_store::Polled;
 
 use crate::{
     limits::{BUSY_DELAYS, BUSY_RECORDS, IDLE_AFTER, WATERMARKS_INTERVAL},

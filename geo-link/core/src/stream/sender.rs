@@ -43,7 +43,7 @@ use std::{
 };
 
 use clock::{Estimate, Exchange, Now, Origin, RegionId, Skew, Time};
-use node_core::store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
+use node_store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{

@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, time::Duration};
 
 use clock::{Origin, Time};
-use node_core::store::Claim;
+use node_store::Claim;
 
 use crate::limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 

@@ -3,10 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{FeedItem, Polled, Record, Seen, SeenTable, State},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{FeedItem, Polled, Record, Seen, SeenTable, State};
 
 use super::{Phase, Sender, SenderEvent, SenderOptions, StreamEnd};
 use crate::{

@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use config::NodeConfig;
-use node_core::resp::{Limits, Parsed, Parser};
+use node_protocol::resp::{Limits, Parsed, Parser};
 use toml::{Table, Value};
 
 use super::refuse;

@@ -18,8 +18,7 @@ use meridian_node::{container, names, process, server::Server, status::ClusterSt
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
-use node_core::store::Clash;
-use node_core::store::EvictionPolicy;
+use node_store::{Clash, EvictionPolicy};
 
 use super::Subject;
 use crate::certificates;

@@ -14,7 +14,7 @@ use meridian_node::{
     server::Server,
     status::{KeyList, Overview, Summary, inspect_other},
 };
-use node_core::cluster::{NodeId, control::Response};
+use node_cluster::{NodeId, control::Response};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::{

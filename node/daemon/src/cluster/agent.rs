@@ -30,7 +30,7 @@ use meridian_node::{
     server::Server,
 };
 use metrics::{counter, histogram};
-use node_core::cluster::{
+use node_cluster::{
     Assignment, Founder, MapCommand, NodeId, NodeState, Offer, OfferReply, Report, ReportReply, Sequencer, Start,
     Topic,
     control::{Introduction, Request, Response},
@@ -270,7 +270,7 @@ impl NodeAgent {
         self.parts.founder.id
     }
 
-    pub(super) fn map(&self) -> Arc<node_core::cluster::ClusterMap> {
+    pub(super) fn map(&self) -> Arc<node_cluster::ClusterMap> {
         self.parts.cluster.map()
     }
 
@@ -414,7 +414,7 @@ impl NodeAgent {
                 Response::Time { received, answered: self.parts.server.clock.now().wall }
             }
             Request::Introduce => Response::Introduction(self.introduce().await),
-            Request::Map => Response::Map(Box::new(node_core::cluster::ClusterMap::clone(&self.map()))),
+            Request::Map => Response::Map(Box::new(node_cluster::ClusterMap::clone(&self.map()))),
             Request::Change(command) => self.change(command).await,
             Request::FailOver { node } => self.fail_over(node).await,
             Request::Admit => Response::Admission(self.parts.server.admission.expose().to_owned()),

@@ -1,17 +1,15 @@
-//! The I/O around [`node_core::cluster::Clocks`]: asks the other nodes for their time, and stops writes on this node
+//! The I/O around [`node_cluster::Clocks`]: asks the other nodes for their time, and stops writes on this node
 //! while its clock disagrees with most of them. Also detects that this machine has slept, so that no lease lasts longer
 //! than it should.
 
 use bus::{Channel, ticks::ticks};
 use clock::Exchange;
 use meridian_node::limits::TURN_PAUSE;
-use node_core::{
-    cluster::{
-        Clocks, Lease, NodeId,
-        control::{Request, Response},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    Clocks, Lease, NodeId,
+    control::{Request, Response},
 };
+use node_protocol::slot::SlotSet;
 use tokio::{
     task::JoinSet,
     time::{MissedTickBehavior, interval, sleep, timeout},
@@ -130,6 +128,6 @@ impl NodeAgent {
 
 // A measurement has to count until after the next one.
 const _: () = assert!(
-    node_core::limits::CLOCK_OFFSET_FRESH.as_millis()
+    node_cluster::limits::CLOCK_OFFSET_FRESH.as_millis()
         > 2 * (CLOCK_ASK_INTERVAL.as_millis() + CLOCK_ASK_MAX.as_millis())
 );

@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use bus::Channel;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use node_core::cluster::{
+use node_cluster::{
     NodeId, Report,
     control::{Introduction, Request, Response},
 };

@@ -1,4 +1,4 @@
-//! The I/O around [`node_core::cluster::gossip`]: sends and receives packets over the bus, and publishes which nodes
+//! The I/O around [`node_cluster::gossip`]: sends and receives packets over the bus, and publishes which nodes
 //! this node suspects, for the agent's reports.
 
 use std::{
@@ -9,7 +9,7 @@ use std::{
 use bus::Bus;
 use clock::OsClock;
 use meridian_node::cluster::Cluster;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, NodeId, Run,
     gossip::{Gossip, Liveness},
 };

@@ -1,10 +1,10 @@
 //! The requests that make a replica the primary of its shard, while the primary runs. The
-//! [sequencer](node_core::cluster::Sequencer) of the primary hands over.
+//! [sequencer](node_cluster::Sequencer) of the primary hands over.
 
 use std::sync::Arc;
 
 use bus::Channel;
-use node_core::cluster::{
+use node_cluster::{
     NodeId, Role,
     control::{Request, Response},
     sequencer::{

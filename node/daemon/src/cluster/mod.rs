@@ -1,4 +1,4 @@
-//! The tasks of a node in its region's cluster: the I/O around [`node_core::cluster`].
+//! The tasks of a node in its region's cluster: the I/O around [`node_cluster`].
 //!
 //! ```text
 //! start         starts and stops them

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bus::Channel;
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use node_core::cluster::{
+use node_cluster::{
     Report, ReportReply,
     control::{Request, Response},
 };

@@ -6,10 +6,8 @@ use std::{
     thread,
 };
 
-use node_core::{
-    cluster::{MapCommand, ShardId},
-    slot::{Slot, SlotSet},
-};
+use node_cluster::{MapCommand, ShardId};
+use node_protocol::slot::{Slot, SlotSet};
 use redis::{Connection, FromRedisValue, RedisResult, cmd};
 
 use super::testing::{Region, until};

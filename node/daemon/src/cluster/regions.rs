@@ -4,7 +4,7 @@
 //! by which it routes.
 
 use meridian_node::regions::OperatorRequest;
-use node_core::cluster::{MapCommand, RegionChange, sequencer::limits::CHANGE_MAX};
+use node_cluster::{MapCommand, RegionChange, sequencer::limits::CHANGE_MAX};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -57,7 +57,7 @@ impl NodeAgent {
         }
     }
 
-    /// Begins a younger incarnation, if that is [due](node_core::cluster::Rejoin).
+    /// Begins a younger incarnation, if that is [due](node_cluster::Rejoin).
     async fn rejoin(&self) {
         let server = &self.parts.server;
         let command = server.links.rejoin().poll_command(server.clock.now(), &self.map(), self.me());

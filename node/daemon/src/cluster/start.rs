@@ -37,7 +37,7 @@ use meridian_node::{
     },
     server::Server,
 };
-use node_core::cluster::{
+use node_cluster::{
     Addresses, Controller, ControllerOptions, Founder,
     control::Request,
     gossip::{Gossip, GossipOptions},

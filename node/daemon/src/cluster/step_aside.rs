@@ -23,7 +23,7 @@ use bus::{Channel, ticks::ticks};
 use clock::Incarnation;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use meridian_node::limits::MARK_OVERDUE;
-use node_core::cluster::{
+use node_cluster::{
     NodeId,
     control::{Request, Response},
     sequencer::{Declined, limits::SUCCESSION_MAX},

@@ -11,13 +11,11 @@ use std::{
 use bus::{Bus, Channel};
 use clock::{RegionId, Time};
 use config::{Listen, NodeConfig};
-use node_core::{
-    cluster::{
-        ClusterMap, FoundShard, Id, MapCommand, NodeId,
-        control::{Introduction, Request, Response},
-    },
-    slot::{Slot, SlotRange},
+use node_cluster::{
+    ClusterMap, FoundShard, Id, MapCommand, NodeId,
+    control::{Introduction, Request, Response},
 };
+use node_protocol::slot::{Slot, SlotRange};
 use redis::Connection;
 
 use crate::node::Node;

@@ -6,7 +6,7 @@
 
 use bus::{Channel, Version};
 use futures_util::future::join_all;
-use node_core::cluster::{
+use node_cluster::{
     Health, Texts, Topic,
     control::{Request, Response},
 };

@@ -1,4 +1,4 @@
-//! The part of the agent that carries out the work of its [`Sequencer`](node_core::cluster::Sequencer): everything that
+//! The part of the agent that carries out the work of its [`Sequencer`](node_cluster::Sequencer): everything that
 //! takes time.
 
 use std::{
@@ -7,15 +7,13 @@ use std::{
 };
 
 use bus::Channel;
-use node_core::{
-    cluster::{
-        ClusterMap, Epoch, NodeId,
-        control::Request,
-        feeds::Drops,
-        sequencer::{Declined, Outcome, Work, limits::CHANGE_MAX},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    ClusterMap, Epoch, NodeId,
+    control::Request,
+    feeds::Drops,
+    sequencer::{Declined, Outcome, Work, limits::CHANGE_MAX},
 };
+use node_protocol::slot::SlotSet;
 use tokio::time::Duration;
 
 use super::agent::NodeAgent;

@@ -19,12 +19,10 @@ use std::{
 use bus::{Bus, CallError, Channel, ticks::ticks};
 use config::PeerAddress;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use node_core::{
-    cluster::{
-        ClusterMap, Peer,
-        control::{Attach, Request, Response},
-        gateways::Attachment,
-    },
+use node_cluster::{
+    ClusterMap, Peer,
+    control::{Attach, Request, Response},
+    gateways::Attachment,
     limits::GATEWAY_SILENCE_MAX,
 };
 use tokio::{

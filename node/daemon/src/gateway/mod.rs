@@ -3,12 +3,12 @@
 //! A gateway stores nothing: no records and no cursors. It may die at any moment, and any other gateway of its region
 //! takes over. Its work has two halves:
 //! - *Sending*: primaries connect to the gateway over the bus and get a tunnel to a gateway of another region
-//!   ([`geo_link::tunnel`]). Each primary chooses its gateway itself (`node_core::cluster::gateways`).
+//!   ([`geo_link::tunnel`]). Each primary chooses its gateway itself (`node_cluster::gateways`).
 //! - *Receiving*: streams of other regions arrive here, and each primary of the region gets its part of them
 //!   ([`geo_link::Splitter`]).
 //!
 //! While exactly two nodes of the region respond, a gateway also votes in the region's Raft group, so that the region
-//! survives the failure of either node (`node_core::cluster::voters`). The gateway joins the group as a new member at
+//! survives the failure of either node (`node_cluster::voters`). The gateway joins the group as a new member at
 //! each start, so it needs no disk.
 //!
 //! ```text
@@ -55,7 +55,7 @@ use meridian_node::{
     links, process,
     server::acceptor,
 };
-use node_core::cluster::{
+use node_cluster::{
     Addresses as Reached, Id, NodeId,
     control::{Request, Response},
     gateways::Attachment,

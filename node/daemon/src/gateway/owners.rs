@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geo_link::{Owner, Owners};
-use node_core::cluster::ClusterMap;
+use node_cluster::ClusterMap;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -31,7 +31,7 @@ pub(super) async fn follow(
 
 /// Returns the owners of slots in a map. The slots of a shard whose primary is not in the map have no owner.
 fn owners_by(map: &ClusterMap) -> Owners {
-    let owner = |(id, shard): (_, &node_core::cluster::Shard)| {
+    let owner = |(id, shard): (_, &node_cluster::Shard)| {
         let slots = Arc::new(map.slots(id));
         let primary = map.node(shard.primary).filter(|_| !slots.is_empty())?;
         Some(Owner { address: primary.addresses.bus().into(), slots })

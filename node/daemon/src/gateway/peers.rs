@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use geo_link::{Nodes, Peer, Splitter, tunnel::Tunnels};
-use node_core::cluster::ClusterMap;
+use node_cluster::ClusterMap;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -19,14 +19,12 @@ use meridian_node::{
     cluster::gateways::{Gateways, NoRoute, Obstacle},
     server::acceptor,
 };
-use node_core::{
-    cluster::{
-        Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run,
-        control::{Attach, Request, Response},
-        gateways::{Attachment, Suitability},
-    },
-    slot::{SLOTS, SlotRange},
+use node_cluster::{
+    Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run,
+    control::{Attach, Request, Response},
+    gateways::{Attachment, Suitability},
 };
+use node_protocol::slot::{SLOTS, SlotRange};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{

@@ -6,11 +6,8 @@ use std::sync::Arc;
 
 use clock::{Origin, State, limits::MARK_ABOVE_STAMPS};
 use meridian_node::{links::Links, regions::OperatorRequest, server::Server};
-use node_core::{
-    cluster::RegionChange,
-    limits::RESTAMP_DRIFTS,
-    store::{Ahead, Restamping},
-};
+use node_cluster::{RegionChange, limits::RESTAMP_DRIFTS};
+use node_store::{Ahead, Restamping};
 use tokio::sync::mpsc;
 
 use super::disk::Disk;
@@ -89,7 +86,7 @@ impl Lone {
         Ok(ahead)
     }
 
-    /// Continues in a younger incarnation, with all data, if that is [due](node_core::cluster::Rejoin).
+    /// Continues in a younger incarnation, with all data, if that is [due](node_cluster::Rejoin).
     fn rejoin(&self) {
         let (server, own) = (&self.server, self.server.store.origin());
         // The links may be refused before the start has stored them.

@@ -26,7 +26,7 @@ use meridian_node::{
     rests::Rests,
     server::Server,
 };
-use node_core::limits::{COLLECT_ITEMS, SWEEP_VISITS};
+use node_store::limits::{COLLECT_ITEMS, SWEEP_VISITS};
 
 use super::{
     idle::{Activity, Idle},

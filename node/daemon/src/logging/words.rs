@@ -1,6 +1,6 @@
 //! The words for values of the cluster in the log. Their debug forms show names of types, which tell operators nothing.
 
-use node_core::cluster::{MapEvent, RegionChange, control::Response};
+use node_cluster::{MapEvent, RegionChange, control::Response};
 
 pub(crate) fn event(event: &MapEvent) -> String {
     match event {

@@ -28,10 +28,10 @@ use meridian_node::{
     },
 };
 use metrics_exporter_prometheus::PrometheusHandle;
-use node_core::{
-    cluster::{Founder, Id, NodeId, Regions, Run, SequencerOptions, ShardIncarnation, sequencer::limits::HOLD_BUDGET},
-    store::{Store, StoreOptions},
+use node_cluster::{
+    Founder, Id, NodeId, Regions, Run, SequencerOptions, ShardIncarnation, sequencer::limits::HOLD_BUDGET,
 };
+use node_store::{Store, StoreOptions};
 use tokio::{runtime::Builder, sync::mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -302,9 +302,9 @@ fn build_store(
 }
 
 /// Returns the store's policy of the same name.
-fn policy(configured: config::MaxmemoryPolicy) -> node_core::store::EvictionPolicy {
+fn policy(configured: config::MaxmemoryPolicy) -> node_store::EvictionPolicy {
     let name = configured.to_string();
-    node_core::store::EvictionPolicy::from_name(&name).expect("both lists have the same names")
+    node_store::EvictionPolicy::from_name(&name).expect("both lists have the same names")
 }
 
 /// Binds the sockets for clients before any thread starts, so that an address in use is reported at once.

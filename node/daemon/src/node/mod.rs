@@ -32,7 +32,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use config::{NodeConfig, Report};
 use meridian_node::{limits::FAREWELL, links::Links, process, server::Server};
-use node_core::slot::SlotSet;
+use node_protocol::slot::SlotSet;
 use tokio::{
     runtime::Builder,
     signal::unix::{Signal, SignalKind, signal},

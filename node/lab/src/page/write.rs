@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use node_core::resp::Value as Reply;
+use node_protocol::resp::Value as Reply;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::{

@@ -13,7 +13,7 @@ use std::{
     net::SocketAddr,
 };
 
-use node_core::resp::{
+use node_protocol::resp::{
     Protocol, Reply, Value,
     value::{Decoder, REPLY_BYTES_MAX},
 };

@@ -1,6 +1,6 @@
 //! Tests of the client, against sockets that play nodes.
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use scenario::{history::Key, load::Failure};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

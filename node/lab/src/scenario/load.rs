@@ -3,7 +3,7 @@
 use std::{cell::RefCell, time::Duration};
 
 use futures_util::future::join_all;
-use node_core::{
+use node_protocol::{
     resp::Value,
     slot::{SlotRange, SlotSet},
 };

@@ -9,10 +9,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use node_core::{
-    cluster::{ClusterMap, Shard, ShardId},
-    slot::Slot,
-};
+use node_cluster::{ClusterMap, Shard, ShardId};
+use node_protocol::slot::Slot;
 use scenario::history::{History, Key, RegionIndex};
 
 use super::{
@@ -99,10 +97,8 @@ fn lose(run: &Run<'_>, region: RegionIndex, whole: bool, ended: Option<Duration>
 #[cfg(test)]
 mod tests {
     use clock::{RegionId, Time};
-    use node_core::{
-        cluster::{Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run, ShardId},
-        slot::Slot,
-    };
+    use node_cluster::{Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run, ShardId};
+    use node_protocol::slot::Slot;
     use scenario::history::{Action, ClientId, History, Key, Kind, Operation, Outcome, RegionIndex};
 
     use super::{Duration, failed, last_served};

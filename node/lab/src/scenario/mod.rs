@@ -39,7 +39,7 @@ use std::{collections::BTreeMap, path::Path, process::ExitCode, time::Duration};
 
 use config::RegionName;
 use director::Director;
-use node_core::store::Rule;
+use node_store::Rule;
 use operator::{
     USAGE,
     terminal::{Line, Screen, Style},

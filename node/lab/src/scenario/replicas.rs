@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use scenario::{
     history::{Key, Kind, Last, RegionIndex},
     load::Failure,

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::cluster::ClusterMap;
+use node_cluster::ClusterMap;
 use operator::terminal::{Line, Screen, Style};
 use scenario::{
     Scenario,

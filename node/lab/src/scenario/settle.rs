@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use scenario::{
     expectation::Expectation,
     history::{Found, Key, Last, RegionIndex},

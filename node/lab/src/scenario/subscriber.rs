@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 
 use super::client::{Connection, text};
 

@@ -1,7 +1,7 @@
 //! Finds the processes that a target names at this moment.
 
 use anyhow::{Context, bail};
-use node_core::cluster::{ClusterMap, NodeId};
+use node_cluster::{ClusterMap, NodeId};
 use scenario::{Selection, Target};
 
 use super::{
@@ -85,7 +85,7 @@ pub(super) async fn shards(run: &Run<'_>, region: usize) -> anyhow::Result<Vec<(
     let plan = &run.plan.regions[region];
     let Some(cluster) = &run.clusters[region] else { return Ok(vec![(plan.nodes[0].name.clone(), Vec::new())]) };
     let map = map(cluster, plan).await?;
-    let shard = |(id, shard): (_, &node_core::cluster::Shard)| {
+    let shard = |(id, shard): (_, &node_cluster::Shard)| {
         let replicas = map.replicas(id).filter_map(|(id, _)| name_of(plan, &map, id)).collect();
         Some((name_of(plan, &map, shard.primary)?, replicas))
     };

@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr};
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use scenario::load::Failure;
 use tokio::time::Instant;
 

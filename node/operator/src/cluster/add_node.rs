@@ -5,10 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, value_parser};
 use clock::OsClock;
 use config::PeerAddress;
-use node_core::{
-    cluster::{ClusterMap, Joins, MapCommand, Refused, ShardId, control::Introduction},
-    limits::WEIGHT_MAX,
-};
+use node_cluster::{ClusterMap, Joins, MapCommand, Refused, ShardId, control::Introduction, limits::WEIGHT_MAX};
 use serde_json::json;
 
 use super::{

@@ -11,7 +11,7 @@ use config::{NodeConfig, PeerAddress, RegionName, TlsFiles};
 use futures_util::future::join_all;
 use geo_link::tls::Credentials;
 use meridian_node::credentials;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Refused,
     control::{Introduction, Loss, Request, Response},
 };

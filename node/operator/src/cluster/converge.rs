@@ -13,7 +13,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, value_parser};
 use config::PeerAddress;
 use futures_util::future::join_all;
-use node_core::cluster::{ClusterMap, Joins};
+use node_cluster::{ClusterMap, Joins};
 use serde_json::json;
 use tokio::{
     signal::unix::{SignalKind, signal},

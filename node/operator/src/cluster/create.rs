@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Args, value_parser};
 use config::PeerAddress;
-use node_core::limits::{NODES_MAX, WEIGHT_MAX};
+use node_cluster::limits::{NODES_MAX, WEIGHT_MAX};
 use serde_json::json;
 
 use super::{

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::Args;
-use node_core::cluster::{ClusterMap, Health, NodeId, Role};
+use node_cluster::{ClusterMap, Health, NodeId, Role};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -117,7 +117,7 @@ fn show(map: &ClusterMap, replica: NodeId, primary: NodeId) -> Plan {
 
 #[cfg(test)]
 mod tests {
-    use node_core::cluster::MapCommand;
+    use node_cluster::MapCommand;
 
     use super::{FailoverError, plan};
     use crate::cluster::{testing::founder, tests::cluster};

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use clock::{OsClock, RegionId};
 use futures_util::future::join_all;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, FoundShard, Founder, Id, MapCommand, Refused,
     control::{Introduction, Request, Response},
 };

@@ -10,12 +10,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use node_core::{
-    cluster::{
-        FoundShard, Founder, Id, ShardId,
-        placement::{Share, place},
-    },
+use node_cluster::{
+    FoundShard, Founder, Id, ShardId,
     limits::WEIGHT_MAX,
+    placement::{Share, place},
 };
 
 /// The weight of an ordinary shard, in percent.
@@ -144,7 +142,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use clock::{RegionId, Time};
-    use node_core::cluster::{ClusterMap, FoundShard, Founder, Id, MapCommand};
+    use node_cluster::{ClusterMap, FoundShard, Founder, Id, MapCommand};
     use proptest::prelude::{Just, Strategy, prop_assert, prop_assert_eq, proptest};
 
     use super::{LayoutError, count, shards};

@@ -1,7 +1,7 @@
 //! `meridian cluster`: manages the cluster of a region.
 //!
 //! Every command talks to nodes over their bus, as nodes do among themselves, with a certificate of the region if the
-//! region uses any. The map itself ([`node_core::cluster`]) decides which changes are valid, and its refusals are
+//! region uses any. The map itself ([`node_cluster`]) decides which changes are valid, and its refusals are
 //! reported in its own words. These commands add the plan that is shown first, the order of steps, retries, and a way
 //! to resume after an interruption.
 //!

@@ -16,10 +16,8 @@
 use std::{collections::VecDeque, time::Duration};
 
 use anyhow::bail;
-use node_core::{
-    cluster::{ClusterMap, MapCommand, Refused, ShardId, placement::Step},
-    slot::SlotSet,
-};
+use node_cluster::{ClusterMap, MapCommand, Refused, ShardId, placement::Step};
+use node_protocol::slot::SlotSet;
 use tokio::{
     signal::ctrl_c,
     time::{Instant, sleep},
@@ -264,10 +262,8 @@ async fn begin(operator: &mut Operator, command: &MapCommand) -> Result<(), Oper
 mod tests {
     use std::time::Duration;
 
-    use node_core::{
-        cluster::{ClusterMap, MapCommand, ShardId, placement::Step},
-        slot::{Slot, SlotSet},
-    };
+    use node_cluster::{ClusterMap, MapCommand, ShardId, placement::Step};
+    use node_protocol::slot::{Slot, SlotSet};
     use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest};
 
     use super::{MoveError, Mover, limits};

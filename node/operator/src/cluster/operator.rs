@@ -7,7 +7,7 @@
 //! and the caller knows what to look for there.
 
 use futures_util::future::join_all;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Health, MapCommand, Node, NodeId,
     control::{Request, Response},
 };

@@ -3,14 +3,12 @@
 use std::{collections::BTreeMap, process::ExitCode, str::FromStr};
 
 use clap::Args;
-use node_core::{
-    cluster::{
-        ClusterMap, Health, MapCommand, NodeId, ShardId,
-        placement::{Share, Step, place},
-    },
+use node_cluster::{
+    ClusterMap, Health, MapCommand, NodeId, ShardId,
     limits::WEIGHT_MAX,
-    slot::Slot,
+    placement::{Share, Step, place},
 };
+use node_protocol::slot::Slot;
 use serde_json::{Value, json};
 
 use super::{
@@ -215,7 +213,7 @@ pub(super) fn steps_json(steps: &[Step]) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
-    use node_core::cluster::{MapCommand, ShardId};
+    use node_cluster::{MapCommand, ShardId};
 
     use super::{PlanError, Weight, plan};
     use crate::cluster::{testing::founder, tests::cluster};

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 use anyhow::{bail, ensure};
 use clap::Args;
 use futures_util::future::join_all;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Health, MapCommand, NodeId, Role,
     control::{GroupStatus, Loss},
 };

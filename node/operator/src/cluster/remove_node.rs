@@ -3,13 +3,11 @@
 use std::{collections::BTreeMap, process::ExitCode};
 
 use clap::Args;
-use node_core::{
-    cluster::{
-        ClusterMap, MapCommand, NodeId, Refused, Role, ShardId,
-        placement::{Share, Step},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    ClusterMap, MapCommand, NodeId, Refused, Role, ShardId,
+    placement::{Share, Step},
 };
+use node_protocol::slot::SlotSet;
 use serde_json::json;
 
 use super::{
@@ -179,7 +177,7 @@ fn show(map: &ClusterMap, planned: &Removal) -> Plan {
 
 #[cfg(test)]
 mod tests {
-    use node_core::cluster::{MapCommand, ShardId};
+    use node_cluster::{MapCommand, ShardId};
     use proptest::prelude::{ProptestConfig, prop_assert, prop_assert_eq, proptest};
 
     use super::{RemovalError, plan};

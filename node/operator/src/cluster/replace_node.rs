@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use clock::OsClock;
 use config::PeerAddress;
-use node_core::cluster::{ClusterMap, Founder, Health, Joins, MapCommand, NodeId, Role, ShardId};
+use node_cluster::{ClusterMap, Founder, Health, Joins, MapCommand, NodeId, Role, ShardId};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -8,10 +8,8 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use clap::Args;
 use futures_util::future::join_all;
-use node_core::{
-    cluster::{ClusterMap, Health, NodeId, Role, ShardId},
-    slot::Slot,
-};
+use node_cluster::{ClusterMap, Health, NodeId, Role, ShardId};
+use node_protocol::slot::Slot;
 use serde_json::{Value, json};
 
 use super::{
@@ -234,7 +232,7 @@ fn json(map: &ClusterMap, answers: &Answers) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use node_core::cluster::{MapCommand, ShardId, control::GatewayState};
+    use node_cluster::{MapCommand, ShardId, control::GatewayState};
 
     use super::{Answers, gateway_lines, lines};
     use crate::cluster::{
@@ -279,7 +277,7 @@ mod tests {
             lost_seconds,
         };
         let answer = |index, gateways| {
-            let answer = node_core::cluster::control::Introduction { gateways, ..introduction(index, 0) };
+            let answer = node_cluster::control::Introduction { gateways, ..introduction(index, 0) };
             (founder(index, "127.0.0.1").id, Some(answer))
         };
         let answers: Answers = [

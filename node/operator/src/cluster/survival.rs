@@ -2,11 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_core::{
-    cluster::{
-        ClusterMap, Health, NodeId, ShardId,
-        control::{GroupStatus, Introduction},
-    },
+use node_cluster::{
+    ClusterMap, Health, NodeId, ShardId,
+    control::{GroupStatus, Introduction},
     limits::VOTERS_MAX,
 };
 use serde_json::{Value, json};
@@ -141,7 +139,7 @@ const fn spare(voters: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use node_core::cluster::control::GroupStatus;
+    use node_cluster::control::GroupStatus;
 
     use super::{Survival, outlook};
     use crate::cluster::{
@@ -156,8 +154,7 @@ mod tests {
         let say_while = |is_changing, voters: &[_], answering: &[u8], is_led| {
             let group = Some(GroupStatus { voters: voters.to_vec(), last_entry: (1, 2), is_led, is_changing });
             let answers = answering.iter().map(|index| {
-                let answer =
-                    node_core::cluster::control::Introduction { group: group.clone(), ..introduction(*index, 0) };
+                let answer = node_cluster::control::Introduction { group: group.clone(), ..introduction(*index, 0) };
                 (answer.node.id, Some(answer))
             });
             Survival::of(&map, &answers.collect()).unwrap().line(&map).print(200, false)
@@ -182,8 +179,7 @@ mod tests {
         let map = cluster(3, 0);
         let voters = map.nodes().map(|(id, _)| id).collect();
         let group = Some(GroupStatus { voters, last_entry: (1, 2), is_led: true, is_changing: false });
-        let answer =
-            |index| node_core::cluster::control::Introduction { group: group.clone(), ..introduction(index, 0) };
+        let answer = |index| node_cluster::control::Introduction { group: group.clone(), ..introduction(index, 0) };
         let answers = (0..3).map(answer).map(|answer| (answer.node.id, Some(answer))).collect();
         let survival = Survival::of(&map, &answers).unwrap();
         assert_eq!(survival.json()["may_fail"], 0);

@@ -1,6 +1,6 @@
 //! Formats nodes and shards, in the same way for every plan and for the status.
 
-use node_core::cluster::{Addresses, ClusterMap, NodeId};
+use node_cluster::{Addresses, ClusterMap, NodeId};
 use serde_json::{Value, json};
 
 use super::limits;

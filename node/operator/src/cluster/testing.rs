@@ -10,13 +10,11 @@ use std::{
 use bus::control;
 use clock::{RegionId, Time};
 use geo_link::tls::Credentials;
-use node_core::{
-    cluster::{
-        Addresses, ClusterMap, Founder, Id, MapCommand, NodeId, Run,
-        control::{Introduction, Request, Response},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    Addresses, ClusterMap, Founder, Id, MapCommand, NodeId, Run,
+    control::{Introduction, Request, Response},
 };
+use node_protocol::slot::SlotSet;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

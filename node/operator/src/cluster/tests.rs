@@ -9,7 +9,7 @@ use std::{
 use clap::Parser;
 use daemon::authority::Authority;
 use meridian_node::credentials;
-use node_core::cluster::{ClusterMap, MapCommand, Refused, Role, ShardId, control::Introduction};
+use node_cluster::{ClusterMap, MapCommand, Refused, Role, ShardId, control::Introduction};
 use serde_json::Value;
 
 use super::{

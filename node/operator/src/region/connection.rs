@@ -20,7 +20,7 @@ use meridian_node::{
     resp_client::{Received, ReplyLimits, RespClient, put_command},
     tls,
 };
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite},

@@ -14,11 +14,11 @@ use std::{
 use clock::Stamp;
 use config::PeerAddress;
 use futures_util::future::join_all;
-use node_core::{
+use node_protocol::{
     resp::Value,
     slot::{Slot, SlotRange},
-    store::{Digest, Sections, Seen},
 };
+use node_store::{Digest, Sections, Seen};
 use tokio::time::sleep;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node_core::limits::VALUE_BYTES_MAX;
+use node_protocol::limits::VALUE_BYTES_MAX;
 
 /// How long a node may send nothing, or accept nothing, during a request, and how long connecting to it may take.
 /// Policy: the node counts as not answering.

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
 use clock::Stamp;
-use node_core::{
+use node_protocol::{
     resp::Value,
     slot::{SLOTS, SlotRange},
-    store::{Digest, Expiry, Kind, Seen, Version},
 };
+use node_store::{Digest, Expiry, Kind, Seen, Version};
 
 /// What a region knows about a key, without the bytes of the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +169,8 @@ const fn integer(value: &Value) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use node_core::{resp::Value, store::Digest};
+    use node_protocol::resp::Value;
+    use node_store::Digest;
 
     use super::{owners, page, portion, time};
 

@@ -7,7 +7,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -138,7 +138,7 @@ fn line(found: &Found) -> Line {
 
 #[cfg(test)]
 mod tests {
-    use node_core::resp::Value;
+    use node_protocol::resp::Value;
 
     use super::numbers;
 

@@ -10,8 +10,9 @@ use std::{
     rc::Rc,
 };
 
-use node_core::{
-    command_table::{self, Command, CommandId, Group},
+use node_protocol::{
+    command_table,
+    command_table::{Command, CommandId, Group},
     number::parse_i64,
     resp::Args,
 };
@@ -163,7 +164,7 @@ fn number(text: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use node_core::resp::ArgsBuf;
+    use node_protocol::resp::ArgsBuf;
 
     use super::{Backlog, Key, LARGE_BYTES, Position, State};
 

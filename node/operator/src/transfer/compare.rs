@@ -6,7 +6,7 @@
 use std::{collections::HashSet, time::Duration};
 
 use anyhow::Result;
-use node_core::resp::Value as Reply;
+use node_protocol::resp::Value as Reply;
 use rdb::{Dialect, Value, payload};
 
 use super::{

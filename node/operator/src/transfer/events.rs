@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, convert::Infallible};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use tokio::time::{Instant, sleep_until};
 
 use super::{

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use futures_util::future::try_join_all;
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use rdb::payload;
 use tokio::{
     signal::unix::{SignalKind, signal},

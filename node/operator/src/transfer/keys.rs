@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use rdb::{Dialect, payload};
 
 use super::{

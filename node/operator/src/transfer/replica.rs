@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use node_core::resp::{ArgsBuf, Value, value::Decoder};
+use node_protocol::resp::{ArgsBuf, Value, value::Decoder};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -198,7 +198,7 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use meridian_node::resp_client::put_command;
-    use node_core::resp::Value;
+    use node_protocol::resp::Value;
 
     use super::{Change, Position, interpret};
 

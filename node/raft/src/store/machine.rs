@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use node_core::cluster::{ClusterMap, Refused};
+use node_cluster::{ClusterMap, Refused};
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError, storage::RaftStateMachine};
 use tokio::sync::watch;
 

@@ -48,7 +48,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use node_core::cluster::NodeId;
+use node_cluster::NodeId;
 use openraft::{AnyError, ErrorSubject, ErrorVerb, StorageIOError};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction, backends::InMemoryBackend};
 use serde::{Serialize, de::DeserializeOwned};

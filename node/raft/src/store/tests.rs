@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::cluster::{ClusterMap, Id, MapCommand, NodeId, Refused, ShardId};
+use node_cluster::{ClusterMap, Id, MapCommand, NodeId, Refused, ShardId};
 use openraft::{
     CommittedLeaderId, EntryPayload, RaftLogReader, RaftSnapshotBuilder,
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},

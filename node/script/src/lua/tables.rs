@@ -6,7 +6,7 @@ use mlua_sys::{
     LUA_GLOBALSINDEX, lua_createtable, lua_getmetatable, lua_objlen, lua_pushlstring_, lua_rawget_, lua_rawgeti_,
     lua_rawset, lua_rawseti_, lua_replace, lua_setfenv, lua_setmetatable,
 };
-use node_core::resp::Args;
+use node_protocol::resp::Args;
 
 use super::{
     raise::Raise,

@@ -3,14 +3,13 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{
-    command::{Call, execute},
+use node_commands::{Call, execute};
+use node_protocol::{
     command_table::{Flags, Rejection, resolve},
-    keyspace::Keyspace,
     limits::VALUE_BYTES_MAX,
     resp::{Args, Protocol, Reply},
-    store::{Store, StoreOptions},
 };
+use node_store::{Store, StoreOptions, keyspace::Keyspace};
 use script::{Host, Interpreter, Library, Limits, LogLevel, Script, ScriptError};
 
 /// The time of all commands, in milliseconds since the Unix epoch.
@@ -210,7 +209,7 @@ impl Host for Commands {
                     reply: &mut reply,
                     value_bytes_max: VALUE_BYTES_MAX,
                     random: NOW_MS,
-                    database: node_core::database::Database::FIRST,
+                    database: node_protocol::database::Database::FIRST,
                 };
                 match execute(command.id, &mut call) {
                     Ok(Ok(())) => {}

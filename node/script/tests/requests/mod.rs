@@ -9,7 +9,7 @@
 pub(crate) mod random;
 pub(crate) mod redis;
 
-use node_core::resp::{ArgsBuf, Limits, Parsed, Parser, Protocol};
+use node_protocol::resp::{ArgsBuf, Limits, Parsed, Parser, Protocol};
 
 /// The list itself.
 pub(crate) const LIST: &str = include_str!("list.txt");

@@ -3,7 +3,7 @@
 //! Each value goes into the library and comes back, or its error does. Most values are valid, with a change now and
 //! then.
 
-use node_core::resp::ArgsBuf;
+use node_protocol::resp::ArgsBuf;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 

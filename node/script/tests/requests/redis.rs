@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use node_core::resp::{Args, ArgsBuf, Protocol, value::Decoder};
+use node_protocol::resp::{Args, ArgsBuf, Protocol, value::Decoder};
 
 /// The version whose replies are the right ones.
 const VERSION: &str = "redis_version:7.0.";

@@ -1,8 +1,8 @@
-//! [`node_core::cluster::feeds::Drops`], shared by the threads of a node.
+//! [`node_cluster::feeds::Drops`], shared by the threads of a node.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use node_core::cluster::feeds::Drops as State;
+use node_cluster::feeds::Drops as State;
 use tokio::sync::{Notify, futures::Notified};
 
 /// See the module documentation.

@@ -1,4 +1,4 @@
-//! [`node_core::cluster::Followers`], shared by the threads of a node: what replicas, and the targets of slot moves,
+//! [`node_cluster::Followers`], shared by the threads of a node: what replicas, and the targets of slot moves,
 //! have acknowledged.
 //!
 //! A feed sends its batches some time apart, and its follower answers even less often.
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use node_core::cluster::{Epoch, Follower, Followers as State, NodeId, Settled};
+use node_cluster::{Epoch, Follower, Followers as State, NodeId, Settled};
 use tokio::sync::{Notify, futures::Notified};
 
 /// See the head of this file.

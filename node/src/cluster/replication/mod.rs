@@ -1,4 +1,4 @@
-//! Replication inside a region: the connections and tasks around [`node_core::cluster::feeds`].
+//! Replication inside a region: the connections and tasks around [`node_cluster::feeds`].
 //!
 //! A connection has the same two ends that links between regions use ([`geo_link_core::stream`]). A primary also has
 //! streams to and from other regions (`streams`).
@@ -23,14 +23,11 @@ use std::{
 
 use bus::{Arrival, Bus, BusStream};
 use clock::{Now, OsClock, Time};
-use node_core::{
-    cluster::{
-        Assignment, Held, InboundStream, NodeId, Opening, Outdated, Purpose, Refilling, Saved, Sequencer, Transfers,
-        Warm,
-        feeds::{Change, FeedHost, Inflow, Target},
-    },
-    store::{Ahead, Store},
+use node_cluster::{
+    Assignment, Held, InboundStream, NodeId, Opening, Outdated, Purpose, Refilling, Saved, Sequencer, Transfers, Warm,
+    feeds::{Change, FeedHost, Inflow, Target},
 };
+use node_store::{Ahead, Store};
 use tokio::{
     runtime::Builder,
     sync::{Notify, mpsc, watch},
@@ -106,13 +103,13 @@ impl Shared {
 
     /// Tells a node without an assignment that it has this snapshot.
     pub fn expect_snapshot(&self, warm: Warm) {
-        *self.progress.lock() = node_core::cluster::Progress::with_snapshot(warm);
+        *self.progress.lock() = node_cluster::Progress::with_snapshot(warm);
         self.transfers().0.expect_snapshot();
     }
 }
 
 impl FeedHost for &Shared {
-    fn progress(&mut self) -> impl DerefMut<Target = node_core::cluster::Progress> {
+    fn progress(&mut self) -> impl DerefMut<Target = node_cluster::Progress> {
         self.progress.lock()
     }
 

@@ -1,4 +1,4 @@
-//! [`node_core::cluster::Progress`], shared by the threads of a node.
+//! [`node_cluster::Progress`], shared by the threads of a node.
 
 use std::{
     ops::{Deref, DerefMut},
@@ -9,7 +9,7 @@ use std::{
 };
 
 use clock::Incarnation;
-use node_core::cluster::Progress as State;
+use node_cluster::Progress as State;
 
 /// See the head of this file.
 #[derive(Debug, Default)]

@@ -13,13 +13,11 @@ use geo_link_core::stream::{
     Applied, Authority, BodyError, Hello, Malformed, Receiver, ReceiverEvent, ReceiverOptions, Refusal, Sink,
     StreamEnd, Want,
 };
-use node_core::{
-    cluster::{
-        Epoch, Purpose,
-        feeds::{FullCopy, Inflow, Need},
-    },
-    store::{Changes, FeedItem},
+use node_cluster::{
+    Epoch, Purpose,
+    feeds::{FullCopy, Inflow, Need},
 };
+use node_store::{Changes, FeedItem};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;

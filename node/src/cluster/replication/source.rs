@@ -12,10 +12,8 @@ use geo_link_core::{
     limits::SMALL_FRAME_BYTES_MAX,
     stream::{Packed, Phase, Sender, SenderEvent, SenderOptions, Source, StreamEnd, Want},
 };
-use node_core::{
-    cluster::{Epoch, Opening, Settled, feeds::Outflow},
-    store::{Claim, Feed},
-};
+use node_cluster::{Epoch, Opening, Settled, feeds::Outflow};
+use node_store::{Claim, Feed};
 use tokio_util::sync::CancellationToken;
 
 use super::{Followers, Shared, Target};

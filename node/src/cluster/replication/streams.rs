@@ -17,7 +17,7 @@ use std::{
 use bus::BusStream;
 use clock::{Now, RegionId};
 use geo_link::{Connect, Streams};
-use node_core::cluster::{InboundStream, Refilling, RefillingOptions, gateways::Suitability};
+use node_cluster::{InboundStream, Refilling, RefillingOptions, gateways::Suitability};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     task::JoinSet,

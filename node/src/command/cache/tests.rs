@@ -1,7 +1,7 @@
 //! Tests of the CACHE commands as clients see them. What depends on time is tested with the store.
 
 use futures_util::FutureExt;
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 
 use crate::server::{
     execute::Flow,

@@ -6,7 +6,7 @@ mod tests;
 use std::sync::atomic::Ordering::Relaxed;
 
 use geo_link_core::link::Behind;
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId as C},
     resp::Reply,
 };

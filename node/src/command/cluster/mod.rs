@@ -24,7 +24,7 @@ pub(super) mod topology;
 
 use std::sync::Arc;
 
-use node_core::cluster::{ClusterMap, NodeId};
+use node_cluster::{ClusterMap, NodeId};
 
 use super::{Context, Done, Failure, words::utf8};
 use crate::{cluster::Cluster, server::session::ClusterSession};

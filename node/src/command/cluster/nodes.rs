@@ -10,7 +10,7 @@
 use std::fmt::Write as _;
 
 use clock::Time;
-use node_core::cluster::{ClusterMap, Health, Node, NodeId, Role, ShardId};
+use node_cluster::{ClusterMap, Health, Node, NodeId, Role, ShardId};
 
 use super::node_of;
 use crate::{

@@ -4,10 +4,8 @@
 //! after the other, and an interrupted tool leaves an inconsistent cluster. Here the cluster map changes only as a
 //! whole, through its replicated log. So these commands are refused, with an error that names the alternative.
 
-use node_core::{
-    cluster::{Health, Role},
-    command_table::{Command, CommandId},
-};
+use node_cluster::{Health, Role};
+use node_protocol::command_table::{Command, CommandId};
 
 use crate::{
     cluster::{Cluster, FailoverKind},

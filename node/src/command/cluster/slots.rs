@@ -1,6 +1,7 @@
 //! Commands that compute the slot of a key, or list the keys of a slot on this node.
 
-use node_core::{number, slot::Slot, store::ScanPosition};
+use node_protocol::{number, slot::Slot};
+use node_store::ScanPosition;
 
 use crate::command::{Context, Done, Failure, words::slot};
 

@@ -6,11 +6,8 @@
 use std::fmt::Write as _;
 
 use clock::Time;
-use node_core::{
-    cluster::{ClusterMap, Health, Role},
-    resp::Reply,
-    slot::Slot,
-};
+use node_cluster::{ClusterMap, Health, Role};
+use node_protocol::{resp::Reply, slot::Slot};
 
 use super::node_of;
 use crate::{

@@ -3,10 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use clock::Time;
-use node_core::{
-    cluster::{ClusterMap, MapCommand, Run, ShardId},
-    resp::Value,
-};
+use node_cluster::{ClusterMap, MapCommand, Run, ShardId};
+use node_protocol::resp::Value;
 
 use crate::{
     cluster::testing::{cluster, moving, newcomer, node, range, two_shards},

@@ -8,8 +8,8 @@
 //! from them. The fourth element of a node could add a host name to an address. Here it is empty, because a node
 //! announces either an address or a host name, which is the first element.
 
-use node_core::{
-    cluster::{ClusterMap, Health, Node, NodeId, Role, Shard, ShardId},
+use node_cluster::{ClusterMap, Health, Node, NodeId, Role, Shard, ShardId};
+use node_protocol::{
     resp::Reply,
     slot::{Slot, SlotRange, SlotSet},
 };

@@ -4,7 +4,7 @@
 //! REGION DIGEST first-slot last-slot at-ms cursor [SPAN slots | BUCKETS buckets]
 //!   -> [next cursor, index of the first section, digests]
 //! ```
-//! [`node_core::store::Digests`] defines digests, sections, and which records count. With SPAN, a section is a range of
+//! [`node_store::Digests`] defines digests, sections, and which records count. With SPAN, a section is a range of
 //! that many slots, which begins at a multiple of that number; the default is 1, and section 0 contains `first-slot`.
 //! With BUCKETS, a section is one of that many buckets over all requested slots. Each digest takes 20 bytes: the sum,
 //! 16 bytes, and the number of records, 4 bytes, both little-endian. The digests follow each other without a separator.
@@ -14,14 +14,13 @@
 //! continues in the next reply, and the caller adds the two digests.
 
 use clock::Time;
-use node_core::{
-    command::scan::ScanCursor,
-    limits::DIGEST_BUCKETS_MAX,
+use node_commands::scan::ScanCursor;
+use node_protocol::{
     number,
     resp::Args,
     slot::{SLOTS, SlotRange},
-    store::{Digest, Digests, Sections},
 };
+use node_store::{Digest, Digests, Sections, limits::DIGEST_BUCKETS_MAX};
 
 use super::{
     super::{

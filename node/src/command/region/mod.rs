@@ -22,12 +22,12 @@ mod rows;
 mod tests;
 
 use clock::{RegionId, Stamp};
-use node_core::{
-    cluster::{Access, Route},
+use node_cluster::{Access, Route};
+use node_protocol::{
     command_table::CommandId,
     slot::{SlotRange, SlotSet},
-    store::Reached,
 };
+use node_store::Reached;
 
 pub(crate) use self::record::stamp;
 pub(super) use self::{

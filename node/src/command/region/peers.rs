@@ -2,11 +2,8 @@
 
 use clock::RegionId;
 use config::{PeerAddress, RegionName, Size};
-use node_core::{
-    cluster::{LinkOrders, Paused, Peer, RegionChange},
-    number,
-    resp::Args,
-};
+use node_cluster::{LinkOrders, Paused, Peer, RegionChange};
+use node_protocol::{number, resp::Args};
 
 use crate::{
     command::{Context, Done, Failure, words::utf8},

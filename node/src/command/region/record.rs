@@ -31,13 +31,9 @@
 
 use clock::{Incarnation, Origin, RegionId, Stamp, too_far_ahead};
 use geo_link_core::link::check_own;
-use node_core::{
-    command::CommandError,
-    number,
-    resp::Args,
-    slot::Slot,
-    store::{Change, Expiry, FeedItem, Intake, Part, Record, Seen, State},
-};
+use node_commands::CommandError;
+use node_protocol::{number, resp::Args, slot::Slot};
+use node_store::{Change, Expiry, FeedItem, Intake, Part, Record, Seen, State};
 
 use super::super::{Context, Done, Failure, words};
 use crate::transaction;

@@ -13,10 +13,7 @@ use std::time::Duration;
 
 use clock::Now;
 use geo_link::OutStatus;
-use node_core::{
-    cluster::{Epoch, Health},
-    limits::RESTAMP_DRIFTS,
-};
+use node_cluster::{Epoch, Health, limits::RESTAMP_DRIFTS};
 
 use super::peers::{can_change, want};
 use crate::{

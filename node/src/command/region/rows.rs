@@ -7,18 +7,13 @@
 //! ```
 //! The expiry is null for a value that does not expire. For a tombstone or an evicted key, expiry and hash are null.
 //! `seen` is a list of stamps: for each origin, the time up to which it was seen. Calls are bounded and continue with a
-//! cursor, like those of [REGION DIGEST](super::digest). [`node_core::store::Rows`] explains why rows, floor and `seen`
+//! cursor, like those of [REGION DIGEST](super::digest). [`node_store::Rows`] explains why rows, floor and `seen`
 //! are consistent with each other.
 
 use clock::Stamp;
-use node_core::{
-    command::scan::ScanCursor,
-    limits::DIGEST_BUCKETS_MAX,
-    number,
-    resp::Reply,
-    slot::SlotRange,
-    store::{Record, Rows, State, content_of},
-};
+use node_commands::scan::ScanCursor;
+use node_protocol::{number, resp::Reply, slot::SlotRange};
+use node_store::{Record, Rows, State, content_of, limits::DIGEST_BUCKETS_MAX};
 
 use super::{
     super::{Context, Done, Failure, words::slot},

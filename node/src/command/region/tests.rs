@@ -1,11 +1,11 @@
 //! Tests of the commands that compare and repair regions, with a worker without sockets.
 
 use clock::{Now, Time};
-use node_core::{
+use node_protocol::{
     resp::{Value, value::Decoder},
     slot::Slot,
-    store::Digest,
 };
+use node_store::Digest;
 
 use crate::{
     cluster::testing::{cluster, node, two_shards},

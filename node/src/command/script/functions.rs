@@ -12,11 +12,8 @@ use std::{
     sync::Arc,
 };
 
-use node_core::{
-    glob::{self, Case},
-    limits::LIBRARY_BYTES_MAX,
-    number,
-};
+use node_cluster::limits::LIBRARY_BYTES_MAX;
+use node_protocol::{glob, glob::Case, number};
 use script::{Library, ScriptFlags};
 
 use super::{Given, run, runtime::Program};

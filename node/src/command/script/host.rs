@@ -13,16 +13,16 @@ use std::{
 };
 
 use clock::Now;
-use node_core::{
-    acl::Request,
-    cluster::{Access, Route},
-    command::scan,
+use node_acl::Request;
+use node_cluster::{Access, Route};
+use node_commands::scan;
+use node_protocol::{
     command_table::{Command, CommandId, Flags, Rejection, identify, resolve},
     database::Database,
-    keyspace::Keyspace,
     resp::{Args, ArgsBuf, Protocol, Reply},
     slot::Slot,
 };
+use node_store::keyspace::Keyspace;
 use script::{LogLevel, ScriptFlags};
 
 use super::Given;

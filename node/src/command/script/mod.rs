@@ -17,7 +17,7 @@ mod runtime;
 #[cfg(test)]
 mod tests;
 
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     number,
@@ -104,7 +104,7 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
     } else {
         worker.server.store.make_room(keyspace.now().wall).is_err()
     };
-    let reads_only = node_core::command_table::resolve(args).is_ok_and(|command| command.is(Flags::READONLY));
+    let reads_only = node_protocol::command_table::resolve(args).is_ok_and(|command| command.is(Flags::READONLY));
     let rights = Rights::new(worker, session, program.flags(), reads_only, is_full)?;
     let mut reach = program.reached().get();
     loop {

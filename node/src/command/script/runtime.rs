@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId},
     resp::{Args, Reply},
 };

@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use node_core::resp::ArgsBuf;
+use node_protocol::resp::ArgsBuf;
 
 use crate::server::{
     execute::Flow,
@@ -79,7 +79,7 @@ fn databases_are_exchanged_only_where_no_other_region_is_linked() {
         ("SELECT 1", "+OK"),
         ("GET k", "$1 0"),
     ]);
-    let other = node_core::cluster::Peer::new("eu-west", clock::RegionId::new(2).unwrap(), Vec::new());
+    let other = node_cluster::Peer::new("eu-west", clock::RegionId::new(2).unwrap(), Vec::new());
     worker.server.regions.configure(vec![other]);
     let refusal = "-ERR SWAPDB is only possible on a single node without links to other regions";
     client.gives(&[("SWAPDB 0 1", refusal), ("GET k", "$1 0")]);
@@ -152,7 +152,7 @@ fn script_that_has_written_waits_for_a_key_that_a_waiting_command_has_locked() {
         // As a command does that began just before the script.
         let both = [low.as_bytes(), high.as_bytes()];
         let command = scope
-            .spawn(move || _ = node_core::keyspace::Keyspace::new(store, server.clock.now()).hold(both.into_iter()));
+            .spawn(move || _ = node_store::keyspace::Keyspace::new(store, server.clock.now()).hold(both.into_iter()));
         drop(in_use);
         assert_eq!(running.join().unwrap(), ":1");
         command.join().unwrap();
@@ -185,7 +185,7 @@ fn no_command_waits_for_the_stripes_of_its_own_script_or_transaction() {
     let (begins, begun) = std::sync::mpsc::channel();
     let commands = thread::spawn(move || {
         let worker = lone_worker();
-        for command in &node_core::command_table::TABLE {
+        for command in &node_protocol::command_table::TABLE {
             let words = command.name.split('|').chain(std::iter::repeat("1"));
             let request = words.take(command.arity.unsigned_abs().into()).collect::<Vec<_>>().join(" ");
             begins.send(request.clone()).unwrap();

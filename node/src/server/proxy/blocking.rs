@@ -9,8 +9,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use node_core::{
-    command::blocking::Awaited,
+use node_commands::blocking::Awaited;
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     resp::{Args, ArgsBuf, Protocol, Reply, Value},
     slot::Slot,

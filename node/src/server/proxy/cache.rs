@@ -6,8 +6,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use node_core::{
-    command::cache::{Read, counted_keys},
+use node_commands::cache::{Read, counted_keys};
+use node_protocol::{
     command_table::{Command, CommandId},
     resp::{Args, ArgsBuf, Value},
     slot::Slot,

@@ -19,9 +19,11 @@ use std::{
 
 use arc_swap::ArcSwap;
 use clock::Now;
-use node_core::{
-    cluster::Node,
+use node_cluster::{
+    Node,
     hot_copy::{Content, HotCopy},
+};
+use node_protocol::{
     resp::{Protocol, Reply, Value},
     slot::Slot,
 };

@@ -9,8 +9,8 @@
 
 use std::{collections::BTreeSet, mem, ops::Range};
 
-use node_core::{
-    cluster::{ClusterMap, Health, NodeId},
+use node_cluster::{ClusterMap, Health, NodeId};
+use node_protocol::{
     command_table::{Command, CommandId as C},
     resp::{Args, ArgsBuf, Reply, Value},
 };

@@ -14,9 +14,9 @@
 use std::{iter, ops::Range};
 
 use clock::Stamp;
-use node_core::{
-    acl::User,
-    cluster::{ClusterMap, ShardId, common_slot},
+use node_acl::User;
+use node_cluster::{ClusterMap, ShardId, common_slot};
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply, Value, value::Decoder},
@@ -262,8 +262,8 @@ fn elements(answer: &UpstreamReply) -> Option<&[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use node_core::{
-        cluster::ClusterMap,
+    use node_cluster::ClusterMap;
+    use node_protocol::{
         command_table::resolve,
         database::Database,
         resp::{ArgsBuf, Protocol, Value, value::Decoder},

@@ -19,8 +19,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use node_core::{
-    cluster::{ClusterMap, NodeId, ShardId},
+use node_cluster::{ClusterMap, NodeId, ShardId};
+use node_protocol::{
     resp::{Protocol, Reply, Value},
     slot::Slot,
 };
@@ -392,7 +392,7 @@ impl Redirection {
 
 #[cfg(test)]
 mod tests {
-    use node_core::{
+    use node_protocol::{
         resp::{ArgsBuf, Value},
         slot::Slot,
     };

@@ -3,7 +3,7 @@
 //! The replies come from nodes of the same cluster. Still, a reply of an unexpected type causes an error for the
 //! client, never a panic.
 
-use node_core::resp::{Protocol, Reply, Value};
+use node_protocol::resp::{Protocol, Reply, Value};
 
 use super::{
     everyone, exec,

@@ -74,13 +74,13 @@ mod written;
 
 use std::time::Duration;
 
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
-    keyspace::Keyspace,
     resp::{Args, ArgsBuf, Reply},
     slot::{Slot, SlotRange, SlotSet},
 };
+use node_store::keyspace::Keyspace;
 
 pub(crate) use self::{copies::Copies, everyone::Postponed, upstream::Upstreams};
 use self::{

@@ -3,8 +3,8 @@
 
 use std::{io, time::Duration};
 
-use node_core::{
-    cluster::Health,
+use node_cluster::Health;
+use node_protocol::{
     command_table::{CommandId, Flags, resolve},
     resp::Args,
 };

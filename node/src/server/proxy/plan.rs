@@ -10,9 +10,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use node_core::{
-    acl::User,
-    cluster::{ClusterMap, NodeId, ShardId},
+use node_acl::User;
+use node_cluster::{ClusterMap, NodeId, ShardId};
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply},

@@ -3,7 +3,7 @@
 //! One server knows a script once any client has sent it. So the proxy remembers the scripts that pass it, and sends
 //! their text in place of their digest.
 
-use node_core::{
+use node_protocol::{
     command_table::{Command, CommandId},
     database::Database,
     resp::{Args, ArgsBuf},

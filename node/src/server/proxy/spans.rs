@@ -11,8 +11,8 @@
 //! A later request on one of the slots waits for the next run. So it cannot overtake the pieces of one that is split
 //! after a refusal.
 
-use node_core::{
-    cluster::ClusterMap,
+use node_cluster::ClusterMap;
+use node_protocol::{
     command_table::Command,
     resp::{Args, ArgsBuf},
     slot::{Slot, SlotSet},

@@ -17,9 +17,9 @@
 
 use std::{collections::BTreeMap, fmt::Write};
 
-use node_core::{
-    cluster::ClusterMap,
-    command::scan::ScanCursor,
+use node_cluster::ClusterMap;
+use node_commands::scan::ScanCursor;
+use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
     resp::{Args, ArgsBuf, Protocol, Reply, Value},

@@ -18,10 +18,8 @@ use std::{
     time::Duration,
 };
 
-use node_core::{
-    acl::NODE,
-    resp::{ArgsBuf, Protocol, Value},
-};
+use node_acl::NODE;
+use node_protocol::resp::{ArgsBuf, Protocol, Value};
 use socket2::SockRef;
 use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
 

@@ -9,13 +9,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use node_core::{
-    cluster::{ClusterMap, ShardId},
+use node_cluster::{ClusterMap, ShardId};
+use node_protocol::{
     command_table::Command,
     resp::{Args, ArgsBuf, Protocol, Value},
     slot::{Slot, SlotRange, SlotSet},
-    store::Reached,
 };
+use node_store::Reached;
 use tokio::time::sleep;
 
 use super::{

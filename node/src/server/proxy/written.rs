@@ -12,11 +12,8 @@
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use clock::{Stamp, Time};
-use node_core::{
-    cluster::{ClusterMap, Shard, ShardId},
-    limits::RESTAMP_DRIFTS,
-    slot::{Slot, SlotSet},
-};
+use node_cluster::{ClusterMap, Shard, ShardId, limits::RESTAMP_DRIFTS};
+use node_protocol::slot::{Slot, SlotSet};
 
 use crate::limits::FAILED_PRIMARIES_MAX;
 
@@ -141,7 +138,7 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     use clock::{Stamp, Time};
-    use node_core::cluster::{ClusterMap, MapCommand, Run, ShardId};
+    use node_cluster::{ClusterMap, MapCommand, Run, ShardId};
 
     use super::{Doubt, FAILED_PRIMARIES_MAX, Written};
     use crate::cluster::testing::{node, range, two_shards};

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use node_core::{resp::Value, slot::SlotSet};
+use node_protocol::{resp::Value, slot::SlotSet};
 
 use crate::history::{History, Key, RegionIndex};
 

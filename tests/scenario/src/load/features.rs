@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use node_core::{resp::Value, slot::Slot};
+use node_protocol::{resp::Value, slot::Slot};
 use rand::{RngExt, seq::IndexedRandom};
 
 use super::{

@@ -37,7 +37,7 @@ mod streams;
 use std::time::Duration;
 
 use config::{Problem, Problems, RegionName, Size, values::duration};
-use node_core::store::{Reach, Rule};
+use node_store::{Reach, Rule};
 use rand::RngExt;
 use rand_pcg::Pcg64Mcg;
 use serde::Deserialize;
@@ -326,7 +326,7 @@ mod tests {
         time::Duration,
     };
 
-    use node_core::resp::Value;
+    use node_protocol::resp::Value;
 
     use super::{Client, Door, Failure, Load, Node, Reply, Request, Role, Seat};
     use crate::history::{ClientId, History, Kind, RegionIndex};

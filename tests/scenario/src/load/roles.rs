@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use rand::RngExt;
 
 use super::{

@@ -15,7 +15,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use node_core::limits::PIECE_MEMBERS;
+use node_store::limits::PIECE_MEMBERS;
 
 use super::Finding;
 use crate::{

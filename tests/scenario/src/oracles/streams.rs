@@ -12,7 +12,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use node_core::types::stream::Id;
+use node_store::types::stream::Id;
 
 use super::Finding;
 use crate::{
@@ -116,7 +116,7 @@ fn complain(history: &History, step: &Step, what: String, finding: &mut Finding)
 
 #[cfg(test)]
 mod tests {
-    use node_core::types::stream::Id;
+    use node_store::types::stream::Id;
 
     use super::judge;
     use crate::{

@@ -3,7 +3,7 @@
 
 use std::{ops::Range, time::Duration};
 
-use node_core::types::stream::Id;
+use node_store::types::stream::Id;
 
 use super::Finding;
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 use super::{Region, clients::KEYS};
 

@@ -8,7 +8,7 @@
 use std::{rc::Rc, time::Duration};
 
 use clock::Stamp;
-use node_core::{
+use node_protocol::{
     resp::Value,
     slot::{Slot, SlotSet},
 };

@@ -5,15 +5,17 @@
 use std::{rc::Rc, time::Duration};
 
 use clock::{Now, Stamp};
-use node_core::{
-    cluster::{Access, Route},
-    command::{self, Call, cache},
+use node_cluster::{Access, Route};
+use node_commands::{Call, cache};
+use node_protocol::{
     command_table::{Command, CommandId, Flags, resolve},
-    keyspace::Keyspace,
     limits::VALUE_BYTES_MAX,
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
     slot::{Slot, SlotSet},
-    store::{Address, Expiry, FeedItem, Flush, Shape},
+};
+use node_store::{
+    Address, Expiry, FeedItem, Flush, Shape,
+    keyspace::Keyspace,
     types::{
         score::Score,
         stream::{Entry, Id, Stream},
@@ -112,7 +114,7 @@ impl Process {
                     call.reply.ok();
                     Ok(())
                 }
-                id => command::execute(id, &mut call).expect("the load sends only commands on keys"),
+                id => node_commands::execute(id, &mut call).expect("the load sends only commands on keys"),
             };
             done.unwrap_or_else(|error| call.reply.error(error));
         }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, MapCommand, NodeId, Report, Run,
     sequencer::{Declined, Outcome},
 };

@@ -3,14 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::Stamp;
-use node_core::{
-    cluster::{
-        ClusterMap, MapCommand, NodeId, Report, ReportReply, Run, Term,
-        control::Request as SequencerRequest,
-        sequencer::{Outcome as SequencerOutcome, WorkId},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    ClusterMap, MapCommand, NodeId, Report, ReportReply, Run, Term,
+    control::Request as SequencerRequest,
+    sequencer::{Outcome as SequencerOutcome, WorkId},
 };
+use node_protocol::slot::SlotSet;
 
 use super::{
     clients::{Outcome, Request},

@@ -1,18 +1,16 @@
-//! The connections around [`node_core::cluster::feeds`], which may break at any time.
+//! The connections around [`node_cluster::feeds`], which may break at any time.
 //!
 //! A connection delivers its messages in order, or ends. A source without a reply for [`SILENCE`] dials again.
 
 use std::time::Duration;
 
 use clock::{Origin, Time};
-use node_core::{
-    cluster::{
-        Assignment, Epoch, NodeId, Purpose, Settled, ShardIncarnation, Start,
-        feeds::{Change, Inflow, Need, Outflow, Target},
-    },
-    slot::{SlotRange, SlotSet},
-    store::{Changes, Feed, FeedItem, Seen, SeenTable},
+use node_cluster::{
+    Assignment, Epoch, NodeId, Purpose, Settled, ShardIncarnation, Start,
+    feeds::{Change, Inflow, Need, Outflow, Target},
 };
+use node_protocol::slot::{SlotRange, SlotSet};
+use node_store::{Changes, Feed, FeedItem, Seen, SeenTable};
 use rand::RngExt;
 
 use super::{Process, Region, What, raft::ProcessId};

@@ -3,10 +3,8 @@
 use std::{collections::BTreeSet, rc::Rc, sync::LazyLock, time::Duration};
 
 use clock::{Origin, Time};
-use node_core::{
-    slot::{Slot, SlotRange, SlotSet},
-    store::{SeenTable, Store},
-};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
+use node_store::{SeenTable, Store};
 use rand::RngExt;
 use scenario::history::RegionIndex;
 

@@ -5,7 +5,7 @@
 //! for a new one.
 
 use clock::{Incarnation, RegionId};
-use node_core::cluster::{MapCommand, Peer, RegionChange, Regions};
+use node_cluster::{MapCommand, Peer, RegionChange, Regions};
 
 use super::{Event, Process, Region, raft::Proposer};
 use crate::{

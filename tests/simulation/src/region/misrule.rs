@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use clock::Time;
-use node_core::cluster::{Moment, OfferReply, Report, ReportReply, Run, foreign};
+use node_cluster::{Moment, OfferReply, Report, ReportReply, Run, foreign};
 use rand::RngExt;
 
 use super::{

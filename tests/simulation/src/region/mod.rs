@@ -52,10 +52,10 @@ use std::{
 };
 
 use clock::{Offset, RegionId, State, Time};
-use node_core::{
-    cluster::{Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run, Shard, ShardId, Unused},
-    slot::{Slot, SlotRange, SlotSet},
+use node_cluster::{
+    Addresses, ClusterMap, Epoch, FoundShard, Founder, Id, MapCommand, NodeId, Run, Shard, ShardId, Unused,
 };
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use scenario::load::{Failure, Reply};

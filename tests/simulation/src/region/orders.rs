@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use node_core::{
-    cluster::{ClusterMap, MapCommand, NodeId, ShardId},
-    slot::{Slot, SlotSet},
-};
+use node_cluster::{ClusterMap, MapCommand, NodeId, ShardId};
+use node_protocol::slot::{Slot, SlotSet};
 use rand::{
     RngExt,
     seq::{IndexedRandom, IteratorRandom},

@@ -5,7 +5,8 @@
 //! - Only the present primary confirms under `WAIT` that a write is replicated.
 //! - A leader replies to a report only by a map that is as new as the report.
 
-use node_core::{cluster::Run, slot::Slot};
+use node_cluster::Run;
+use node_protocol::slot::Slot;
 
 use super::{Region, What, clients::KEYS};
 

@@ -14,16 +14,13 @@ use std::{
 };
 
 use clock::{HighWater, Incarnation, Now, Offset, Origin, Stamp, Time};
-use node_core::{
-    cluster::{
-        Access, Assignment, ClusterMap, Controller, ControllerOptions, Epoch, Followers, Founder, Held, Peer, Progress,
-        Regions, Route, Routing, Sequencer, SequencerOptions, ShardIncarnation, SlotOverride,
-        sequencer::{RequestId, WorkId},
-    },
-    resp::Value,
-    slot::Slot,
-    store::{Counters, EvictionPolicy, Prefixes, Store, StoreOptions},
+use node_cluster::{
+    Access, Assignment, ClusterMap, Controller, ControllerOptions, Epoch, Followers, Founder, Held, Peer, Progress,
+    Regions, Route, Routing, Sequencer, SequencerOptions, ShardIncarnation, SlotOverride,
+    sequencer::{RequestId, WorkId},
 };
+use node_protocol::{resp::Value, slot::Slot};
+use node_store::{Counters, EvictionPolicy, Prefixes, Store, StoreOptions};
 
 use super::{
     Load, Make,
@@ -79,7 +76,7 @@ pub(crate) struct Process {
     pub(crate) sinks: BTreeMap<u64, Sink>,
     pub(crate) followers: Followers,
     pub(crate) movers: Followers,
-    pub(crate) drops: node_core::cluster::feeds::Drops,
+    pub(crate) drops: node_cluster::feeds::Drops,
     /// The true time of the next look of the sequencer.
     pub(crate) looks_at: Option<Duration>,
     /// Requests of other nodes that the sequencer has not answered yet, and how many there were.

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use node_core::cluster::{ClusterMap, MapCommand, Run, Term, sequencer::WorkId};
+use node_cluster::{ClusterMap, MapCommand, Run, Term, sequencer::WorkId};
 
 /// A process of a node: the index of the node, and its run.
 pub(crate) type ProcessId = (usize, Run);

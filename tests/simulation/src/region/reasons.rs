@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clock::{Origin, Stamp};
-use node_core::store::FeedItem;
+use node_store::FeedItem;
 
 use super::{Load, Process, Region};
 use crate::names::{SLOTS, slot};

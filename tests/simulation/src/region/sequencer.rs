@@ -6,14 +6,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use node_core::{
-    cluster::{
-        ClusterMap, Epoch, Followers, NodeId, NodeState, Offer, OfferReply, Sequencer, Settled, Transfers,
-        control::{Request, Response},
-        sequencer::{Declined, Effect, Outcome, RequestId, Work, WorkId},
-    },
-    slot::SlotSet,
+use node_cluster::{
+    ClusterMap, Epoch, Followers, NodeId, NodeState, Offer, OfferReply, Sequencer, Settled, Transfers,
+    control::{Request, Response},
+    sequencer::{Declined, Effect, Outcome, RequestId, Work, WorkId},
 };
+use node_protocol::slot::SlotSet;
 use rand::RngExt;
 
 use super::{

@@ -9,7 +9,7 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::{HighWater, Incarnation, Now, State, Time};
-use node_core::cluster::{ClusterMap, Routing, ShardIncarnation};
+use node_cluster::{ClusterMap, Routing, ShardIncarnation};
 use rand::RngExt;
 use snapshot::{Header, Reader, Start, Writer};
 

@@ -4,7 +4,7 @@
 
 use std::{convert::Infallible, ops::Range, time::Duration};
 
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Progress, Role, Warm,
     sequencer::{Outcome, WorkId},
 };

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clock::Now;
-use node_core::{
+use node_protocol::{
     command_table::CommandId,
     resp::{Args, Value},
-    store::{Reached, Store, Token, Wait},
 };
+use node_store::{Reached, Store, Token, Wait};
 
 use super::{Process, Region, clients::Outcome};
 use crate::Broken;

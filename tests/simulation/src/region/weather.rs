@@ -7,7 +7,7 @@
 use std::{ops::Range, time::Duration};
 
 use clock::Offset;
-use node_core::cluster::Run;
+use node_cluster::Run;
 use rand::RngExt;
 
 use super::{Event, Process, Region, What, founder};

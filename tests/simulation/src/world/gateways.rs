@@ -409,7 +409,7 @@ impl World {
 /// Returns the slot owners according to a region's map, as a real gateway derives them.
 pub(super) fn owners_by(region: &Region) -> Owners {
     let map = region.raft.map();
-    let owner = |(id, shard): (_, &node_core::cluster::Shard)| {
+    let owner = |(id, shard): (_, &node_cluster::Shard)| {
         let slots = Arc::new(map.slots(id));
         let primary = map.node(shard.primary).filter(|_| !slots.is_empty())?;
         Some(Owner { address: primary.addresses.bus().into(), slots })

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use clock::Now;
 use geo_link_core::link::{Links, LinksEvent, RefillOptions};
-use node_core::{
-    cluster::{Peer, Run, ShardIncarnation},
-    store::Store,
-};
+use node_cluster::{Peer, Run, ShardIncarnation};
+use node_store::Store;
 
 use super::EndId;
 

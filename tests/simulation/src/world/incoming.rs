@@ -12,10 +12,8 @@ use geo_link_core::{
         Refusal, Sink, StreamEnd,
     },
 };
-use node_core::{
-    cluster::Run,
-    store::{Changes, FeedItem},
-};
+use node_cluster::Run;
+use node_store::{Changes, FeedItem};
 
 use super::{
     EndId, Event, LOCAL, NAMES, TIMEOUT, World,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clock::RegionId;
 use geo_link_core::stream::Refusal;
-use node_core::cluster::Peer;
+use node_cluster::Peer;
 use rand::RngExt;
 
 use super::{EndId, Event, NAMES, World};

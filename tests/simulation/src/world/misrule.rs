@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clock::{Now, Origin};
-use node_core::store::{Claim, FeedItem, Intake, Matrix, Seen, State, Store};
+use node_store::{Claim, FeedItem, Intake, Matrix, Seen, State, Store};
 
 use crate::Broken;
 

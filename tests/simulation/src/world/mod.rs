@@ -51,7 +51,7 @@ use std::{
 
 use clock::RegionId;
 use geo_link_core::link::{BranchId, Owners, SplitOptions};
-use node_core::store::Forgetting;
+use node_store::Forgetting;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use scenario::history::RegionIndex;

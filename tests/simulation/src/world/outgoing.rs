@@ -8,10 +8,8 @@ use geo_link_core::{
     link::{Links, fill, handle_sender_event},
     stream::{Inbox, Phase, Refusal, Sender, SenderEvent, SenderOptions, SendingEnd, Source, StreamEnd, Want},
 };
-use node_core::{
-    cluster::{Run, ShardIncarnation},
-    store::{Feed, Store},
-};
+use node_cluster::{Run, ShardIncarnation};
+use node_store::{Feed, Store};
 use rand::{Rng, RngExt};
 use sim_wan::model::{ConnectionId, Direction, Frame};
 

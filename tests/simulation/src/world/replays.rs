@@ -19,11 +19,9 @@ use geo_link_core::{
     limits::FRAME_BYTES_MAX,
     stream::{FrameKind, Inbox},
 };
-use node_core::{
-    cluster::{Run, ShardIncarnation},
-    slot::SlotSet,
-    store::{Changes, FeedItem, Intake, Seen},
-};
+use node_cluster::{Run, ShardIncarnation};
+use node_protocol::slot::SlotSet;
+use node_store::{Changes, FeedItem, Intake, Seen};
 use rand::RngExt;
 use sim_wan::model::ConnectionId;
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, net::TcpListener, thread};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until, until_follows, with_lab, with_released_lab};
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 use redis::{Connection, cmd};
 
 use crate::wire::Wire;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use meridian_tests::{LoneNode, until};
-use node_core::resp::Value;
+use node_protocol::resp::Value;
 
 use crate::wire::Wire;
 

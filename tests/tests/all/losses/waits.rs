@@ -6,7 +6,7 @@ use clock::{Stamp, Time};
 use meridian_tests::{
     Frozen, Lab, Node, Region, fail_over, key_of, kill, members, operate, until, until_feeds, until_follows, with_lab,
 };
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 use redis::{Connection, cmd};
 use serde_json::json;
 

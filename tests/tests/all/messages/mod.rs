@@ -5,7 +5,7 @@ use meridian_tests::{
     Node, Region, Release, fail_over, is_missing, key_of, kill, members, node_js, of_one_node, operate, until,
     with_lab, with_released_lab,
 };
-use node_core::slot::SLOTS;
+use node_protocol::slot::SLOTS;
 
 use crate::wire::Wire;
 

@@ -16,7 +16,7 @@ use meridian_tests::{
     Builds, Lab, ListedNode, Load, Node, Promise, Region, Release, entries, fail_over, members, note, of_one_node,
     read_json, until, until_follows, until_gone, until_same_entries, verify, with_released_lab,
 };
-use node_core::slot::{SLOTS, Slot};
+use node_protocol::slot::{SLOTS, Slot};
 use serde_json::Value;
 
 const WRITERS: usize = 2;

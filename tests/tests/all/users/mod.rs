@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use meridian_tests::{DEADLINE, until};
-use node_core::resp::{Value, value::Decoder};
+use node_protocol::resp::{Value, value::Decoder};
 
 /// A region of two primaries, each with a proxy port.
 const TWO_SHARDS: &[&str] =

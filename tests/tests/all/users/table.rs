@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail, ensure};
 use meridian_tests::{LoneNode, Seed, with_lab};
-use node_core::{
+use node_protocol::{
     command_table::{Command, Flags, TABLE},
     resp::Value,
 };
@@ -168,8 +168,8 @@ impl Trial {
             if all.contains(CANARY) || all.contains("hidden:") || *is_forbidden && is_served {
                 bail!("{words:?} ({path:?}, database {database}) got {all}");
             }
-            let args: node_core::resp::ArgsBuf = words.iter().collect();
-            let command = node_core::command_table::resolve(args.as_args()).ok().filter(|row| !row.keys.is_empty());
+            let args: node_protocol::resp::ArgsBuf = words.iter().collect();
+            let command = node_protocol::command_table::resolve(args.as_args()).ok().filter(|row| !row.keys.is_empty());
             self.served.extend(command.filter(|_| is_served).map(|row| row.name));
         }
         ensure!(

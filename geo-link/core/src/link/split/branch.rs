@@ -9,7 +9,7 @@ use std::{
 };
 
 use clock::{Now, Origin, RegionId};
-use node_core::store::{FeedItem, Polled, SeenTable};
+use node_store::{FeedItem, Polled, SeenTable};
 
 use super::Owner;
 use crate::{

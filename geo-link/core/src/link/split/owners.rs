@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use node_core::slot::{Slot, SlotRange, SlotSet};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 /// A primary and its slots.
 #[derive(Clone, Debug, PartialEq, Eq)]

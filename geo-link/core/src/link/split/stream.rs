@@ -3,10 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{
-    slot::{SlotRange, SlotSet},
-    store::{FeedItem, SeenTable},
-};
+use node_protocol::slot::{SlotRange, SlotSet};
+use node_store::{FeedItem, SeenTable};
 
 use super::{
     Owner, Owners,

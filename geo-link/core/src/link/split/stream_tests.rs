@@ -3,10 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use clock::{Incarnation, Now, Origin, RegionId, Time};
-use node_core::{
-    slot::{Slot, SlotRange},
-    store::{Claim, FeedItem, SeenTable},
-};
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{Claim, FeedItem, SeenTable};
 
 use super::{Owner, Owners, Split, SplitEvent, SplitOptions};
 use crate::{

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use clock::{Origin, Stamp, Time};
 use integer_encoding::VarInt;
-use node_core::{
+use node_protocol::{
     database::Database,
     slot::{Slot, SlotRange, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Piece, Record, Seen, State, Terms},
 };
+use node_store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Piece, Record, Seen, State, Terms};
 
 use super::{BodyError, COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
 use crate::stream::row::{BASE, ORIGINS_READ_MAX, sent_base};

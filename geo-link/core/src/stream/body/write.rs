@@ -2,10 +2,8 @@
 
 use clock::{Origin, Stamp};
 use integer_encoding::VarInt;
-use node_core::{
-    slot::{Slot, SlotSet},
-    store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms},
-};
+use node_protocol::slot::{Slot, SlotSet};
+use node_store::{Change, Expiry, FeedItem, Fill, Flush, Part, Record, Seen, State, Terms};
 
 use super::{COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Items, Last, TimeRange, kind};
 use crate::{

@@ -18,7 +18,7 @@ use bus::{Bus, CallError, Channel};
 use clock::{OsClock, RegionId};
 use config::NodeConfig;
 use meridian_node::cluster::Cluster;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Founder, Health, Joins, MapCommand, NodeId, Refused,
     control::{Request, Response},
     sequencer::limits::CHANGE_MAX,

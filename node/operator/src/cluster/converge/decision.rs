@@ -16,7 +16,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Health, NodeId, Role, ShardId,
     control::{GroupStatus, Introduction},
     placement::Share,

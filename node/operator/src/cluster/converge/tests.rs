@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clock::Time;
-use node_core::cluster::{
+use node_cluster::{
     ClusterMap, Founder, Id, Joins, MapCommand, NodeId, Role, ShardId,
     control::{GroupStatus, Introduction},
 };

@@ -38,10 +38,8 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use clock::Stamp;
-use node_core::{
-    slot::Slot,
-    store::{Seen, Version},
-};
+use node_protocol::slot::Slot;
+use node_store::{Seen, Version};
 
 use crate::region::replies::{Row, SlotRows};
 

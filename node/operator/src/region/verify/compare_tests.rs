@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
-use node_core::{
-    slot::Slot,
-    store::{Expiry, Kind, Outcome, Seen, Version, merge},
-};
+use node_protocol::slot::Slot;
+use node_store::{Expiry, Kind, Outcome, Seen, Version, merge};
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::{Difference, Pending, Row, SlotRows, What, compare};

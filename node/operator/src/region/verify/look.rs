@@ -13,11 +13,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use node_core::{
-    limits::DIGEST_BUCKETS_MAX,
-    slot::{SLOTS, Slot, SlotRange},
-    store::{Digest, Sections, bucket_of},
-};
+use node_protocol::slot::{SLOTS, Slot, SlotRange};
+use node_store::{Digest, Sections, bucket_of, limits::DIGEST_BUCKETS_MAX};
 use tokio::time::{Duration, Instant, sleep};
 
 use super::compare::{Difference, Pending};
@@ -222,7 +219,7 @@ fn covering_range(runs: impl Iterator<Item = (u16, u16)>) -> Option<SlotRange> {
 
 #[cfg(test)]
 mod tests {
-    use node_core::store::{Digest, Record, State};
+    use node_store::{Digest, Record, State};
 
     use super::{covering_range, differing};
 

@@ -17,7 +17,7 @@ use std::{
     time::Instant,
 };
 
-use node_core::store::{Kind, Seen};
+use node_store::{Kind, Seen};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -239,10 +239,8 @@ async fn merge(region: &mut Region, key: &[u8], record: &Fetched, seen: Option<&
 #[cfg(test)]
 mod tests {
     use clock::Stamp;
-    use node_core::{
-        slot::Slot,
-        store::{Kind, Seen, Version},
-    };
+    use node_protocol::slot::Slot;
+    use node_store::{Kind, Seen, Version};
 
     use super::{super::compare::What, Difference, Findings, Mended, Merged};
 

@@ -1,6 +1,7 @@
 //! Describes the result of a comparison, for a person or for a program.
 
-use node_core::{database::Database, store::Version};
+use node_protocol::database::Database;
+use node_store::Version;
 use serde_json::{Value, json};
 
 use super::{compare::Difference, look::Findings};

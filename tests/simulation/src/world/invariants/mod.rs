@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 
 pub(super) use bounds::{BATCH_BYTES, WINDOW_BYTES};
 use clock::{Stamp, Time};
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 use super::{World, verdict::Keys};
 use crate::region::{Process, Written};

@@ -3,7 +3,7 @@
 //! A primary that loses its lease stops accepting writes before another one is promoted. So when a node has answered a
 //! client, no other node may accept a write to the same slot at that moment.
 
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 
 use super::World;
 

@@ -1,6 +1,6 @@
 //! At rest every replica has the same data as its primary.
 
-use node_core::slot::Slot;
+use node_protocol::slot::Slot;
 use scenario::history::Kind;
 
 use super::{Keys, World};

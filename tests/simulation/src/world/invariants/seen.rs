@@ -7,7 +7,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use clock::{Origin, Time};
-use node_core::{cluster::Assignment, slot::SlotSet, store::Store};
+use node_cluster::Assignment;
+use node_protocol::slot::SlotSet;
+use node_store::Store;
 use scenario::{
     history::{Key, Kind},
     load::Load,

@@ -1,0 +1,183 @@
+//! What other nodes have acknowledged of the data that this node feeds them.
+//!
+//! A primary keeps this for its replicas, and once more for the primaries that take slots from it. A follower has
+//! everything *until* a time once it has acknowledged a batch that ended in a watermark of that time: then it has
+//! applied every record that this primary stamped up to that time, in every slot. A replica reports the same time to
+//! the leader. So the time that WAIT relies on also decides which replica becomes the successor.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clock::Time;
+
+use super::{
+    id::{Epoch, NodeId},
+    transfers::Following,
+};
+
+/// What a primary knows about one of its followers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Follower {
+    /// The epoch at which the slots that it is fed began to move to it; the default epoch for a replica.
+    /// Acknowledgements of an earlier feed do not count for this one.
+    pub since: Epoch,
+    /// Whether it is connected and has everything that existed when it connected.
+    pub is_online: bool,
+    /// The time up to which it has everything; zero if it never had a full copy.
+    pub until: Time,
+    /// The number of log changes that it has.
+    pub offset: u64,
+    /// It has everything that the log contained at this moment of the primary's monotonic time, from any origin.
+    pub as_of: Duration,
+    /// When it last acknowledged something, in monotonic time.
+    pub heard: Duration,
+}
+
+/// The end of a batch that ended in a watermark: what a follower has once it has acknowledged the batch.
+#[derive(Clone, Copy, Debug)]
+pub struct Settled {
+    /// Everything that this node stamped up to this time has been sent.
+    pub until: Time,
+    /// The number of log changes that have been read.
+    pub offset: u64,
+    /// Everything that the log contained at this moment of monotonic time has been sent.
+    pub as_of: Duration,
+}
+
+/// The followers of a primary; see the module documentation.
+#[derive(Clone, Debug, Default)]
+pub struct Followers(BTreeMap<NodeId, Follower>);
+
+impl Followers {
+    /// Adds a replica, connected or not, or the target of a move that began at `since`.
+    pub fn expect(&mut self, node: NodeId, since: Epoch) {
+        let follower = self.0.entry(node).or_default();
+        if follower.since != since {
+            *follower = Follower { since, ..Follower::default() };
+        }
+    }
+
+    /// Removes a follower.
+    pub fn remove(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
+    /// Removes all followers.
+    pub fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Records that a follower has acknowledged a batch, at `heard`.
+    pub fn acknowledged(&mut self, node: NodeId, since: Epoch, settled: Settled, heard: Duration) {
+        let Settled { until, offset, as_of } = settled;
+        if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
+            *follower = Follower { since, is_online: true, until: follower.until.max(until), offset, as_of, heard };
+        }
+    }
+
+    /// Records that a follower is no longer connected. What it has acknowledged still counts.
+    pub fn lost(&mut self, node: NodeId, since: Epoch) {
+        if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
+            follower.is_online = false;
+        }
+    }
+
+    /// Returns all followers, ordered by id.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (NodeId, &Follower)> {
+        self.0.iter().map(|(node, follower)| (*node, follower))
+    }
+
+    /// Returns what slot transfers need to know of each follower.
+    pub fn following(&self) -> Vec<Following> {
+        self.0.values().map(|&Follower { is_online, as_of, .. }| Following { is_online, as_of }).collect()
+    }
+
+    /// Returns how many followers have everything up to a time.
+    pub fn count(&self, until: Time) -> usize {
+        self.0.values().filter(|follower| follower.until >= until).count()
+    }
+
+    /// Returns how many followers are connected and have acknowledged something within `lag_max`.
+    pub fn online(&self, now: Duration, lag_max: Duration) -> usize {
+        let is_good = |follower: &&Follower| follower.is_online && now.saturating_sub(follower.heard) <= lag_max;
+        self.0.values().filter(is_good).count()
+    }
+
+    /// Returns the time up to which all followers have everything; none if there are no followers.
+    pub fn least(&self) -> Option<Time> {
+        self.0.values().map(|follower| follower.until).min()
+    }
+
+    /// Returns whether a follower of this feed is connected, and has everything that existed when it connected.
+    pub fn is_online(&self, node: NodeId, since: Epoch) -> bool {
+        self.has_all_as_of(node, since, Duration::ZERO)
+    }
+
+    /// Returns whether a connected follower has everything that the log contained at a moment of this node's monotonic
+    /// time. For the target of a move, only the moving slots count.
+    pub fn has_all_as_of(&self, node: NodeId, since: Epoch, moment: Duration) -> bool {
+        let has_all = |follower: &Follower| follower.since == since && follower.is_online && follower.as_of >= moment;
+        self.0.get(&node).is_some_and(has_all)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use clock::Time;
+
+    use super::{Followers, Settled};
+    use crate::{Epoch, Id, NodeId};
+
+    fn settled(ms: u64) -> Settled {
+        Settled { until: at(ms), offset: 7, as_of: Duration::ZERO }
+    }
+
+    const REPLICA: Epoch = Epoch(0);
+
+    fn node(number: u8) -> NodeId {
+        NodeId(Id::from_bytes([number; 20]))
+    }
+
+    fn at(ms: u64) -> Time {
+        Time::from_unix_ms(ms)
+    }
+
+    #[test]
+    fn acknowledgements_count_after_the_connection_is_lost() {
+        let mut followers = Followers::default();
+        [1, 2].into_iter().for_each(|number| followers.expect(node(number), REPLICA));
+        assert_eq!((followers.count(at(1)), followers.least()), (0, Some(Time::ZERO)));
+        followers.acknowledged(node(1), REPLICA, settled(5), Duration::from_secs(1));
+        followers.lost(node(1), REPLICA);
+        assert_eq!((followers.count(at(5)), followers.count(at(6))), (1, 0));
+        assert_eq!(followers.online(Duration::from_secs(1), Duration::from_secs(10)), 0);
+    }
+
+    #[test]
+    fn silent_replica_is_not_online() {
+        let mut followers = Followers::default();
+        followers.expect(node(1), REPLICA);
+        followers.acknowledged(node(1), REPLICA, settled(5), Duration::from_secs(1));
+        assert_eq!(followers.online(Duration::from_secs(11), Duration::from_secs(10)), 1);
+        assert_eq!(followers.online(Duration::from_secs(12), Duration::from_secs(10)), 0);
+    }
+
+    #[test]
+    fn acknowledgements_of_one_move_do_not_count_for_the_next() {
+        let mut movers = Followers::default();
+        movers.expect(node(1), Epoch(5));
+        movers.acknowledged(node(1), Epoch(5), settled(5), Duration::from_secs(1));
+        assert!(movers.is_online(node(1), Epoch(5)) && !movers.is_online(node(1), Epoch(6)));
+        movers.expect(node(1), Epoch(6));
+        movers.acknowledged(node(1), Epoch(5), settled(6), Duration::from_secs(1));
+        assert!(!movers.is_online(node(1), Epoch(6)));
+    }
+
+    #[test]
+    fn unknown_replica_is_not_counted() {
+        let mut followers = Followers::default();
+        followers.acknowledged(node(9), REPLICA, settled(5), Duration::from_secs(1));
+        assert_eq!((followers.count(at(1)), followers.least()), (0, None));
+    }
+}

@@ -1,8 +1,0 @@
-//! Sets of regions, with one bit for each id.
-
-use clock::RegionId;
-
-/// Returns the bit of a region in a set of regions.
-pub(in crate::store) const fn bit(region: RegionId) -> u64 {
-    1 << region.number()
-}

@@ -1,0 +1,315 @@
+//! A client's write to a collection. All its changes have one stamp.
+
+use clock::{Stamp, Time};
+use smallvec::SmallVec;
+
+use super::{
+    Collection,
+    ending::Ending,
+    head::{just_under, last_at},
+    leaf::Member,
+    name::Name,
+    order::Shape,
+    tally::Tally,
+    trim::TRIMMABLE,
+    view::View,
+};
+use crate::{limits::RETURNS_AWAITED, records::Expiry, types::sum::Amount};
+
+/// Who else gets the changes of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+pub(crate) enum Sharing {
+    /// No other node. A removed member is forgotten at once.
+    Alone,
+    /// The nodes that copy this one.
+    Copies,
+    /// Those, and other regions that only hear of the changes, or that may have members which this one must not.
+    Notices,
+    /// Other regions, which may have members that this one lacks.
+    Regions,
+}
+
+/// Changes a collection. If there is none, it looks empty, and the first member creates it.
+#[derive(Debug)]
+pub struct Edit<'e> {
+    collection: &'e mut Collection,
+    shape: Shape,
+    stamp: Stamp,
+    now: Time,
+    /// See [`settled`](Self::settled).
+    settled: Time,
+    /// See [`born_at`](Self::born_at).
+    birth: Time,
+    sharing: Sharing,
+    /// Whether readers see the members. If not, they are incomplete, or have expired.
+    is_served: bool,
+    has_written: bool,
+}
+
+impl<'e> Edit<'e> {
+    /// Begins a write. `stamp` is above all of the collection, unless the same change has written to the key before.
+    pub(crate) fn new(
+        collection: &'e mut Collection,
+        shape: Shape,
+        (stamp, now, settled): (Stamp, Time, Time),
+        sharing: Sharing,
+        is_served: bool,
+    ) -> Self {
+        Self { collection, shape, stamp, now, settled, birth: Time::ZERO, sharing, is_served, has_written: false }
+    }
+
+    /// Sets when the origin of the write has begun.
+    pub(crate) const fn born_at(self, birth: Time) -> Self {
+        Self { birth, ..self }
+    }
+
+    /// Returns the number of this run of a primary, with its origin in the low 16 bits. The origin alone is not enough:
+    /// a node that has lost its state directory uses an old one, until another region objects.
+    pub const fn writer(&self) -> u64 {
+        (self.birth.unix_ms() & 0xffff) << 16 | self.stamp.origin.bits() as u64
+    }
+
+    /// Returns whether no other node gets the key.
+    pub fn is_alone(&self) -> bool {
+        self.sharing == Sharing::Alone
+    }
+
+    /// Returns the members, with the changes so far.
+    #[inline]
+    pub fn view(&self) -> View<'_> {
+        if self.is_served { self.collection.members.view_at(self.now) } else { View::empty(self.shape) }
+    }
+
+    /// Returns the stamp of the write. Earlier writes of the same script or transaction may have it, too.
+    pub const fn stamp(&self) -> Stamp {
+        self.stamp
+    }
+
+    /// Returns whether the origin of this write has last changed a member.
+    pub fn is_own(&self, name: &[u8]) -> bool {
+        self.view().member(name).is_some_and(|member| member.stamp.origin == self.stamp.origin)
+    }
+
+    /// Returns whether other regions write to the key, too.
+    pub fn is_shared(&self) -> bool {
+        self.sharing >= Sharing::Notices
+    }
+
+    /// Returns the time of the write. Where another node may take over, it is that of the stamp, which never goes back.
+    pub fn time(&self) -> Time {
+        if self.sharing == Sharing::Alone { self.now } else { self.stamp.time }
+    }
+
+    /// Returns a time up to which the writes of all regions have arrived. Except in a stream, they have everywhere.
+    pub const fn settled(&self) -> Time {
+        self.settled
+    }
+
+    /// Sets the value of a member. Returns whether the member is new.
+    #[inline]
+    pub fn put<'n>(&mut self, name: impl Into<Name<'n>>, value: &'n [u8]) -> bool {
+        let was_served = self.begin_put();
+        !(self.set(Member::plain(name, Some(value), self.stamp)) && was_served)
+    }
+
+    /// Sets the value of a field, and when it expires.
+    pub fn put_field(&mut self, name: &[u8], value: &[u8], expiry: Option<Expiry>) {
+        self.begin_put();
+        let tally = &Ending::of_write(expiry);
+        self.collection.members.set(Member { tally, ..Member::plain(name, Some(value), self.stamp) });
+    }
+
+    /// Changes when a field expires, if it is there. That has no effect if another region has removed the field, or has
+    /// set it anew.
+    pub fn set_field_expiry(&mut self, name: &[u8], expiry: Option<Expiry>) {
+        let Some(value) = self.view().value(name) else { return };
+        if !self.is_shared() {
+            // A plain write takes less memory.
+            return self.put_field(name, &Amount::from_slice(value), expiry);
+        }
+        self.begin_write();
+        let Collection { head, members } = self.collection;
+        let mut tally = Tally::of(members.view().member(name));
+        tally.end_expired(self.now, self.stamp);
+        tally.set_expiry(expiry, self.stamp, head.gone);
+        tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
+    }
+
+    /// Replaces what is known of a member. Returns whether it was live, and had not expired.
+    #[inline]
+    fn set(&mut self, member: Member<'_>) -> bool {
+        let members = &mut self.collection.members;
+        let is_hidden = members.has_endings && members.view_at(self.now).value(&member.name).is_none();
+        members.set_latest(member) && !is_hidden
+    }
+
+    /// Adds an amount to the number in a member, so that the increments of other regions count as well. `sum` is the
+    /// result by the [view](Self::view). Returns the new value. It differs from `sum` if floats round
+    /// differently, or if increments have arrived that readers did not see yet. A field keeps its expiry.
+    pub fn add(&mut self, name: &[u8], amount: &[u8], sum: &[u8]) -> Amount {
+        self.begin_put();
+        let members = &mut self.collection.members;
+        let counted = || {
+            let mut tally = Tally::of(members.view().member(name));
+            tally.end_expired(self.now, self.stamp);
+            tally.add(self.shape, amount, self.stamp, self.settled)?.write(self.shape)
+        };
+        let written = (self.sharing == Sharing::Regions).then(counted).flatten();
+        let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());
+        let plain = Member { tally: &kept, ..Member::plain(name, Some(sum), self.stamp) };
+        let member = written.as_ref().map_or(plain, |it| it.member(name));
+        members.set(member);
+        member.value.unwrap_or(sum).into()
+    }
+
+    /// Puts members, given by their names and values in turn. Returns how many are new.
+    pub fn put_all<'w>(&mut self, mut words: impl Iterator<Item = &'w [u8]>) -> usize {
+        std::iter::from_fn(|| words.next().zip(words.next())).filter(|(name, value)| self.put(*name, value)).count()
+    }
+
+    /// Puts pending entries of a stream that have one value. Their names ascend. Most need no search of their own.
+    pub fn put_pending(&mut self, names: &[&[u8]], value: &[u8]) {
+        self.begin_put();
+        self.collection.members.set_pending(names, value, self.stamp);
+    }
+
+    /// As [`put`](Self::put), but a member that has this value is only written if another region may have changed it.
+    pub fn ensure(&mut self, name: &[u8], value: &[u8]) -> bool {
+        (self.sharing == Sharing::Regions || self.view().value(name) != Some(value)) && self.put(name, value)
+    }
+
+    /// As [`ensure`](Self::ensure), for a member that is known to have this value.
+    pub fn confirm(&mut self, name: &[u8], value: &[u8]) {
+        if self.sharing == Sharing::Regions {
+            self.put(name, value);
+        }
+    }
+
+    /// Removes a member, even if only another region has it, or a former primary. Returns whether it was here.
+    pub fn remove(&mut self, name: &[u8]) -> bool {
+        let may_return = || self.sharing == Sharing::Copies && self.stamp.time < self.birth.after(RETURNS_AWAITED);
+        (self.sharing >= Sharing::Notices || may_return() || self.view().value(name).is_some()) && self.take(name)
+    }
+
+    /// Removes the member of a rank, after showing its name and its value to `look`.
+    #[inline]
+    pub fn pop<T>(&mut self, rank: usize, look: impl FnOnce(&[u8], &[u8]) -> T) -> Option<T> {
+        let (name, value) = self.view().element_at(rank)?;
+        let (seen, name) = (look(&name, value), SmallVec::<[u8; 32]>::from_slice(&name));
+        self.take(&name);
+        Some(seen)
+    }
+
+    /// Removes the members of a stream that the trim with this name ends, even those that only another region has.
+    pub fn trim(&mut self, trim: &[u8]) {
+        if self.sharing == Sharing::Alone {
+            self.begin_write();
+            self.collection.head.gone = self.stamp;
+            return self.collection.members.forget_through(TRIMMABLE, &trim[1..], |_| true);
+        }
+        self.put(trim, b"");
+        // A trim leaves the members with its own stamp.
+        let rank = self.view().rank_of(&[TRIMMABLE]);
+        while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name[1..] <= trim[1..]) {
+            self.take(&SmallVec::<[u8; 32]>::from_slice(name));
+        }
+    }
+
+    #[inline]
+    fn take(&mut self, name: &[u8]) -> bool {
+        self.begin_write();
+        let Collection { head, members } = self.collection;
+        if self.sharing == Sharing::Alone {
+            head.gone = self.stamp;
+            return members.forget(name);
+        }
+        self.set(Member::plain(name, None, self.stamp)) && self.is_served
+    }
+
+    /// Ends all members and the expiry, also those that have not arrived yet, as a delete does.
+    pub fn clear(&mut self) {
+        self.begin_write();
+        self.collection.members.reset(self.shape);
+        self.collection.clear(just_under(self.stamp));
+        let head = &mut self.collection.head;
+        (head.expiry_stamp, head.expiry, self.is_served) = (Stamp::ZERO, None, false);
+    }
+
+    /// Changes when the collection expires. It has to have a member.
+    pub fn set_expiry(&mut self, expiry: Option<Expiry>) {
+        self.begin_write();
+        (self.collection.head.expiry_stamp, self.collection.head.expiry) = (self.stamp, expiry);
+    }
+
+    /// Creates a large collection whose only member stands in for those that will come.
+    pub(crate) fn hold_place(&mut self, expiry: Option<Expiry>) {
+        self.put(b"", b"");
+        self.collection.members.enlarge();
+        if expiry.is_some() {
+            self.set_expiry(expiry);
+        }
+    }
+
+    /// Ends the write. Returns whether it has changed anything.
+    pub(crate) fn finish(mut self) -> bool {
+        if self.has_written && self.is_served && self.collection.head.expiry.is_some() {
+            let (is_emptied, head) = (self.view().is_empty(), &mut self.collection.head);
+            if is_emptied {
+                self.set_expiry(None);
+            } else if head.end().is_some_and(|end| end < self.stamp) {
+                // Stamps are ahead of the clock. The expiry has to end this write all the same.
+                head.expiry_stamp = self.stamp;
+            }
+        }
+        self.has_written
+    }
+
+    /// Returns whether readers have seen the collection so far.
+    #[inline]
+    fn begin_put(&mut self) -> bool {
+        let was_served = self.is_served;
+        self.begin_write();
+        if !was_served {
+            self.create();
+        }
+        was_served
+    }
+
+    #[inline]
+    fn begin_write(&mut self) {
+        if std::mem::replace(&mut self.has_written, true) {
+            return;
+        }
+        let (collection, under) = (&mut *self.collection, just_under(self.stamp));
+        // The same change may have deleted the key.
+        collection.head.cleared = collection.head.cleared.min(under);
+        if collection.members.shape != self.shape {
+            collection.members.reset(self.shape);
+            collection.clear(collection.head.top.min(under));
+        }
+        (collection.head.top, collection.head.late) = (self.stamp, 0);
+        collection.head.note(self.stamp);
+    }
+
+    /// Begins a collection that no reader has seen.
+    #[cold]
+    fn create(&mut self) {
+        let (collection, under) = (&mut *self.collection, just_under(self.stamp));
+        if collection.head.is_lacking() {
+            // Later writes are here or on their way, and stay.
+            let dropped = collection.head.lacks.greatest().max(last_at(collection.head.lost));
+            collection.clear(dropped.min(under));
+            (collection.head.lacks, collection.head.lost, collection.head.copied) = Default::default();
+            collection.head.is_anew = true;
+        }
+        let has_expired = collection.head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
+        if let Some(end) = collection.head.end().filter(|_| has_expired) {
+            collection.clear(end.min(under));
+            collection.head.is_anew = true;
+        }
+        if collection.head.expiry.is_some() && (has_expired || collection.members.view_at(self.now).is_empty()) {
+            (collection.head.expiry_stamp, collection.head.expiry) = (self.stamp, None);
+        }
+        (collection.head.born, collection.head.named, self.is_served) = (self.stamp, self.stamp, true);
+    }
+}

@@ -1,0 +1,289 @@
+//! The head of a collection: all that is known of it beside its members.
+
+use clock::{Origin, Stamp, Time};
+use smallvec::SmallVec;
+
+use super::{
+    coding::{Reader, put_number, put_stamp},
+    order::Place,
+};
+use crate::{limits::COLLECTION_ORIGINS_MAX, records::Expiry};
+
+/// See the [module above](super) for the rules. A stamp that is zero stands for none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    /// The latest write. It decides the shape.
+    pub(crate) top: Stamp,
+    /// Everything up to here has ended.
+    pub(crate) cleared: Stamp,
+    /// The key's own floor: a member that was removed up to here may be forgotten.
+    pub(crate) gone: Stamp,
+    /// The latest creation that has arrived.
+    pub(crate) born: Stamp,
+    /// The latest creation that any change has named.
+    pub(crate) named: Stamp,
+    /// The latest change of the expiry.
+    pub(crate) expiry_stamp: Stamp,
+    /// In a counter, the latest [part](crate::Part) of the string whose stamp the expiry has. It ends with that
+    /// string, so it cannot be the stamp of the expiry.
+    pub(crate) extended: Stamp,
+    /// A node that has not seen this stamp gets a whole copy: it may hold members that have ended here.
+    pub(crate) resent: Stamp,
+    pub(crate) expiry: Option<Expiry>,
+    /// Whether it was a write after an eviction or an expiry that has last cleared the key.
+    pub(crate) is_anew: bool,
+    /// The latest write of each origin.
+    pub(crate) latest: Stamps,
+    /// For each origin, the latest write that was dropped here, or has never come.
+    pub(crate) lacks: Stamps,
+    /// Writes of any origin up to this time may have been dropped here.
+    pub(crate) lost: Time,
+    /// Up to where a copy has arrived that will end the lack. This field and the next ones are never sent.
+    pub(crate) copied: Option<Place>,
+    /// The number of changes that have left the greatest stamp as it was.
+    pub(crate) late: u16,
+    /// Whether the key is queued for forgetting its removed members.
+    pub(crate) is_queued: bool,
+}
+
+/// The greatest stamp of each of some origins.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stamps(pub(crate) SmallVec<[Stamp; 2]>);
+
+impl Stamps {
+    /// Adds a stamp. Returns whether it is the greatest of its origin, and was not there.
+    #[inline]
+    pub(crate) fn note(&mut self, stamp: Stamp) -> bool {
+        match self.0.iter_mut().find(|known| known.origin == stamp.origin) {
+            Some(known) if *known >= stamp => return false,
+            Some(known) => *known = stamp,
+            None => self.0.push(stamp),
+        }
+        true
+    }
+
+    /// Returns whether this stamp or a later one of its origin is there.
+    pub(crate) fn covers(&self, stamp: Stamp) -> bool {
+        self.iter().any(|known| known.origin == stamp.origin && known >= stamp)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Stamp> {
+        self.0.iter().copied()
+    }
+
+    pub(crate) fn greatest(&self) -> Stamp {
+        self.iter().max().unwrap_or(Stamp::ZERO)
+    }
+}
+
+/// The bits of the fields that are written, after those of the single stamps.
+const EXPIRY: u64 = 1 << 8;
+const ANEW: u64 = 1 << 9;
+const LACKS: u64 = 1 << 10;
+const LOST: u64 = 1 << 11;
+const COPIED: u64 = 1 << 12;
+const LATE: u64 = 1 << 13;
+const QUEUED: u64 = 1 << 14;
+
+impl Head {
+    /// The head of a key of which nothing is known.
+    pub(crate) const EMPTY: Self = Self {
+        top: Stamp::ZERO,
+        cleared: Stamp::ZERO,
+        gone: Stamp::ZERO,
+        born: Stamp::ZERO,
+        named: Stamp::ZERO,
+        expiry_stamp: Stamp::ZERO,
+        extended: Stamp::ZERO,
+        resent: Stamp::ZERO,
+        expiry: None,
+        is_anew: false,
+        latest: Stamps(SmallVec::new_const()),
+        lacks: Stamps(SmallVec::new_const()),
+        lost: Time::ZERO,
+        copied: None,
+        late: 0,
+        is_queued: false,
+    };
+
+    /// Returns the head of the counter that stands for a string.
+    pub(super) fn of_string(stamp: Stamp, expiry: Option<Expiry>) -> Self {
+        let (cleared, latest) = (just_under(stamp), Stamps([stamp].into_iter().collect()));
+        Self { top: stamp, cleared, born: stamp, named: stamp, expiry_stamp: stamp, expiry, latest, ..Self::EMPTY }
+    }
+
+    /// Returns a stamp that no other one of the collection exceeds. It is the stamp of its entry.
+    #[inline]
+    pub(crate) fn greatest(&self) -> Stamp {
+        // `top` is nearly always the greatest, and then the times alone decide.
+        let later = |one: Stamp, other: Stamp| if other.time < one.time || other == one { one } else { one.max(other) };
+        let single = [self.cleared, self.gone, self.resent].into_iter().fold(self.top, later);
+        self.lacks.iter().fold(self.latest.iter().fold(single, later), later)
+    }
+
+    /// Returns the stamp of the latest write or delete.
+    pub(crate) fn written(&self) -> Stamp {
+        self.top.max(self.latest.greatest())
+    }
+
+    /// Returns whether something is missing here that has not ended.
+    #[inline]
+    pub(crate) fn is_lacking(&self) -> bool {
+        // A write that replaces its key has the same time as what it clears.
+        let is_replacement_lost = self.lost == self.named.time && self.named > self.cleared;
+        !self.lacks.0.is_empty() || self.lost > self.cleared.time || is_replacement_lost
+    }
+
+    /// Returns the time before which a node cannot do with changes alone; zero if there is none.
+    pub(crate) fn whole_under(&self) -> Time {
+        self.resent.time.max(if self.cleared < self.gone { self.gone.time } else { Time::ZERO })
+    }
+
+    /// Returns whether a creation has arrived, or none is to come.
+    #[inline]
+    pub(crate) fn has_begun(&self, has_seen: impl FnOnce(Stamp) -> bool) -> bool {
+        let may_have_come = || !self.is_hollow() || self.named <= self.gone;
+        self.born > self.cleared || self.named <= self.cleared || may_have_come() && has_seen(self.named)
+    }
+
+    /// Returns whether no write has arrived, although pieces may have named some.
+    pub(super) fn is_hollow(&self) -> bool {
+        self.latest.0.is_empty()
+    }
+
+    /// Returns the stamp up to which the expiry ends everything.
+    pub(crate) fn end(&self) -> Option<Stamp> {
+        let time = Time::from_unix_ms(self.expiry?.unix_ms().saturating_add(1));
+        Some(self.expiry_stamp.max(Stamp { time, origin: self.expiry_stamp.origin }))
+    }
+
+    /// Notes a write. Returns whether it is the latest of its origin, and was not known.
+    #[inline]
+    pub(super) fn note(&mut self, stamp: Stamp) -> bool {
+        let is_new = self.latest.note(stamp);
+        if self.latest.0.len() > COLLECTION_ORIGINS_MAX {
+            // A whole copy is only taken from a source that has seen everything up to `gone`.
+            self.latest.0.sort_unstable();
+            self.gone = self.gone.max(self.latest.0.remove(0));
+        }
+        is_new
+    }
+
+    /// Notes that a write is missing here.
+    pub(crate) fn lack(&mut self, stamp: Stamp) {
+        if stamp > self.cleared && self.lacks.note(stamp) {
+            self.copied = None;
+        }
+        if self.lacks.0.len() > COLLECTION_ORIGINS_MAX {
+            self.lacks.0.sort_unstable();
+            self.lost = self.lost.max(self.lacks.0.remove(0).time.next());
+        }
+    }
+
+    /// Returns the single stamps. Each is written relative to the one before, since many are equal.
+    const fn stamps(&self) -> [Stamp; 8] {
+        [self.top, self.expiry_stamp, self.born, self.named, self.cleared, self.gone, self.extended, self.resent]
+    }
+
+    /// Appends the head, relative to the stamp of its entry or its item.
+    pub(super) fn write(&self, out: &mut Vec<u8>, greatest: Stamp) {
+        let stamps = self.stamps();
+        let others = [
+            self.expiry.is_some(),
+            self.is_anew,
+            !self.lacks.0.is_empty(),
+            self.lost > Time::ZERO,
+            self.copied.is_some(),
+            self.late > 0,
+            self.is_queued,
+        ];
+        let push = |fields: u64, is_present: bool| fields << 1 | u64::from(is_present);
+        let fields = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).rfold(others.into_iter().rfold(0, push), push);
+        put_number(out, fields);
+        let mut base = greatest;
+        for stamp in stamps.into_iter().filter(|stamp| *stamp != Stamp::ZERO) {
+            put_stamp(out, stamp, std::mem::replace(&mut base, stamp));
+        }
+        for list in [&self.latest, &self.lacks].into_iter().take(1 + usize::from(fields & LACKS != 0)) {
+            put_number(out, list.0.len() as u64);
+            list.iter().for_each(|stamp| put_stamp(out, stamp, greatest));
+        }
+        let expiry = self.expiry.map_or(0, Expiry::unix_ms).wrapping_sub(self.expiry_stamp.time.unix_ms());
+        for (field, number) in [(EXPIRY, expiry), (LOST, self.lost.ntp64()), (LATE, self.late.into())] {
+            if fields & field != 0 {
+                put_number(out, number);
+            }
+        }
+        self.copied.iter().for_each(|place| write_place(out, place));
+    }
+
+    /// Reads what [`write`](Self::write) has appended. Returns `None` if it is malformed.
+    pub(super) fn read(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
+        let (fields, mut stamps, mut base) = (bytes.number()?, [Stamp::ZERO; 8], greatest);
+        for (_, stamp) in stamps.iter_mut().enumerate().filter(|(bit, _)| fields >> bit & 1 == 1) {
+            *stamp = bytes.stamp(base)?;
+            base = *stamp;
+        }
+        let [top, expiry_stamp, born, named, cleared, gone, extended, resent] = stamps;
+        let (mut latest, mut lacks) = (Stamps::default(), Stamps::default());
+        for list in [&mut latest, &mut lacks].into_iter().take(1 + usize::from(fields & LACKS != 0)) {
+            for _ in 0..bytes.length().filter(|length| *length <= COLLECTION_ORIGINS_MAX)? {
+                list.0.push(bytes.stamp(greatest)?);
+            }
+        }
+        let mut number = |field| if fields & field == 0 { Some(0) } else { bytes.number() };
+        let (expiry, lost, late) = (number(EXPIRY)?, Time::from_ntp64(number(LOST)?), number(LATE)? as u16);
+        let expiry =
+            (fields & EXPIRY != 0).then(|| Expiry::at_unix_ms(expiry.wrapping_add(expiry_stamp.time.unix_ms())));
+        let copied = if fields & COPIED == 0 { None } else { Some(read_place(bytes)?) };
+        let (is_anew, is_queued) = (fields & ANEW != 0, fields & QUEUED != 0);
+        Some(Self {
+            top,
+            cleared,
+            gone,
+            born,
+            named,
+            expiry_stamp,
+            extended,
+            resent,
+            expiry,
+            is_anew,
+            latest,
+            lacks,
+            lost,
+            copied,
+            late,
+            is_queued,
+        })
+    }
+
+    /// As [`read`](Self::read), for a head that a peer has sent.
+    pub(super) fn read_sent(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
+        let is_shared = { *bytes }.number()? < COPIED;
+        let head = Self::read(bytes, greatest).filter(|_| is_shared)?;
+        (head.stamps().into_iter().chain([head.greatest()]).all(|stamp| stamp <= greatest)).then_some(head)
+    }
+}
+
+pub(super) fn write_place(out: &mut Vec<u8>, place: &Place) {
+    put_number(out, place.number);
+    put_number(out, place.name.len() as u64);
+    out.extend_from_slice(&place.name);
+}
+
+pub(super) fn read_place(bytes: &mut Reader<'_>) -> Option<Place> {
+    Some(Place { number: bytes.number()?, name: bytes.counted()?.into() })
+}
+
+/// Returns the stamp that comes just before this one. It is a bound, and belongs to no write.
+pub(super) fn just_under(stamp: Stamp) -> Stamp {
+    match Origin::from_bits(stamp.origin.bits() - 1) {
+        Ok(origin) => Stamp { origin, ..stamp },
+        Err(_) => last_at(Time::from_ntp64(stamp.time.ntp64().saturating_sub(1))),
+    }
+}
+
+/// Returns the greatest stamp with this time.
+pub(crate) fn last_at(time: Time) -> Stamp {
+    Stamp { time, origin: Origin::from_bits(u16::MAX).expect("the last region has every incarnation") }
+}

@@ -1,0 +1,468 @@
+//! Changes the members of a collection.
+//!
+//! A small collection is one leaf, which is stored in the entry of its key. When it outgrows that, it becomes a tree,
+//! and a sorted set gets a second tree with its ranks. In a hash, that tree has the fields that expire, and in a stream
+//! the pending entries by their consumers. It is derived, and never sent.
+
+use std::mem;
+
+use clock::{Stamp, Time};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::{
+    ending::{self, Expiries},
+    leaf::{Leaf, Member, Unpacking},
+    order::{Order, Place, Shape, Spot, number_of},
+    page::Page,
+    tally::Tally,
+    tree::{Node, Summary, purge_page},
+    trim::TRIM,
+    view::{Pair, View},
+};
+use crate::{
+    limits::{PACKED_BYTES_MAX, PACKED_MEMBERS_MAX},
+    records::Expiry,
+    types::stream::owner_of,
+};
+
+/// The members of a collection, with the removed ones that are not forgotten yet.
+#[derive(Debug)]
+pub(crate) struct Members {
+    pub(super) shape: Shape,
+    /// Whether a member may have an expiry, or have lapsed.
+    pub(super) has_endings: bool,
+    /// The members of a small collection. Only the counts of their summary are true.
+    packed: (Page, Summary),
+    large: Option<Box<Large>>,
+    /// How many items the log of the stripe has. Changed leaves note it.
+    pub(crate) touched: u64,
+    /// Trees that were replaced.
+    pub(crate) garbage: Garbage,
+}
+
+/// The members of a large collection.
+#[derive(Debug)]
+pub(super) struct Large {
+    /// All members, by their names.
+    pub(super) named: Node,
+    /// The live members of a sorted set, in the order of their values. The fields of a hash that expire, with their
+    /// expiries as values. The pending entries of a stream, with the numbers of their consumers as values.
+    pub(super) ranked: Node,
+    pub(super) digest: u64,
+    /// No member is earlier.
+    oldest: Time,
+    /// The stamp of the write that has moved the members here from another key. None of them counts as earlier.
+    pub(super) lifted: Option<Stamp>,
+    sifted: Option<Sifted>,
+}
+
+impl Large {
+    /// As [`Node::add_run`], for pending entries of a stream.
+    fn add_pending(&mut self, names: &[&[u8]], first: Member<'_>, touched: u64) -> usize {
+        let value = first.value.unwrap_or_default();
+        let Some(owner) = owner_of((&first.name, value)).map(u64::to_be_bytes) else { return 0 };
+        let added = &names[..self.named.add_run(Order::ByName, names, first, touched)];
+        self.digest = added.iter().fold(self.digest, |sum, name| sum.wrapping_add(digest_of((name, value), None)));
+        self.oldest = self.oldest.min(first.stamp.time);
+        let (ranked, mut rest) = (Member::plain(first.name, Some(&owner), Stamp::ZERO), added);
+        while !rest.is_empty() {
+            rest = &rest[self.ranked.add_run(Order::ByValue, rest, ranked, 0).max(1)..];
+        }
+        added.len()
+    }
+}
+
+/// The members that will outlast a delete. They are collected in steps while the collection is served as before, and
+/// follow its changes.
+#[derive(Debug)]
+struct Sifted {
+    after: Stamp,
+    /// Where the next step begins.
+    next: Option<Place>,
+    kept: Members,
+}
+
+impl Sifted {
+    fn forget(&mut self, name: &[u8], touched: u64) {
+        self.kept.touched = touched;
+        self.kept.forget(name);
+    }
+}
+
+/// Nodes that wait to be freed, so that dropping a large collection takes no time at once.
+#[derive(Debug, Default)]
+pub(crate) struct Garbage(Vec<Node>);
+
+impl Garbage {
+    #[inline]
+    pub(crate) fn take_over(&mut self, other: &mut Self) {
+        if !other.0.is_empty() {
+            self.0.append(&mut other.0);
+        }
+    }
+
+    fn add(&mut self, large: Large) {
+        self.0.extend([large.named, large.ranked]);
+        self.add_sifted(large.sifted);
+    }
+
+    fn add_sifted(&mut self, sifted: Option<Sifted>) {
+        sifted.and_then(|sifted| sifted.kept.large).into_iter().for_each(|large| self.add(*large));
+    }
+
+    /// Frees some nodes. Returns whether there are more.
+    #[inline]
+    pub(crate) fn free(&mut self, nodes_max: usize) -> bool {
+        for _ in 0..nodes_max {
+            let Some(node) = self.0.pop() else { return false };
+            node.free(&mut self.0);
+        }
+        !self.0.is_empty()
+    }
+}
+
+/// Returns what a live member adds to the digest of its collection.
+pub(super) fn digest_of((name, value): Pair<'_>, expiry: Option<Expiry>) -> u64 {
+    seeded_digest(xxh3_64(name), value, expiry)
+}
+
+#[inline]
+fn seeded_digest(name: u64, value: &[u8], expiry: Option<Expiry>) -> u64 {
+    xxh3_64_with_seed(value, name ^ expiry.map_or(0, Expiry::unix_ms))
+}
+
+impl Members {
+    pub(crate) fn new(shape: Shape) -> Self {
+        Self {
+            shape,
+            has_endings: false,
+            packed: Default::default(),
+            large: None,
+            touched: 0,
+            garbage: Garbage::default(),
+        }
+    }
+
+    /// Removes all members without a trace, and takes another shape.
+    #[inline]
+    pub(crate) fn reset(&mut self, shape: Shape) {
+        (self.shape, self.has_endings, self.packed.1) = (shape, false, Summary::default());
+        self.packed.0.bytes.clear();
+        if let Some(large) = self.large.take() {
+            self.garbage.add(*large);
+        }
+    }
+
+    /// Takes the members of a leaf that was [packed](Self::packed).
+    #[inline]
+    pub(super) fn unpack(&mut self, shape: Shape, [live, all]: [u8; 2], leaf: Leaf<'_>) {
+        self.reset(shape);
+        let (page, summary) = &mut self.packed;
+        page.bytes.extend_from_slice(leaf.0);
+        (summary.live, summary.all) = (live.into(), all.into());
+    }
+
+    /// Returns the number of live members, that of all, and their leaf, unless the collection is large.
+    #[inline]
+    pub(super) fn packed(&self) -> Option<([u8; 2], Leaf<'_>)> {
+        let (page, summary) = &self.packed;
+        self.large.is_none().then_some(([summary.live as u8, summary.all as u8], Leaf(&page.bytes)))
+    }
+
+    #[inline]
+    pub(crate) fn view(&self) -> View<'_> {
+        match &self.large {
+            Some(large) => View::of_large(self.shape, large),
+            None => View::of_leaf(self.shape, self.packed.1.live as usize, Leaf(&self.packed.0.bytes)),
+        }
+    }
+
+    /// Returns the members that readers see at a time.
+    #[inline]
+    pub(super) fn view_at(&self, now: Time) -> View<'_> {
+        if self.has_endings { self.view().at_time(now) } else { self.view() }
+    }
+
+    /// Returns when the fields of a hash expire; `None` if none has an expiry, or has lapsed.
+    #[inline]
+    pub(crate) fn expiries(&self) -> Option<Expiries> {
+        self.has_endings.then(|| self.view().expiries().or_else(|| self.lapsed().map(|_| Expiries::NONE)))?
+    }
+
+    /// Returns a time after which no removed member has lapsed; `None` if none has.
+    #[inline]
+    pub(crate) fn lapsed(&self) -> Option<Time> {
+        (self.has_endings && self.removed() > 0).then(|| match &self.large {
+            Some(large) => Some(large.named.summary.newest),
+            None => {
+                let removed = Leaf(&self.packed.0.bytes).packed().filter(|packed| packed.value.is_none());
+                removed.filter_map(|packed| ending::lapse_in(packed.tally)).max()
+            }
+        })?
+    }
+
+    /// Returns the number of removed members.
+    #[inline]
+    pub(crate) fn removed(&self) -> usize {
+        let summary = self.large.as_ref().map_or(&self.packed.1, |large| &large.named.summary);
+        (summary.all - summary.live) as usize
+    }
+
+    /// Returns the memory of the trees, in bytes.
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        let of = |large: &Large| large.named.summary.bytes + large.ranked.summary.bytes + size_of::<Large>();
+        let sifted = |large: &Large| large.sifted.as_ref().and_then(|it| it.kept.large.as_deref()).map_or(0, of);
+        self.large.as_deref().map_or(0, |large| of(large) + sifted(large))
+    }
+
+    /// Returns whether there may be a member that was changed up to a time.
+    pub(crate) fn has_any_until(&self, time: Time) -> bool {
+        match &self.large {
+            Some(large) => large.oldest <= time,
+            None => Leaf(&self.packed.0.bytes).members().any(|member| member.oldest().time <= time),
+        }
+    }
+
+    /// Replaces what is known of a member. Returns whether it was live.
+    #[inline]
+    pub(super) fn set(&mut self, member: Member<'_>) -> bool {
+        self.has_endings |= ending::is_in(member.tally);
+        (self.shape != Shape::Stream || self.make_way(&member)) && self.replace(&member.name, Some(&member))
+    }
+
+    /// As [`set`](Self::set), for a plain write with the greatest stamp. No trim ends that.
+    #[inline]
+    pub(super) fn set_latest(&mut self, member: Member<'_>) -> bool {
+        let is_trim = self.shape == Shape::Stream && member.name.first() == Some(&TRIM);
+        if is_trim { self.set(member) } else { self.replace(&member.name, Some(&member)) }
+    }
+
+    /// As [`set_latest`](Self::set_latest), for pending entries of a stream with one value. Their names ascend.
+    pub(super) fn set_pending(&mut self, mut names: &[&[u8]], value: &[u8], stamp: Stamp) {
+        while let [first, ..] = *names {
+            let member = Member::plain(first, Some(value), stamp);
+            let large = self.large.as_mut().filter(|large| large.sifted.is_none());
+            let added = large.map_or(0, |large| large.add_pending(names, member, self.touched));
+            if added == 0 {
+                self.set_latest(member);
+            }
+            names = &names[added.max(1)..];
+        }
+    }
+
+    /// Forgets the member of a stream with this name, and the live ones after it in its leaf, for as long as `goes`
+    /// holds for their names and stamps. Returns how many were forgotten. None may be a pending entry.
+    pub(super) fn forget_run(&mut self, first: &[u8], goes: impl Fn(&[u8], Stamp) -> bool) -> usize {
+        let (spot, touched) = (Order::ByName.spot(first, &[]), self.touched);
+        let lifted = self.large.as_ref().and_then(|large| large.lifted).unwrap_or(Stamp::ZERO);
+        let mut sifted = self.large.as_mut().and_then(|large| large.sifted.take());
+        let mut cut = |page: &mut Page, summary: &mut Summary| {
+            let (index, Ok(found)) = page.read().seek(Order::ByName, first, spot.number) else { return (0, 0) };
+            let (leaf, mut span, mut count, mut digest) = (Leaf(&page.bytes), found.span, 0, 0_u64);
+            for packed in leaf.packed_from(span.start) {
+                let stamp = leaf.unpack(&packed).stamp.max(lifted);
+                let Some(value) = packed.value.filter(|_| goes(packed.name, stamp)) else { break };
+                digest = digest.wrapping_add(digest_of((packed.name, value), None));
+                (span.end, count) = (packed.span.end, count + 1);
+                sifted.iter_mut().for_each(|sifted| sifted.forget(packed.name, touched));
+            }
+            if count > 0 {
+                page.cut(index..index + count, span);
+                (summary.all, summary.live) = (summary.all - count as u32, summary.live - count as u32);
+                summary.touched = touched;
+            }
+            (count, digest)
+        };
+        let Some(large) = &mut self.large else { return cut(&mut self.packed.0, &mut self.packed.1).0 };
+        let (count, digest) = large.named.change(Order::ByName, spot, |page, summary, _| cut(page, summary));
+        (large.digest, large.sifted) = (large.digest.wrapping_sub(digest), sifted);
+        count
+    }
+
+    /// Removes a member without a trace. Returns whether it was live.
+    #[inline]
+    pub(super) fn forget(&mut self, name: &[u8]) -> bool {
+        self.replace(name, None)
+    }
+
+    /// Returns whether the member was live.
+    fn replace(&mut self, name: &[u8], member: Option<&Member<'_>>) -> bool {
+        let (order, touched, shape) = (self.shape.order(), self.touched, self.shape);
+        let Some(large) = &mut self.large else { return self.replace_packed(name, member) };
+        let (spot, seed) = (order.spot(name, &[]), xxh3_64(name));
+        // The number of a live member in the second tree, and its digest.
+        let look = |value: &[u8], tally: &[u8]| {
+            let expiry = ending::expiry_in(tally);
+            let number = match shape {
+                Shape::SortedSet => Some(number_of(value)),
+                Shape::Stream => owner_of((name, value)),
+                _ => expiry.map(Expiry::unix_ms),
+            };
+            (number, seeded_digest(seed, value, expiry))
+        };
+        let before = large.named.change(order, spot, |page, summary, _| {
+            summary.touched = touched;
+            replace_in((page, summary), order, (name, spot.number), member, look)
+        });
+        let value = member.and_then(|member| member.value);
+        let after = member.zip(value).map(|(member, value)| look(value, member.tally));
+        let digest = |it: Option<(_, u64)>| it.map_or(0, |(_, digest)| digest);
+        large.digest = large.digest.wrapping_add(digest(after)).wrapping_sub(digest(before));
+        large.oldest = member.map_or(large.oldest, |member| large.oldest.min(member.oldest().time));
+        let [former, new] = [before, after].map(|it| it.and_then(|(number, _)| number));
+        if former != new {
+            let mut rank = |number: u64, member| {
+                large.ranked.change(Order::ByValue, Spot { number, name }, |page, summary, _| {
+                    replace_in((page, summary), Order::ByValue, (name, number), member, |_, _| ())
+                });
+            };
+            let bytes = new.unwrap_or_default().to_be_bytes();
+            let ranked = Member::plain(name, if shape == Shape::SortedSet { value } else { Some(&bytes) }, Stamp::ZERO);
+            former.into_iter().for_each(|number| rank(number, None));
+            new.into_iter().for_each(|number| rank(number, Some(&ranked)));
+        }
+        if let Some(sifted) = &mut large.sifted {
+            sifted.forget(name, touched);
+            member.into_iter().for_each(|member| sifted.kept.set_after(*member, sifted.after));
+        }
+        before.is_some()
+    }
+
+    fn replace_packed(&mut self, name: &[u8], member: Option<&Member<'_>>) -> bool {
+        let ((page, summary), order, is_ranked) =
+            (&mut self.packed, self.shape.order(), self.shape == Shape::SortedSet);
+        let named = (name, order.number_in_leaf(name));
+        let before = replace_in((page, summary), order, named, member.filter(|_| !is_ranked), |_, _| ());
+        if let Some(member) = member.filter(|_| is_ranked) {
+            let ranked = (name, number_of(member.value.unwrap_or_default()));
+            replace_in((page, summary), Order::ByValue, ranked, Some(member), |_, _| ());
+        }
+        if summary.all as usize > PACKED_MEMBERS_MAX || page.bytes.len() > PACKED_BYTES_MAX {
+            self.enlarge();
+        }
+        before.is_some()
+    }
+
+    /// Moves the members of a small collection into trees.
+    #[cold]
+    pub(super) fn enlarge(&mut self) {
+        let ((page, _), [named, ranked]) = (mem::take(&mut self.packed), Default::default());
+        self.large.get_or_insert(Box::new(Large {
+            named,
+            ranked,
+            digest: 0,
+            oldest: Time::MAX,
+            lifted: None,
+            sifted: None,
+        }));
+        Leaf(&page.bytes).members().for_each(|member| _ = self.set(member));
+    }
+
+    /// Makes the members of a large collection count as written with a stamp that none of them exceeds.
+    pub(crate) fn lift(&mut self, stamp: Stamp) {
+        let large = self.large.as_mut().expect("only large collections are lifted");
+        (large.lifted, large.oldest) = (Some(stamp), stamp.time);
+        self.garbage.add_sifted(large.sifted.take());
+        if self.shape == Shape::Stream {
+            self.forget_trims();
+        }
+    }
+
+    /// Sets what a member has after a stamp, if anything.
+    fn set_after(&mut self, member: Member<'_>, stamp: Stamp) {
+        if member.oldest() > stamp {
+            self.set(member);
+        } else if member.stamp > stamp {
+            let mut tally = Tally::of(Some(member));
+            tally.clear(stamp);
+            tally.write(self.shape).iter().for_each(|written| _ = self.set(written.member(&member.name)));
+        }
+    }
+
+    /// Keeps only the members that were changed after a stamp. It takes time for those that are not
+    /// [sifted](Self::sift) yet, and none for the others.
+    pub(super) fn keep_after(&mut self, stamp: Stamp) {
+        let sifted = self.large.as_mut().and_then(|large| large.sifted.take_if(|sifted| sifted.after != stamp));
+        self.garbage.add_sifted(sifted);
+        if self.large.is_none() && self.has_any_until(stamp.time) {
+            self.rebuild(|kept, member| kept.set_after(member, stamp));
+        }
+        self.sift(stamp, usize::MAX);
+        if let Some(Sifted { kept, .. }) = self.large.as_mut().and_then(|large| large.sifted.take()) {
+            self.become_these(kept);
+        }
+    }
+
+    /// Prepares [`keep_after`](Self::keep_after) in a large collection, for about this many members. It changes nothing
+    /// that a reader sees. Returns whether there are more.
+    pub(crate) fn sift(&mut self, after: Stamp, mut members_max: usize) -> bool {
+        let Some(large) = self.large.as_mut().filter(|large| large.oldest <= after.time) else { return false };
+        // Of two deletes that take turns, the later one gets the steps of both.
+        self.garbage.add_sifted(large.sifted.take_if(|sifted| sifted.after < after));
+        let begin = || Sifted { after, next: Some(Place::default()), kept: Self::new(self.shape) };
+        let Sifted { after, next, mut kept } = large.sifted.take().unwrap_or_else(begin);
+        kept.touched = self.touched;
+        let keep = |members: Unpacking<'_>| {
+            members_max = members_max.saturating_sub(members.map(|member| kept.set_after(member, after)).count());
+            members_max > 0
+        };
+        let next = next.and_then(|next| View::of_large(self.shape, large).changes(&next, (after.time, 0), keep));
+        large.sifted.insert(Sifted { after, next, kept }).next.is_some()
+    }
+
+    /// Replaces all members by what `keep` makes of them.
+    pub(super) fn rebuild(&mut self, keep: impl Fn(&mut Self, Member<'_>)) {
+        let mut kept = Self { touched: self.touched, ..Self::new(self.shape) };
+        self.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
+            members.for_each(|member| keep(&mut kept, member));
+            true
+        });
+        self.become_these(kept);
+    }
+
+    fn become_these(&mut self, other: Self) {
+        self.reset(self.shape);
+        (self.has_endings, self.packed, self.large) = (other.has_endings, other.packed, other.large);
+    }
+
+    /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
+    /// are due.
+    pub(super) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {
+        let (order, mut greatest) = (self.shape.order(), Stamp::ZERO);
+        let Some(Large { named, .. }) = self.large.as_deref_mut() else {
+            return (purge_page(&mut self.packed.0, &mut self.packed.1, until), false);
+        };
+        let is_due = |root: &Node| root.summary.oldest_removed <= until && root.summary.all > root.summary.live;
+        for _ in 0..leaves_max {
+            if is_due(named) {
+                greatest = greatest.max(named.purge(order, until));
+            }
+        }
+        (greatest, is_due(named))
+    }
+}
+
+/// Puts a member, or nothing, in the place of the one with this name and this number of its spot. Returns what `look`
+/// makes of its value and its tally.
+#[inline]
+fn replace_in<T>(
+    (page, summary): (&mut Page, &mut Summary),
+    order: Order,
+    (name, number): (&[u8], u64),
+    member: Option<&Member<'_>>,
+    look: impl FnOnce(&[u8], &[u8]) -> T,
+) -> Option<T> {
+    let (index, found) = page.read().seek(order, name, number);
+    let (span, before) = match found {
+        Ok(found) => {
+            (summary.all, summary.live) = (summary.all - 1, summary.live - u32::from(found.value.is_some()));
+            (found.span, found.value.map(|value| look(value, found.tally)))
+        }
+        Err(_) if member.is_none() => return None,
+        Err(offset) => (offset..offset, None),
+    };
+    page.splice((index, span), number, member);
+    member.into_iter().for_each(|member| summary.add(member));
+    before
+}

@@ -1,0 +1,329 @@
+//! Collections: keys whose value consists of members, each with a stamp of its own.
+//!
+//! **Regions end where one server would have ended, had it received all writes in the order of their stamps.** For
+//! each member the later change wins, and a removal is a change like any other. The [`Head`] has the rest:
+//!
+//! - **Clearing.** A delete, a flush, an expiry and a write of another type end everything up to a stamp, whether it
+//!   has arrived or not. What is newer stays. Two creations at once unite, and removing the last member clears nothing.
+//! - **Forgetting.** A removed member is forgotten when every region has seen the removal. That raises `gone`, the
+//!   key's own floor. A node that is behind it gets a whole copy, and drops the older members that are missing there.
+//! - **Lacking.** A node that has dropped any of a collection has a miss until a whole copy arrives from a source that
+//!   has seen all that was dropped. A write to such a key clears what was dropped, as on one server after an eviction.
+//! - **Beginning.** Each change names the latest creation that its writer knew. Changes that arrive before it are kept,
+//!   but not served.
+//!
+//! So no reader gets a part of a collection. This module knows neither stripes nor the commands of Redis.
+//!
+//! ```text
+//! coding    numbers and stamps as bytes
+//! order     shapes, and where a member belongs
+//! name      names, and the positions of pushes
+//! leaf      members, packed into bytes
+//! ending    the expiry of a field
+//! tally     the increments of a member
+//! page      a leaf with marks for searches
+//! tree      pages of a large collection
+//! view      reading members
+//! members   changing them
+//! trim      one member that removes many
+//! head      all that is known beside them
+//! edit      a client's write
+//! piece     what a feed sends
+//! merge     what the receiver makes of it
+//! ```
+
+mod adopt;
+mod coding;
+mod edit;
+mod ending;
+mod head;
+mod leaf;
+mod members;
+mod merge;
+mod name;
+mod order;
+mod page;
+mod piece;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod trim;
+mod view;
+
+use std::borrow::Cow;
+
+use clock::{Stamp, Time};
+
+use self::{
+    coding::Reader,
+    leaf::{Leaf, Member},
+    tally::Tally,
+};
+pub use self::{
+    edit::Edit,
+    name::{Name, Push},
+    order::{Shape, number_of},
+    piece::Piece,
+    trim::{TRIM, TRIMMABLE},
+    view::{Pair, View},
+};
+pub(crate) use self::{
+    edit::Sharing,
+    ending::Expiries,
+    head::Head,
+    members::{Garbage, Members},
+    merge::{Merged, Verdict, Witness},
+    order::Place,
+    piece::{Content, Cut, Wanted},
+};
+use super::records::{Expiry, Record, State};
+
+/// A collection that is being changed, or a large one.
+#[derive(Debug)]
+pub(crate) struct Collection {
+    pub(crate) head: Head,
+    pub(crate) members: Members,
+}
+
+/// A collection, as the value of its entry has it.
+///
+/// ```text
+/// small = shape, live members, all members, length of the head (2 bytes), head, leaf
+/// large = shape with the high bit set, number of the collection in its stripe (4 bytes)
+/// ```
+///
+/// If fields expire, the next bit of the shape is set, and their [`Expiries`] follow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stored<'a> {
+    value: &'a [u8],
+    /// The stamp of the entry.
+    greatest: Stamp,
+    large: Option<&'a Collection>,
+}
+
+const LARGE: u8 = 0x80;
+const EXPIRING: u8 = 0x40;
+const HEAD_AT: usize = 5;
+
+impl Collection {
+    pub(crate) fn new() -> Self {
+        Self { head: Head::EMPTY, members: Members::new(Shape::Hash) }
+    }
+
+    /// Becomes a copy of a small collection.
+    pub(crate) fn load(&mut self, stored: Stored<'_>) {
+        self.head = stored.head().into_owned();
+        self.members.unpack(stored.shape(), [stored.value[1], stored.value[2]], stored.split().1);
+        self.members.has_endings = stored.value[0] & EXPIRING != 0;
+    }
+
+    /// Returns whether the members do not fit into an entry.
+    pub(crate) fn is_large(&self) -> bool {
+        self.members.packed().is_none()
+    }
+
+    /// Appends the value of an entry that has the `greatest` stamp of the head. A large collection needs its `number`.
+    #[inline]
+    pub(crate) fn store(&self, out: &mut Vec<u8>, greatest: Stamp, number: Option<u32>) {
+        if let Some(([live, all], leaf)) = self.members.packed() {
+            out.extend([self.members.shape as u8, live, all, 0, 0]);
+            self.head.write(out, greatest);
+            let length = (out.len() - HEAD_AT) as u16;
+            out[HEAD_AT - 2..HEAD_AT].copy_from_slice(&length.to_le_bytes());
+            out.extend_from_slice(leaf.0);
+        } else {
+            let [a, b, c, d] = number.unwrap_or_default().to_le_bytes();
+            out.extend_from_slice(&[self.members.shape as u8 | LARGE, a, b, c, d]);
+        }
+        if let Some(expiries) = self.members.expiries() {
+            out[0] |= EXPIRING;
+            out.extend(expiries.to_bytes());
+        }
+    }
+
+    /// Ends everything up to a stamp.
+    pub(crate) fn clear(&mut self, stamp: Stamp) {
+        let head = &mut self.head;
+        if stamp <= head.cleared {
+            return;
+        }
+        (head.cleared, head.is_anew) = (stamp, false);
+        head.lacks.0.retain(|lacked| *lacked > stamp);
+        if head.expiry_stamp <= stamp {
+            (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
+        }
+        self.members.keep_after(stamp);
+    }
+
+    /// Makes a new collection the counter that stands for a string or its marker. The `extended` expiry is zero if the
+    /// string has no part.
+    pub(crate) fn begin_with(&mut self, string: &Record<'_>, (extended, expiry): (Stamp, Option<Expiry>)) {
+        let (head, stamp) = (&mut self.head, string.stamp);
+        self.members.reset(Shape::Counter);
+        if let State::Value { bytes, .. } = string.state {
+            *head = Head::of_string(stamp, expiry);
+            self.members.set(Member::plain(b"", Some(bytes), stamp));
+        }
+        if extended > Stamp::ZERO {
+            (head.expiry_stamp, head.extended, head.expiry) = (stamp, extended, expiry);
+            head.note(extended);
+        }
+    }
+
+    /// Drops the members for a reason of this node alone.
+    pub(crate) fn drop_members(&mut self) {
+        self.head.latest.clone().iter().for_each(|stamp| self.head.lack(stamp));
+        self.head.copied = None;
+        self.members.reset(self.members.shape);
+    }
+
+    /// Drops the members because another node may have forgotten their removal, up to `gone`. Only a source that has
+    /// seen that much can bring them back.
+    pub(crate) fn drop_in_doubt(&mut self, gone: Stamp) {
+        self.drop_members();
+        self.head.gone = self.head.gone.max(gone);
+    }
+
+    /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
+    /// are due.
+    pub(crate) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {
+        let (greatest, is_more_due) = self.members.purge(until, leaves_max);
+        self.head.gone = self.head.gone.max(greatest);
+        (greatest, is_more_due)
+    }
+
+    /// Lets some of the fields lapse that have expired, and returns their number. A node that `is_alone` forgets them.
+    pub(crate) fn expire_fields(&mut self, now: Time, fields_max: usize, is_alone: bool) -> usize {
+        let Self { head, members } = self;
+        let names: Vec<_> = members.view_at(now).expired().take(fields_max).map(<[u8]>::to_vec).collect();
+        for name in &names {
+            let mut tally = Tally::of(members.view().member(name));
+            if is_alone {
+                head.gone = tally.writes().fold(head.gone, Stamp::max);
+                members.forget(name);
+            } else {
+                tally.expire();
+                tally.write(Shape::Hash).iter().for_each(|written| _ = members.set(written.member(name)));
+            }
+        }
+        head.late = head.late.wrapping_add(1);
+        names.len()
+    }
+
+    /// Gives `stamp` to all that lies beyond `horizon`. If the collection `has_begun`, that counts as a creation, so
+    /// feeds send it whole.
+    pub(crate) fn restamp(&mut self, horizon: Time, stamp: Stamp, has_begun: bool) {
+        let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
+        self.members.rebuild(|kept, member @ Member { name, .. }| {
+            if member.stamp.time <= horizon {
+                kept.set(member);
+                return;
+            }
+            let tally = Tally::of(Some(member)).restamp(kept.shape, horizon, stamp);
+            let written = tally.and_then(|tally| tally.write(kept.shape));
+            let plain = member.rewritten(stamp);
+            kept.set(written.as_ref().map_or(plain, |written| Member { name, ..written.member(&[]) }));
+        });
+        let (head, under) = (&mut self.head, head::just_under(stamp));
+        head.lost = if head.is_lacking() { head.lost.min(stamp.time) } else { Time::ZERO };
+        (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
+        head.resent = lowered(head.resent, stamp);
+        if head.extended.time > horizon {
+            (head.expiry_stamp, head.extended) = (stamp, Stamp::ZERO);
+        }
+        (head.expiry_stamp, head.top) = (lowered(head.expiry_stamp, stamp), lowered(head.top, stamp).max(stamp));
+        if has_begun || head.named.time > horizon {
+            (head.born, head.named) = (stamp, stamp);
+        }
+        let lacks_any = head.lacks.iter().any(|lacked| lacked.time > horizon);
+        head.latest.0.retain(|latest| latest.time <= horizon);
+        head.lacks.0.retain(|lacked| lacked.time <= horizon);
+        head.note(stamp);
+        if lacks_any {
+            head.lack(stamp);
+        }
+    }
+}
+
+impl<'a> Stored<'a> {
+    /// Reads the value of an entry with this stamp. `large` returns a large collection by its number.
+    #[inline]
+    pub(crate) fn new(value: &'a [u8], greatest: Stamp, large: impl FnOnce(u32) -> &'a Collection) -> Self {
+        Self { value, greatest, large: Self::number_in(value).map(large) }
+    }
+
+    /// Returns the number of the large collection that the value of an entry names.
+    #[inline]
+    pub(crate) fn number_in(value: &[u8]) -> Option<u32> {
+        value[1..].first_chunk().filter(|_| value[0] & LARGE != 0).map(|number| u32::from_le_bytes(*number))
+    }
+
+    /// Returns the shape that the value of an entry has.
+    #[inline]
+    pub(crate) fn shape_in(value: &[u8]) -> Shape {
+        Shape::from_number(value[0] & !(LARGE | EXPIRING)).expect("only valid shapes are stored")
+    }
+
+    /// Returns when the fields in the value of an entry expire, if any may.
+    #[inline(always)]
+    pub(crate) fn expiries_in(value: &[u8]) -> Option<Expiries> {
+        value.last_chunk().filter(|_| value[0] & EXPIRING != 0).map(|bytes| Expiries::from_bytes(*bytes))
+    }
+
+    #[inline]
+    pub(crate) fn shape(&self) -> Shape {
+        Self::shape_in(self.value)
+    }
+
+    #[inline(always)]
+    pub(crate) fn view(&self) -> View<'a> {
+        match self.large {
+            Some(large) => large.members.view(),
+            None => View::of_leaf(self.shape(), self.value[1].into(), self.split().1),
+        }
+    }
+
+    /// Returns the members that readers see at a time.
+    #[inline(always)]
+    pub(crate) fn view_at(&self, now: Time) -> View<'a> {
+        let has_expired = Self::expiries_in(self.value).is_some_and(|fields| fields.first.has_passed(now.unix_ms()));
+        self.view().at_time(if has_expired { now } else { Time::ZERO })
+    }
+
+    pub(crate) fn head(&self) -> Cow<'a, Head> {
+        let read = || Head::read(&mut Reader(self.split().0), self.greatest).expect("only valid heads are stored");
+        self.large.map_or_else(|| Cow::Owned(read()), |large| Cow::Borrowed(&large.head))
+    }
+
+    /// Returns the number of removed members.
+    #[inline]
+    pub(crate) fn removed(&self) -> usize {
+        self.large.map_or_else(|| usize::from(self.value[2] - self.value[1]), |large| large.members.removed())
+    }
+
+    /// Returns whether there may be a member that was changed up to a time.
+    pub(crate) fn has_any_until(&self, time: Time) -> bool {
+        let in_leaf = || self.split().1.members().any(|member| member.oldest().time <= time);
+        self.large.map_or_else(in_leaf, |large| large.members.has_any_until(time))
+    }
+
+    /// Returns the last stamp of increments of a counter that a reset may take although they came after it.
+    pub(crate) fn straddling(&self, reset: Stamp) -> Option<Stamp> {
+        Tally::of((self.shape() == Shape::Counter).then(|| self.view().member(b""))?).straddling(reset)
+    }
+
+    /// Returns the memory that the collection takes beside its entry, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.large.map_or(0, |large| large.members.bytes() + size_of::<Collection>())
+    }
+
+    /// Returns the head and the leaf of a small collection.
+    #[inline]
+    fn split(&self) -> (&'a [u8], Leaf<'a>) {
+        let length = u16::from_le_bytes([self.value[HEAD_AT - 2], self.value[HEAD_AT - 1]]);
+        let end = self.value.len() - if self.value[0] & EXPIRING == 0 { 0 } else { Expiries::SIZE };
+        let (head, leaf) = self.value[HEAD_AT..end].split_at(length.into());
+        (head, Leaf(leaf))
+    }
+}

@@ -1,0 +1,341 @@
+//! Pieces: what a feed sends of a collection. Each is a state, with the head and some members.
+//!
+//! ```text
+//! piece  = shape, extent, head, leaf
+//! extent = 0 for changes | 4 for changes of a collection that the sender lacks a part of
+//!        | 1 if a whole copy is due and the sender has none
+//!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
+//!          then the time up to which the sender has seen all regions, and those regions
+//! ```
+//! The extent is 8 more if the sender's region has forgotten nothing in the slot itself, and 16 more if all that it
+//! has forgotten there was before it knew the receiver's region.
+
+use std::fmt;
+
+use clock::{Stamp, Time};
+
+use super::{
+    Stored,
+    coding::{Reader, put_number},
+    head::{Head, Stamps, last_at, read_place, write_place},
+    leaf::{self, Leaf, Member, Unpacking},
+    order::{Place, Shape},
+};
+use crate::{
+    limits::{PIECE_BYTES, PIECE_MEMBERS},
+    progress::Seen,
+    records::{Change, Part, Record, State},
+};
+
+/// A piece of the collection of a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Piece<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// No stamp in the piece is greater.
+    pub stamp: Stamp,
+    /// The content, as it is sent.
+    pub bytes: &'a [u8],
+}
+
+/// The content of a [`Piece`].
+#[derive(Debug)]
+pub(crate) struct Content<'a> {
+    pub(crate) shape: Shape,
+    pub(super) extent: Extent,
+    /// See [`Cut::only_inherits`].
+    pub(crate) only_inherits: bool,
+    /// See [`Cut::is_concerned`].
+    pub(crate) is_concerned: bool,
+    /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
+    pub(crate) arrived: Time,
+    /// The regions that this is about, with one bit for each id.
+    pub(crate) regions: u64,
+    pub(crate) head: Head,
+    pub(super) leaf: Leaf<'a>,
+}
+
+/// Which members a piece has.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Some that have changed.
+    Changes,
+    /// The same, but the sender may lack their removal, whatever it has seen.
+    Partial,
+    /// The same, although the receiver may hold members whose removal the sender has forgotten.
+    Unsure,
+    /// All from one place to another, or to the end.
+    Whole { from: Place, to: Option<Place> },
+}
+
+impl<'a> Piece<'a> {
+    /// Returns whether the bytes are well-formed.
+    pub fn is_valid(&self) -> bool {
+        self.content().is_some_and(|content| content.leaf.is_valid(content.shape, self.stamp))
+    }
+
+    /// Returns whether the sender has no whole copy, although one is due.
+    pub(crate) fn is_unsure(&self) -> bool {
+        self.content().is_some_and(|content| content.extent == Extent::Unsure)
+    }
+
+    /// Returns whether the piece has reached the size at which a sender begins another.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.len() >= PIECE_BYTES || self.content().is_some_and(|it| it.leaf.packed().count() >= PIECE_MEMBERS)
+    }
+
+    /// Returns the stamp up to which the piece ends a collection of this shape with later writes.
+    pub(crate) fn end_of(&self, shape: Shape) -> Stamp {
+        self.content().map_or(Stamp::ZERO, |sent| if sent.shape == shape { sent.head.cleared } else { sent.head.top })
+    }
+
+    pub(crate) fn content(&self) -> Option<Content<'a>> {
+        let bytes = &mut Reader(self.bytes);
+        let shape = Shape::from_number(bytes.byte()?)?;
+        let number = bytes.byte()?;
+        let extent = match number & !(ONLY_INHERITS | UNCONCERNED) {
+            0 => Extent::Changes,
+            1 => Extent::Unsure,
+            4 => Extent::Partial,
+            2 => Extent::Whole { from: read_place(bytes)?, to: Some(read_place(bytes)?) },
+            3 => Extent::Whole { from: read_place(bytes)?, to: None },
+            _ => return None,
+        };
+        let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
+        let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
+        let (only_inherits, head) = (number & ONLY_INHERITS != 0, Head::read_sent(bytes, self.stamp)?);
+        let is_concerned = number & UNCONCERNED == 0;
+        Some(Content { shape, extent, only_inherits, is_concerned, arrived, regions, head, leaf: Leaf(bytes.0) })
+    }
+}
+
+impl fmt::Debug for Piece<'_> {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Piece({} {:?}", self.key.escape_ascii(), self.stamp)?;
+        if let Some(Content { shape, extent, head, leaf, .. }) = self.content() {
+            let stamps: Vec<_> =
+                leaf.members().take(8).map(|it| (it.name.to_vec(), it.value.is_some(), it.stamp)).collect();
+            write!(formatter, " {shape:?} {extent:?} {head:?} {} members {stamps:?}", leaf.members().count())?;
+        }
+        formatter.write_str(")")
+    }
+}
+
+impl<'a> Content<'a> {
+    /// Returns the change that a string makes to a counter.
+    pub(crate) fn of_string(string: &Record<'_>, leaf: &'a mut Vec<u8>) -> Self {
+        let State::Value { bytes, expiry } = string.state else { unreachable!("only a value is a string") };
+        leaf::append(leaf, &Member::plain(b"", Some(bytes), string.stamp));
+        Self::of_counter(Head::of_string(string.stamp, expiry), Leaf(leaf))
+    }
+
+    /// Returns the change that a part of a string makes to a counter.
+    pub(crate) fn of_part(&Part { life, stamp, change: Change::Expiry(expiry), .. }: &Part<'_>) -> Self {
+        let mut head = Head { top: life, expiry_stamp: life, extended: stamp, expiry, ..Head::EMPTY };
+        head.note(stamp);
+        Self::of_counter(head, Leaf::default())
+    }
+
+    const fn of_counter(head: Head, leaf: Leaf<'a>) -> Self {
+        Self {
+            shape: Shape::Counter,
+            extent: Extent::Changes,
+            only_inherits: false,
+            is_concerned: true,
+            arrived: Time::ZERO,
+            regions: 0,
+            head,
+            leaf,
+        }
+    }
+
+    /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
+    pub(super) const fn can_vouch(&self) -> bool {
+        !matches!(self.extent, Extent::Partial | Extent::Unsure)
+    }
+
+    /// Returns whether the piece is a creation that leaves out the members that were removed before it. Its floor is
+    /// one that the sender has seen.
+    pub(super) fn is_small_creation(&self) -> bool {
+        self.extent == Extent::Changes && self.head.born > Stamp::ZERO
+    }
+
+    /// Returns whether the piece belongs to a whole copy.
+    pub(crate) const fn is_whole(&self) -> bool {
+        matches!(self.extent, Extent::Whole { .. })
+    }
+}
+
+/// What a consumer needs of a collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// What was changed from this time on, since the log of the stripe had this many items.
+    Recent { from: Time, touched: u64 },
+    /// What lies beyond these times.
+    News(Seen),
+    /// Everything.
+    Whole,
+}
+
+impl Wanted {
+    /// Returns what covers both.
+    pub(crate) fn join(&self, other: &Self) -> Self {
+        match (self, other) {
+            (&Self::Recent { from, touched }, &Self::Recent { from: other, touched: since }) => {
+                Self::Recent { from: from.min(other), touched: touched.min(since) }
+            }
+            (Self::News(seen), Self::News(other)) => {
+                let mut least = seen.clone();
+                least.meet(other);
+                Self::News(least)
+            }
+            _ => Self::Whole,
+        }
+    }
+
+    pub(crate) fn has(&self, stamp: Stamp) -> bool {
+        match self {
+            Self::Recent { from, .. } => stamp.time >= *from,
+            Self::News(seen) => stamp.time > seen.at(stamp.origin),
+            Self::Whole => true,
+        }
+    }
+
+    /// Returns the time and the length of the log before which no wanted member of this collection was changed.
+    fn start(&self, head: &Head) -> (Time, u64) {
+        match self {
+            Self::Recent { from, touched } => (*from, *touched),
+            Self::News(seen) => {
+                let news = head.latest.iter().filter(|stamp| self.has(*stamp));
+                (news.map(|stamp| seen.at(stamp.origin).next()).min().unwrap_or(Time::MAX), 0)
+            }
+            Self::Whole => (Time::ZERO, 0),
+        }
+    }
+}
+
+/// The order for the next piece of a collection.
+pub(crate) struct Cut<'a> {
+    pub(crate) wanted: &'a Wanted,
+    pub(crate) from: &'a Place,
+    /// Whether the collection is whole here.
+    pub(crate) is_whole: bool,
+    /// Whether anything that was forgotten in the slot may have ended a write of the consumer's region.
+    pub(crate) is_concerned: bool,
+    /// Whether this region has forgotten nothing in the slot itself. Its floor, and what it has lost, then concern only
+    /// the writes of the regions from which it has them.
+    pub(crate) only_inherits: bool,
+    /// Returns whether the feed answers for the origin of a stamp.
+    pub(crate) speaks_for: &'a dyn Fn(Stamp) -> bool,
+    /// Returns whether the consumer is told of another write that is missing here, by its time alone.
+    pub(crate) is_lost: &'a dyn Fn(Stamp) -> bool,
+    /// Whether the collection has lost nothing but what its slot has forgotten, and the consumer has seen all of that.
+    pub(crate) knows_forgotten: bool,
+    /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
+    pub(crate) settled: Time,
+    /// Returns the time up to which this node has seen all regions.
+    pub(crate) arrived: &'a dyn Fn() -> Time,
+    /// The regions that this node knows, with one bit for each id.
+    pub(crate) regions: u64,
+}
+
+/// The members that a cut has taken.
+#[derive(Default)]
+struct Taken {
+    leaf: Vec<u8>,
+    live: usize,
+    all: usize,
+    /// Where the next piece begins.
+    next: Option<Place>,
+}
+
+impl Cut<'_> {
+    /// Writes the next piece into `out`. If there is more, returns where it begins, and whether all of it is wanted
+    /// from here on.
+    pub(crate) fn write(&self, stored: Stored<'_>, out: &mut Vec<u8>) -> Option<(Place, bool)> {
+        let (head, view, is_first) = (stored.head(), stored.view(), *self.from == Place::default());
+        let is_creation = self.is_whole && is_first && head.born > head.cleared && self.wanted.has(head.born);
+        // A whole counter is hardly larger than its change, and needs no question if the receiver has dropped it.
+        let wanted = if view.shape() == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
+        let (mut taken, mut is_all) = (self.take(stored, &head, wanted), *wanted == Wanted::Whole);
+        // A creation needs all live members. Members that were removed before it may be many, and are left out.
+        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some()) {
+            (taken, is_all) = (self.take(stored, &head, &Wanted::Whole), true);
+        }
+        is_all |= is_creation && taken.all == view.len() + stored.removed();
+        let is_copy = is_all && self.is_whole;
+        out.clear();
+        out.reserve(taken.leaf.len() + USUAL_BYTES / 2);
+        out.push(view.shape() as u8);
+        let extent = match (is_all, self.is_whole) {
+            (false, true) => 0,
+            (true, false) => 1,
+            (true, true) => 2 + u8::from(taken.next.is_none()),
+            (false, false) => 4,
+        };
+        out.push(
+            extent | (ONLY_INHERITS * u8::from(self.only_inherits)) | (UNCONCERNED * u8::from(!self.is_concerned)),
+        );
+        if is_copy {
+            [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
+            put_number(out, (self.arrived)().ntp64());
+            put_number(out, self.regions);
+        }
+        let only = |stamps: &Stamps, is_sent: &dyn Fn(Stamp) -> bool| {
+            Stamps(stamps.iter().filter(|it| is_sent(*it)).collect())
+        };
+        let is_recent = matches!(self.wanted, Wanted::Recent { .. });
+        let untold = head.lacks.iter().filter(|it| !(self.speaks_for)(*it) && (self.is_lost)(*it)).map(|it| it.time);
+        let gone = match is_all {
+            true if self.is_whole || self.is_concerned => head.gone,
+            // The consumer may still hold the expiry of a predecessor that was forgotten here.
+            false if is_creation && self.is_concerned => head.gone.min(last_at(self.settled)),
+            _ => Stamp::ZERO,
+        };
+        let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
+        let sent = Head {
+            top: head.top,
+            cleared: head.cleared,
+            gone,
+            born: if is_copy && taken.next.is_none() || is_creation && !is_all { head.born } else { Stamp::ZERO },
+            named: head.named,
+            expiry_stamp: head.expiry_stamp,
+            extended: head.extended,
+            resent: if is_copy { head.resent } else { Stamp::ZERO },
+            expiry: head.expiry,
+            is_anew: head.is_anew,
+            latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),
+            lacks: only(&head.lacks, self.speaks_for),
+            lost: if self.is_whole { Time::ZERO } else { untold.fold(lost, Time::max).min(self.settled) },
+            ..Head::EMPTY
+        };
+        sent.write(out, stored.greatest);
+        out.extend_from_slice(&taken.leaf);
+        taken.next.map(|next| (next, is_all))
+    }
+
+    fn take(&self, stored: Stored<'_>, head: &Head, wanted: &Wanted) -> Taken {
+        let (mut taken, mut looks) = (Taken { leaf: Vec::with_capacity(USUAL_BYTES), ..Taken::default() }, 0);
+        let take = |members: Unpacking<'_>| {
+            let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
+            for member in members.filter(is_wanted) {
+                leaf::append(&mut taken.leaf, &member);
+                (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
+            }
+            taken.all < PIECE_MEMBERS && taken.leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS
+        };
+        let next = stored.view().changes(self.from, wanted.start(head), take);
+        Taken { next, ..taken }
+    }
+}
+
+/// The bit of [`Cut::only_inherits`] in the extent.
+const ONLY_INHERITS: u8 = 8;
+/// The bit that is set unless the consumer [is concerned](Cut::is_concerned).
+const UNCONCERNED: u8 = 16;
+
+/// Most pieces have no more members than fit into this, and their heads take less than half of it.
+const USUAL_BYTES: usize = 256;
+
+/// Passing over this many members takes as long as sending one, and applying it.
+const LOOKS_PER_MEMBER: usize = 32;

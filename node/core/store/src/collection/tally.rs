@@ -1,0 +1,385 @@
+//! A tally: the increments of a member, kept so that those of all regions add up.
+//!
+//! The value of such a member is its *base*, the latest plain write or removal, plus all *cells* that began after it.
+//! A cell is what one primary has added within a span of time. The cells of a primary are its *share*. Only that
+//! primary changes them, so the later state of a share replaces the earlier one, and merging needs no more than that.
+//!
+//! A reset that lands inside a cell takes the whole cell, with the increments that came after the reset. Those were
+//! made before the reset had arrived. To keep them few, recent cells are short. A primary unites its cells once every
+//! region has seen them, and else those that are closest together for their age.
+//!
+//! The tally of a field also has its [expiry](super::ending).
+//!
+//! ```text
+//! tally = ending if there is one, base, shares
+//! base  = 0 for none | 1 and a stamp for a removal | 2, a stamp and a value | 3 and a stamp for the member's value
+//!       | 4 and a stamp for a bound | 5 and a stamp for a value that was dropped
+//! share = last stamp, first stamp, number of cells, and for each its first stamp and its amount
+//! ```
+
+use clock::{Stamp, Time};
+use smallvec::SmallVec;
+
+use super::{
+    coding::{Reader, put_number, put_stamp},
+    ending::{self, Ending},
+    head::just_under,
+    leaf::Member,
+    order::Shape,
+};
+use crate::{
+    limits::{CELL_SPAN, CELLS_PER_SHARE, LAPSED_VALUE_BYTES_MAX, SHARES_MAX, SHARES_PER_REGION},
+    records::Expiry,
+    types::{sum, sum::Amount},
+};
+
+/// See the module documentation. A member without increments is a tally without shares.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tally<'a> {
+    base: Option<Base<'a>>,
+    /// In the order of their first stamps, so that floats round alike everywhere.
+    shares: Vec<Share>,
+    ending: Option<Ending>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Base<'a> {
+    stamp: Stamp,
+    /// `None` for a removal.
+    value: Option<&'a [u8]>,
+    /// Whether it only stands in for a write. A removal is then a *bound*: the end of an expired life, with a stamp that
+    /// belongs to no write. A value was dropped when its field lapsed, and is empty.
+    is_stand_in: bool,
+}
+
+impl<'a> Base<'a> {
+    const fn new(stamp: Stamp, value: Option<&'a [u8]>) -> Self {
+        Self { stamp, value, is_stand_in: false }
+    }
+
+    const fn is_bound(&self) -> bool {
+        self.is_stand_in && self.value.is_none()
+    }
+}
+
+/// A share stays while its last stamp has not ended, even without cells: it has to replace its earlier states.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Share {
+    /// Its name.
+    first: Stamp,
+    last: Stamp,
+    cells: Vec<Cell>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Cell {
+    first: Stamp,
+    amount: Amount,
+}
+
+/// The bytes of a member that a tally has become.
+pub(super) struct Written {
+    value: Option<Amount>,
+    stamp: Stamp,
+    tally: SmallVec<[u8; 256]>,
+}
+
+impl Written {
+    pub(super) fn member<'m>(&'m self, name: &'m [u8]) -> Member<'m> {
+        Member { name: name.into(), value: self.value.as_deref(), stamp: self.stamp, tally: &self.tally }
+    }
+}
+
+impl<'a> Tally<'a> {
+    /// Returns the tally of a valid member.
+    pub(super) fn of(member: Option<Member<'a>>) -> Self {
+        member.map_or_else(Self::default, |member| Self::read(member).expect("only valid tallies are kept"))
+    }
+
+    /// Returns the tally of a member; `None` if it is malformed.
+    pub(super) fn read(Member { value, stamp, tally, .. }: Member<'a>) -> Option<Self> {
+        let bytes = &mut Reader(tally);
+        let ending = Ending::read(bytes, stamp)?;
+        let Some(form) = bytes.byte() else {
+            let is_valid = ending.is_none() || value.is_some() && ending::only_expiry(tally) == tally;
+            return is_valid.then_some(Self { base: Some(Base::new(stamp, value)), shares: vec![], ending });
+        };
+        let base = match form {
+            0 => None,
+            1 => Some(Base::new(bytes.stamp(stamp)?, None)),
+            2 => Some(Base::new(bytes.stamp(stamp)?, Some(bytes.counted()?))),
+            3 => Some(Base::new(bytes.stamp(stamp)?, value)),
+            4 | 5 => Some(Base { stamp: bytes.stamp(stamp)?, value: (form == 5).then_some(b""), is_stand_in: true }),
+            _ => return None,
+        };
+        let mut shares = Vec::new();
+        while !bytes.0.is_empty() {
+            let last = bytes.stamp(stamp)?;
+            let (first, mut cells) = (bytes.stamp(last)?, Vec::<Cell>::with_capacity(CELLS_PER_SHARE + 1));
+            for _ in 0..bytes.length().filter(|count| *count <= CELLS_PER_SHARE)? {
+                let first = bytes.stamp(cells.last().map_or(first, |cell| cell.first)).filter(|it| *it <= last)?;
+                cells.push(Cell { first, amount: bytes.counted()?.into() });
+            }
+            shares.push(Share { first, last, cells });
+        }
+        let tally = Self { base, shares, ending };
+        let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
+        (is_sorted && tally.writes().max() == Some(stamp) && tally.reset() <= Some(stamp)).then_some(tally)
+    }
+
+    /// Returns the member with this tally; `None` if nothing is left of it.
+    pub(super) fn write(&self, shape: Shape) -> Option<Written> {
+        let (stamp, value, mut tally) = (self.writes().max()?, self.sum(shape), SmallVec::new());
+        let put_counted = |out: &mut SmallVec<_>, bytes: &[u8]| {
+            put_number(out, bytes.len() as u64);
+            out.extend_from_slice(bytes);
+        };
+        let ending = self.ending.map(|ending| Ending { has_lapsed: self.lapse().is_some(), ..ending });
+        let is_one_write = |it: &Ending| self.reset() == Some(stamp) && self.shares.is_empty() && !it.has_lapsed;
+        if let Some(ending) = ending.filter(is_one_write).filter(|_| value.is_some()) {
+            tally.extend(Ending::of_write(ending.expiry));
+        } else if !self.shares.is_empty() || ending.is_some() {
+            ending.iter().for_each(|ending| ending.write(&mut tally, stamp));
+            let whole = self.base.filter(|base| !base.is_stand_in);
+            let own_value = whole.and_then(|base| base.value).filter(|own| Some(*own) != value.as_deref());
+            tally.push(self.base.map_or(0, |base| match base.value {
+                _ if base.is_stand_in => 4 + u8::from(base.value.is_some()),
+                Some(_) => 3 - u8::from(own_value.is_some()),
+                None => 1,
+            }));
+            self.base.iter().for_each(|base| put_stamp(&mut tally, base.stamp, stamp));
+            own_value.iter().for_each(|value| put_counted(&mut tally, value));
+        }
+        for Share { first, last, cells } in &self.shares {
+            put_stamp(&mut tally, *last, stamp);
+            put_stamp(&mut tally, *first, *last);
+            put_number(&mut tally, cells.len() as u64);
+            let mut before = *first;
+            for cell in cells {
+                put_stamp(&mut tally, cell.first, std::mem::replace(&mut before, cell.first));
+                put_counted(&mut tally, &cell.amount);
+            }
+        }
+        Some(Written { value, stamp, tally })
+    }
+
+    /// Adds up the base and the cells. One server would have refused an amount that cannot be added.
+    fn sum(&self, shape: Shape) -> Option<Amount> {
+        let lapse = self.lapse();
+        let cells = self.cells().filter(|cell| Some(cell.first) > lapse).map(|cell| &cell.amount[..]);
+        let mut amounts = self.base.filter(|_| lapse.is_none()).and_then(|base| base.value).into_iter().chain(cells);
+        let first = Amount::from_slice(amounts.next()?);
+        Some(amounts.fold(first, |sum, amount| sum::add(shape, &sum, amount).unwrap_or(sum)))
+    }
+
+    pub(super) const fn has_increments(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
+    fn cells(&self) -> impl Iterator<Item = &Cell> {
+        self.shares.iter().flat_map(|share| &share.cells)
+    }
+
+    /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.
+    pub(super) fn writes(&self) -> impl Iterator<Item = Stamp> {
+        let base = self.base.iter().filter(|base| !base.is_bound()).map(|base| base.stamp);
+        base.chain(self.shares.iter().map(|share| share.last)).chain(self.expiry_stamp())
+    }
+
+    /// Returns the stamps at which the terms of the sum began.
+    pub(super) fn terms(&self) -> impl Iterator<Item = Stamp> {
+        let cells = self.cells().map(|cell| cell.first);
+        self.base.filter(|base| base.value.is_some()).map(|base| base.stamp).into_iter().chain(cells)
+    }
+
+    /// Returns the terms that the holder of another tally may have ended by a removal up to `gone`, and forgotten.
+    pub(super) fn terms_in_doubt(&self, other: &Self, gone: Stamp) -> Vec<Stamp> {
+        let (reset, oldest) = (other.base.map_or(Stamp::ZERO, |base| base.stamp), other.terms().min());
+        // Such a removal would also have ended the older terms of the other tally.
+        let is_doubtful = |term: &Stamp| reset < *term && *term <= gone && oldest.is_none_or(|oldest| *term < oldest);
+        let cells = self.shares.iter().flat_map(|share| {
+            let known = other.find(share.first).map_or(Stamp::ZERO, |index| other.shares[index].last);
+            share.cells.iter().map(|cell| cell.first).filter(move |first| *first > known)
+        });
+        let base = self.base.filter(|base| base.value.is_some()).map(|base| base.stamp);
+        base.into_iter().chain(cells).filter(is_doubtful).collect()
+    }
+
+    /// Ends everything up to a stamp.
+    pub(super) fn clear(&mut self, stamp: Stamp) {
+        self.base = self.base.filter(|base| base.stamp > stamp);
+        self.ending = self.ending.filter(|ending| ending.life > stamp);
+        self.shares.retain(|share| share.last > stamp);
+        self.shares.iter_mut().for_each(|share| share.cells.retain(|cell| cell.first > stamp));
+    }
+
+    /// Takes a removal that is known to have ended a term with this stamp.
+    pub(super) fn remove_until(&mut self, stamp: Stamp) {
+        self.join(Self { base: Some(Base::new(stamp, None)), ..Self::default() });
+    }
+
+    /// Merges another state of the member.
+    pub(super) fn join(&mut self, other: Self) {
+        for share in other.shares {
+            match self.find(share.first) {
+                Ok(index) if self.shares[index].last < share.last => self.shares[index] = share,
+                Ok(_) => {}
+                Err(index) => self.shares.insert(index, share),
+            }
+        }
+        let bases = self.base.into_iter().chain(other.base);
+        let base = bases.max_by_key(|base| (base.stamp, base.value.is_none(), !base.is_stand_in));
+        let lives_on = |it: &Ending| base.is_none_or(|base| (base.stamp, base.value.is_none()) < (it.life, true));
+        let ending = self.ending.into_iter().chain(other.ending).reduce(Ending::join).filter(lives_on);
+        base.iter().for_each(|base| self.clear(base.stamp));
+        (self.base, self.ending) = (base, ending);
+        if self.lapse().is_some() {
+            self.expire();
+        }
+    }
+
+    /// Returns the last stamp of a share in which a reset at this stamp may land inside a cell.
+    pub(super) fn straddling(&self, reset: Stamp) -> Option<Stamp> {
+        let straddles = |share: &&Share| reset < share.last && share.cells.first().is_some_and(|it| it.first <= reset);
+        self.shares.iter().find(straddles).map(|share| share.last)
+    }
+
+    /// Returns the stamp of the latest plain write or removal.
+    pub(super) fn reset(&self) -> Option<Stamp> {
+        self.base.map(|base| base.stamp)
+    }
+
+    /// Counts a client's increment. Every region has seen all writes up to `settled`. Returns `None` if the tally
+    /// cannot take it; the sum then has to be a plain write.
+    pub(super) fn add(mut self, shape: Shape, amount: &[u8], stamp: Stamp, settled: Time) -> Option<Self> {
+        if self.reset() == Some(stamp) {
+            return None;
+        }
+        let share = self.share_of(stamp)?;
+        share.last = stamp;
+        share.cells.push(Cell { first: stamp, amount: amount.into() });
+        while let Some(index) = share.cell_to_unite(settled) {
+            let later = share.cells.remove(index);
+            share.cells[index - 1].amount = sum::add(shape, &share.cells[index - 1].amount, &later.amount)?;
+        }
+        if let Some(ending) = self.ending.as_mut().filter(|ending| ending.end().is_some_and(|end| end < stamp)) {
+            // Stamps are ahead of the clock. The expiry has to end this increment all the same.
+            ending.stamp = stamp;
+        }
+        Some(self)
+    }
+
+    /// Gives `stamp` to the increments beyond `horizon`, so that those of other regions still add up. Returns `None` if
+    /// the sum has to be a plain write: one lies beyond the horizon, or an increment of another region does.
+    pub(super) fn restamp(mut self, shape: Shape, horizon: Time, stamp: Stamp) -> Option<Self> {
+        let is_ahead = |old: Stamp| old.time > horizon;
+        let is_foreign = |write: Stamp| is_ahead(write) && write.origin.region() != stamp.origin.region();
+        if self.reset().is_some_and(is_ahead) || self.writes().any(is_foreign) {
+            return None;
+        }
+        // No other region knows a share that has begun beyond the horizon. These become one.
+        let unknown: Vec<_> = self.shares.extract_if(.., |share| is_ahead(share.first)).collect();
+        let mut amounts = unknown.into_iter().flat_map(|share| share.cells).map(|cell| cell.amount);
+        if let Some(first) = amounts.next() {
+            let amount = amounts.try_fold(first, |sum, amount| sum::add(shape, &sum, &amount))?;
+            let share = Share { first: stamp, last: stamp, cells: vec![Cell { first: stamp, amount }] };
+            self.shares.insert(self.find(stamp).err()?, share);
+        }
+        for share in self.shares.iter_mut().filter(|share| is_ahead(share.last)) {
+            share.last = stamp;
+            share.cells.iter_mut().for_each(|cell| cell.first = cell.first.min(stamp));
+        }
+        if let Some(ending) = self.ending.as_mut().filter(|ending| is_ahead(ending.stamp)) {
+            (ending.life, ending.stamp) = (if is_ahead(ending.life) { stamp } else { ending.life }, stamp);
+        }
+        Some(self)
+    }
+
+    /// Returns the share that the origin of a stamp adds to.
+    ///
+    /// A new primary does not continue the share of its predecessor, since another region may have a later state of it.
+    /// It begins a share, or takes over the one of its region that has rested longest.
+    fn share_of(&mut self, stamp: Stamp) -> Option<&mut Share> {
+        let of_region = || self.shares.iter().filter(|share| share.last.origin.region() == stamp.origin.region());
+        let own = of_region().find(|share| share.last.origin == stamp.origin);
+        let resting =
+            || of_region().min_by_key(|share| share.last).filter(|_| of_region().count() >= SHARES_PER_REGION);
+        let first = own.or_else(resting).map_or(stamp, |share| share.first);
+        match self.find(first) {
+            Ok(index) => self.shares.get_mut(index),
+            Err(_) if self.shares.len() >= SHARES_MAX => None,
+            Err(index) => Some(self.shares.insert_mut(index, Share { first, last: stamp, cells: Vec::new() })),
+        }
+    }
+
+    fn find(&self, first: Stamp) -> Result<usize, usize> {
+        self.shares.binary_search_by_key(&first, |share| share.first)
+    }
+}
+
+/// For the expiry of a field.
+impl Tally<'_> {
+    /// Returns the stamp of the latest change of the expiry.
+    pub(super) fn expiry_stamp(&self) -> Option<Stamp> {
+        self.ending.map(|ending| ending.stamp)
+    }
+
+    /// Returns the stamp of a value that was dropped, although the field has not lapsed.
+    pub(super) fn missing(&self) -> Option<Stamp> {
+        let is_missing = |base: &Base<'_>| base.is_stand_in && base.value.is_some() && self.lapse().is_none();
+        self.base.filter(is_missing).map(|base| base.stamp)
+    }
+
+    /// Takes a client's change of the expiry. What lies under the key's floor `gone`, and is not here, has ended.
+    pub(super) fn set_expiry(&mut self, expiry: Option<Expiry>, stamp: Stamp, gone: Stamp) {
+        let oldest = self.terms().min().unwrap_or(stamp);
+        if gone > Stamp::ZERO {
+            // Another region may still have a lapsed life, and this expiry will replace the one that hides it.
+            self.bound(gone.min(just_under(oldest)));
+        }
+        let life = self.ending.map_or(oldest, |ending| ending.life.max(oldest));
+        self.ending = Some(Ending { life, stamp, expiry, has_lapsed: false });
+    }
+
+    /// Lets the field lapse.
+    pub(super) fn expire(&mut self) {
+        self.ending.iter_mut().for_each(|ending| ending.has_lapsed = true);
+        if let Some(base) = self.base.as_mut().filter(|it| it.value.is_some_and(|it| it.len() > LAPSED_VALUE_BYTES_MAX))
+        {
+            (base.value, base.is_stand_in) = (Some(&[][..]), true);
+        }
+    }
+
+    /// Ends an expired life for good, before a client's write with this stamp.
+    pub(super) fn end_expired(&mut self, now: Time, stamp: Stamp) {
+        let has_passed = |it: &Ending| it.expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        if let Some(end) = self.lapse().or_else(|| self.ending.filter(has_passed)?.end()) {
+            self.bound(end.min(just_under(stamp)));
+            self.ending = None;
+        }
+    }
+
+    fn bound(&mut self, stamp: Stamp) {
+        self.join(Self { base: Some(Base { stamp, value: None, is_stand_in: true }), ..Self::default() });
+    }
+
+    /// Returns the stamp up to which the field has lapsed, if it has. A later increment shows that, too.
+    fn lapse(&self) -> Option<Stamp> {
+        let ending = self.ending?;
+        ending.end().filter(|end| ending.has_lapsed || self.cells().any(|cell| cell.first > *end))
+    }
+}
+
+impl Share {
+    /// Returns the index of a cell that has to become a part of the one before it.
+    fn cell_to_unite(&self, settled: Time) -> Option<usize> {
+        let (indices, first) = (1..self.cells.len(), |index: usize| self.cells[index].first.time);
+        let is_free = |index: &usize| first(*index) <= settled || first(*index) < first(index - 1).after(CELL_SPAN);
+        let closeness = |index: &usize| {
+            let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(first(*index).ntp64());
+            age as f64 / first(*index).ntp64().saturating_sub(first(index - 1).ntp64()) as f64
+        };
+        let closest = || indices.clone().max_by(|one, other| closeness(one).total_cmp(&closeness(other)));
+        indices.clone().find(is_free).or_else(|| (self.cells.len() > CELLS_PER_SHARE).then(closest)?)
+    }
+}

@@ -1,0 +1,124 @@
+//! The policies of Redis.
+//!
+//! As in Redis the choice is based on samples, since an exact order would cost memory in every entry. An eviction
+//! examines a few values and drops the best candidate; the runners-up stay in a small pool for the next time. Sampling
+//! needs no random numbers: buckets are in the order of hashes, so neighbours in a table are unrelated. A hand that
+//! cycles through the stripe's buckets sees a fair sample, and each value once per round.
+
+use clock::Time;
+use node_protocol::slot::Slot;
+
+use super::{
+    access::Access,
+    values::{Choice, Eviction, Values},
+};
+use crate::{
+    limits::{EVICTION_POOL, EVICTION_VISITS_MAX},
+    memory::{Bucket, Entry},
+    records::{Address, KeyHash},
+    settings::{EvictionPolicy, Settings},
+};
+
+/// Returns the eviction score of an entry; the greatest score is evicted first.
+fn score(policy: EvictionPolicy, held: Entry<'_>, now: Time, settings: &Settings) -> u64 {
+    let access = Access::of(held.access(), now, settings);
+    match policy {
+        EvictionPolicy::AllKeysS3Fifo | EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => access.idle_seconds,
+        EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => u64::from(u8::MAX - access.frequency),
+        EvictionPolicy::VolatileTtl => u64::MAX - held.expiry().map_or(u64::MAX, |expiry| expiry.unix_ms()),
+        EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom | EvictionPolicy::NoEviction => 0,
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Candidate {
+    score: u64,
+    slot: Slot,
+    hash: KeyHash,
+    stamp: clock::Stamp,
+}
+
+/// A stripe's candidates for eviction, sorted with the best last, and the hand that finds more.
+#[derive(Debug)]
+pub(super) struct Pool {
+    candidates: Vec<Candidate>,
+    table: usize,
+    bucket: Bucket,
+    /// The entries that the hand has passed since it found a candidate, or one was written.
+    pub(super) fruitless: usize,
+}
+
+impl Pool {
+    pub(crate) const fn new() -> Self {
+        Self { candidates: Vec::new(), table: 0, bucket: Bucket { layout: 0, index: 0 }, fruitless: 0 }
+    }
+
+    /// Chooses the value to evict.
+    pub(crate) fn choose(&mut self, values: &Values<'_>, now: Time) -> Choice {
+        let (policy, census) = (values.settings.policy(), values.census);
+        let eligible = if policy.is_volatile() { census.volatile } else { census.values };
+        // Two rounds, since the hand may pass an entry twice.
+        let are_all_spared = self.fruitless > 2 * (census.values + census.tombstones);
+        if policy == EvictionPolicy::NoEviction || eligible == 0 || are_all_spared {
+            return Err(Eviction::NothingToDrop);
+        }
+        self.sample(values, policy, now);
+        while let Some(Candidate { score: least, slot, hash, stamp }) = self.candidates.pop() {
+            let still_there = values.table(slot).with_hash(hash).find(|handle| {
+                let held = values.entry(*handle);
+                values.is_evictable(held) && held.stamp() == stamp && score(policy, held, now, values.settings) >= least
+            });
+            if let Some(handle) = still_there {
+                return Ok((Address { slot, hash }, handle));
+            }
+        }
+        Err(Eviction::NotYet)
+    }
+
+    /// Advances the hand until it has seen as many candidates as an eviction samples.
+    fn sample(&mut self, values: &Values<'_>, policy: EvictionPolicy, now: Time) {
+        let (mut wanted, mut visits) = (values.settings.samples(), 0);
+        // One more than a full round, since the hand may start in the middle of a table.
+        for _ in 0..=values.tables.len() {
+            let Some(slot) = values.slots.at(self.table) else { return };
+            let (table, mut found) = (&values.tables[self.table], Vec::new());
+            let before = visits;
+            let stopped = table.walk(self.bucket, |handle| {
+                visits += 1;
+                let held = values.entry(handle);
+                if values.is_evictable(held) && (!policy.is_volatile() || held.expiry().is_some()) {
+                    found.push(handle);
+                }
+                found.len() < wanted && visits < EVICTION_VISITS_MAX
+            });
+            wanted -= found.len();
+            self.fruitless = if found.is_empty() { self.fruitless + visits - before } else { 0 };
+            for handle in found {
+                let held = values.entry(handle);
+                let score = score(policy, held, now, values.settings);
+                self.offer(Candidate { score, slot, hash: values.hash_of(handle), stamp: held.stamp() });
+            }
+            if let Some(bucket) = stopped {
+                self.bucket = bucket;
+                return;
+            }
+            self.table = (self.table + 1) % values.tables.len();
+            self.bucket = values.tables[self.table].first_bucket();
+            if wanted == 0 || visits >= EVICTION_VISITS_MAX {
+                return;
+            }
+        }
+    }
+
+    fn offer(&mut self, candidate: Candidate) {
+        let known = self.candidates.iter().any(|held| held.slot == candidate.slot && held.hash == candidate.hash);
+        if known {
+            return;
+        }
+        let position = self.candidates.partition_point(|held| held.score <= candidate.score);
+        self.candidates.insert(position, candidate);
+        if self.candidates.len() > EVICTION_POOL {
+            self.candidates.remove(0);
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Answers: the values that the consumer has asked for because it [lacks](crate::stripe::lacks) them.
+
+use std::collections::BTreeSet;
+
+use node_protocol::slot::{SLOTS, Slot};
+
+use super::{Feed, FeedItem, context::Context, lane::Lane};
+use crate::{
+    limits::{FEED_BYTES_PER_HOLD, FEED_ITEMS_PER_HOLD, LACK_BYTES_MAX, SCAN_ENTRIES_PER_HOLD},
+    memory::Entry,
+    stripe::{News, Stripe},
+};
+
+/// The keys of one stripe that were asked for and not sent yet.
+#[derive(Debug, Default)]
+pub(super) struct Asked {
+    keys: BTreeSet<(Slot, Box<[u8]>)>,
+    bytes: usize,
+}
+
+impl Asked {
+    pub(super) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
+    const fn bytes_of(key: &[u8]) -> usize {
+        key.len() + 2 * size_of::<(Slot, Box<[u8]>)>()
+    }
+}
+
+impl Feed {
+    /// Sends the records of these keys as well, whatever the consumer has seen.
+    pub fn send_again(&mut self, keys: impl IntoIterator<Item = Box<[u8]>>) {
+        let lanes = self.lanes.len();
+        for key in keys {
+            let (slot, bytes) = (Slot::of(&key), Asked::bytes_of(&key));
+            let asked = &mut self.lanes[usize::from(slot.number()) * lanes / usize::from(SLOTS)].asked;
+            if asked.bytes < LACK_BYTES_MAX / lanes && asked.keys.insert((slot, key)) {
+                asked.bytes += bytes;
+            }
+        }
+    }
+}
+
+impl Lane {
+    /// Sends records that were asked for. Returns the number of keys examined.
+    ///
+    /// It waits until everything else is sent: an answer must not bring a part of a later change.
+    pub(super) fn answer(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let (mut looks, mut bytes, mut last) = (0, 0, None);
+        while !self.asked.is_empty() && self.has_sent_all(stripe) && bytes < FEED_BYTES_PER_HOLD {
+            let Some((slot, key)) = self.asked.keys.pop_first() else { break };
+            self.asked.bytes -= Asked::bytes_of(&key);
+            let is_held = |entry: &Entry<'_>| entry.is_record_of(&key) && !entry.is_partial();
+            if let Some(entry) =
+                stripe.entries_at(stripe.address(slot, &key)).find(is_held).filter(|_| context.wants(slot))
+            {
+                if last.replace(slot) != last {
+                    bytes += context.emit_seen(stripe, slot, emit);
+                }
+                bytes += context.emit_record(stripe, slot, entry, News::ALL, emit);
+                for later in written_since(stripe, context, slot, entry) {
+                    bytes += context.emit_record(stripe, slot, later, News::ALL, emit);
+                    looks += 1;
+                }
+            }
+            looks += 1;
+            if looks >= FEED_ITEMS_PER_HOLD {
+                break;
+            }
+        }
+        looks
+    }
+}
+
+/// Returns the strings that have to go with an answer. A recent write of a third region may not have reached the
+/// consumer, which must not get a part of its change. A large slot is too costly to search for each answer.
+fn written_since<'s>(
+    stripe: &'s Stripe,
+    context: &Context<'_>,
+    slot: Slot,
+    answer: Entry<'s>,
+) -> impl Iterator<Item = Entry<'s>> + use<'s> {
+    let (stamp, table) = (answer.stamp(), stripe.table(slot));
+    let may_be_ahead = !context.carries(stamp.origin, Some(slot)) && stamp.time > stripe.settings.frontier();
+    let handles = (may_be_ahead && table.len() < SCAN_ENTRIES_PER_HOLD).then(|| table.handles()).into_iter().flatten();
+    let strings =
+        handles.map(|handle| Entry::at(&stripe.heap, handle)).filter(|it| !it.is_fill() && !it.is_collection());
+    strings.filter(move |entry| entry.stamp() >= stamp && entry.key() != answer.key())
+}

@@ -1,0 +1,572 @@
+//! The intake: the receiving end of a feed, the mirror image of `feed`.
+//!
+//! It passes every item to the stripe that the item concerns. Its main state is the set of keys in each slot that is
+//! being received whole, which decides what is dropped when that slot is complete. If the sender dies before that, the
+//! state is discarded: nothing was dropped yet, `seen` has not moved, and the next feed begins the slot again. A
+//! replica of a restamped primary keeps some more state (see `restamp`).
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
+
+use super::FeedItem;
+use crate::{
+    collection::Piece,
+    limits::KEPT_MAX,
+    memory::{Entry, Handle, HeapFull},
+    node::Store,
+    progress::Seen,
+    records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
+    stripe::{Glance, Kept, Restamping, Sender, Source, Stripe, Whole, WholeEnd},
+};
+
+/// The number of records by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OutcomeCounts {
+    /// Records that won.
+    pub applied: u64,
+    /// Records that were not newer than those held.
+    pub stale: u64,
+    /// Records at or under a floor, or of keys that take nothing from other regions.
+    pub refused: u64,
+}
+
+/// The intake for one source.
+#[derive(Debug, Default)]
+pub struct Intake {
+    /// The slots that are being received whole, with the keys received so far.
+    whole: BTreeMap<Slot, Whole>,
+    /// The slot of which the source has last said what it has seen, and that.
+    source_seen: Option<(Slot, Seen)>,
+    /// The [birth](Stripe::overlapped_birth) of an origin that the source only seems to have seen in that slot.
+    overlapped_birth: Option<Time>,
+    /// The slots that are accepted; `None` means all.
+    slots: Option<SlotSet>,
+    /// The stamp of the last record, until another item of a key arrives.
+    last_life: Option<Stamp>,
+    /// For each origin, the slots that statements about it concern; all, if the source named none.
+    covers: BTreeMap<Origin, Arc<SlotSet>>,
+    /// The last watermark, unless its slots have changed since. A busy source repeats it.
+    watermark: Option<Stamp>,
+    /// If the source began its current incarnation by restamping: that incarnation, and the keys of records that
+    /// arrived since then and look like replaced ones.
+    restamping: Option<(Restamping, Kept)>,
+    source: Source,
+    /// The region of the source, if it is another one.
+    region: Option<RegionId>,
+    /// Whether this node has taken the slot of the current change from the source. The source's feed goes on until the
+    /// map says so, and knows nothing of the fills and deletes here.
+    has_taken: bool,
+    /// Whether every value counts as asked for.
+    is_repair: bool,
+    /// The checksum of the source's rules for key prefixes, once it has sent anything.
+    prefixes: Option<u64>,
+    tally: OutcomeCounts,
+}
+
+impl Intake {
+    /// Creates an intake for a feed [of these slots](crate::Feed::of_slots).
+    pub fn of_slots(slots: SlotSet) -> Self {
+        Self { slots: Some(slots), ..Self::default() }
+    }
+
+    /// Creates an intake for what another region sends of these slots; `None` means all.
+    pub fn of_region(slots: Option<SlotSet>) -> Self {
+        Self { slots, source: Source::Region, ..Self::default() }
+    }
+
+    /// Names the region that sends. Values of third regions that it has evicted are then asked of others.
+    #[must_use]
+    pub fn sent_by(self, region: RegionId) -> Self {
+        Self { region: Some(region), ..self }
+    }
+
+    /// Creates an intake for what an operator copies from another region. Values that were seen before are wanted, too.
+    pub fn of_repair() -> Self {
+        Self { is_repair: true, ..Self::of_region(None) }
+    }
+
+    /// Creates an intake for what a replica returns to its primary, of these slots. The origin of a replica stands for
+    /// all unlisted origins, so its watermark is ignored.
+    pub fn of_returned(slots: SlotSet) -> Self {
+        Self { source: Source::Replica, ..Self::of_slots(slots) }
+    }
+
+    /// Creates an intake for a primary that began its incarnation by this restamping. Replaced records give way to
+    /// whatever arrives.
+    pub fn of_restamped(restamping: Restamping) -> Self {
+        Self { restamping: Some((restamping, Kept::new())), ..Self::default() }
+    }
+
+    /// Drops the records that the source has replaced and did not send. Call it when the source has sent everything.
+    /// Returns the number of dropped records; `None` if the source was not restamped, or if this was done before.
+    pub fn drop_replaced(&mut self, store: &Store) -> Option<usize> {
+        let (restamping, kept) = self.restamping.take()?;
+        Some(store.drop_replaced(restamping, &kept))
+    }
+
+    /// Processes one item. `sender_seen` is what the sender had seen when it sent the item.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed, and `seen` does not claim the item.
+    pub fn take(&mut self, store: &Store, item: &FeedItem<'_>, sender_seen: &Seen, now: Now) -> Result<(), HeapFull> {
+        self.take_change(store, std::slice::from_ref(item), sender_seen, now)
+    }
+
+    /// Processes the items of one [change](super::changes::Changes), so that readers see either all of it or nothing.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; `seen` does not claim the items.
+    pub fn take_change(
+        &mut self,
+        store: &Store,
+        items: &[FeedItem<'_>],
+        sender_seen: &Seen,
+        now: Now,
+    ) -> Result<(), HeapFull> {
+        self.prefixes.get_or_insert(0);
+        let Some(first) = items.first().and_then(FeedItem::slot) else {
+            items.iter().for_each(|item| self.take_of_node(store, item));
+            return Ok(());
+        };
+        let has_room = items.iter().all(|item| item.stamp().is_none()) || store.make_room(now.wall).is_ok();
+        let mut stripe = store.lock(store.stripe_of(first));
+        for item in items {
+            while prepare(&mut stripe, item) {
+                stripe = store.let_others_pass(store.stripe_of(first), stripe);
+            }
+        }
+        let is_primary = stripe.hlc.origin().incarnation() != Incarnation::UNBORN;
+        self.has_taken = self.is_move() && is_primary && store.owned().is_some_and(|owned| owned.contains(first));
+        let mut has_named_all = false;
+        for item in items {
+            // The data of a slot that was not requested would stay here without an owner.
+            if self.slots.as_ref().is_some_and(|slots| item.slot().is_some_and(|slot| !slots.contains(slot))) {
+                continue;
+            }
+            if item.stamp().is_some() {
+                self.give_way(&mut stripe, item);
+                let is_reported = self.source == Source::Region && stripe.is_observed();
+                let before = is_reported.then(|| glance(&stripe, item, now.wall)).flatten();
+                self.take_change_of_key(&mut stripe, item, sender_seen, now, has_room)?;
+                before.inspect(|(at, key, before)| stripe.report_arrival(*at, key, before, now.wall));
+            } else {
+                self.take_of_slot(store, &mut stripe, item, now);
+                has_named_all = match item {
+                    FeedItem::SlotForgotten { .. } => true,
+                    FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => false,
+                    _ => has_named_all,
+                };
+            }
+        }
+        if has_named_all {
+            self.drop_forgotten(store, &mut stripe, first, now);
+        }
+        drop(stripe);
+        if self.restamping.as_ref().is_some_and(|(_, kept)| kept.len() > KEPT_MAX) {
+            // Missing records for a moment are better than unbounded memory.
+            self.drop_replaced(store);
+        }
+        Ok(())
+    }
+
+    /// Drops what the source of a whole slot has forgotten, while parts of large collections are still to come. The
+    /// end of the scan does so again, with the exact floor.
+    #[cold]
+    fn drop_forgotten(&self, store: &Store, stripe: &mut Stripe, slot: Slot, now: Now) {
+        let Some(whole @ Whole { forgotten: Some(forgotten), .. }) = self.whole.get(&slot) else { return };
+        let time = forgotten.latest.iter().map(|(_, time)| time).max().unwrap_or_default();
+        let (floor, rules_agree) = (Stamp { time, ..Stamp::ZERO }, !self.prefixes_differ(store));
+        let end = WholeEnd { source: self.source, rules_agree, floor, seen: &Seen::new(), now: now.wall };
+        stripe.finish_whole(slot, whole, end, &store.matrix());
+    }
+
+    /// Processes an item that is not about a single slot.
+    #[inline(never)]
+    fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
+        match item {
+            FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
+            FeedItem::Owed { slots } if self.source == Source::Original => {
+                store.set_owed(self.slots.as_ref().unwrap_or(&SlotSet::all()), slots);
+            }
+            FeedItem::Flush { slots, flush } => {
+                let accepted: Vec<_> =
+                    self.slots.as_ref().map_or_else(|| vec![slots.clone()], |of| of.ranges_in(slots).collect());
+                for index in store.stripes_of(slots) {
+                    let (mut stripe, mut next) = (store.lock(index), 0);
+                    while stripe.prepare_flush(&accepted, *flush, &mut next) {
+                        stripe = store.let_others_pass(index, stripe);
+                    }
+                    stripe.flush(&accepted, *flush);
+                }
+            }
+            FeedItem::Speaks { origin, slots, .. } => {
+                let slots = self.slots.as_ref().map_or_else(|| slots.clone(), |of| Arc::new(slots.intersection(of)));
+                self.covers.insert(*origin, slots);
+                self.watermark = None;
+            }
+            FeedItem::Watermark { origin, time } if self.source != Source::Replica => {
+                let watermark = Stamp { time: *time, origin: *origin };
+                if self.watermark.replace(watermark) == Some(watermark) {
+                    return;
+                }
+                let about = self.covers.get(origin).map(|slots| &**slots).or(self.slots.as_ref());
+                if self.region.is_some_and(|sender| sender != origin.region()) {
+                    let slots = about.cloned().unwrap_or_else(SlotSet::all);
+                    if !slots.is_empty() && store.matrix().is_newly_relayed(*origin, &slots) {
+                        store.update_matrix(|matrix| matrix.note_relayed(*origin, &slots));
+                    }
+                }
+                let all = [SlotRange::ALL];
+                for slots in about.map_or(&all[..], SlotSet::ranges) {
+                    for index in store.stripes_of(slots) {
+                        store.lock(index).advance_seen(slots, *origin, *time);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Processes an item of one slot that changes no key.
+    #[inline(never)]
+    fn take_of_slot(&mut self, store: &Store, stripe: &mut Stripe, item: &FeedItem<'_>, now: Now) {
+        match item {
+            FeedItem::Bid { slot, key, stamp } => stripe.accept_bid(stripe.address(*slot, key), key, *stamp, now.wall),
+            FeedItem::Lack { slot, key, stamp } if self.source == Source::Original => {
+                stripe.ask_for(*slot, key, *stamp, now.wall);
+            }
+            FeedItem::SlotBegin { slot, whole } => {
+                self.whole.remove(slot);
+                if *whole {
+                    self.whole.insert(*slot, Whole::default());
+                }
+                if *whole && self.source == Source::Original && !self.has_taken {
+                    stripe.reset_fills(*slot);
+                }
+            }
+            FeedItem::SlotSeen { slot, seen } => {
+                self.source_seen = Some((*slot, seen.clone()));
+                if self.source == Source::Region {
+                    self.overlapped_birth = stripe.overlapped_birth(*slot, seen, &store.matrix());
+                }
+            }
+            FeedItem::SlotForgotten { slot, forgotten } => {
+                if self.source == Source::Original {
+                    stripe.count_floor_for(*slot, forgotten.regions);
+                }
+                self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
+            }
+            FeedItem::SlotEnd { slot, floor, seen } => {
+                let whole = self.whole.remove(slot).unwrap_or_default();
+                if let Some(floor) = *floor {
+                    let rules_agree = !self.prefixes_differ(store);
+                    let end = WholeEnd { source: self.source, rules_agree, floor, seen, now: now.wall };
+                    stripe.finish_whole(*slot, &whole, end, &store.matrix());
+                    if self.has_taken {
+                        stripe.drop_unsent_fills(*slot, &whole);
+                    }
+                }
+                stripe.finish_slot(*slot, seen);
+                if self.is_move() {
+                    stripe.finish_moved_fills(*slot);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Applies a record, a part or a fill, as far as its reach and the memory allow.
+    fn take_change_of_key(
+        &mut self,
+        stripe: &mut Stripe,
+        item: &FeedItem<'_>,
+        sender_seen: &Seen,
+        now: Now,
+        has_room: bool,
+    ) -> Result<(), HeapFull> {
+        let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
+        let outcome = match *item {
+            FeedItem::Record { slot, record } => {
+                let at = stripe.address(slot, record.key);
+                // A marker does not say that the source has the members, or has had a later value.
+                let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
+                let has_more =
+                    || stripe.find(at, record.key).is_some_and(|held| is_more(Entry::at(&stripe.heap, held)));
+                if record.state != State::Evicted || !has_more() {
+                    self.note_kept(slot, record.key);
+                }
+                let record = if is_foreign { stripe.interpret_marker(at, record) } else { record };
+                if self.source == Source::Original && record.stamp.time <= stripe.settings.frontier() {
+                    make_way_for_old(stripe, at, record.key, record.stamp);
+                }
+                let is_value = |handle| Entry::at(&stripe.heap, handle).kind() == Kind::Value;
+                let deletes_again = record.state == State::Tombstone
+                    && !stripe.is_news(slot, record.stamp)
+                    && stripe.find(at, record.key).is_some_and(is_value);
+                let is_vouched = |stripe: &Stripe| self.vouches_for(stripe, slot, &record);
+                let outcome = match if is_foreign {
+                    stripe.prefixes.rule(record.key).narrow(record, own)
+                } else {
+                    Some(record)
+                } {
+                    Some(record) if has_room => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
+                    Some(record) => stripe.apply_without_value(at, &record, sender_seen, now.wall, is_vouched)?,
+                    None => Outcome::Refused,
+                };
+                if outcome != Outcome::Refused && !stripe.lacks.is_empty() {
+                    stripe.note_answer(slot, &record);
+                }
+                if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
+                    let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
+                    stripe.note_marker(slot, record.key, record.stamp, self.region.unwrap_or(unnamed), now.wall);
+                }
+                if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
+                    stripe.resend(at, now.wall);
+                }
+                self.last_life = Some(record.stamp);
+                outcome
+            }
+            FeedItem::Part { part, .. } if is_foreign && !stripe.prefixes.rule(part.key).shares_parts() => {
+                Outcome::Refused
+            }
+            FeedItem::Part { slot, part } => {
+                self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
+            }
+            FeedItem::Piece { slot, piece } => {
+                self.take_piece(stripe, slot, &piece, sender_seen, now.wall, has_room)?
+            }
+            FeedItem::Fill { slot, fill } => {
+                self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
+                let at = stripe.address(slot, fill.key);
+                return match (is_foreign || self.has_taken, has_room) {
+                    (false, _) => stripe.copy_fill(at, &fill, has_room, now.wall),
+                    (true, true) => stripe.accept_fill(at, &fill, now.wall),
+                    (true, false) => Ok(()),
+                };
+            }
+            _ => return Ok(()),
+        };
+        self.count(outcome);
+        Ok(())
+    }
+
+    /// Applies a part, and notes its key if the value is missing.
+    #[inline(never)]
+    fn take_part(
+        &mut self,
+        stripe: &mut Stripe,
+        at: Address,
+        part: &Part<'_>,
+        now: Time,
+        has_room: bool,
+    ) -> Result<Outcome, HeapFull> {
+        let holds_life = self.last_life.take() == Some(part.life);
+        let holder = self.source_seen.as_ref().filter(|(slot, _)| holds_life && *slot == at.slot);
+        let outcome = match stripe.apply_part(at, part, now)? {
+            Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
+            outcome => outcome,
+        };
+        if has_room && (outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp)) {
+            stripe.note_lack(at, part, now);
+        }
+        Ok(outcome)
+    }
+
+    /// Applies a piece of a collection, or a marker in its place if the key takes no values from other regions.
+    #[inline(never)]
+    fn take_piece(
+        &mut self,
+        stripe: &mut Stripe,
+        slot: Slot,
+        piece: &Piece<'_>,
+        sender_seen: &Seen,
+        now: Time,
+        has_room: bool,
+    ) -> Result<Outcome, HeapFull> {
+        let (at, own, rule) =
+            (stripe.address(slot, piece.key), stripe.hlc.origin().region(), stripe.prefixes.rule(piece.key));
+        if self.source == Source::Region && !rule.shares_values_with(own) {
+            let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
+            return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
+        }
+        if self.source == Source::Original && piece.stamp.time <= stripe.settings.frontier() {
+            make_way_for_old(stripe, at, piece.key, piece.stamp);
+        }
+        let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
+        let overlapped_birth = seen.and(self.overlapped_birth);
+        let sender = Sender { source: self.source, region: self.region, seen, overlapped_birth, row: sender_seen };
+        let outcome = stripe.apply_piece(at, piece, sender, has_room, now)?;
+        // A string that is newer than the piece may still be older than what the source has forgotten. And a source
+        // that lacks a collection cannot tell what it has lost of it.
+        let is_kept = || self.source == Source::Original || !piece.is_unsure();
+        if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
+            self.note_kept(slot, piece.key);
+        }
+        let reveals_gap = match (self.source, outcome) {
+            // The regions may have forgotten its incarnation.
+            (Source::Replica, Outcome::Applied) => true,
+            (Source::Region, Outcome::Stale) => has_lost_to_old_delete(stripe, at, piece.key, piece.stamp),
+            _ => false,
+        };
+        if reveals_gap {
+            stripe.resend(at, now);
+        }
+        Ok(outcome)
+    }
+
+    /// Returns whether the source gives its slots to this node.
+    fn is_move(&self) -> bool {
+        self.source == Source::Original && self.slots.is_some()
+    }
+
+    /// Returns whether a record shows that other regions may lack what this node holds of its key, whatever they have
+    /// seen. It `deletes_again` if it is a delete that had arrived before, and has met a value.
+    #[inline]
+    fn reveals_gap(
+        &self,
+        stripe: &Stripe,
+        at: Address,
+        record: &Record<'_>,
+        outcome: Outcome,
+        deletes_again: bool,
+    ) -> bool {
+        let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
+        match (self.source, outcome) {
+            // The regions may have forgotten its incarnation.
+            (Source::Replica, Outcome::Applied) => true,
+            // The same record, returned to the giver of a slot that was copied before.
+            (Source::Original, Outcome::Applied) if self.is_move() => {
+                let origin = record.stamp.origin;
+                let is_own = origin.region() == stripe.hlc.origin().region();
+                is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
+            }
+            (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
+                has_lost_to_old_delete(stripe, at, record.key, record.stamp)
+            }
+            // A delete that some regions have forgotten arrives a second time, after a stranger's value.
+            (Source::Region, Outcome::Applied) => deletes_again,
+            _ => false,
+        }
+    }
+
+    /// Returns whether a record under the floor is wanted, and cannot be older than one that was forgotten here.
+    fn vouches_for(&self, stripe: &Stripe, slot: Slot, record: &Record<'_>) -> bool {
+        if stripe.settings.is_sabotaged(Sabotage::ForgetsWhileCopied) {
+            return false;
+        }
+        // A copy holds what its original holds.
+        self.source == Source::Original
+            || self.source_seen.as_ref().is_some_and(|(of, seen)| {
+                let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
+                // Any other value was evicted here, and would only take the place of another.
+                let is_listed = stripe.prefixes.rule(record.key).lists(stripe.hlc.origin().region());
+                // The incarnation was forgotten here before a replica there returned its last records.
+                let base = stripe.seen().of(slot).base();
+                let is_untold = |to| to > base || to < record.stamp.time;
+                let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
+                let is_wanted =
+                    is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
+                *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
+            })
+    }
+
+    /// Returns whether the source has other rules about what leaves a region than this node.
+    pub fn prefixes_differ(&self, store: &Store) -> bool {
+        self.prefixes.is_some_and(|theirs| theirs != store.settings().prefixes_checksum())
+    }
+
+    /// Notes that the source has sent a key of a slot that is being received whole.
+    fn note_kept(&mut self, slot: Slot, key: &[u8]) {
+        if let Some(whole) = self.whole.get_mut(&slot) {
+            whole.kept.insert(key.into());
+        }
+    }
+
+    /// Returns the outcomes of the records so far.
+    pub const fn tally(&self) -> OutcomeCounts {
+        self.tally
+    }
+
+    /// Makes what a restamped source has replaced give way to an item.
+    fn give_way(&mut self, stripe: &mut Stripe, item: &FeedItem<'_>) {
+        let Some((restamping, kept)) = &mut self.restamping else { return };
+        match item {
+            FeedItem::Record { slot, record: Record { key, stamp, .. } }
+            | FeedItem::Piece { slot, piece: Piece { key, stamp, .. } } => {
+                if !kept.contains(*key) {
+                    stripe.remove_replaced(stripe.address(*slot, key), key, *restamping);
+                }
+                if restamping.has_replaced(*stamp) {
+                    kept.insert((*key).into());
+                }
+            }
+            FeedItem::Part { slot, part } => {
+                stripe.lower_replaced_part(stripe.address(*slot, part.key), part, *restamping);
+            }
+            _ => {}
+        }
+    }
+
+    const fn count(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Applied => self.tally.applied += 1,
+            Outcome::Stale => self.tally.stale += 1,
+            Outcome::Refused => self.tally.refused += 1,
+        }
+    }
+}
+
+/// Prepares a copy for a record or a piece that lies behind the frontier.
+///
+/// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its original has
+/// forgotten it already, and then accepted a stranger's older value.
+#[cold]
+fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
+    let is_in_the_way = |handle: &Handle| {
+        let held = Entry::at(&stripe.heap, *handle);
+        let is_newer = stamp < held.stamp() && held.stamp().time <= stripe.settings.frontier();
+        held.kind() == Kind::Tombstone && !held.is_collection() && is_newer
+    };
+    if let Some(handle) = stripe.find(at, key).filter(is_in_the_way) {
+        stripe.forget_as(at.slot, handle, false);
+    }
+}
+
+/// Returns whether a stranger's write has lost against a delete that some regions have forgotten by now.
+fn has_lost_to_old_delete(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp) -> bool {
+    let is_stranger = || !stripe.has_seen_region(at.slot, stamp.origin.region());
+    let may_be_forgotten = |handle| {
+        let winner = Entry::at(&stripe.heap, handle);
+        let is_old = winner.stamp().time <= stripe.settings.frontier();
+        winner.kind() == Kind::Tombstone && winner.stamp() > stamp && (is_old || is_stranger())
+    };
+    stripe.is_news(at.slot, stamp) && stripe.find(at, key).is_some_and(may_be_forgotten)
+}
+
+/// Looks at the key that an item is about to change.
+#[cold]
+fn glance<'i>(stripe: &Stripe, item: &FeedItem<'i>, now: Time) -> Option<(Address, &'i [u8], Glance)> {
+    let key = match item {
+        FeedItem::Record { record, .. } => record.key,
+        FeedItem::Part { part, .. } => part.key,
+        FeedItem::Piece { piece, .. } => piece.key,
+        FeedItem::Fill { fill, .. } => fill.key,
+        _ => return None,
+    };
+    let at = stripe.address(item.slot()?, key);
+    Some((at, key, stripe.before_change(at, key, now)?))
+}
+
+/// Does a step toward an item that ends a part of a large collection. Returns whether more are needed.
+#[inline]
+fn prepare(stripe: &mut Stripe, item: &FeedItem<'_>) -> bool {
+    match item {
+        FeedItem::Record { slot, record } if record.state != State::Evicted => {
+            stripe.prepare_end(*slot, record.key, |_| record.stamp)
+        }
+        FeedItem::Piece { slot, piece } => stripe.prepare_end(*slot, piece.key, |shape| piece.end_of(shape)),
+        _ => false,
+    }
+}

@@ -1,0 +1,242 @@
+//! The part of a feed that walks one stripe: its place in the log, and the slots that wait for a scan.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use clock::{Origin, Stamp, Time};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
+
+use super::{FeedItem, answers::Asked, context::Context, pieces::Jobs, rounds::Round, scan::Scan};
+use crate::{
+    memory::LogPosition,
+    progress::{Seen, SeenTable},
+    stripe::Stripe,
+};
+
+/// The part of a cursor that walks one stripe.
+#[derive(Debug)]
+pub(super) struct Lane {
+    /// The slots that the feed is about; `None` means all. Other slots are never queued.
+    pub(super) slots: Option<Arc<SlotSet>>,
+    pub(super) position: LogPosition,
+    /// The slots whose items were sent beyond `position`, and how far.
+    pub(super) ahead: BTreeMap<Slot, LogPosition>,
+    /// The version of the stripe's flushes that the consumer was told.
+    pub(super) flushes: u64,
+    /// The number of scans that had arrived at the stripe when [`Lane::queue_unreported`] last looked.
+    pub(super) scans_arrived: u64,
+    /// Slots that wait for a scan, in order.
+    pub(super) waiting: VecDeque<Slot>,
+    /// The same slots, for fast lookup.
+    pub(super) queued: SlotSet,
+    /// Slots whose next completed scan is whole in any case.
+    pub(super) reset: BTreeSet<Slot>,
+    pub(super) scan: Option<Scan>,
+    /// If the consumer is another region: the latest time that it had seen of this region when the feed began.
+    pub(super) overlap: Option<Time>,
+    pub(super) asked: Asked,
+    pub(super) jobs: Jobs,
+    /// The frontier when there was last nothing left to send. The consumer has all that was forgotten up to it.
+    pub(super) caught_up: Time,
+    /// Everything that this stripe has stamped up to here was sent.
+    pub(super) watermark: Option<Stamp>,
+    pub(super) round: Option<Round>,
+    /// What this stripe has seen of others in the covered slots, and the version of `seen` that this was computed from.
+    pub(super) minima: (u64, Seen),
+}
+
+impl Lane {
+    pub(super) fn new(position: LogPosition) -> Self {
+        Self {
+            slots: None,
+            position,
+            ahead: BTreeMap::new(),
+            flushes: 0,
+            scans_arrived: 0,
+            waiting: VecDeque::new(),
+            queued: SlotSet::new(),
+            reset: BTreeSet::new(),
+            scan: None,
+            overlap: None,
+            asked: Asked::default(),
+            jobs: Jobs::default(),
+            caught_up: Time::ZERO,
+            watermark: None,
+            round: None,
+            minima: (u64::MAX, Seen::new()),
+        }
+    }
+
+    /// Notes what a stripe that has nothing left to send has seen of others. Returns whether that may have changed.
+    pub(super) fn update_minima(&mut self, stripe: &Stripe, context: &Context<'_>) -> bool {
+        let is_outdated = context.reports_others() && self.minima.0 != stripe.seen().version();
+        if is_outdated {
+            self.minima = (stripe.seen().version(), context.minima(stripe.seen(), stripe.hlc.origin()));
+        }
+        is_outdated
+    }
+
+    /// Takes the watermark of a stripe that has nothing left to send. Returns its time, which is at least `least`.
+    pub(super) fn settle(&mut self, stripe: &mut Stripe, least: Time) -> Time {
+        let time = stripe.watermark(least);
+        self.caught_up = stripe.settings.frontier();
+        (self.watermark, self.round) = (Some(Stamp { time, origin: stripe.hlc.origin() }), None);
+        time
+    }
+
+    /// Returns whether the stripe has nothing left to send.
+    pub(super) fn is_drained(&self, stripe: &Stripe) -> bool {
+        self.has_sent_all(stripe) && self.asked.is_empty()
+    }
+
+    /// Returns whether the consumer has everything of the stripe, except what it has asked for.
+    pub(super) fn has_sent_all(&self, stripe: &Stripe) -> bool {
+        self.position >= stripe.log.end()
+            && self.scan.is_none()
+            && self.waiting.is_empty()
+            && self.jobs.is_empty()
+            && self.flushes == stripe.flushes.version()
+    }
+
+    /// Sends the flushes that the consumer was not told yet.
+    pub(super) fn tell_flushes(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        seen: &SeenTable,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) {
+        let told = std::mem::replace(&mut self.flushes, stripe.flushes.version());
+        if told == self.flushes {
+            return;
+        }
+        for (slots, flush) in stripe.flushes_since(told) {
+            let wanted = context.wanted(slots).into_iter().filter(|slots| context.takes_flush(slots, flush, seen));
+            wanted.for_each(|slots| _ = emit(&FeedItem::Flush { slots, flush }));
+        }
+    }
+
+    /// Returns the slots whose scan is not complete.
+    pub(super) fn unscanned(&self) -> impl Iterator<Item = Slot> {
+        self.scan.iter().map(|scan| scan.slot).chain(self.waiting.iter().copied()).chain(self.jobs.slots())
+    }
+
+    /// Returns whether a slot is one of the [unscanned](Self::unscanned) ones.
+    pub(super) fn is_unscanned(&self, slot: Slot) -> bool {
+        self.queued.contains(slot)
+            || self.scan.iter().map(|scan| scan.slot).chain(self.jobs.slots()).any(|it| it == slot)
+    }
+
+    pub(super) fn queue(&mut self, slot: Slot) {
+        let is_wanted = self.slots.as_ref().is_none_or(|slots| slots.contains(slot));
+        if is_wanted && self.queued.insert(slot) {
+            self.waiting.push_back(slot);
+        }
+    }
+
+    /// Queues a slot, and gives up a scan of it that is in progress: it may have passed the place of a missing record.
+    pub(super) fn queue_again(&mut self, slot: Slot) {
+        self.scan = self.scan.take().filter(|scan| scan.slot != slot);
+        self.queue(slot);
+    }
+
+    /// Returns the slots of a stripe that the feed is about.
+    pub(super) fn wanted(&self, stripe: &SlotRange) -> Vec<SlotRange> {
+        self.slots.as_ref().map_or_else(|| vec![stripe.clone()], |slots| slots.ranges_in(stripe).collect())
+    }
+
+    /// Returns the slots of a stripe that are in `slots` and that the feed is about.
+    pub(super) fn wanted_of(&self, slots: &SlotSet, stripe: &SlotRange) -> Vec<SlotRange> {
+        match &self.slots {
+            Some(about) => about.intersection(slots).ranges_in(stripe).collect(),
+            None => slots.ranges_in(stripe).collect(),
+        }
+    }
+
+    /// Restricts the feed to these slots.
+    pub(super) fn keep_only(&mut self, slots: Option<&Arc<SlotSet>>) {
+        self.slots = slots.cloned();
+        let Some(slots) = slots else { return };
+        self.waiting.retain(|slot| slots.contains(*slot));
+        self.queued = self.queued.intersection(slots);
+        self.jobs.keep_only(slots);
+        self.reset.retain(|slot| slots.contains(*slot));
+        self.scan = self.scan.take().filter(|scan| slots.contains(scan.slot));
+    }
+
+    /// Queues the slots, among those accepted by `counts`, in which `here` reaches beyond what the consumer has seen of
+    /// `origin`.
+    pub(super) fn queue_newer(
+        &mut self,
+        here: &SeenTable,
+        seen: &SeenTable,
+        minima: &Seen,
+        origin: Origin,
+        counts: impl Fn(Slot) -> bool,
+    ) {
+        let wanted = self.wanted(here.slots());
+        self.queue_newer_among(&wanted, here, seen, minima, origin, counts);
+    }
+
+    /// As [`queue_newer`](Self::queue_newer), but only among these slots.
+    pub(super) fn queue_newer_among(
+        &mut self,
+        among: &[SlotRange],
+        here: &SeenTable,
+        seen: &SeenTable,
+        minima: &Seen,
+        origin: Origin,
+        counts: impl Fn(Slot) -> bool,
+    ) {
+        if among.is_empty() || here.maximum(origin) <= minima.at(origin) {
+            return;
+        }
+        // Slots that are already queued are not searched again for each origin: a region that restarts often has
+        // hundreds.
+        let mut others: SlotSet = among.iter().cloned().collect();
+        others.subtract(&self.queued);
+        for slots in others.ranges() {
+            here.beyond(seen, origin, slots).into_iter().filter(|slot| counts(*slot)).for_each(|slot| self.queue(slot));
+        }
+    }
+
+    /// Queues the slots for which the ring has dropped items that the consumer lacks, of origins accepted by `is_sent`.
+    pub(super) fn queue_lost(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
+        for (origin, lost) in stripe.log.lost().iter().filter(|(origin, _)| is_sent(*origin)) {
+            for slots in self.wanted(stripe.slots()) {
+                for (slots, since) in seen.runs_in(&slots, origin).filter(|(_, since)| *since < lost) {
+                    slots.iter().filter(|slot| stripe.has_newer(*slot, since)).for_each(|slot| self.queue(slot));
+                }
+            }
+        }
+    }
+
+    /// Queues the slots that have seen more of an origin than the consumer knows, if it was `told` no watermark of that
+    /// origin. There is none during a clone, or for a region that is not heard directly. A copy that takes over
+    /// without that knowledge would doubt what it holds.
+    ///
+    /// Call it when everything is sent. The scans then carry no record.
+    pub(super) fn queue_unreported(&mut self, stripe: &Stripe, told: &Seen, seen: &mut SeenTable) {
+        if std::mem::replace(&mut self.scans_arrived, stripe.scans_arrived) == stripe.scans_arrived {
+            return;
+        }
+        let minima = seen.minima_in(stripe.slots());
+        for origin in stripe.seen().origins().filter(|origin| told.at(*origin) == Time::ZERO) {
+            self.queue_newer(stripe.seen(), seen, &minima, origin, |_| true);
+        }
+        self.waiting.iter().for_each(|slot| seen.join(*slot, &stripe.seen().of(*slot)));
+    }
+
+    /// Queues the slots that may have arrived here whole, and of which the consumer lacks something under the floor.
+    /// The records that were dropped on arrival left only a reset item in the log, and the ring may have dropped that.
+    pub(super) fn queue_under_floor(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
+        let minima = seen.minima_in(stripe.slots());
+        let highest = stripe.tables.iter().map(|table| table.floor.time).max().unwrap_or_default();
+        for origin in stripe.seen().origins().filter(|origin| is_sent(*origin) && minima.at(*origin) < highest) {
+            let is_under = |slot| seen.at(slot, origin) < stripe.floor(slot).time;
+            self.queue_newer(stripe.seen(), seen, &minima, origin, is_under);
+        }
+    }
+}

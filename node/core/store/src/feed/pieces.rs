@@ -1,0 +1,248 @@
+//! Sends collections, in [pieces](crate::collection::Piece).
+//!
+//! What a consumer needs of a collection usually fits into one piece, which is sent in the place of a record. The rest
+//! of a larger one is a [`Job`] of its lane: one piece for each hold of the lock, with the tail in between. The end of
+//! a scan and the next watermark wait for all jobs.
+
+use std::collections::BTreeMap;
+
+use clock::{Stamp, Time};
+use node_protocol::slot::{Slot, SlotSet};
+
+use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
+use crate::{
+    collection::{Cut, Piece, Place, Stored, Wanted},
+    limits::PIECE_MEMBERS,
+    memory::Entry,
+    progress::{Seen, all_of},
+    records::{Kind, Reach, Record, Sabotage, State, bit},
+    stripe::{LATE_EXTENSION_MAX, Stripe},
+};
+
+/// The collections of a lane whose pieces are not all sent.
+#[derive(Debug, Default)]
+pub(super) struct Jobs(BTreeMap<(Slot, Box<[u8]>), Job>);
+
+#[derive(Debug)]
+struct Job {
+    wanted: Wanted,
+    next: Place,
+    /// The state of the collection in which the job has begun.
+    began: Epoch,
+    /// What is wanted after that.
+    again: Option<Wanted>,
+    standing: Standing,
+}
+
+/// How much the consumer has seen of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// [Nothing](Context::is_blank) of other regions.
+    Blank,
+    /// All that was forgotten here.
+    Abreast,
+    /// Neither is known.
+    Unknown,
+}
+
+/// The pieces of one job only fit together as long as this stays the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Epoch {
+    born: Stamp,
+    gone: Stamp,
+    is_whole: bool,
+}
+
+impl Jobs {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.0.keys().map(|(slot, _)| *slot)
+    }
+
+    pub(super) fn keep_only(&mut self, slots: &SlotSet) {
+        self.0.retain(|(slot, _), _| slots.contains(*slot));
+    }
+
+    /// Takes over the jobs that were begun during a hold.
+    #[inline]
+    pub(super) fn take_over(&mut self, context: &Context<'_>) {
+        while let Some((key, job)) = context.begun.borrow_mut().0.pop_first() {
+            self.add(key, job);
+        }
+    }
+
+    fn add(&mut self, key: (Slot, Box<[u8]>), job: Job) {
+        let Some(former) = self.0.get_mut(&key) else { return drop(self.0.insert(key, job)) };
+        for wanted in job.again.into_iter().chain([job.wanted]) {
+            former.again = Some(former.again.as_ref().map_or_else(|| wanted.clone(), |again| again.join(&wanted)));
+        }
+    }
+}
+
+impl Epoch {
+    fn of(stripe: &Stripe, slot: Slot, stored: Stored<'_>) -> Self {
+        let head = stored.head();
+        let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.has_seen(slot, named));
+        Self { born: head.born, gone: head.gone, is_whole }
+    }
+}
+
+impl Context<'_> {
+    /// Emits what is wanted of the collection of an entry, or a marker if the consumer cannot have it.
+    pub(super) fn emit_collection(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        entry: Entry<'_>,
+        (wanted, standing): (Wanted, Standing),
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let (Some(stored), key) = (stripe.stored(entry), entry.key()) else { return 0 };
+        let rule = self.other_region().map(|region| (stripe.prefixes.rule(key), region));
+        if rule.is_some_and(|(rule, _)| rule.reach == Reach::Nothing) {
+            return 0;
+        }
+        let is_withheld = rule.is_some_and(|(rule, region)| !rule.shares_values_with(region));
+        if is_withheld || self.vocabulary < Vocabulary::All {
+            let marker = || Record { key, stamp: stored.head().written(), state: State::Evicted };
+            let record = stripe.counter_as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
+            return emit(&FeedItem::Record { slot, record });
+        }
+        let began = Epoch::of(stripe, slot, stored);
+        let job = Job { wanted, next: Place::default(), began, again: None, standing };
+        if !job.began.is_whole && stripe.settings.is_sabotaged(Sabotage::SilentDrop) {
+            return 0;
+        }
+        let (bytes, rest) = self.emit_piece(stripe, slot, (entry, stored), job, emit);
+        rest.into_iter().for_each(|job| self.begun.borrow_mut().add((slot, key.into()), job));
+        bytes
+    }
+
+    /// Emits the changes of a collection that the log names from a position on. The earliest of them has this time.
+    pub(super) fn emit_recent(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        entry: Entry<'_>,
+        (from, touched): (Time, u64),
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        let is_forgotten = |stored: Stored<'_>| {
+            let under = stored.head().whole_under();
+            from <= under && under > Time::ZERO && !stripe.settings.is_sabotaged(Sabotage::NoWhole)
+        };
+        let is_late = self.now.wall.since(from) > LATE_EXTENSION_MAX;
+        let has_expired = |stored| is_late && self.may_have_expired(stored, |stamp| stamp.time >= from);
+        if stripe.stored(entry).is_some_and(|stored| is_forgotten(stored) || has_expired(stored)) {
+            return self.emit_seen(stripe, slot, emit)
+                + self.emit_collection(stripe, slot, entry, (Wanted::Whole, Standing::Unknown), emit);
+        }
+        // A region has joined, so the time up to which all are seen does not vouch for a creation.
+        let creates = || stripe.stored(entry).is_some_and(|stored| stored.head().born.time >= from);
+        let is_unvouched = stripe.arrived(slot) == Time::ZERO && (stripe.table(slot).floor > Stamp::ZERO || creates());
+        let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
+        bytes + self.emit_collection(stripe, slot, entry, (Wanted::Recent { from, touched }, Standing::Unknown), emit)
+    }
+
+    /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
+    /// the collection, and cannot ask for it.
+    pub(super) fn may_have_expired(&self, stored: Stored<'_>, is_news: impl Fn(Stamp) -> bool) -> bool {
+        self.scope == Scope::Everything && self.other_region().is_none() && is_news(stored.head().expiry_stamp)
+    }
+
+    /// Returns whether a consumer that has seen `since` has nothing of other regions. It takes over what was seen here,
+    /// and with that what was lost.
+    pub(super) fn is_blank(&self, since: &Seen) -> bool {
+        since.iter().all(|(of, time)| of.region() == self.consumer.region() || time <= self.matrix.birth(of))
+    }
+
+    /// Returns the standing of a consumer that has seen `since`, as far as it matters for an entry.
+    pub(super) fn standing(&self, stripe: &Stripe, slot: Slot, entry: Entry<'_>, since: &Seen) -> Standing {
+        let is_abreast = || {
+            // An origin sends the records of its predecessors before its own watermark.
+            let mut seen = since.with(|of, time| Some(if time > self.matrix.birth(of) { time } else { Time::ZERO }));
+            seen.clone().iter().for_each(|(of, time)| seen.advance(all_of(of.region()), time));
+            stripe.forgotten(slot).doubt(&seen) == Time::ZERO
+        };
+        if self.is_blank(since) {
+            Standing::Blank
+        } else if entry.kind() == Kind::Evicted && self.other_region().is_some() && is_abreast() {
+            Standing::Abreast
+        } else {
+            Standing::Unknown
+        }
+    }
+
+    /// Returns the time up to which the consumer may be told that writes of unnamed origins are lost.
+    pub(super) fn settled(&self, stripe: &Stripe) -> Time {
+        if self.other_region().is_some() { stripe.settings.frontier() } else { Time::MAX }
+    }
+
+    /// Emits the next piece of a job. Returns its size, and the job if it has more.
+    fn emit_piece(
+        &self,
+        stripe: &Stripe,
+        slot: Slot,
+        (entry, stored): (Entry<'_>, Stored<'_>),
+        job: Job,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> (usize, Option<Job>) {
+        let cut = Cut {
+            wanted: &job.wanted,
+            from: &job.next,
+            is_whole: job.began.is_whole,
+            is_concerned: self.other_region().is_none_or(|region| self.concerns(stripe, slot, region)),
+            regions: stripe.settings.peers() | bit(self.own),
+            only_inherits: stripe.only_inherits(slot),
+            speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
+            is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
+            knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).lost,
+            settled: self.settled(stripe).min(entry.stamp().time),
+            arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
+        };
+        let mut bytes = Vec::new();
+        let rest = cut.write(stored, &mut bytes);
+        let piece = Piece { key: entry.key(), stamp: entry.stamp(), bytes: &bytes };
+        let size = emit(&FeedItem::Piece { slot, piece });
+        match (rest, job.again) {
+            (Some((next, true)), again) => (size, Some(Job { wanted: Wanted::Whole, next, again, ..job })),
+            (Some((next, false)), again) => (size, Some(Job { next, again, ..job })),
+            (None, again) => {
+                let began = || Epoch::of(stripe, slot, stored);
+                (size, again.map(|wanted| Job { wanted, next: Place::default(), began: began(), again: None, ..job }))
+            }
+        }
+    }
+}
+
+impl Lane {
+    /// Sends the next piece of a job. Returns the number of members that this counts for.
+    pub(super) fn continue_job(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> usize {
+        self.jobs.take_over(context);
+        let Some(((slot, key), mut job)) = self.jobs.0.pop_first() else { return 0 };
+        let entry = stripe.entries_at(stripe.address(slot, &key)).find(|entry| entry.is_record_of(&key));
+        let held = entry.and_then(|entry| Some((entry, stripe.stored(entry)?)));
+        let now = held.map(|(_, stored)| Epoch::of(stripe, slot, stored));
+        let (Some(held), Some(now)) = (held, now.filter(|now| now.is_whole || !job.began.is_whole)) else {
+            // A scan finds out what has become of the key.
+            self.queue_again(slot);
+            return 1;
+        };
+        let has_forgotten = now.gone > job.began.gone && job.wanted != Wanted::Whole && job.wanted.has(now.gone);
+        if now.born != job.began.born || now.is_whole != job.began.is_whole || has_forgotten {
+            job = Job { wanted: Wanted::Whole, next: Place::default(), began: now, again: None, ..job };
+        }
+        context.emit_seen(stripe, slot, emit);
+        let (_, rest) = context.emit_piece(stripe, slot, held, job, emit);
+        self.jobs.0.extend(rest.map(|job| ((slot, key), job)));
+        PIECE_MEMBERS
+    }
+}

@@ -1,0 +1,297 @@
+//! The scan of a slot: sends everything that the consumer lacks there.
+//!
+//! A slot needs a scan in any of these cases:
+//! - The log has dropped items that the consumer lacks.
+//! - A record was forgotten before it was sent.
+//! - The consumer lacks records of an origin that is silent.
+//! - This node refused a record, and the consumer may hold something older of its key.
+//! - The consumer asked for a clone.
+//!
+//! When the scan of a slot begins, the feed notes what this node has `seen` there. When the scan is complete, the
+//! consumer has seen that too, and is told so ([`FeedItem::SlotEnd`]). If the consumer's least `seen` lies under the
+//! slot's floor, a record that it may still hold was forgotten here. Then it gets the slot *whole*, with the floor, and
+//! drops what is in doubt and was not sent (`whole`). If the floor rises past the consumer during a scan that is not
+//! whole, the scan begins again as a whole one.
+//!
+//! If this node received a slot whole itself, and dropped something of it, it also sends the slot whole, whatever its
+//! consumer has seen. Only the source knows why that was necessary; the reason may concern regions that this node has
+//! not heard of.
+//!
+//! # One run
+//! A scan is sent during one hold of the stripe's lock, and the consumer applies it at once. So the consumer goes from
+//! one state of the slot to another. A slot that is too large to walk in one hold is first *surveyed*, in several
+//! holds: the scan notes which keys it has to send, and then sends these and the ones that have changed meanwhile. If
+//! that is more than [`RUN_KEYS_MAX`] keys or [`RUN_BYTES_MAX`], the slot is sent in pieces, with the tail in between.
+
+use std::collections::BTreeSet;
+
+use clock::{Origin, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
+use crate::{
+    limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
+    memory::{Entry, LogPosition},
+    progress::{Seen, SeenTable},
+    records::{Address, Sabotage},
+    stripe::{ScanPosition, Stretch, Stripe},
+};
+
+/// What one hold sends of a slot that fits into a run, and of one that does not. One more entry finds the end.
+const RUN: Stretch = Stretch { entries: RUN_KEYS_MAX + 1, bytes: RUN_BYTES_MAX };
+const PIECE: Stretch = Stretch { entries: SCAN_ENTRIES_PER_HOLD, bytes: FEED_BYTES_PER_HOLD };
+
+/// A scan of one slot in progress.
+#[derive(Debug)]
+pub(super) struct Scan {
+    pub(super) slot: Slot,
+    stage: Stage,
+    position: ScanPosition,
+    whole: bool,
+    /// What the consumer had seen of the slot before.
+    since: Seen,
+    /// The least of `since` over all relevant origins.
+    low: Time,
+    /// What this node had seen when the scan began.
+    seen: Seen,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The slot is large, and the scan finds out what it has to send.
+    Surveying(Survey),
+    /// Nothing was sent yet. The next hold sends as much as a run may have, or else a piece.
+    Beginning { is_run: bool },
+    /// A piece was sent.
+    Sending,
+    /// Only the rest of large collections is left to send.
+    Ending,
+}
+
+#[derive(Debug)]
+struct Survey {
+    /// The end of the log when the survey began.
+    began: LogPosition,
+    keys: BTreeSet<Address>,
+    /// The size of their entries.
+    bytes: usize,
+}
+
+impl Lane {
+    /// Continues the current scan, or begins that of the next waiting slot. Returns the number of entries examined;
+    /// `None` if no slot waits.
+    pub(super) fn scan(
+        &mut self,
+        stripe: &mut Stripe,
+        context: &Context<'_>,
+        seen: &mut SeenTable,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) -> Option<usize> {
+        if !self.jobs.is_empty() {
+            return None;
+        }
+        let mut scan = self.scan.take().or_else(|| {
+            let slot = self.waiting.pop_front()?;
+            // From here on the tail must send changes to entries that the scan has already passed.
+            self.queued.remove(slot);
+            Some(Scan::new(slot, self.reset.contains(&slot), stripe, context, seen))
+        })?;
+        if !scan.whole && scan.must_be_whole(stripe, context, false) {
+            // The floor rose past the consumer during the scan.
+            scan = Scan::new(scan.slot, true, stripe, context, seen);
+        }
+        let mut looks = 0;
+        let is_sent = scan.step(stripe, context, self.caught_up, &mut looks, emit);
+        self.jobs.take_over(context);
+        let has_forgotten =
+            scan.whole && context.vocabulary == Vocabulary::All && stripe.floor(scan.slot) > Stamp::ZERO;
+        let has_just_sent = is_sent && !matches!(std::mem::replace(&mut scan.stage, Stage::Ending), Stage::Ending);
+        if has_just_sent && has_forgotten && !self.jobs.is_empty() {
+            // All keys were named, so the forgotten ones end in this run, and not after the large collections.
+            emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: stripe.forgotten(scan.slot) });
+        }
+        if !is_sent || !self.jobs.is_empty() {
+            self.scan = Some(scan);
+            return Some(looks);
+        }
+        let Scan { slot, whole, seen: claimed, .. } = scan;
+        self.reset.remove(&slot);
+        if context.vocabulary == Vocabulary::All && context.scope == Scope::Everything {
+            // A node that may take the slot over has to ask for the same keys. Those with a marker were sent already.
+            for part in stripe.lacking_parts(slot) {
+                // A marker would admit the value under the floor, even from a region that has missed its delete.
+                let lack = FeedItem::Lack { slot, key: part.key, stamp: part.stamp };
+                emit(&if part.life == part.stamp { lack } else { FeedItem::Part { slot, part } });
+            }
+        }
+        if has_forgotten {
+            let mut forgotten = stripe.forgotten(slot);
+            if context.other_region().is_some_and(|region| context.matrix.retired(region).is_some()) {
+                forgotten.widen_for(&seen.of(slot), &claimed, context.matrix);
+            }
+            emit(&FeedItem::SlotForgotten { slot, forgotten });
+        }
+        seen.join(slot, &claimed);
+        emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
+        Some(looks)
+    }
+}
+
+impl Scan {
+    fn new(slot: Slot, is_reset: bool, stripe: &mut Stripe, context: &Context<'_>, consumer: &SeenTable) -> Self {
+        let mut since = context.matrix.with_births(&consumer.of(slot));
+        // Records of other origins in the consumer's region are sent unless the consumer has reported them as seen.
+        // Those origins may have ended without this node having heard of it, and then no other node may send the
+        // records that replaced theirs.
+        let mut sent_since = since.clone();
+        sent_since.advance(context.consumer, Time::MAX);
+        let known = stripe.seen().origins().chain(stripe.heard.origins()).chain([context.consumer]);
+        for origin in known.filter(|origin| context.is_the_consumers(*origin, slot)) {
+            since.advance(origin, Time::MAX);
+        }
+        // Nothing is claimed as seen of the consumer's own region. That region may have begun a new incarnation, and a
+        // node that learns of it later must still find the records that it lacks.
+        let is_claimed = |origin| origin == context.consumer || !context.is_the_consumers(origin, slot);
+        let mut seen = stripe.seen().of(slot).with(|origin, time| is_claimed(origin).then_some(time));
+        let own = stripe.hlc.origin();
+        if context.scope.claims(own) && context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
+            // In a slot that this node does not own, a replica may still hold records from before this origin gave the
+            // slot away.
+            seen.advance(own, stripe.watermark(context.now.wall));
+        }
+        // For a silent origin, records heard ahead of its last watermark count as well: they may already be forgotten
+        // here.
+        let mut reached = stripe.heard.of(slot);
+        reached.join(&seen);
+        let floor = stripe.floor(slot).time;
+        if floor > Time::ZERO && floor <= seen.base() {
+            // The origin of what was forgotten may no longer be listed, and this node may never have heard its record.
+            reached.advance(stripe.rest(), floor);
+        }
+        let origins = since.iter().chain(reached.iter()).map(|(origin, _)| origin);
+        let is_behind = |origin| reached.listed(origin).is_some_and(|reached| since.at(origin) < reached);
+        let counts = |origin: &Origin| context.matrix.speaks(*origin, slot) || is_behind(*origin);
+        let low = origins.filter(counts).map(|origin| since.at(origin)).min().unwrap_or(Time::ZERO);
+        let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
+            Stage::Beginning { is_run: true }
+        } else {
+            Stage::Surveying(Survey { began: stripe.log.end(), keys: BTreeSet::new(), bytes: 0 })
+        };
+        let position = stripe.scan_start(slot);
+        let mut scan = Self { slot, stage, position, whole: false, since: sent_since, low, seen };
+        scan.whole = scan.must_be_whole(stripe, context, is_reset);
+        scan
+    }
+
+    /// Returns whether the scan will send the slot's changes up to its end, so that the tail has to leave them out.
+    pub(super) const fn is_surveying(&self) -> bool {
+        matches!(self.stage, Stage::Surveying(_))
+    }
+
+    /// Returns whether something that the consumer may hold was forgotten here, or was dropped because the slot arrived
+    /// here whole (`is_reset`).
+    fn must_be_whole(&self, stripe: &Stripe, context: &Context<'_>, is_reset: bool) -> bool {
+        let table = stripe.table(self.slot);
+        let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
+        let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
+        (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
+            && !stripe.settings.is_sabotaged(Sabotage::NoReset)
+    }
+
+    /// Does what fits into one hold of the lock. Returns whether all records are sent.
+    fn step<E: FnMut(&FeedItem<'_>) -> usize>(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        caught_up: Time,
+        looks: &mut usize,
+        emit: &mut E,
+    ) -> bool {
+        let (slot, whole, since, low) = (self.slot, self.whole, &self.since, self.low.max(caught_up));
+        let is_wanted = |entry: Entry<'_>| match stripe.stored(entry) {
+            Some(stored) => stripe.wanted_of(stored, whole, since, low).is_some(),
+            None => stripe.is_wanted(entry.stamp(), whole, since) || stripe.is_wanted(entry.newest(), whole, since),
+        };
+        let (mut has_vouched, claimed) = (false, &mut self.seen);
+        let mut send = |entry: Entry<'_>, emit: &mut E| {
+            let is_first = !has_vouched && is_wanted(entry);
+            has_vouched |= is_first;
+            let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
+            if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
+                // The consumer has its own writes, and no other feed would bring them.
+                let is_awaited = |origin| !context.answers_for(origin, slot) && !context.is_the_consumers(origin, slot);
+                let untold = head.lacks.iter().filter(|it| is_awaited(it.origin));
+                untold.for_each(|lacked| hold_back(claimed, lacked, since, stripe, context));
+            }
+            bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)
+        };
+        let limits = match &mut self.stage {
+            Stage::Surveying(survey) => {
+                let stopped = stripe.scan_slot(slot, self.position, PIECE, |entry| {
+                    *looks += 1;
+                    survey.note(stripe, slot, entry, is_wanted(entry));
+                    0
+                });
+                self.position = stopped.unwrap_or_default();
+                if stopped.is_none() {
+                    survey.note_changed(stripe, slot);
+                }
+                let is_run = survey.keys.len() <= RUN_KEYS_MAX && survey.bytes <= RUN_BYTES_MAX;
+                // Without the log it is unknown which keys have changed meanwhile.
+                if !is_run || survey.began < stripe.log.start() {
+                    (self.stage, self.position) = (Stage::Beginning { is_run }, stripe.scan_start(slot));
+                    return false;
+                }
+                if stopped.is_none() {
+                    emit(&FeedItem::SlotBegin { slot, whole });
+                    for entry in survey.keys.iter().flat_map(|at| stripe.entries_at(*at)) {
+                        *looks += 1;
+                        send(entry, emit);
+                    }
+                }
+                return stopped.is_none();
+            }
+            Stage::Beginning { is_run } => {
+                emit(&FeedItem::SlotBegin { slot, whole });
+                if *is_run { RUN } else { PIECE }
+            }
+            Stage::Sending => PIECE,
+            Stage::Ending => return true,
+        };
+        let stopped = stripe.scan_slot(slot, self.position, limits, |entry| {
+            *looks += 1;
+            send(entry, emit)
+        });
+        (self.stage, self.position) = (Stage::Sending, stopped.unwrap_or_default());
+        stopped.is_none()
+    }
+}
+
+/// Lowers what a scan has `claimed`, so that a consumer that has seen `since` waits for the feed of a write that is
+/// `lacked` here. That is not necessary as far as the piece says that writes are lost.
+fn hold_back(claimed: &mut Seen, lacked: Stamp, since: &Seen, stripe: &Stripe, context: &Context<'_>) {
+    let region = lacked.origin.region();
+    let settled = if context.is_blank(since) { context.settled(stripe) } else { Time::ZERO };
+    // To claim a birth would make a region that has just joined look like one that the consumer has fallen behind.
+    let reached = |origin| Some(since.at(origin)).filter(|time| *time > context.matrix.birth(origin));
+    let known = |origin| reached(origin).unwrap_or_default().max(settled);
+    if lacked.time > known(lacked.origin) {
+        // What is seen of a successor includes the records of its predecessors.
+        *claimed = claimed.with(|of, seen| Some(if of.region() == region { seen.min(known(of)) } else { seen }));
+    }
+}
+
+impl Survey {
+    fn note(&mut self, stripe: &Stripe, slot: Slot, entry: Entry<'_>, is_wanted: bool) {
+        if is_wanted && self.keys.insert(stripe.address(slot, entry.key())) {
+            self.bytes += entry.key().len() + entry.length() + stripe.stored(entry).map_or(0, |it| it.bytes());
+        }
+    }
+
+    /// Adds the keys that have changed since the survey began.
+    fn note_changed(&mut self, stripe: &Stripe, slot: Slot) {
+        let changed = stripe.log.items_of(slot, self.began..stripe.log.end());
+        let entries = changed.filter_map(|(_, item)| item.subject().address()).flat_map(|at| stripe.entries_at(at));
+        entries.for_each(|entry| self.note(stripe, slot, entry, true));
+    }
+}

@@ -1,0 +1,258 @@
+//! The limits of the store, and what happens at each. Limits that an operator may change are in the configuration.
+
+use std::time::Duration;
+
+/// Entries that a scan visits while it holds a stripe's lock. Then it releases the lock for others before it continues.
+///
+/// Each visit is a cache miss of about 100 ns, so a command waits for at most 0.1 ms.
+pub const SCAN_ENTRIES_PER_HOLD: usize = 1_024;
+
+/// How far in the future a stamp must lie to be replaced when a region recovers from a clock that was ahead.
+///
+/// A smaller lead passes in less time than an operator needs to ask for new stamps. Stamps from other regions may lie
+/// ahead by the allowed clock drift, which is far smaller.
+pub const RESTAMP_HORIZON: Duration = Duration::from_secs(10);
+
+/// How many keys a replica of a restamped primary remembers that seem to have stamps in the future but are valid: those
+/// that have since arrived with slots from another shard.
+pub const KEPT_MAX: usize = 100_000;
+
+/// Notes of readers that are examined during one hold of a stripe's lock. Policy: the next hold continues.
+pub const NOTES_PER_HOLD: usize = 512;
+
+/// The least memory that an entry takes, in bytes. Policy: under a lower limit even an empty store is full.
+pub const ENTRY_BYTES_MIN: usize = 16;
+
+/// Entries that one call of REGION DIGEST or REGION ROWS visits; then it returns where to continue.
+///
+/// Hashing an entry takes about 200 ns, so the worker's other clients wait for at most 4 ms.
+pub const DIGEST_ENTRIES_PER_CALL: usize = 16 * 1_024;
+
+/// The greatest number of buckets that a slot is divided into for digest comparison: 20 KiB of digests for each step.
+pub const DIGEST_BUCKETS_MAX: u16 = 1_024;
+
+/// Bytes of keys that one call of REGION ROWS lists before it returns where to continue. At least one key is always
+/// listed.
+pub const ROWS_BYTES_PER_CALL: usize = 256 * 1_024;
+
+/// How many of the tries to lock a further stripe follow one another without letting other threads run.
+pub const HOLD_SPINS: usize = 64;
+
+/// How often a caller that holds stripes tries to lock another. Policy: a command releases its stripes and begins
+/// again; a script that has written pauses and tries again.
+pub const HOLD_TRIES: usize = 512;
+
+/// Bytes of records that a feed reads while it holds a stripe's lock, before it releases the lock for others.
+pub const FEED_BYTES_PER_HOLD: usize = 64 * 1024;
+
+/// Log items that a feed reads while it holds a stripe's lock.
+pub const FEED_ITEMS_PER_HOLD: usize = 256;
+
+/// Bytes of one run: the records of a slot that a feed sends, and its consumer applies, during one hold of a stripe's
+/// lock. That takes about 2 ms. Policy: a greater run is sent in pieces, and the consumer may show a part of a change
+/// until the last piece has arrived.
+pub const RUN_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Keys of one run, with the same policy.
+pub const RUN_KEYS_MAX: usize = 16 * 1_024;
+
+/// Bytes by which a batch to a replica may grow so that it does not end within a change of several slots. Policy: it
+/// ends there, and the replica may hold a part of such a change until it has caught up.
+pub const SPAN_BYTES_MAX: usize = RUN_BYTES_MAX;
+
+/// How many times [`FEED_LOOKS_PER_POLL`] such a batch may take, with the same policy.
+pub const SPAN_WALKS_MAX: usize = 4;
+
+/// Log items that a tail searches for the rest of a run, at about a nanosecond each. Policy: the slot is scanned.
+pub const LOOK_AHEAD_MAX: u64 = 64 * 1_024;
+
+/// Memory for the keys whose values a node lacks and asks other regions for: some 400,000 keys. A feed keeps as many
+/// bytes of keys that it was asked for. Policy: a further key is asked for when its expiry changes again.
+pub const LACK_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Longest key that is asked for, in bytes. Policy: a longer one stays a miss until it is written again.
+pub const LACK_KEY_BYTES_MAX: usize = 32 * 1024;
+
+/// How often a key is asked for. Policy: after that only a region that has changed it and was never reached is asked.
+pub const LACK_ATTEMPTS_MAX: u8 = 16;
+
+/// How long the answer may take before a key is asked for again.
+pub const LACK_RETRY: Duration = Duration::from_secs(2);
+
+/// Bytes of keys that one link asks for at a time, once in each heartbeat.
+pub const LACK_BYTES_PER_POLL: usize = 128 * 1024;
+
+/// Keys that one link examines for that: about a millisecond.
+pub const LACK_VISITS_PER_POLL: usize = 4 * 1_024;
+
+/// Log items and slot entries that a feed visits in one poll, including those of no use to its consumer (after a cut,
+/// most have already arrived by another way). Each lock acquisition counts as one more. Then the polling task yields to
+/// others.
+///
+/// Skipping an item takes about 15 ns, and an entry is a cache miss, so others wait for between half a millisecond and
+/// three.
+pub const FEED_LOOKS_PER_POLL: usize = 32 * 1_024;
+
+/// How long a link may have something left to send and no new watermark. It then makes one for what it has sent so far.
+pub const ROUNDS_EVERY: Duration = Duration::from_millis(500);
+
+/// Prefetches for the keys of one command: 1,024 keys in all, as many as a cache keeps until they are used.
+pub const PREFETCHES_PER_HOLD: usize = 64;
+
+/// The size of entries and tables, in bytes, from which prefetching pays off: anything smaller is in the cache.
+pub const PREFETCH_FROM_BYTES: usize = 1024 * 1024;
+
+/// Entries that one sweep visits while it holds a stripe's lock. This bounds the delay of commands.
+pub const SWEEP_VISITS: usize = 128;
+
+/// Tombstones that one collection checks while it holds a stripe's lock.
+pub const COLLECT_ITEMS: usize = 128;
+
+/// Heap bytes that are moved during one hold of a stripe's lock: this takes some 20 microseconds.
+pub const MOVED_PER_HOLD: usize = 16 * 1024;
+
+/// Eviction candidates that a stripe remembers between evictions; the same number as in Redis.
+pub const EVICTION_POOL: usize = 16;
+
+/// Entries that one eviction may visit before it releases the lock; the next eviction continues where it stopped.
+pub const EVICTION_VISITS_MAX: usize = 256;
+
+/// The greatest number of stripes of a node: a set of stripes is a 64-bit mask.
+pub const STRIPES_MAX: usize = 64;
+
+/// Tokens that may be joined: one from each primary of a large region. More are refused.
+pub const TOKEN_PAIRS_MAX: usize = 1_024;
+
+/// Runs of slots that a token names. Policy: the token of a primary with more stands for all slots, and is reached
+/// later.
+pub const TOKEN_RANGES_MAX: usize = 64;
+
+/// Conflicts that the ledger keeps. One more replaces the oldest; the counter continues.
+pub const CONFLICTS_KEPT: usize = 1_024;
+
+/// Bytes of a key that the ledger of conflicts keeps. Longer keys are cut.
+pub const CONFLICT_KEY_BYTES_MAX: usize = 512;
+
+/// Keys of a node for which fill tokens are outstanding. Policy: each key beyond voids the tokens of another.
+pub const FILL_TOKEN_KEYS_MAX: usize = 1 << 18;
+
+/// Under a memory limit, fill tokens take at most one part in this many. Policy: the same.
+pub const FILL_TOKEN_MEMORY_SHARE: usize = 16;
+
+/// Valid tokens of one key: that of its filler, and those of fillers that were replaced. Policy: the oldest is voided.
+pub const FILL_TOKENS_PER_KEY: usize = 8;
+
+/// How long a token stays valid after its filler may be replaced. Policy: a later fill is not kept.
+pub const FILL_TOKEN_GRACE: Duration = Duration::from_secs(60);
+
+/// Keys with tokens that one hold of a stripe's lock examines for their end. Policy: continue next time.
+pub const FILL_TOKEN_VISITS: usize = 256;
+
+/// Tickets that the search for one victim handles, each in its own hold of a lock. Policy: the next value is evicted,
+/// however much it was used.
+pub const EVICTION_STEPS_MAX: usize = 1_024;
+
+/// Values ahead of the frontier that eviction passes over in a row. Policy: the next one is evicted.
+pub const EVICTION_DEFERRALS_MAX: usize = 8;
+
+/// GET lends a value of this many bytes or more to its connection. A shorter one is copied, since a loan ends the turn.
+pub const LENT_BYTES_MIN: usize = 48 * 1024;
+
+/// The longest value that is compressed, in bytes: that holds its stripe for some milliseconds. Policy: a longer one is
+/// stored as it is.
+pub const COMPRESSED_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Tickets that the upkeep of the queues handles in one hold of a lock: some 30 microseconds. Policy: continue next
+/// time.
+pub const TICKETS_PER_HOLD: usize = 64;
+
+/// The most members, with the removed ones, that lie in the entry of their key. Policy: the collection becomes a tree.
+pub const PACKED_MEMBERS_MAX: usize = 128;
+
+/// The most bytes of those members. With a head and a short key, the entry still fits into a page of the heap.
+pub const PACKED_BYTES_MAX: usize = 1_900;
+
+/// A trim with `~` removes whole blocks, as in Redis. By default a block has at most this many entries.
+pub const STREAM_BLOCK_ENTRIES: usize = 100;
+
+/// The most bytes of such a block, unless it has only one entry.
+pub const STREAM_BLOCK_BYTES: usize = 4_096;
+
+/// How far below what was seen of a region its entries may still lie. After a hand-over, the stamps of the new primary
+/// may be behind the last watermark of the former one, by as much as clocks differ: this is four times the default of
+/// `max_drift`. Policy: a consumer group may skip an entry that is later still.
+pub const LATE_ENTRY_MARGIN: Duration = Duration::from_secs(2);
+
+/// How long a new primary without other regions records the removal of a member that it does not have. Policy: a member
+/// that its predecessor returns later is back, although it was removed.
+pub const RETURNS_AWAITED: Duration = Duration::from_secs(60);
+
+/// How long a failed primary, or another region in its place, may take to return entries of a stream. Policy: a consumer
+/// group may skip an entry that returns later.
+pub const RETURNED_ENTRY_MARGIN: Duration = Duration::from_secs(60 * 60);
+
+/// The most entries that each read of a consumer group passes over, while it waits for such an entry. Policy: as above.
+pub const GROUP_GAP_ENTRIES_MAX: usize = 256;
+
+/// How often a read without a result updates the `idle` time of its consumer, where other regions get the stream.
+pub const IDLE_CONSUMER_NOTED_EVERY: Duration = Duration::from_secs(15);
+
+/// The most separate runs of delivered entries that a consumer group remembers while it waits for those between them.
+/// Policy: the narrowest gap counts as delivered. Nearly all gaps are entries that were deleted.
+pub const GROUP_SPANS_MAX: usize = 128;
+
+/// The most entries that XINFO looks at to count those that a group has passed, and not got. Policy: beyond that, its
+/// `lag` follows from the numbers of added and read entries, as in Redis.
+pub const LAG_STEPS_MAX: usize = 512;
+
+/// Members after which a piece of a collection ends. The receiver applies them in under a millisecond, even to a
+/// large sorted set.
+pub const PIECE_MEMBERS: usize = 256;
+
+/// Bytes of members after which a piece ends.
+pub const PIECE_BYTES: usize = 256 * 1024;
+
+/// The increments of a primary that begin within this time are one cell. Clocks do not agree any better.
+pub const CELL_SPAN: Duration = Duration::from_millis(10);
+
+/// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
+pub const CELLS_PER_SHARE: usize = 8;
+
+/// The shares that the primaries of a region begin in one tally. Policy: the next primary takes over the oldest.
+pub const SHARES_PER_REGION: usize = 3;
+
+/// The most shares of a tally: enough for all regions. One that keeps starting empty can begin more. Policy: the sum is
+/// a plain write, which ends all shares.
+pub const SHARES_MAX: usize = 256;
+
+/// The most origins whose latest writes a collection names. Policy: the key's floor stands for the oldest.
+pub const COLLECTION_ORIGINS_MAX: usize = 96;
+
+/// What a removed member counts for in the budget of tombstones, in bytes.
+pub const REMOVED_MEMBER_BYTES: usize = 32;
+
+/// The longest value that an expired field keeps until it is forgotten, in bytes. Another region may still add to it.
+///
+/// Policy: a longer one is dropped. An extension of the field brings it back.
+pub const LAPSED_VALUE_BYTES_MAX: usize = 24;
+
+/// Expired fields of a hash that are removed in one step.
+pub const EXPIRED_FIELDS_PER_HOLD: usize = 128;
+
+/// Leaves of a collection whose removed members are forgotten in one step.
+pub const PURGED_LEAVES_PER_HOLD: usize = 16;
+
+/// Members of a large collection that one step prepares for a delete which they outlast.
+pub const SIFTED_MEMBERS_PER_HOLD: usize = 256;
+
+/// Nodes of dropped collections that each write frees. The rest is freed in the background.
+pub const GARBAGE_NODES_PER_WRITE: usize = 32;
+
+/// How long after the last feed to an older node of the region no collection may be created. Policy: an error.
+pub const OLDER_NODE_MEMORY: Duration = Duration::from_secs(10);
+
+/// How long the pieces of a copy are kept for the next one. Policy: they are dropped, and the copy begins again.
+pub const COPY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// A node asks for a collection that it has dropped only if one part in this many of its memory is free.
+pub const REGAINING_SHARE: usize = 10;

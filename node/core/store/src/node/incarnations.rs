@@ -1,0 +1,92 @@
+//! Decides for all stripes when to forget [incarnations that are over](crate::progress::incarnations).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clock::{Incarnation, Origin, Time};
+
+use super::Store;
+use crate::progress::{Forgetting, Matrix, Seen};
+
+impl Store {
+    /// Raises the base of `seen` if too many ended incarnations are listed. `seen` is what this node has seen in all
+    /// slots, and `frontier` the current frontier.
+    pub(super) fn forget_incarnations(&self, seen: &Seen, frontier: Time) {
+        let own = self.origin();
+        if own.incarnation() == Incarnation::UNBORN {
+            // The primary decides for its replicas.
+            return;
+        }
+        let until = self.update_matrix(|matrix| matrix.poll_round(own, seen, frontier));
+        until.into_iter().for_each(|until| self.settings.raise_exchanged(until));
+        let matrix = self.matrix();
+        let Forgetting { incarnations_max, incarnations_kept, incarnations_bound, .. } = matrix.forgetting();
+        let mut ended = self.ended_incarnations(&matrix);
+        let last = (ended.len() > incarnations_max).then(|| ended.len() - incarnations_kept.min(incarnations_max) - 1);
+        let base = last.zip(until).map(|(last, until)| until.min(ended[last].0));
+        if let Some(base) = base.filter(|base| *base >= ended[0].0) {
+            (0..self.stripes()).for_each(|index| self.lock(index).raise_base(base));
+            ended = self.ended_incarnations(&matrix);
+        }
+        for (_, origin) in &ended[..ended.len().saturating_sub(incarnations_bound)] {
+            (0..self.stripes()).for_each(|index| self.lock(index).unlist(*origin));
+        }
+        if matrix.has_births_to_forget() {
+            let listed: BTreeSet<Origin> =
+                ended.iter().rev().take(incarnations_bound).map(|(_, origin)| *origin).collect();
+            self.update_matrix(|matrix| matrix.forget_births(&listed));
+        }
+    }
+
+    /// Returns the ended incarnations that are listed here, in the order of the latest time known of each.
+    fn ended_incarnations(&self, matrix: &Matrix) -> Vec<(Time, Origin)> {
+        let mut ends: BTreeMap<Origin, Time> = BTreeMap::new();
+        let live: Vec<_> = matrix.live_origins().collect();
+        for index in 0..self.stripes() {
+            let stripe = self.lock(index);
+            for table in [&stripe.seen, &stripe.heard] {
+                for origin in
+                    table.origins().filter(|origin| *origin != stripe.rest() && live.binary_search(origin).is_err())
+                {
+                    let end = ends.entry(origin).or_default();
+                    *end = table.maximum(origin).max(*end);
+                }
+            }
+        }
+        let mut ended: Vec<_> = ends.into_iter().map(|(origin, end)| (end, origin)).collect();
+        ended.sort_unstable();
+        ended
+    }
+
+    /// Returns the origin that stands for all unlisted origins. No record uses it.
+    pub(crate) fn rest(&self) -> Origin {
+        Origin::new(self.origin().region(), Incarnation::UNBORN)
+    }
+
+    /// Withdraws what the base has claimed, since regions were added, and takes no base from other nodes until the
+    /// frontier has passed `until`. Floors count against those that are `returning`, even if this process never met
+    /// them. Forgetting waits for the new regions, too: the frontier so far says nothing about them.
+    pub(super) fn welcome(&self, returning: u64, until: Time) {
+        for index in 0..self.stripes() {
+            let stripe = &mut *self.lock(index);
+            stripe.welcomes_until = Some(until);
+            stripe.note_unsent(Time::ZERO);
+            if stripe.seen.base_maximum() > Time::ZERO {
+                stripe.resends.note_base(stripe.seen.base_maximum());
+                stripe.seen.withdraw_base();
+            }
+            stripe.tables.iter_mut().for_each(|table| table.floor_regions |= returning);
+        }
+    }
+
+    /// Lowers the base to `limit` at most: another region may have more records of unlisted origins than was known.
+    pub(super) fn lower_base(&self, limit: Time) {
+        self.settings.lower_exchanged(limit);
+        for index in 0..self.stripes() {
+            let stripe = &mut *self.lock(index);
+            if stripe.seen.base_maximum() > limit {
+                stripe.resends.note_base(stripe.seen.base_maximum());
+                stripe.seen.lower_base(limit);
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! What a replica returns to a new primary: the records of the former primary that only the replica has.
+//!
+//! The new primary says what it has seen, and the replica sends the rest. That `seen` can claim too much in two ways.
+//! Other regions may have sent the former incarnation meanwhile, without the values that do not reach them. And the
+//! replica may have been away so long that the incarnation was forgotten under the base.
+
+use std::{sync::PoisonError, time::Duration};
+
+use clock::{Now, Stamp, Time};
+use node_protocol::slot::SlotSet;
+
+use super::Store;
+use crate::{memory::Entry, progress::SeenTable};
+
+/// For calls that must not advance the clocks of the stripes.
+const NO_TIME: Now = Now { wall: Time::ZERO, monotonic: Duration::ZERO };
+
+impl Store {
+    /// As [`seen_table`](Self::seen_table), for a replica that returns records. What other regions have sent of the
+    /// former primary does not count: they never had its values with a limited reach.
+    pub fn seen_table_at_home(&self, now: Now) -> SeenTable {
+        let mut table = self.seen_table(now);
+        if let Some(Stamp { time, origin }) = *self.predecessor.lock().unwrap_or_else(PoisonError::into_inner)
+            && let Some(mut times) = table.unlist(origin)
+        {
+            times.lower(time);
+            table.join_column(origin, &times);
+        }
+        table
+    }
+
+    /// Notes how far a replica that is promoted has seen its primary.
+    pub(super) fn note_predecessor(&self) {
+        let (matrix, own) = (self.matrix(), self.origin());
+        let Some((origin, _)) = matrix.speakers(own.region()).find(|(origin, _)| *origin != own) else { return };
+        let time = self.seen_minima(NO_TIME).at(origin);
+        *self.predecessor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Stamp { time, origin });
+    }
+
+    /// Lowers the base of what a primary has `seen` to the base of this replica.
+    pub fn distrust_base(&self, seen: &mut SeenTable) {
+        let base = self.seen_minima(NO_TIME).base();
+        if seen.base_maximum() > base {
+            seen.drop_covered(|_| false);
+            seen.lower_base_and_raised(base);
+        }
+    }
+
+    /// Notes the slots in which this replica has returned records. Its primary sends them whole to other regions, and
+    /// if the primary fails first, this node has to.
+    pub fn resend_if_promoted(&self, slots: &SlotSet, now: Time) {
+        slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).resends.add(slot, now));
+    }
+
+    /// Drops the fills that a primary has not `seen`. Returns their slots.
+    pub fn drop_unseen_fills(&self, seen: &SeenTable) -> SlotSet {
+        let mut slots = SlotSet::new();
+        for slot in self.owned_or_all().iter() {
+            let mut stripe = self.lock(self.stripe_of(slot));
+            if stripe.census.fills == 0 {
+                continue;
+            }
+            let (there, newest) = (seen.of(slot), stripe.table(slot).newest);
+            let is_unseen = |entry: Entry<'_>| entry.is_fill() && entry.stamp().time > there.at(entry.stamp().origin);
+            let is_ahead = |(origin, time): (_, Time)| time.min(newest) > there.at(origin);
+            let may_have = stripe.seen().of(slot).iter().any(is_ahead) || stripe.heard.of(slot).iter().any(is_ahead);
+            if may_have && stripe.drop_where(slot, is_unseen) {
+                stripe.publish();
+                slots.insert(slot);
+            }
+        }
+        slots
+    }
+}

@@ -1,0 +1,63 @@
+//! Keeps the entries of all stripes under the memory limit.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use clock::Time;
+
+use super::Store;
+use crate::{
+    eviction::Eviction,
+    limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX},
+    settings::Usage,
+};
+
+/// Memory is full, and the eviction policy allows nothing to be dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("command not allowed when used memory > 'maxmemory'")]
+pub struct OutOfMemory;
+
+impl Store {
+    /// Returns whether entries take more memory than they may.
+    pub fn is_full(&self) -> bool {
+        let limit = self.settings.entries_max();
+        limit != 0 && self.is_over(limit)
+    }
+
+    /// Returns whether entries exceed a limit, or not even one would fit.
+    #[inline]
+    fn is_over(&self, limit: usize) -> bool {
+        self.settings.used_bytes().max(ENTRY_BYTES_MIN) > limit
+    }
+
+    /// Drops values until memory is under its limit.
+    ///
+    /// # Errors
+    /// [`OutOfMemory`] if the eviction policy allows nothing to be dropped.
+    #[inline]
+    pub fn make_room(&self, now: Time) -> Result<(), OutOfMemory> {
+        let limit = self.settings.entries_max();
+        if limit == 0 || !self.is_over(limit) {
+            return Ok(());
+        }
+        self.evict_down_to(limit, now)
+    }
+
+    #[cold]
+    fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
+        self.sweep_flushed_down_to(limit);
+        let (mut hopeless, mut steps) = (0_u64, 0);
+        while self.is_over(limit) {
+            let due = (self.settings.usage() == Usage::Queues).then(|| self.order.due_stripe()).flatten();
+            let index = due.unwrap_or_else(|| self.evict_hand.fetch_add(1, Relaxed) % self.stripes());
+            match self.lock(index).try_eviction(now, steps >= EVICTION_STEPS_MAX) {
+                Eviction::Dropped => (hopeless, steps) = (0, 0),
+                Eviction::NotYet => steps += 1,
+                Eviction::NothingToDrop => hopeless |= 1 << index,
+            }
+            if hopeless.count_ones() as usize == self.stripes() {
+                return Err(OutOfMemory);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! Doubt: what one node has forgotten that another may not have seen.
+//!
+//! A floor says that something was forgotten, but not whether that matters. It matters only between two nodes of which
+//! one has forgotten a record that the other has not seen. Then the other may hold an older value of that key, and it
+//! is unknown which key that is. Values up to the time of such a record are *in doubt*; later ones are not.
+//!
+//! Both ends of a feed ask this question:
+//! - A slot arrives whole. The receiver drops the values in doubt that the source did not send (`whole`).
+//! - A value arrives that lies under the floor. The receiver accepts it if it is not in doubt (`intake`).
+//!
+//! # Early, and behind the frontier
+//! A record that is forgotten early is noted under its origin, and causes doubt at each node that has not seen that
+//! origin so far. A record behind the frontier had reached every region. It is noted under its region, and causes doubt
+//! only at a node that has fallen behind that region as a whole: one that was promoted with less data, or was removed
+//! for a while. So in a healthy deployment neither a floor nor a whole slot costs a key.
+//!
+//! # Strangers
+//! Two regions may have data before they are linked for the first time. What one has forgotten until then says nothing
+//! about the writes of the other, which it could not have had. So a slot notes the regions that it knew of when it
+//! forgot something, and its floor counts only for their records. Once incarnations were forgotten, a slot no longer
+//! knows which regions it has met, and its floor counts for all.
+
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+
+use super::{frontier::Matrix, seen::Seen};
+
+/// What a node has forgotten in a slot.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forgotten {
+    /// The time of the latest forgotten record of each origin, or of each region: an origin without an incarnation
+    /// stands for its region.
+    pub latest: Seen,
+    /// The latest forgotten record of a key whose values do not reach all regions.
+    pub withheld: Time,
+    /// The latest of those that was forgotten early.
+    pub withheld_early: Time,
+    /// The regions whose records may have been replaced by forgotten ones, with one bit for each id.
+    pub regions: u64,
+    /// The latest write of a value that was dropped, and not deleted.
+    pub lost: Time,
+}
+
+/// Returns the origin that stands for all origins of a region.
+pub(crate) const fn all_of(region: RegionId) -> Origin {
+    Origin::new(region, Incarnation::UNBORN)
+}
+
+impl Forgotten {
+    /// Returns what a node that does not say so may have forgotten: all that it has `seen`, up to its floor.
+    pub(crate) fn guess(floor: Stamp, seen: &Seen) -> Self {
+        let times = seen.iter().chain([(floor.origin, floor.time)]).filter(|(_, time)| *time > Time::ZERO);
+        let latest = times.map(|(origin, time)| (all_of(origin.region()), time.min(floor.time))).collect();
+        Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX, lost: floor.time }
+    }
+
+    /// Raises entries of regions above what a node that was removed has `seen` of them, where it may lack their record
+    /// nevertheless: the first stamps of an origin may lie under the last watermark of its predecessor. `here` is what
+    /// this node has seen of the slot.
+    pub(crate) fn widen_for(&mut self, seen: &Seen, here: &Seen, matrix: &Matrix) {
+        self.latest = self.latest.with(|of, time| {
+            let is_of = |(origin, _): &(Origin, Time)| all_of(origin.region()) == of;
+            let reached = seen.iter().filter(is_of).map(|(_, time)| time).max().unwrap_or_default();
+            let is_missed = |(origin, until)| matrix.birth(origin).max(seen.at(origin)) < time && time <= until;
+            let is_close = (time..time.after(matrix.forgetting().after)).contains(&reached);
+            let may_lack = is_close && here.iter().filter(is_of).any(is_missed);
+            Some(if may_lack { Time::from_ntp64(reached.ntp64() + 1) } else { time })
+        });
+    }
+
+    /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
+    pub(crate) fn doubt(&self, seen: &Seen) -> Time {
+        self.doubt_under(|_| Time::MAX, seen)
+    }
+
+    /// As [`doubt`](Self::doubt), for keys whose values do not reach all regions.
+    pub(crate) fn doubt_of_withheld(&self, seen: &Seen) -> Time {
+        self.doubt_under(|of| if of == all_of(of.region()) { self.withheld } else { self.withheld_early }, seen)
+    }
+
+    fn doubt_under(&self, limit: impl Fn(Origin) -> Time, seen: &Seen) -> Time {
+        let latest = self.latest.iter().map(|(origin, time)| (origin, time.min(limit(origin))));
+        latest.filter(|(origin, time)| *time > seen.at(*origin)).map(|(_, time)| time).max().unwrap_or(Time::ZERO)
+    }
+}

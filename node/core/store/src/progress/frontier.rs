@@ -1,0 +1,747 @@
+//! The frontier: the time up to which every region is known to have seen every origin.
+//!
+//! The speaker for a slot of a region reports what it has `seen` there: the least over its slots. These rows form a
+//! matrix. Its least entry is a time that every region has passed, for the writes of every origin. Up to that time
+//! forgetting is free: no record that old is still in transit. The frontier only affects cost. If it were computed too
+//! high, the floor would still keep every forgotten value from coming back.
+//!
+//! # Speakers
+//! An origin *speaks* for a slot while it may still issue stamps there. In a region of one node, the newest incarnation
+//! of the region speaks for all slots. In a cluster, each primary speaks for the slots that it owns. It says so in a
+//! [`Claim`], with the epoch of the map that assigns them; of two claims to a slot, the younger holds. An origin that
+//! speaks for no slot is silent. An origin has *ended* in a slot when another one has followed it there, or when its
+//! region was removed. About a region that has not been heard nothing is known, so none of its origins has ended.
+//!
+//! An origin has a *birth*: a time below all its stamps. Up to its birth it is trivially seen everywhere, so a restart
+//! of a region under a new incarnation does not pull the frontier, or any `seen`, back to zero.
+//!
+//! # What holds the frontier back
+//! - A speaker that never reported, and a slot without a speaker: nothing is known there. A report counts for the
+//!   speakers whose slots it covers.
+//! - A silent origin, as long as regions disagree on it and their rows can be compared, which is the case between
+//!   regions of one node. A row that does not list the origin agrees as far as its base goes. The rows of several
+//!   primaries are about different slots and do not show in which of them the regions agree. There a silent origin does
+//!   not hold the frontier back. Its successor does, until each row has seen it beyond its birth: a primary sends the
+//!   records of its predecessors before its own watermark.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use clock::{Incarnation, Origin, RegionId, Time};
+use node_protocol::slot::{SLOTS, Slot, SlotSet};
+
+use super::{incarnations::Forgetting, relayed::Relayed, seen::Seen};
+use crate::records::bit;
+
+/// The slots that an origin claims to speak for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The epoch of the region's map at the time of the claim; zero in a region without a map.
+    pub epoch: u64,
+    /// The slots.
+    pub slots: Arc<SlotSet>,
+}
+
+impl Claim {
+    /// Returns the claim of the only node of a region.
+    pub fn all() -> Self {
+        Self { epoch: 0, slots: Arc::new(SlotSet::all()) }
+    }
+}
+
+/// The known progress of every region; one matrix per node.
+#[derive(Clone, Debug)]
+pub struct Matrix {
+    own: RegionId,
+    regions: BTreeMap<RegionId, BTreeMap<Origin, Speaker>>,
+    /// All known origins and their births.
+    births: BTreeMap<Origin, Time>,
+    /// The known origins that have reported while they were silent, and their own watermarks in those reports.
+    idle: BTreeMap<Origin, Time>,
+    /// For each region that was ever removed, its last incarnation at that time. No incarnation up to that one speaks
+    /// again.
+    retired: BTreeMap<RegionId, Incarnation>,
+    relayed: Relayed,
+    /// The number of changes of the speakers and their slots so far.
+    changes: u64,
+    forgetting: Forgetting,
+    /// The round after which incarnations that are over may be forgotten; see [`incarnations`](super::incarnations).
+    round: Option<Round>,
+    /// If set, the base must go back to this time at most: unlisted origins may have records above it that are missing
+    /// here.
+    doubt: Option<Time>,
+}
+
+/// A round of reports, after which incarnations may be forgotten. See the documentation of
+/// [`incarnations`](super::incarnations).
+#[derive(Clone, Debug)]
+struct Round {
+    /// The frontier at the beginning, less the distance that the base keeps from it.
+    until: Time,
+    /// The watermarks of all origins that spoke at the beginning, as they had reported them.
+    marks: BTreeMap<Origin, Time>,
+}
+
+/// An origin that speaks.
+#[derive(Clone, Debug)]
+struct Speaker {
+    /// A time below all stamps of the origin.
+    birth: Time,
+    claim: Claim,
+    /// The part of the claim that no younger claim covers; never empty.
+    slots: Arc<SlotSet>,
+    /// The latest report of what it has seen: the least over its slots.
+    seen: Seen,
+}
+
+impl Matrix {
+    /// Creates the matrix for the existing regions: this one, whose current origin was born at `birth`, and its peers.
+    pub fn new(own: Origin, birth: Time, peers: impl IntoIterator<Item = RegionId>) -> Self {
+        let regions = peers.into_iter().map(|peer| (peer, BTreeMap::new())).collect();
+        let (births, retired) = (BTreeMap::new(), BTreeMap::new());
+        let mut matrix = Self {
+            own: own.region(),
+            regions,
+            births,
+            idle: BTreeMap::new(),
+            retired,
+            relayed: Relayed::default(),
+            changes: 0,
+            forgetting: Forgetting::DEFAULT,
+            round: None,
+            doubt: None,
+        };
+        matrix.follow(own, birth);
+        matrix
+    }
+
+    /// Records that `origin`, born at `birth`, speaks for the slots that it claims. The previous speakers have ended
+    /// there, and those that speak for no slot any more are silent. What a new speaker has seen is unknown until it
+    /// reports; the same holds for a speaker that claims more than before.
+    ///
+    /// Returns whether the origin speaks for any slot. It does not if younger claims cover all that it claims, if its
+    /// region is not a member or was removed in that incarnation or a later one, or if another incarnation with the
+    /// same number is not forgotten yet.
+    pub fn announce(&mut self, origin: Origin, birth: Time, claim: &Claim) -> bool {
+        if self.is_retired(origin) || self.is_taken(origin, birth) {
+            return false;
+        }
+        let Some(region) = self.regions.get_mut(&origin.region()) else { return false };
+        match region.get_mut(&origin) {
+            Some(speaker) if claim.epoch < speaker.claim.epoch => return true,
+            Some(speaker) => {
+                if !speaker.claim.slots.has_all(&claim.slots) {
+                    // The latest report did not cover the additional slots.
+                    speaker.seen = Seen::new();
+                }
+                speaker.claim = claim.clone();
+            }
+            None => {
+                let speaker = Speaker { birth, claim: claim.clone(), slots: claim.slots.clone(), seen: Seen::new() };
+                region.insert(origin, speaker);
+            }
+        }
+        settle(region);
+        self.changes += 1;
+        let speaks = region.contains_key(&origin);
+        self.relayed.note(origin, &claim.slots, true);
+        if speaks && self.birth(origin) != birth {
+            self.births.insert(origin, birth);
+            self.doubt_above(birth);
+        }
+        speaks
+    }
+
+    /// Records that `origin`, born at `birth`, stamps the writes of this region from this call on: either the new
+    /// incarnation of this store, or the primary that it follows.
+    pub fn follow(&mut self, origin: Origin, birth: Time) {
+        self.births.insert(origin, birth);
+        let claim = Claim::all();
+        let speaker = Speaker { birth, slots: claim.slots.clone(), claim, seen: Seen::new() };
+        self.regions.insert(self.own, BTreeMap::from([(origin, speaker)]));
+        self.changes += 1;
+    }
+
+    /// Returns whether it is news that a third region reports `origin` in these slots.
+    pub(crate) fn is_newly_relayed(&self, origin: Origin, slots: &SlotSet) -> bool {
+        !self.births.contains_key(&origin) && self.relayed.slots(origin).is_none_or(|known| !known.has_all(slots))
+    }
+
+    /// Records that a third region reports `origin` in these slots.
+    pub(crate) fn note_relayed(&mut self, origin: Origin, slots: &SlotSet) {
+        self.relayed.note(origin, slots, false);
+        self.changes += 1;
+    }
+
+    /// Returns the origins that are only [relayed](super::relayed).
+    pub(crate) fn relayed_origins(&self) -> impl Iterator<Item = Origin> {
+        self.relayed.origins()
+    }
+
+    /// Replaces the report of what a speaker has seen in all its slots. The report of a silent origin only shows
+    /// that it is alive.
+    pub fn report(&mut self, origin: Origin, seen: &Seen) {
+        let speaker = self.regions.get_mut(&origin.region()).and_then(|region| region.get_mut(&origin));
+        if let Some(speaker) = speaker {
+            speaker.seen.clone_from(seen);
+        } else if self.births.contains_key(&origin) {
+            self.idle.insert(origin, seen.at(origin));
+        }
+    }
+
+    /// Records that a region was added to the members, or removed from them.
+    pub fn set_member(&mut self, region: RegionId, member: bool) {
+        self.changes += 1;
+        if member && !self.regions.contains_key(&region) {
+            self.regions.insert(region, BTreeMap::new());
+            // The region may have been a member before, and may have records of that time that no other region has.
+            self.doubt_above(Time::ZERO);
+        } else if !member && region != self.own {
+            self.regions.remove(&region);
+        }
+    }
+
+    /// Records that a region was removed in the incarnation `last`: no incarnation up to that one speaks again.
+    pub fn retire(&mut self, region: RegionId, last: Incarnation) {
+        self.changes += 1;
+        self.retired.insert(region, last);
+        if let Some(speakers) = self.regions.get_mut(&region) {
+            speakers.retain(|origin, _| origin.incarnation().is_after(last));
+        }
+    }
+
+    /// Returns the last incarnation of a region when it was removed, if it ever was.
+    pub fn retired(&self, region: RegionId) -> Option<Incarnation> {
+        self.retired.get(&region).copied()
+    }
+
+    /// Returns the youngest known incarnation of a region.
+    pub fn youngest(&self, region: RegionId) -> Option<Incarnation> {
+        let incarnations = self.births.iter().filter(|(origin, _)| origin.region() == region);
+        let incarnations = incarnations.map(|(origin, birth)| (*origin, *birth));
+        let youngest = incarnations.reduce(|one, other| if is_after(other, one) { other } else { one });
+        let youngest = youngest.map(|(origin, _)| origin.incarnation());
+        let retired = self.retired(region);
+        youngest.into_iter().chain(retired).reduce(|one, other| if other.is_after(one) { other } else { one })
+    }
+
+    /// Returns the time up to which all origins are seen in a region, according to the reports of all its speakers.
+    pub(crate) fn base_of(&self, region: RegionId) -> Option<Time> {
+        self.regions.get(&region)?.values().map(|speaker| speaker.seen.base()).min()
+    }
+
+    /// Returns whether another incarnation, with a different birth, is known by this number. That incarnation may be
+    /// over, but some region may lack records of it.
+    pub fn is_taken(&self, origin: Origin, birth: Time) -> bool {
+        self.births.get(&origin).is_some_and(|known| *known != birth && *known != Time::ZERO)
+    }
+
+    /// Returns the settings for forgetting incarnations that are over.
+    pub const fn forgetting(&self) -> Forgetting {
+        self.forgetting
+    }
+
+    /// Changes the settings for forgetting incarnations that are over.
+    pub const fn set_forgetting(&mut self, forgetting: Forgetting) {
+        self.forgetting = forgetting;
+    }
+
+    /// Returns the time that the base has to go back to, if that became necessary since the last call.
+    pub(crate) const fn take_doubt(&mut self) -> Option<Time> {
+        self.doubt.take()
+    }
+
+    fn doubt_above(&mut self, time: Time) {
+        self.doubt = Some(self.doubt.map_or(time, |doubt| doubt.min(time)));
+        self.round = None;
+    }
+
+    /// Returns whether more births are known than incarnations may stay listed.
+    pub(crate) fn has_births_to_forget(&self) -> bool {
+        self.births.len() > self.forgetting.incarnations_max + self.live_origins().count()
+    }
+
+    /// Forgets the births of incarnations that are over and not `listed`. The youngest incarnation of each region stays
+    /// known.
+    pub(crate) fn forget_births(&mut self, listed: &BTreeSet<Origin>) {
+        let regions: BTreeSet<RegionId> = self.births.keys().map(|origin| origin.region()).collect();
+        let youngest = |region| Some(Origin::new(region, self.youngest(region)?));
+        let youngest: BTreeSet<Origin> = regions.into_iter().filter_map(youngest).collect();
+        let live: BTreeSet<Origin> = self.live_origins().collect();
+        self.births.retain(|origin, _| [listed, &youngest, &live].iter().any(|kept| kept.contains(origin)));
+        self.idle.retain(|origin, _| self.births.contains_key(origin));
+    }
+
+    /// Continues the round after which incarnations that are over may be forgotten. `seen` is what the node that stamps
+    /// as `own` has seen in all slots. When a round is complete, returns the time up to which everything has arrived
+    /// there.
+    pub(crate) fn poll_round(&mut self, own: Origin, seen: &Seen, frontier: Time) -> Option<Time> {
+        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
+        let others: Vec<(Origin, &Speaker)> =
+            others.flat_map(|(_, speakers)| speakers).map(|(origin, speaker)| (*origin, speaker)).collect();
+        let until = frontier.before(self.forgetting.after);
+        if !self.forgetting.waits_for_round {
+            return Some(until);
+        }
+        let round =
+            self.round.as_ref().filter(|round| others.iter().all(|(origin, _)| round.marks.contains_key(origin)));
+        let is_past =
+            |round: &&Round, of: Origin, seen: &Seen| round.marks.get(&of).is_some_and(|mark| seen.at(of) > *mark);
+        let through = round.filter(|round| {
+            others.iter().all(|(origin, speaker)| is_past(round, *origin, seen) && is_past(round, own, &speaker.seen))
+        });
+        let through = through.map(|round| round.until);
+        if through.is_some() || round.is_none() {
+            let knows = |(origin, speaker): &(Origin, &Speaker)| {
+                let mut foreign = self.live_origins().filter(|other| other.region() != origin.region());
+                foreign.all(|other| speaker.seen.listed(other).is_some_and(|time| time > Time::ZERO))
+            };
+            let marks = others.iter().map(|(origin, speaker)| (*origin, speaker.seen.at(*origin)));
+            let marks = marks.chain([(own, seen.at(own))]).collect();
+            self.round = others.iter().all(knows).then_some(Round { until, marks });
+        }
+        through
+    }
+
+    /// Returns the latest report of a speaker.
+    pub fn reported(&self, origin: Origin) -> Option<&Seen> {
+        self.regions.get(&origin.region())?.get(&origin).map(|speaker| &speaker.seen)
+    }
+
+    fn is_retired(&self, origin: Origin) -> bool {
+        self.retired(origin.region()).is_some_and(|last| !origin.incarnation().is_after(last))
+    }
+
+    /// Returns the number of changes of the speakers and their slots so far. Reports do not change it.
+    pub(crate) const fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// Returns the speakers of a region and the slots of each.
+    pub fn speakers(&self, region: RegionId) -> impl Iterator<Item = (Origin, &SlotSet)> {
+        let speakers = self.regions.get(&region).into_iter().flatten();
+        speakers.map(|(origin, speaker)| (*origin, &*speaker.slots))
+    }
+
+    /// Returns the greatest epoch with which a speaker of a region claims slots.
+    pub fn latest_epoch(&self, region: RegionId) -> u64 {
+        self.regions.get(&region).into_iter().flatten().map(|(_, speaker)| speaker.claim.epoch).max().unwrap_or(0)
+    }
+
+    /// Returns the speaker for a slot of a region, if it is known.
+    pub fn speaker(&self, region: RegionId, slot: Slot) -> Option<Origin> {
+        self.speakers(region).find(|(_, slots)| slots.contains(slot)).map(|(origin, _)| origin)
+    }
+
+    /// Returns the slots that `origin` speaks for; `None` if it is silent.
+    pub fn spoken_for(&self, origin: Origin) -> Option<&Arc<SlotSet>> {
+        self.regions.get(&origin.region())?.get(&origin).map(|speaker| &speaker.slots)
+    }
+
+    /// Returns the slots of the latest claim of `origin`, also those that younger claims cover; `None` if it is silent.
+    pub fn claimed(&self, origin: Origin) -> Option<&SlotSet> {
+        self.regions.get(&origin.region())?.get(&origin).map(|speaker| &*speaker.claim.slots)
+    }
+
+    /// Returns the slots among `owned` (`None` means all) in which a statement about `origin` is meaningful: those that
+    /// it speaks for, or all if it is silent.
+    pub fn cover(&self, origin: Origin, owned: Option<&SlotSet>) -> SlotSet {
+        match (self.spoken_for(origin).map(|slots| &**slots).or(self.relayed.slots(origin)), owned) {
+            (Some(spoken_for), Some(owned)) => spoken_for.intersection(owned),
+            (Some(slots), None) => slots.clone(),
+            (None, Some(owned)) => owned.clone(),
+            (None, None) => SlotSet::all(),
+        }
+    }
+
+    /// Returns the slots in which `origin` will never speak again, because another origin of its region does, or
+    /// because its region was removed.
+    pub fn ended(&self, origin: Origin) -> SlotSet {
+        if self.has_left(origin.region()) {
+            return SlotSet::all();
+        }
+        let mut ended = SlotSet::new();
+        let others = self.speakers(origin.region()).filter(|(speaker, _)| *speaker != origin);
+        others.for_each(|(_, slots)| ended.add(slots));
+        ended
+    }
+
+    /// Returns whether `origin` may still issue stamps.
+    pub fn is_live(&self, origin: Origin) -> bool {
+        self.spoken_for(origin).is_some()
+    }
+
+    /// Returns whether `origin` may still issue stamps in this slot.
+    pub fn speaks(&self, origin: Origin, slot: Slot) -> bool {
+        self.spoken_for(origin).is_some_and(|slots| slots.contains(slot))
+    }
+
+    /// Returns whether a region is not a member: it was removed. Its origins have ended, and each node that has records
+    /// of them passes these on to the others.
+    pub fn has_left(&self, region: RegionId) -> bool {
+        !self.regions.contains_key(&region)
+    }
+
+    /// Returns whether `origin` will never speak for this slot again, because another origin of the same region does,
+    /// or because the region was removed.
+    pub fn has_ended(&self, origin: Origin, slot: Slot) -> bool {
+        self.has_left(origin.region()) || self.speaker(origin.region(), slot).is_some_and(|speaker| speaker != origin)
+    }
+
+    /// Returns whether there are other regions.
+    pub fn has_peers(&self) -> bool {
+        self.regions.keys().any(|region| *region != self.own)
+    }
+
+    /// Returns the other regions, with one bit for each id.
+    pub(crate) fn peers(&self) -> u64 {
+        self.regions.keys().filter(|region| **region != self.own).fold(0, |bits, region| bits | bit(*region))
+    }
+
+    /// Returns the regions that were ever removed, with one bit for each id.
+    pub(crate) fn former_peers(&self) -> u64 {
+        self.retired.keys().fold(0, |bits, region| bits | bit(*region))
+    }
+
+    /// Returns whether a region is a member, or was one of which an incarnation is known.
+    pub fn knows(&self, region: RegionId) -> bool {
+        self.regions.contains_key(&region) || self.youngest(region).is_some()
+    }
+
+    /// Returns the birth of `origin`, which lies below all its stamps; zero if it was never announced.
+    pub fn birth(&self, origin: Origin) -> Time {
+        self.births.get(&origin).copied().unwrap_or(Time::ZERO)
+    }
+
+    /// Returns `seen`, raised to the births of the current speakers, since there are no stamps up to a birth.
+    pub fn with_births(&self, seen: &Seen) -> Seen {
+        joined(seen, &self.live_births())
+    }
+
+    fn live_births(&self) -> Seen {
+        self.live_origins().map(|origin| (origin, self.birth(origin))).collect()
+    }
+
+    /// Returns the origins that speak, sorted by region.
+    pub fn live_origins(&self) -> impl Iterator<Item = Origin> {
+        self.regions.values().flat_map(|region| region.keys().copied())
+    }
+
+    /// Returns the frontier of the slots `owned` (`None` means all). `own_seen` is what this node has seen of them,
+    /// including the watermark of its own origin.
+    pub fn frontier(&self, own_seen: &Seen, owned: Option<&SlotSet>) -> Time {
+        if !self.regions.keys().all(|region| self.is_spoken_for(*region, owned)) {
+            return Time::ZERO;
+        }
+        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
+        let births = self.live_births();
+        // Each row with the slots that it is about.
+        let own_row = (joined(own_seen, &births), owned.cloned().unwrap_or_else(SlotSet::all));
+        let reported = others.flat_map(|(_, speakers)| speakers.values());
+        let reported = reported.map(|speaker| (joined(&speaker.seen, &births), speaker.slots.intersection(&own_row.1)));
+        let reported: Vec<_> = reported.collect();
+        let rows: Vec<_> = std::iter::once(own_row).chain(reported).collect();
+        let is_comparable = self.is_of_single_nodes(owned);
+        let mut all = Seen::new();
+        rows.iter().for_each(|(seen, _)| all.join(seen));
+        let mut frontier = None;
+        for (origin, _) in all.iter() {
+            // A row says nothing about an origin that speaks for none of its slots.
+            let spoken_for = self.spoken_for(origin);
+            let is_about = |slots: &SlotSet| spoken_for.is_none_or(|of| of.meets(slots));
+            let about = rows.iter().filter(|(_, slots)| is_about(slots)).map(|(seen, _)| seen);
+            // Rows that do not list a silent origin have seen everything of it that the other rows list.
+            let listed =
+                spoken_for.is_none().then(|| about.clone().filter_map(|seen| seen.listed(origin)).max()).flatten();
+            let times = about.map(|seen| listed.map_or(seen.at(origin), |listed| seen.at(origin).min(listed)));
+            let times: Vec<_> = times.collect();
+            let (Some(least), Some(most)) = (times.iter().min().copied(), times.iter().max().copied()) else {
+                continue;
+            };
+            // A row that has not seen a speaker beyond its birth may lack records of the predecessor.
+            if !is_comparable && spoken_for.is_some() && least <= self.birth(origin) {
+                return Time::ZERO;
+            }
+            if self.is_live(origin) || is_comparable && least != most {
+                frontier = Some(frontier.map_or(least, |frontier: Time| frontier.min(least)));
+            }
+        }
+        frontier.unwrap_or(Time::ZERO)
+    }
+
+    /// Returns the other regions, and how far each is known to have seen `origin` in all of `slots`.
+    pub fn seen_abroad(&self, origin: Origin, slots: &SlotSet) -> impl Iterator<Item = (RegionId, Time)> {
+        let others = self.regions.iter().filter(|(region, _)| **region != self.own);
+        others.filter(move |(region, _)| self.is_spoken_for(**region, Some(slots))).map(move |(region, speakers)| {
+            let reports = speakers.values().filter(|speaker| speaker.slots.meets(slots));
+            // A speaker that reports the end of time does not know yet that it shares slots with the origin.
+            let seen = reports.map(|speaker| Some(speaker.seen.at(origin)).filter(|time| *time < Time::MAX));
+            (*region, seen.map(Option::unwrap_or_default).min().unwrap_or(Time::MAX))
+        })
+    }
+
+    /// Returns the latest time at which an origin has reported although it had no slots left; zero if it never has.
+    pub fn idle_until(&self, origin: Origin) -> Time {
+        self.idle.get(&origin).copied().unwrap_or_default()
+    }
+
+    /// Returns whether the rows of all regions are about all slots, as far as is known.
+    fn is_of_single_nodes(&self, owned: Option<&SlotSet>) -> bool {
+        let is_all = |slots: &SlotSet| slots.len() == usize::from(SLOTS);
+        let is_one = |speakers: &BTreeMap<_, Speaker>| {
+            speakers.len() == 1 && speakers.values().all(|speaker| is_all(&speaker.slots))
+        };
+        owned.is_none_or(is_all) && self.regions.values().all(is_one)
+    }
+
+    /// Returns whether every one of these slots (`None` means all) has a speaker in a region.
+    pub fn is_spoken_for(&self, region: RegionId, slots: Option<&SlotSet>) -> bool {
+        let mut left = slots.cloned().unwrap_or_else(SlotSet::all);
+        self.speakers(region).for_each(|(_, spoken_for)| left.subtract(spoken_for));
+        left.is_empty()
+    }
+}
+
+fn joined(one: &Seen, other: &Seen) -> Seen {
+    let mut joined = one.clone();
+    joined.join(other);
+    joined
+}
+
+/// Returns whether one incarnation came after another one of its region; each is given with its birth. If so many
+/// incarnations may lie between the two that their numbers do not tell, the births decide. Births alone are not enough:
+/// a restamped region has a new incarnation that may be born before the previous one.
+fn is_after((one, birth): (Origin, Time), (other, other_birth): (Origin, Time)) -> bool {
+    match one.incarnation().is_surely_after(other.incarnation()) {
+        Some(is_after) => is_after,
+        None => birth > other_birth,
+    }
+}
+
+/// Assigns each slot to its youngest claim, and removes speakers that are left without slots.
+fn settle(region: &mut BTreeMap<Origin, Speaker>) {
+    let claims = region.iter().map(|(origin, speaker)| (*origin, speaker.birth, speaker.claim.clone()));
+    let claims: Vec<_> = claims.collect();
+    region.retain(|origin, speaker| {
+        let is_younger = |(other, birth, claim): &&(Origin, Time, Claim)| match claim.epoch.cmp(&speaker.claim.epoch) {
+            std::cmp::Ordering::Equal => is_after((*other, *birth), (*origin, speaker.birth)),
+            order => order.is_gt(),
+        };
+        let mut left = (*speaker.claim.slots).clone();
+        claims.iter().filter(is_younger).for_each(|(_, _, claim)| left.subtract(&claim.slots));
+        if *speaker.slots != left {
+            speaker.slots = Arc::new(left);
+        }
+        !speaker.slots.is_empty()
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use clock::{Incarnation, Origin, RegionId, Time};
+    use node_protocol::slot::{Slot, SlotRange, SlotSet};
+
+    use super::{Claim, Matrix};
+    use crate::Seen;
+
+    fn region(id: u8) -> RegionId {
+        RegionId::new(id).unwrap()
+    }
+
+    fn origin(id: u8, incarnation: u16) -> Origin {
+        Origin::new(region(id), Incarnation::new(incarnation))
+    }
+
+    fn seen(pairs: &[(Origin, u64)]) -> Seen {
+        pairs.iter().map(|(origin, time)| (*origin, Time::from_ntp64(*time))).collect()
+    }
+
+    fn two_regions() -> Matrix {
+        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
+        matrix
+    }
+
+    #[test]
+    fn frontier_of_a_single_region_is_its_own_watermark() {
+        let matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), []);
+        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(50));
+    }
+
+    #[test]
+    fn frontier_is_the_least_of_all_rows_and_origins() {
+        let mut matrix = two_regions();
+        matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 30), (origin(2, 0), 60)]));
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 40)]);
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
+    }
+
+    #[test]
+    fn region_that_never_spoke_holds_the_frontier_at_zero() {
+        let matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::ZERO);
+    }
+
+    #[test]
+    fn silent_origin_counts_until_all_regions_agree_on_it() {
+        let mut matrix = two_regions();
+        assert!(matrix.announce(origin(2, 1), Time::from_ntp64(45), &Claim::all()));
+        assert!(!matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all()));
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 40), (origin(2, 1), 55)]);
+        matrix.report(origin(2, 1), &seen(&[(origin(1, 0), 48), (origin(2, 0), 20), (origin(2, 1), 60)]));
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(20));
+        matrix.report(origin(2, 1), &seen(&[(origin(1, 0), 48), (origin(2, 0), 40), (origin(2, 1), 60)]));
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(48));
+    }
+
+    #[test]
+    fn new_incarnation_is_seen_up_to_its_birth() {
+        let mut matrix = two_regions();
+        matrix.announce(origin(2, 1), Time::from_ntp64(45), &Claim::all());
+        matrix.report(origin(2, 1), &seen(&[(origin(1, 0), 48)]));
+        let own = seen(&[(origin(1, 0), 50)]);
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(45));
+    }
+
+    #[test]
+    fn removed_region_does_not_hold_the_frontier_back() {
+        let mut matrix = two_regions();
+        let own = seen(&[(origin(1, 0), 50)]);
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(1));
+        matrix.set_member(region(2), false);
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(50));
+    }
+
+    #[test]
+    fn removed_region_with_a_known_incarnation_stays_known() {
+        let mut matrix = two_regions();
+        matrix.announce(origin(2, 4), Time::from_ntp64(1), &Claim::all());
+        matrix.set_member(region(2), false);
+        assert!(matrix.has_left(region(2)) && matrix.knows(region(2)));
+        assert!(!matrix.knows(region(3)));
+    }
+
+    #[test]
+    fn returning_region_speaks_only_in_a_younger_incarnation() {
+        let mut matrix = two_regions();
+        matrix.announce(origin(2, 4), Time::from_ntp64(1), &Claim::all());
+        assert_eq!(matrix.youngest(region(2)), Some(Incarnation::new(4)));
+        matrix.set_member(region(2), false);
+        assert_eq!(matrix.youngest(region(2)), Some(Incarnation::new(4)));
+        matrix.set_member(region(2), true);
+        matrix.retire(region(2), Incarnation::new(4));
+        // A newly founded region counts its incarnations from the first again, and its epoch may be anything.
+        for incarnation in [0, 4] {
+            assert!(!matrix.announce(origin(2, incarnation), Time::from_ntp64(9), &claim(99, 0..16_384)));
+        }
+        assert!(matrix.announce(origin(2, 5), Time::from_ntp64(9), &claim(1, 0..16_384)));
+        assert_eq!(matrix.frontier(&seen(&[(origin(1, 0), 50)]), None), Time::from_ntp64(1), "no report yet");
+    }
+
+    fn slots(numbers: std::ops::Range<u16>) -> SlotSet {
+        SlotRange::new(numbers).unwrap().iter().collect()
+    }
+
+    fn claim(epoch: u64, numbers: std::ops::Range<u16>) -> Claim {
+        Claim { epoch, slots: slots(numbers).into() }
+    }
+
+    fn spoken_for(matrix: &Matrix, origin: Origin) -> Option<&SlotSet> {
+        matrix.spoken_for(origin).map(|slots| &**slots)
+    }
+
+    #[test]
+    fn younger_of_two_claims_to_a_slot_holds_in_either_order() {
+        let claims = [(origin(2, 1), claim(5, 0..200)), (origin(2, 2), claim(9, 100..300))];
+        for order in [[0, 1], [1, 0]] {
+            let mut matrix = two_regions();
+            for index in order {
+                let (origin, claim) = &claims[index];
+                assert!(matrix.announce(*origin, Time::from_ntp64(7), claim));
+            }
+            assert_eq!(spoken_for(&matrix, origin(2, 1)), Some(&slots(0..100)));
+            assert_eq!(spoken_for(&matrix, origin(2, 2)), Some(&slots(100..300)));
+            // The region had one node before.
+            assert!(matrix.speaks(origin(2, 0), Slot::new(300).unwrap()));
+            assert!(matrix.has_ended(origin(2, 0), Slot::new(299).unwrap()));
+            assert!(!matrix.announce(origin(2, 3), Time::from_ntp64(7), &claim(4, 120..130)));
+            assert!(matrix.announce(origin(2, 2), Time::from_ntp64(7), &claim(8, 0..300)));
+            assert_eq!(spoken_for(&matrix, origin(2, 2)), Some(&slots(100..300)));
+        }
+    }
+
+    #[test]
+    fn slot_without_a_speaker_holds_back_the_frontier_of_its_owner() {
+        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(5, 0..200));
+        let row = seen(&[(origin(1, 0), 30), (origin(2, 1), 60)]);
+        matrix.report(origin(2, 1), &row);
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 40)]);
+        assert_eq!(matrix.frontier(&own, Some(&slots(50..200))), Time::from_ntp64(30));
+        assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::ZERO);
+        matrix.announce(origin(2, 2), Time::from_ntp64(20), &claim(6, 200..300));
+        assert_eq!(matrix.frontier(&own, Some(&slots(50..201))), Time::ZERO, "no report yet");
+    }
+
+    #[test]
+    fn row_says_nothing_about_speakers_for_other_slots() {
+        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        // The primaries of a region hear nothing of each other, since they own different slots.
+        for (incarnation, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
+            matrix.announce(origin(2, incarnation), Time::from_ntp64(1), &claim(5, numbers));
+            matrix.report(origin(2, incarnation), &seen(&[(origin(1, 0), 30), (origin(2, incarnation), 60)]));
+        }
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 55), (origin(2, 2), 55)]);
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
+    }
+
+    #[test]
+    fn report_does_not_count_for_slots_claimed_later() {
+        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        let row = seen(&[(origin(1, 0), 30), (origin(2, 1), 60)]);
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 1), 55)]);
+        for (epoch, numbers) in [(5, 0..200), (6, 0..300)] {
+            matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(epoch, numbers.clone()));
+            assert_eq!(matrix.frontier(&own, Some(&slots(numbers.clone()))), Time::ZERO);
+            matrix.report(origin(2, 1), &row);
+            assert_eq!(matrix.frontier(&own, Some(&slots(numbers))), Time::from_ntp64(30));
+        }
+        matrix.announce(origin(2, 1), Time::from_ntp64(1), &claim(7, 0..100));
+        assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(30), "covered as well");
+    }
+
+    #[test]
+    fn other_primaries_of_the_own_region_do_not_hold_the_frontier_back() {
+        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
+        matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 30), (origin(1, 1), 40), (origin(2, 0), 60)]));
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 55)]);
+        assert_eq!(matrix.frontier(&own, Some(&slots(0..100))), Time::from_ntp64(30));
+    }
+
+    #[test]
+    fn silent_origin_does_not_hold_the_frontier_back_between_several_primaries() {
+        let mut matrix = Matrix::new(origin(1, 0), Time::from_ntp64(1), [region(2)]);
+        for (incarnation, numbers) in [(1, 0..8_000), (2, 8_000..16_384)] {
+            matrix.announce(origin(2, incarnation), Time::from_ntp64(1), &claim(5, numbers));
+            let dead = u64::from(incarnation) * 10;
+            let row = [(origin(1, 0), 30), (origin(2, 0), dead), (origin(2, 1), 60), (origin(2, 2), 60)];
+            matrix.report(origin(2, incarnation), &seen(&row));
+        }
+        let own = seen(&[(origin(1, 0), 50), (origin(2, 0), 20), (origin(2, 1), 55), (origin(2, 2), 55)]);
+        assert_eq!(matrix.frontier(&own, None), Time::from_ntp64(30));
+    }
+
+    #[test]
+    fn successor_holds_the_frontier_back_until_it_is_seen_beyond_its_birth() {
+        let mut matrix = Matrix::new(origin(1, 1), Time::from_ntp64(40), [region(2)]);
+        matrix.announce(origin(2, 0), Time::from_ntp64(1), &Claim::all());
+        let (own, owned) = (seen(&[(origin(1, 0), 39), (origin(1, 1), 50), (origin(2, 0), 55)]), slots(0..100));
+        for (successor, frontier) in [(40, 0), (45, 45)] {
+            matrix.report(origin(2, 0), &seen(&[(origin(1, 0), 10), (origin(1, 1), successor), (origin(2, 0), 60)]));
+            assert_eq!(matrix.frontier(&own, Some(&owned)), Time::from_ntp64(frontier));
+        }
+    }
+}

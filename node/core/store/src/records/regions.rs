@@ -1,0 +1,8 @@
+//! Sets of regions, with one bit for each id.
+
+use clock::RegionId;
+
+/// Returns the bit of a region in a set of regions.
+pub(crate) const fn bit(region: RegionId) -> u64 {
+    1 << region.number()
+}

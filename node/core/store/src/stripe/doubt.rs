@@ -1,0 +1,181 @@
+//! What the slots of a stripe have forgotten, and for which regions that counts: see
+//! [doubt](crate::progress::doubt).
+
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::Stripe;
+use crate::{
+    progress::{Forgotten, Matrix, Seen, all_of},
+    records::bit,
+};
+
+impl Stripe {
+    /// Returns what a slot has forgotten.
+    pub(crate) fn forgotten(&self, slot: Slot) -> Forgotten {
+        let table = self.table(slot);
+        let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
+        let [withheld, withheld_early] = table.withheld_floors;
+        Forgotten { latest, withheld, withheld_early, regions: table.floor_regions, lost: table.lost }
+    }
+
+    /// Returns whether the floor of a slot counts even for the records of strangers.
+    pub fn floor_counts_for_all(&self, slot: Slot) -> bool {
+        self.table(slot).floor_regions == u64::MAX
+    }
+
+    /// Returns whether what a slot has forgotten may have replaced records of a region.
+    pub fn floor_counts_for(&self, slot: Slot, region: RegionId) -> bool {
+        self.table(slot).floor_regions & bit(region) != 0
+    }
+
+    /// Returns whether a slot has taken over what other regions have forgotten, and has forgotten nothing itself.
+    pub(crate) fn only_inherits(&self, slot: Slot) -> bool {
+        self.table(slot).floor_regions != 0 && !self.floor_counts_for(slot, self.hlc.origin().region())
+    }
+
+    /// Returns whether a slot has seen anything of a region.
+    pub(crate) fn has_seen_region(&self, slot: Slot, region: RegionId) -> bool {
+        let mut of_region = self.seen.origins().filter(|origin| origin.region() == region);
+        of_region.any(|origin| self.seen.at(slot, origin) > self.seen.at(slot, self.rest()))
+    }
+
+    /// Returns the floor that counts for a record with this stamp.
+    #[inline]
+    pub(super) fn floor_for(&self, slot: Slot, stamp: Stamp) -> Stamp {
+        let table = self.table(slot);
+        if table.floor_regions & bit(stamp.origin.region()) == 0 { Stamp::ZERO } else { table.floor }
+    }
+
+    /// Returns all that a slot is known to have seen, of each origin and of each region.
+    pub(crate) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
+        let (listed, own) = (self.seen.of(slot), self.hlc.origin());
+        let mut seen = listed.clone();
+        // This covers the last records of incarnations that were cut short, for which no watermark ever comes.
+        seen.raise_base(self.settings.exchanged().min(self.arrived(slot)));
+        // An origin sends the records of its predecessors before its own watermark.
+        listed.iter().for_each(|(origin, time)| seen.advance(all_of(origin.region()), time));
+        if own.incarnation() != Incarnation::UNBORN {
+            seen.advance(own, self.hlc.last());
+            // Another region has sent what it has of this region's earlier incarnations.
+            if listed.iter().any(|(origin, time)| origin.region() != own.region() && time > matrix.birth(own)) {
+                seen.advance(all_of(own.region()), self.hlc.last());
+            }
+        }
+        seen
+    }
+
+    /// Returns the earliest birth of an origin of a slot that another region has never `seen`, although it has passed
+    /// that birth by the last watermark of a predecessor. The region may lack any write of the origin.
+    pub(crate) fn overlapped_birth(&self, slot: Slot, seen: &Seen, matrix: &Matrix) -> Option<Time> {
+        let (here, own) = (self.seen.of(slot), self.hlc.origin());
+        let overlapped = |(origin, reached): (Origin, Time)| {
+            let birth = matrix.birth(origin);
+            let is_sibling = |of: Origin| of.region() == origin.region() && of != all_of(of.region());
+            let (last, watermark) = seen.iter().filter(|(of, _)| is_sibling(*of)).max_by_key(|(_, time)| *time)?;
+            let is_unmet = seen.at(origin) <= birth && origin.incarnation().is_after(last.incarnation());
+            let is_passed = birth < watermark && watermark < birth.after(matrix.forgetting().after);
+            (Time::ZERO < birth && birth < reached && is_unmet && is_passed).then_some(birth)
+        };
+        here.iter().chain([(own, self.hlc.last())]).filter_map(overlapped).min()
+    }
+
+    /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
+    /// concerned, and as far as those of this region are.
+    pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, matrix: &Matrix) -> [Seen; 2] {
+        let (mut seen, own) = (self.seen_in_full(slot, matrix), self.hlc.origin());
+        let own_region = all_of(own.region());
+        if own != own_region && forgotten.latest.at(own_region) > matrix.birth(own) {
+            // That node has records of this incarnation, so it has sent what it had of earlier ones.
+            seen.advance(own_region, Time::MAX);
+        }
+        let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
+        let mut for_own = seen.clone();
+        for (origin, _) in forgotten.latest.iter() {
+            // A region of which nothing was ever seen has forgotten without waiting for this one: it is a stranger.
+            if is_other_region(origin) && seen.at(origin) == Time::ZERO {
+                for_own.advance(origin, Time::MAX);
+            }
+        }
+        [seen, for_own]
+    }
+
+    /// Notes that a slot keeps nothing of a record, whose stamp lies at or under its floor.
+    pub(super) fn note_forgotten(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, is_early: bool) {
+        if is_early {
+            return self.note_unseen(slot, stamp, is_withheld, u64::MAX);
+        }
+        let (own, region) = (self.hlc.origin().region(), stamp.origin.region());
+        let members = self.settings.peers() | bit(own);
+        let regions = members | self.acquaintances(slot, members);
+        // This node has passed on the records of a region that is no member.
+        let origin = all_of(if members & bit(region) == 0 { own } else { region });
+        self.graveyard.forgotten.advance_slot(slot, origin, stamp.time);
+        let table = self.table_mut(slot);
+        table.floor_regions |= regions;
+        if is_withheld {
+            table.raise_withheld_floors([stamp.time, Time::ZERO]);
+        }
+    }
+
+    /// Notes that a slot keeps nothing of a record that other regions may not have seen. It may have replaced records
+    /// of these `regions`.
+    pub(super) fn note_unseen(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, regions: u64) {
+        self.graveyard.forgotten.advance_slot(slot, stamp.origin, stamp.time);
+        let table = self.table_mut(slot);
+        table.floor_regions |= regions;
+        if is_withheld {
+            table.raise_withheld_floors([stamp.time; 2]);
+        }
+    }
+
+    /// Notes that a collection has forgotten removed members. They may have ended writes of every region that the slot
+    /// knows, and of any region if that was early.
+    pub(super) fn note_purged(&mut self, slot: Slot, is_early: bool) {
+        let members = self.settings.peers() | bit(self.hlc.origin().region());
+        let regions = if is_early { u64::MAX } else { members | self.acquaintances(slot, members) };
+        self.count_floor_for(slot, regions);
+    }
+
+    /// Notes that what a slot and its collections have forgotten may have replaced records of these regions.
+    pub(crate) fn count_floor_for(&mut self, slot: Slot, regions: u64) {
+        self.table_mut(slot).floor_regions |= regions;
+    }
+
+    /// Returns the regions other than `members` of which a slot has had anything.
+    fn acquaintances(&self, slot: Slot, members: u64) -> u64 {
+        let mut regions = 0;
+        for table in [&self.seen, &self.heard] {
+            let others = table.origins().filter(|origin| members & bit(origin.region()) == 0);
+            others
+                .filter(|origin| table.at(slot, *origin) > Time::ZERO)
+                .for_each(|origin| regions |= bit(origin.region()));
+        }
+        // It is unknown to which regions the incarnations belonged that are no longer listed.
+        if self.heard.at(slot, self.rest()).max(self.seen.at(slot, self.rest())) > Time::ZERO {
+            u64::MAX
+        } else {
+            regions
+        }
+    }
+
+    /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
+    pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
+        forgotten.latest.iter().for_each(|(origin, time)| self.graveyard.forgotten.advance_slot(slot, origin, time));
+        let table = self.table_mut(slot);
+        table.raise_withheld_floors([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
+        table.floor_regions |= forgotten.regions;
+    }
+
+    /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it: up
+    /// to `exchanged`. So the list of origins stays short.
+    pub(crate) fn fold_forgotten(&mut self, exchanged: Time) {
+        let forgotten = &mut self.graveyard.forgotten;
+        let is_over = |origin: &Origin| *origin != all_of(origin.region()) && forgotten.maximum(*origin) <= exchanged;
+        for origin in forgotten.origins().filter(is_over).collect::<Vec<_>>() {
+            if let Some(times) = forgotten.unlist(origin) {
+                forgotten.join_column(all_of(origin.region()), &times);
+            }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Drops the values that [eviction](crate::eviction) chooses.
+
+use clock::Time;
+
+use super::Stripe;
+use crate::{
+    events::Class,
+    eviction::{Eviction, Evictor, Values},
+    memory::Handle,
+    records::Address,
+};
+
+impl Stripe {
+    /// Drops one value according to the current policy.
+    pub fn evict_one(&mut self, now: Time) -> Eviction {
+        self.try_eviction(now, false)
+    }
+
+    /// As [`evict_one`](Self::evict_one). If the caller `insists`, it has tried for long, and any value will do.
+    pub(crate) fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
+        let choice = self.with_evictor(|evictor, values| evictor.choose(values, now, insists));
+        if let Ok((at, handle)) = choice {
+            self.counters.evicted += 1;
+            self.table_mut(at.slot).has_early_drops = true;
+            self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));
+            self.drop_value(at, handle);
+        }
+        self.publish();
+        choice.err().unwrap_or(Eviction::Dropped)
+    }
+
+    /// Does a bounded part of the upkeep of the queues. Returns whether there is more.
+    pub fn tend_queues(&mut self) -> bool {
+        let has_worked = self.with_evictor(Evictor::tend);
+        self.publish();
+        has_worked
+    }
+
+    /// Makes a value known to eviction, if its key had none before.
+    #[inline]
+    pub(super) fn note_new_value(&mut self, at: Address, handle: Handle) {
+        self.with_evictor(|evictor, values| evictor.note_new_value(values, at, handle));
+    }
+
+    /// Forgets which values may be evicted.
+    pub(super) fn reset_eviction(&mut self) {
+        self.with_evictor(|evictor, values| evictor.reset(values));
+    }
+
+    #[inline(always)]
+    fn with_evictor<T>(&mut self, work: impl FnOnce(&mut Evictor, &mut Values<'_>) -> T) -> T {
+        let Self { evictor, slots, tables, heap, hasher, census, prefixes, settings, .. } = self;
+        work(evictor, &mut Values { slots, tables, heap, hasher, census, prefixes, settings })
+    }
+}

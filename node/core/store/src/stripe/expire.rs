@@ -1,0 +1,184 @@
+//! Expiry: expired values make room.
+//!
+//! A value is a miss for every reader once the millisecond of its expiry is over; a read drops it on the way. A sweep
+//! finds the values that are not read. There is no second index of expiries, which costs Redis half as much again per
+//! key: each slot only stores a time before which nothing in it expires, and the sweep visits the slots whose time has
+//! come. The caller limits how many entries a sweep visits. Values that it does not reach remain misses and are dropped
+//! in a later round.
+//!
+//! Expiry is local, like eviction: every region does it by its own clock, and nothing is sent.
+//!
+//! Another region may have extended a value just before its expiry, and that change may still be in transit. The change
+//! contains the new expiry but not the value, so the value must still be here when the change arrives. An expired value
+//! is a miss at once, but its memory is kept until the frontier has passed its expiry, or for [`LATE_EXTENSION_MAX`] if
+//! that comes first. A collection with later members always waits for the frontier, since they stay.
+
+use std::time::Duration;
+
+use clock::Time;
+use node_protocol::slot::Slot;
+
+use super::{Stripe, fields::has_expired_fields};
+use crate::{
+    memory::{Bucket, Entry},
+    records::{Address, Expiry, Kind},
+};
+
+/// The longest time for which an expired value is kept in case that another region has extended it: many times the
+/// delay between two regions, and short compared with a cut.
+///
+/// Policy: after that the value is dropped. If an extension arrives later, the value is [sent again](super::lacks).
+pub(crate) const LATE_EXTENSION_MAX: Duration = Duration::from_secs(10);
+
+/// How long the event `expired` waits for the frontier once no extension can arrive any more. The frontier usually
+/// follows within a few heartbeats.
+const EVENT_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The result of a sweep.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Swept {
+    /// The number of entries examined.
+    pub visited: usize,
+    /// The number of expired values that were dropped, and of hashes that were queued for their expired fields.
+    pub expired: usize,
+    /// Whether every slot whose time had come was swept.
+    pub complete: bool,
+}
+
+/// The time at which a table is due if nothing in it expires.
+const NEVER: u64 = u64::MAX;
+
+/// When the tables are due, and the position at which the sweep continues.
+#[derive(Debug)]
+pub(super) struct SweepHand {
+    /// For each table: no entry expires before this, in milliseconds since the Unix epoch. In the tables themselves, each
+    /// look would wait for memory, and a round of an idle node would take milliseconds.
+    tables_due_ms: Box<[u64]>,
+    table: usize,
+    /// Where in that table, if the walk over it has begun.
+    bucket: Option<Bucket>,
+    /// The earliest expiry among the values that the walk has passed.
+    due_ms: u64,
+    /// When the previous round over all slots began, and when this one did, in milliseconds since the Unix epoch.
+    rounds_ms: [u64; 2],
+}
+
+impl SweepHand {
+    pub(super) fn new(tables: usize) -> Self {
+        Self { tables_due_ms: vec![NEVER; tables].into(), table: 0, bucket: None, due_ms: NEVER, rounds_ms: [0; 2] }
+    }
+
+    /// Notes that something in a table expires at this time.
+    #[inline]
+    pub(super) fn note_due(&mut self, table: usize, due_ms: u64) {
+        self.tables_due_ms[table] = self.tables_due_ms[table].min(due_ms);
+    }
+
+    pub(super) fn note_empty(&mut self, table: usize) {
+        self.tables_due_ms[table] = NEVER;
+    }
+}
+
+impl Stripe {
+    /// Returns whether an expired value cannot have been extended any more, or the time to wait for an extension is
+    /// over.
+    pub(super) fn is_expired_for_good(&self, slot: Slot, held: Entry<'_>, expiry: Expiry, now_ms: u64) -> bool {
+        if self.settings.keeps_expired() {
+            return false;
+        }
+        let after = Time::from_unix_ms(expiry.unix_ms() + 1);
+        // The end of a collection may lie after its expiry. Its later members stay.
+        let after = self.stored(held).and_then(|stored| stored.head().end()).map_or(after, |end| end.time);
+        let settled = held.is_fill() || self.is_alone() || self.is_behind_frontier(slot, after);
+        // A replica that is down holds the frontier back. An event does not have to wait for that.
+        let is_awaited = || after.after(EVENT_DELAY_MAX) <= self.arrived(slot).min(Time::from_unix_ms(now_ms));
+        let is_overdue = now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64);
+        // A marker has no expiry, so it would count as a lost value when it is forgotten a moment later.
+        let is_overdue = is_overdue && (held.is_collection() || self.settings.frontier() < after);
+        let has_later_members = held.is_collection() && held.stamp().time >= after;
+        settled || !has_later_members && (is_overdue || self.is_observed() && is_awaited())
+    }
+
+    /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet, and a
+    /// primary in a cluster may have been replaced without knowing it.
+    pub(super) fn is_alone(&self) -> bool {
+        !self.settings.has_peers() && self.owned.is_none() && self.seen().origins().next().is_none()
+    }
+
+    /// Drops expired values, slot by slot, until `visits_max` entries were examined. The next call continues there,
+    /// even in the middle of a slot.
+    pub fn sweep(&mut self, now: Time, visits_max: usize) -> Swept {
+        let mut swept = Swept::default();
+        let (now_ms, due) = (now.unix_ms(), &mut self.collections.due);
+        due.now = now;
+        if self.census.volatile == 0 && self.sweep.bucket.is_none() {
+            due.are_expected = due.are_expected && self.sweep.tables_due_ms.iter().any(|due| *due != NEVER);
+        }
+        if self.census.volatile == 0 && !due.are_expected {
+            return Swept { complete: true, ..swept };
+        }
+        // One more than a full round, since the hand may start in the middle of a slot.
+        for _ in 0..=self.tables.len() {
+            if swept.visited >= visits_max {
+                return swept;
+            }
+            let due = self.sweep.tables_due_ms[self.sweep.table] < now_ms;
+            if due || self.sweep.bucket.is_some() {
+                self.sweep_slot(now, visits_max, &mut swept);
+            }
+            if self.sweep.bucket.is_none() {
+                self.sweep.table += 1;
+                if self.sweep.table == self.tables.len() {
+                    (self.sweep.table, self.sweep.rounds_ms) = (0, [self.sweep.rounds_ms[1], now_ms]);
+                }
+            }
+        }
+        swept.complete = self.sweep.bucket.is_none();
+        swept
+    }
+
+    fn sweep_slot(&mut self, now: Time, visits_max: usize, swept: &mut Swept) {
+        let (index, now_ms) = (self.sweep.table, now.unix_ms());
+        let Some(slot) = self.slots.at(index) else { return };
+        let from = self.sweep.bucket.unwrap_or_else(|| {
+            // A write during a pause of the walk lowers this time again.
+            self.sweep.note_empty(index);
+            self.tables[index].first_bucket()
+        });
+        let (heap, mut due_ms, mut ended) = (&self.heap, self.sweep.due_ms, Vec::new());
+        // Values that stay, but that no reader gets any more.
+        let (mut hidden, mut hashes) = (Vec::new(), Vec::new());
+        self.sweep.bucket = self.tables[index].walk(from, |handle| {
+            swept.visited += 1;
+            let held = Entry::at(heap, handle);
+            if let Some(fields) = held.field_expiries().filter(|_| held.kind() == Kind::Value) {
+                due_ms = due_ms.min(fields.first.unix_ms());
+                hashes.extend(has_expired_fields(held, now).then(|| self.address(slot, held.key())));
+            }
+            match held.expiry().filter(|_| held.kind() == Kind::Value) {
+                Some(expiry) if expiry.has_passed(now_ms) && self.is_expired_for_good(slot, held, expiry, now_ms) => {
+                    ended.push(handle)
+                }
+                Some(expiry) => {
+                    due_ms = due_ms.min(expiry.unix_ms());
+                    if expiry.has_passed(now_ms) && !expiry.has_passed(self.sweep.rounds_ms[0]) {
+                        hidden.push(handle);
+                    }
+                }
+                None => {}
+            }
+            swept.visited < visits_max
+        });
+        self.sweep.due_ms = if self.sweep.bucket.is_some() { due_ms } else { NEVER };
+        if self.sweep.bucket.is_none() {
+            self.sweep.note_due(index, due_ms);
+        }
+        hidden.into_iter().for_each(|handle| self.note_change(slot, handle));
+        swept.expired += ended.len() + hashes.len();
+        self.collections.due.queued.extend(hashes);
+        for handle in ended {
+            let at = Address { slot, hash: self.hash_of(handle) };
+            self.expire_value(at, handle);
+        }
+    }
+}

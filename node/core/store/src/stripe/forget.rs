@@ -1,0 +1,198 @@
+//! Buries tombstones and markers in the [graveyard](crate::graveyard), and forgets them when they are due.
+
+use std::sync::Arc;
+
+use clock::{Incarnation, Stamp, Time};
+use node_protocol::slot::{Slot, SlotSet};
+
+use super::Stripe;
+use crate::{
+    collection::Collection,
+    graveyard::Grave,
+    memory::{Entry, Handle},
+    records::{Address, Kind, Record, Sabotage, State},
+};
+
+impl Stripe {
+    /// Removes what flushes have ended. Forgets the entries that the frontier has passed, and then the oldest ones
+    /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
+    /// to do.
+    pub fn collect(&mut self, items_max: usize) -> bool {
+        self.sweep_flushed(items_max) | self.tidy(items_max) | self.collect_buried(items_max)
+    }
+
+    fn collect_buried(&mut self, items_max: usize) -> bool {
+        for _ in 0..items_max {
+            let Some(grave) = self.graveyard.oldest() else { break };
+            let buried = self.buried(grave);
+            let time = buried.map(|handle| Entry::at(&self.heap, handle).newest().time);
+            let waits = time.is_some_and(|time| !self.is_forgettable(grave.slot, time));
+            if waits && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
+                self.graveyard.shrink();
+                return false;
+            }
+            self.graveyard.take_oldest();
+            match buried {
+                Some(handle) if self.serve_if_begun(grave.slot, handle) => {}
+                Some(handle) if waits => self.forget(grave.slot, handle),
+                Some(handle) => self.forget_as(grave.slot, handle, false),
+                None => {}
+            }
+            self.publish();
+        }
+        self.graveyard.shrink();
+        self.graveyard.oldest().is_some()
+    }
+
+    /// Adds the entry at `handle`, a tombstone or marker that was just installed.
+    pub(super) fn bury(&mut self, at: Address, handle: Handle) {
+        let stamp = Entry::at(&self.heap, handle).newest();
+        if self.is_forgettable(at.slot, stamp.time) {
+            self.forget_as(at.slot, handle, false);
+            self.publish();
+            return;
+        }
+        self.graveyard.take_in(at, stamp);
+        self.publish();
+        while self.settings.tombstone_bytes() > self.settings.tombstone_budget() && self.graveyard.oldest().is_some() {
+            self.forget_oldest();
+            self.publish();
+        }
+    }
+
+    /// Drops a value for a reason local to this region. Leaves a marker, or nothing if the frontier has passed the
+    /// value.
+    pub(super) fn drop_value(&mut self, at: Address, handle: Handle) {
+        let held = Entry::at(&self.heap, handle);
+        if held.is_fill() {
+            return self.drop_fill(at, handle);
+        }
+        if self.is_forgettable(at.slot, held.newest().time) || self.is_flushed(at.slot, held) {
+            self.forget_as(at.slot, handle, false);
+            self.publish();
+            return;
+        }
+        let key = held.key().to_vec();
+        if held.is_collection() {
+            return self.change_collection(at, &key, Collection::drop_members);
+        }
+        let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
+        self.become_marker(at, handle, &marker);
+        self.publish();
+    }
+
+    /// Removes an entry from its slot for good and raises the slot's floor to the latest stamp of the entry and its
+    /// parts.
+    pub(super) fn forget(&mut self, slot: Slot, handle: Handle) {
+        let time = Entry::at(&self.heap, handle).newest().time;
+        self.forget_as(slot, handle, !self.is_behind_frontier(slot, time));
+    }
+
+    /// As [`forget`](Self::forget), for a caller that has looked at the frontier. A replica's may have gone back since.
+    pub(crate) fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
+        let held = Entry::at(&self.heap, handle);
+        let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
+        let rule = self.prefixes.rule(held.key());
+        let (is_withheld, is_shared) = (rule.is_withheld(), rule.shares_values_with(self.hlc.origin().region()));
+        // A string may be what a counter has begun with in other regions.
+        let has_expired = || held.expiry().is_some_and(|expiry| expiry.has_passed(self.settings.frontier().unix_ms()));
+        let may_live_on = held.is_collection() || is_shared && self.settings.has_known_peers() && !has_expired();
+        let is_lost = may_live_on && (early || held.kind() != Kind::Tombstone);
+        let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
+        self.remove(slot, hash, handle);
+        if is_flushed {
+            // The stamp of the flush stands in for it.
+            return;
+        }
+        if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
+            self.collided = self.collided.max(stamp);
+        }
+        if is_lost {
+            self.note_lost(slot, stamp.time);
+        }
+        self.counters.forgotten_early += u64::from(early);
+        self.table_mut(slot).has_early_drops |= early;
+        if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
+            self.raise_floor(slot, stamp);
+        }
+        writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, early));
+    }
+
+    /// Returns whether every region, and this slot itself, has seen everything up to `time`.
+    pub(crate) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
+        let frontier = self.settings.frontier();
+        let is_covered = || self.owns(slot) && self.graveyard.taken(frontier).is_none_or(|taken| !taken.contains(slot));
+        let is_sent = || self.settings.peers() == 0 || self.graveyard.is_sent(time, frontier) && is_covered();
+        let has_arrived = || is_sent() && time <= self.arrived(slot);
+        time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
+    }
+
+    /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before
+    /// their next watermark.
+    pub(crate) fn note_unsent(&mut self, above: Time) {
+        self.graveyard.note_unsent(above, self.hlc.last(), self.settings.frontier());
+    }
+
+    /// Returns the time up to which a slot has seen all other regions, and the node that it is copied from.
+    pub(crate) fn arrived(&self, slot: Slot) -> Time {
+        let own = self.hlc.origin();
+        let is_copy = !self.owns(slot) || own.incarnation() == Incarnation::UNBORN;
+        self.seen.least_of_regions(slot, self.settings.peers() | u64::from(is_copy) << own.region().number())
+    }
+
+    /// Returns the slots that the frontier is about.
+    pub(super) fn covered_slots(&self) -> SlotSet {
+        let mut slots = self.owned.as_deref().cloned().unwrap_or_else(SlotSet::all);
+        if let Some(taken) = self.graveyard.taken(self.settings.frontier()).filter(|_| self.settings.has_peers()) {
+            slots.subtract(taken);
+        }
+        slots
+    }
+
+    /// Notes that other nodes may have values of a slot, written up to this time, of which nothing is left here.
+    pub(super) fn note_lost(&mut self, slot: Slot, time: Time) {
+        if !self.settings.is_sabotaged(Sabotage::NoLost) {
+            let table = self.table_mut(slot);
+            table.lost = table.lost.max(time);
+        }
+    }
+
+    pub(super) fn owns(&self, slot: Slot) -> bool {
+        self.owned.as_ref().is_none_or(|owned| owned.contains(slot))
+    }
+
+    /// Sets the slots that the frontier is about. Reports of other regions cover new ones by the time `until`.
+    pub(crate) fn set_owned(&mut self, owned: Option<Arc<SlotSet>>, until: Time) {
+        if let Some((former, owned)) = self.owned.as_ref().zip(owned.as_ref()) {
+            let mut taken: SlotSet = owned.ranges_in(&self.slots).collect();
+            taken.subtract(former);
+            if !taken.is_empty() {
+                self.graveyard.note_taken(taken, until, self.settings.frontier());
+            }
+        }
+        self.owned = owned;
+    }
+
+    pub(super) fn raise_floor(&mut self, slot: Slot, stamp: Stamp) {
+        let table = self.table_mut(slot);
+        table.floor = table.floor.max(stamp);
+    }
+
+    fn forget_oldest(&mut self) {
+        let Some(grave) = self.graveyard.take_oldest() else { return };
+        if let Some(handle) = self.buried(grave) {
+            self.forget(grave.slot, handle);
+        }
+    }
+
+    /// Returns the entry that a grave names, unless its key was written since.
+    fn buried(&self, grave: Grave) -> Option<Handle> {
+        self.table(grave.slot).with_hash(grave.hash).find(|handle| {
+            let held = Entry::at(&self.heap, *handle);
+            let at = self.address(grave.slot, held.key());
+            held.kind() != Kind::Value
+                && Grave::new(at, held.newest()) == grave
+                && !self.collections.copying.contains_key(&at)
+        })
+    }
+}

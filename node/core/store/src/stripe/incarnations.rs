@@ -1,0 +1,91 @@
+//! How a stripe forgets [incarnations that are over](crate::progress::incarnations).
+
+use std::collections::BTreeSet;
+
+use clock::{Incarnation, Origin, Time};
+
+use super::Stripe;
+use crate::progress::Seen;
+
+impl Stripe {
+    /// Returns the origin that stands for all unlisted origins. No record uses it.
+    pub(crate) const fn rest(&self) -> Origin {
+        Origin::new(self.hlc.origin().region(), Incarnation::UNBORN)
+    }
+
+    /// Returns whether a region was added so recently that the base of another node may not cover its records.
+    pub(crate) fn is_welcoming(&self) -> bool {
+        self.welcomes_until.is_some_and(|until| self.settings.frontier() <= until)
+    }
+
+    /// Returns what another node has seen, without what only its base claims while this one
+    /// [welcomes](Self::is_welcoming) a region.
+    pub(super) fn believe(&self, seen: Seen) -> Seen {
+        if self.is_welcoming() {
+            seen.with(|_, time| (time > seen.base()).then_some(time)).without_base()
+        } else {
+            seen
+        }
+    }
+
+    /// Records that everything up to `base` has arrived from all origins, in the slots that the frontier is about.
+    pub(crate) fn raise_base(&mut self, base: Time) {
+        self.covered_slots().ranges().iter().for_each(|slots| self.seen.advance_base(slots, base));
+        self.drop_covered();
+    }
+
+    /// Removes the origins from the lists that the base covers completely.
+    pub(crate) fn drop_covered(&mut self) {
+        let (own, rest) = (self.hlc.origin(), self.rest());
+        let covered = self.seen.drop_covered(|index| self.tables[index].latest() > Time::ZERO);
+        for (_, times) in covered.into_iter().filter(|(origin, _)| origin.region() == own.region()) {
+            // `heard` has no entry for stamps that were issued here.
+            for slot in self.slots.clone().iter() {
+                let latest = times.at(self.slots.index(slot)).min(self.table(slot).newest);
+                if latest > Time::ZERO {
+                    self.heard.advance_slot(slot, rest, latest);
+                }
+            }
+        }
+        let base = self.seen.base_maximum();
+        let listed: BTreeSet<Origin> = self.seen.origins().chain([own, rest]).collect();
+        let is_over = |origin: &Origin| !listed.contains(origin) && self.heard.maximum(*origin) <= base;
+        let over: Vec<_> = self.heard.origins().filter(is_over).collect();
+        over.into_iter().for_each(|origin| self.fold(origin));
+        self.log.forget_lost(|origin, time| time > base || listed.contains(&origin));
+    }
+
+    /// Removes an incarnation from the lists, although other regions may lack some of its records.
+    pub(crate) fn unlist(&mut self, origin: Origin) {
+        drop(self.seen.unlist(origin));
+        self.fold(origin);
+    }
+
+    fn fold(&mut self, origin: Origin) {
+        if let Some(times) = self.heard.unlist(origin) {
+            self.heard.join_column(self.rest(), &times);
+        }
+    }
+
+    pub(crate) fn disown(&mut self) {
+        let own = self.hlc.origin();
+        let (is_replica, is_foreign) =
+            (own.incarnation() == Incarnation::UNBORN, |of: Origin| of.region() != own.region());
+        for slot in self.slots.clone().iter() {
+            let (seen, newest) = (self.seen.of(slot), self.table(slot).newest);
+            let was_sent = seen.iter().any(|(origin, time)| is_foreign(origin) && time > Time::ZERO);
+            if seen.is_empty() || was_sent && !is_replica {
+                continue;
+            }
+            for (origin, time) in seen.iter().filter(|(origin, _)| !is_foreign(*origin) && newest > Time::ZERO) {
+                self.heard.advance_slot(slot, origin, time.min(newest));
+            }
+            if !was_sent {
+                self.seen.clear(slot);
+            }
+        }
+        if is_replica {
+            self.seen.retain(is_foreign);
+        }
+    }
+}

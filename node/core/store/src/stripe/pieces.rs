@@ -1,0 +1,514 @@
+//! What arrives for a collection from other nodes: its pieces, records of its key, and the end of a whole slot.
+
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::{Source, Stripe, WholeEnd, collections::shape_of};
+use crate::{
+    collection::{Collection, Content, Head, Merged, Piece, Shape, Stored, Verdict, Witness},
+    limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX, REGAINING_SHARE},
+    memory::{Entry, HeapFull, Item},
+    progress::{Seen, all_of},
+    records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State, bit},
+};
+
+/// Where a piece comes from.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender<'a> {
+    pub(crate) source: Source,
+    /// Its region, if that is another one.
+    pub(crate) region: Option<RegionId>,
+    /// What it has seen of the slot, if it has said so.
+    pub(crate) seen: Option<&'a Seen>,
+    /// The [birth](Stripe::overlapped_birth) of an origin that it only seems to have seen.
+    pub(crate) overlapped_birth: Option<Time>,
+    /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
+    pub(crate) row: &'a Seen,
+}
+
+/// What a stripe knows about a slot, and about the sender of a piece.
+#[derive(Clone, Copy)]
+struct Knowledge<'a> {
+    stripe: &'a Stripe,
+    slot: Slot,
+    sender: Sender<'a>,
+    /// The time up to which the sender has seen all regions.
+    arrived: Time,
+    /// The peers that the sender did not know then, with one bit for each id.
+    unknown: u64,
+    /// Whether the sender's region has forgotten nothing in the slot itself.
+    only_inherits: bool,
+    /// Whether what it has forgotten there may have ended writes of this region.
+    is_concerned: bool,
+    /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
+    is_absent: bool,
+}
+
+impl Stripe {
+    /// Merges a piece into the collection of its key. If there is no room, the collection is evicted.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; `seen` must not claim the piece.
+    pub(crate) fn apply_piece(
+        &mut self,
+        at: Address,
+        piece: &Piece<'_>,
+        sender: Sender<'_>,
+        has_room: bool,
+        now: Time,
+    ) -> Result<Outcome, HeapFull> {
+        let Some(content) = piece.content() else { return Ok(Outcome::Refused) };
+        self.apply_content(at, piece.key, &content, sender, has_room, now)
+    }
+
+    pub(super) fn apply_content(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        content: &Content<'_>,
+        sender: Sender<'_>,
+        has_room: bool,
+        now: Time,
+    ) -> Result<Outcome, HeapFull> {
+        self.drop_flushed(at);
+        let (found, written) = (self.find(at, key), content.head.top.max(content.head.cleared));
+        let conflict =
+            found.and_then(|held| self.conflict_of_keys(at.slot, Entry::at(&self.heap, held), content, sender, now));
+        conflict.into_iter().for_each(|conflict| self.note_conflict(key, conflict, now));
+        let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
+        let has_ended =
+            |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
+        let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
+        let is_repeated = sender.source == Source::Region && found.is_some_and(is_repeated);
+        if record.is_some_and(has_ended) || is_repeated || self.has_flushed(at.slot, key, written) {
+            self.disturb_fill(at, key, written, Outcome::Stale);
+            return Ok(Outcome::Stale);
+        }
+        let was_value = found.is_some_and(|handle| Entry::at(&self.heap, handle).kind() == Kind::Value);
+        let mut open = self.open(at.slot, key, found);
+        if content.shape == Shape::Counter {
+            self.begin_counter(&mut open);
+        }
+        let collection = &mut *open.collection;
+        if found.is_none() && self.floor_for(at.slot, written) == Stamp::ZERO {
+            // What was forgotten here says nothing about the keys of a stranger.
+            (collection.head.gone, collection.head.lost) = (Stamp::ZERO, Time::ZERO);
+        }
+        let head = &mut collection.head;
+        if found.is_none() && content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
+            head.lost = head.lost.max(head.gone.time);
+        }
+        // The items of this piece come next in the log.
+        collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
+        let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
+        let (&Content { arrived, only_inherits, is_concerned, .. }, is_absent) = (content, found.is_none());
+        let unknown = self.settings.peers() & !content.regions;
+        let knowledge =
+            Knowledge { stripe: self, slot: at.slot, sender, arrived, unknown, only_inherits, is_concerned, is_absent };
+        let was_lacking = found.is_some() && collection.head.is_lacking();
+        let mut merged = collection.merge(content, &knowledge);
+        // Copies of this node have been told of the lack.
+        merged.is_regained |= was_lacking && !collection.head.is_lacking();
+        // They may also have dropped it at its former expiry, and cannot ask for it.
+        let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
+        merged.is_regained |= was_value && has_passed(expiry) && !has_passed(collection.head.expiry);
+        merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
+        let is_old = |(held, sent): (Stamp, Stamp)| {
+            held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
+        };
+        let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
+        if sender.source == Source::Region && (has_ended_old || merged.is_missed) && self.may_stamp(at.slot) {
+            // A stranger's member has lost against a removal that some regions have forgotten by now, or the sender
+            // would never ask for what it lacks.
+            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
+            collection.resend(stamp);
+            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            merged.has_changed = true;
+        }
+        if merged.has_lost && was_value && self.has_begun_anew(at.slot, collection) {
+            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
+            collection.begin_anew(collection.head.lost, stamp);
+            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            merged.has_lost = false;
+        }
+        let is_wanted = has_room && (!collection.head.is_lacking() || self.has_room_to_regain());
+        if merged.is_copying && is_wanted {
+            self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
+        }
+        let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
+        if !merged.has_changed && !has_ended_copy {
+            self.leave_open(open);
+            return Ok(Outcome::Stale);
+        }
+        if !is_wanted && !collection.members.view().is_empty() {
+            self.counters.evicted += u64::from(was_value || !collection.head.is_lacking());
+            collection.drop_members();
+        }
+        let head = &mut collection.head;
+        head.late = if head.greatest() == before { head.late.wrapping_add(1) } else { 0 };
+        let lacked = Some(head.top).filter(|_| head.is_lacking());
+        self.disturb_fill(at, key, written, Outcome::Applied);
+        self.note_merged(at, &merged, lacked.is_none(), now);
+        match lacked {
+            Some(top) if is_wanted && (merged.shows_use || merged.has_lost || was_value) && !merged.is_copying => {
+                self.ask_for(at.slot, key, top, now);
+            }
+            Some(top) if is_wanted && merged.has_new_lack => {
+                let own = self.hlc.origin().region();
+                self.note_marker(at.slot, key, top, sender.region.unwrap_or(own), now);
+            }
+            Some(_) => {}
+            None => self.end_lack(at.slot, key),
+        }
+        // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
+        self.counters.refused_news += u64::from(merged.has_refused && sender.source != Source::Original);
+        let is_hidden = (merged.has_doubted || merged.has_lost && lacked.is_some()) && !has_passed(expiry);
+        self.counters.dropped_in_doubt += u64::from(is_hidden && was_value && sender.source != Source::Original);
+        if merged.has_doubted && was_value || merged.has_lost {
+            self.log_reset(at.slot);
+        }
+        self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
+    }
+
+    /// Returns whether a collection that has ended here by all that is known may still live elsewhere.
+    fn may_live_on(&self, slot: Slot, key: &[u8], sent: &Content<'_>, now: Time) -> bool {
+        let Head { expiry, expiry_stamp, named, .. } = sent.head;
+        // It may have expired here while the region that has extended it was removed.
+        let is_extended = named < expiry_stamp
+            && !self.has_seen(slot, expiry_stamp)
+            && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
+        // A region that may not have the key may have reported it as seen.
+        is_extended && self.has_seen(slot, named) || self.prefixes.rule(key).lists(self.hlc.origin().region())
+    }
+
+    /// Returns whether this region has created a collection after all that other regions have lost of it.
+    fn has_begun_anew(&self, slot: Slot, Collection { head, members }: &Collection) -> bool {
+        let is_own = head.born.origin.region() == self.hlc.origin().region();
+        let is_later = head.born.time > head.lost && !members.has_any_until(head.lost);
+        is_own && is_later && head.lacks.0.is_empty() && self.may_stamp(slot)
+    }
+
+    fn may_stamp(&self, slot: Slot) -> bool {
+        self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot)
+    }
+
+    /// Returns the conflict of a piece with all that readers see of its key, if there is one.
+    fn conflict_of_keys(
+        &self,
+        slot: Slot,
+        held: Entry<'_>,
+        sent: &Content<'_>,
+        sender: Sender<'_>,
+        now: Time,
+    ) -> Option<(Clash, Stamp, Stamp)> {
+        let (own, &Head { top, cleared, is_anew, .. }) = (held.stamp(), &sent.head);
+        if !held.is_readable(now.unix_ms()) || !self.is_news(slot, top) {
+            return None;
+        }
+        if shape_of(held).unwrap_or(Shape::Counter) != sent.shape && self.are_concurrent(slot, own, top, sender.row) {
+            return Some((Clash::Type, own, top));
+        }
+        let has_until = |stored: Stored<'_>| stored.head().cleared < cleared && stored.has_any_until(cleared.time);
+        let is_ended =
+            is_anew && sender.source == Source::Region && self.stored(held).map_or(own <= cleared, has_until);
+        is_ended.then_some((Clash::Eviction, own, top))
+    }
+
+    /// Logs what a merge has changed.
+    fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
+        let is_old = merged.stamps.iter().any(|[least, _]| self.has_seen(at.slot, *least));
+        for &[least, greatest] in &merged.stamps {
+            for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {
+                self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            }
+        }
+        if is_whole && (merged.has_dropped_old || !merged.is_copying && (merged.is_regained || is_old)) {
+            self.note_regained(at, now);
+        }
+    }
+
+    /// Returns whether a collection that comes back would not just take the place of others.
+    fn has_room_to_regain(&self) -> bool {
+        let limit = self.settings.entries_max();
+        limit == 0 || self.settings.used_bytes() < limit - limit / REGAINING_SHARE
+    }
+
+    /// Returns what another region's record means for the collection of its key.
+    ///
+    /// Collections arrive as pieces even if they were evicted, so a marker that is news stands for a string. A later
+    /// collection does not need its value, unless it is a counter: the string only ends the earlier members.
+    #[inline]
+    pub(crate) fn interpret_marker<'r>(&self, at: Address, record: Record<'r>) -> Record<'r> {
+        let is_replaced = || {
+            let stored = self.find(at, record.key).and_then(|held| self.stored(Entry::at(&self.heap, held)));
+            stored.is_some_and(|stored| stored.shape() != Shape::Counter && stored.head().born > record.stamp)
+        };
+        let is_of_string = || !self.has_seen(at.slot, record.stamp) && self.prefixes.rule(record.key).is_everywhere();
+        let ends = record.state == State::Evicted && is_replaced() && is_of_string();
+        if ends { Record { state: State::Tombstone, ..record } } else { record }
+    }
+
+    /// Merges the record of a string, or a delete, into a collection with later changes.
+    pub(super) fn apply_under_collection(
+        &mut self,
+        at: Address,
+        record: &Record<'_>,
+        row: &Seen,
+        now: Time,
+    ) -> Result<Outcome, HeapFull> {
+        let (Record { key, stamp, .. }, is_marker) = (*record, record.state.kind() == Kind::Evicted);
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return Ok(Outcome::Stale) };
+        let (head, is_news) = (stored.head(), !self.has_seen(at.slot, stamp));
+        let is_known = head.latest.covers(stamp) || !is_news;
+        if is_known && (is_marker || stamp <= head.cleared) {
+            return Ok(Outcome::Stale);
+        }
+        let (top, is_counter) = (head.top, stored.shape() == Shape::Counter);
+        if is_counter && record.state.kind() == Kind::Value {
+            return self.apply_under_counter(at, record, row, now);
+        }
+        let straddled = stored.straddling(stamp).filter(|_| !is_marker).map(|last| (Clash::Increment, last, stamp));
+        let conflict = straddled.or_else(|| self.is_other_type(held, record).then_some((Clash::Type, top, stamp)));
+        let outlasts = !is_marker && !is_counter && held.kind() == Kind::Value && top > stamp;
+        let conflict = conflict.or(outlasts.then_some((Clash::Delete, top, stamp)));
+        if let Some(conflict) = conflict.filter(|(_, held, _)| self.are_concurrent(at.slot, *held, stamp, row)) {
+            self.note_conflict(key, conflict, now);
+        }
+        let (is_withheld, mut lacked) = (self.prefixes.rule(key).is_withheld(), None);
+        self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+        self.change_collection(at, key, |collection| {
+            collection.head.latest.note(stamp);
+            collection.head.late = collection.head.late.wrapping_add(1);
+            match (is_marker, is_withheld) {
+                (false, _) => collection.clear(stamp),
+                (true, true) if stamp > collection.head.cleared => collection.drop_members(),
+                // It is unknown what the write has done.
+                (true, _) => collection.head.lack(stamp),
+            }
+            lacked = Some(collection.head.top).filter(|_| collection.head.is_lacking() && !is_withheld);
+        });
+        lacked.into_iter().for_each(|top| self.ask_for(at.slot, key, top, now));
+        if !is_news {
+            self.note_regained(at, now);
+        }
+        Ok(Outcome::Applied)
+    }
+
+    /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
+    /// Others, up to `lost`, may have been dropped there before they came here. Returns whether it has changed.
+    pub(super) fn doubt_collection(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        end: WholeEnd<'_>,
+        doubt: Time,
+        lost: Time,
+    ) -> bool {
+        let at = self.address(slot, key);
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return false };
+        let (is_value, newest, before) = (held.kind() == Kind::Value, held.stamp(), stored.head().into_owned());
+        let is_lost = lost > before.cleared.time;
+        let stamp = (is_lost && is_value && self.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
+        let (mut is_dropped, mut has_changed) = (false, false);
+        self.change_collection(at, key, |collection: &mut Collection| {
+            is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
+            match stamp {
+                _ if is_dropped => collection.drop_in_doubt(end.floor),
+                // A region that has the lost writes finds them missing in this copy, and sends its own.
+                Some(stamp) if doubt == Time::ZERO => collection.resend(stamp),
+                Some(stamp) => collection.begin_anew(lost, stamp),
+                None if is_value => {}
+                None => collection.head.lost = collection.head.lost.max(lost),
+            }
+            has_changed = is_dropped || collection.head != before;
+        });
+        stamp.into_iter().for_each(|stamp| self.log_change(slot, Item::key(slot, at.hash, stamp)));
+        if is_dropped && is_value && is_lost && end.source == Source::Region {
+            self.ask_for(slot, key, before.top, end.now);
+        }
+        // A copy only follows its original, which has counted the reason.
+        self.counters.dropped_in_doubt += u64::from(is_dropped && is_value && end.source != Source::Original);
+        has_changed
+    }
+}
+
+impl Knowledge<'_> {
+    fn is_real(origin: Origin) -> bool {
+        origin.incarnation() != Incarnation::UNBORN
+    }
+
+    /// Returns whether the source has passed a stamp only by the last watermark of its origin's predecessor. The first
+    /// stamps of an origin may lie under that.
+    fn is_overlapped(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let passes = |seen: &Seen| seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to);
+        self.sender.seen.is_some_and(|seen| !Self::has_had(seen, stamp) && passes(seen))
+            && !Self::has_passed_successor(&self.stripe.seen.of(self.slot), stamp)
+    }
+
+    /// As [`is_overlapped`](Self::is_overlapped), for the receiver and a write of another region.
+    fn has_missed(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let here = self.stripe.seen.of(self.slot);
+        // The stamp of an expiry may lie after the last write of its origin, which the origin's own region knows.
+        let is_after_last = |seen: &Seen| {
+            self.sender.region == Some(origin.region()) && seen.listed(origin).is_some_and(|last| last < time)
+        };
+        origin.region() != self.stripe.hlc.origin().region()
+            && !self.sender.seen.is_some_and(is_after_last)
+            && !Self::has_had(&here, stamp)
+            && here.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to)
+    }
+
+    /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
+    /// the successor has passed it before it was returned.
+    fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && to < time);
+        let lacks = |seen: &Seen| ends_before(seen) && Self::has_passed_successor(seen, stamp);
+        self.sender.source == Source::Region
+            && self.sender.seen.is_some_and(lacks)
+            && self.stripe.has_seen_by_name(self.slot, stamp)
+    }
+
+    /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
+    fn has_had(seen: &Seen, stamp: Stamp) -> bool {
+        stamp.time <= seen.at(stamp.origin) || Self::has_passed_successor(seen, stamp)
+    }
+
+    fn has_passed_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
+        let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
+        seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && is_later(other) && time <= to)
+    }
+
+    fn are_siblings(other: Origin, origin: Origin) -> bool {
+        other.region() == origin.region() && Self::is_real(other)
+    }
+}
+
+impl Witness for Knowledge<'_> {
+    fn breaks(&self, rule: Sabotage) -> bool {
+        self.stripe.settings.is_sabotaged(rule)
+    }
+
+    fn is_copy(&self) -> bool {
+        self.sender.source == Source::Original
+    }
+
+    fn is_settled(&self, stamp: Stamp) -> bool {
+        stamp.time <= self.stripe.settings.frontier()
+    }
+
+    fn has_seen(&self, stamp: Stamp) -> bool {
+        // A slot that moves back here has been dropped, with the writes of this origin.
+        if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
+    }
+
+    fn has_seen_by_name(&self, stamp: Stamp) -> bool {
+        stamp.origin == self.stripe.hlc.origin() || self.stripe.has_seen_by_name(self.slot, stamp)
+    }
+
+    fn is_only_at_source(&self, stamp: Stamp) -> bool {
+        let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
+        is_only_peer && stamp.origin.region() == self.stripe.hlc.origin().region()
+    }
+
+    fn has_passed(&self, Stamp { time, origin }: Stamp) -> bool {
+        let (stripe, region) = (self.stripe, origin.region());
+        let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;
+        is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
+    }
+
+    fn has_all_until(&self, time: Time) -> bool {
+        time <= self.stripe.arrived(self.slot)
+    }
+
+    fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
+        let has_arrived = time <= self.arrived && self.unknown & bit(origin.region()) == 0;
+        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp) && !self.is_returned(stamp)
+    }
+
+    fn source_knows(&self, last @ Stamp { time: until, .. }: Stamp) -> bool {
+        let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
+        if self.sender.source == Source::Replica && until > stripe.birth {
+            // A former primary's watermark says nothing about the deletes of its successor.
+            return false;
+        }
+        if self.is_overlapped(last) || self.sender.overlapped_birth.is_some_and(|birth| birth < until) {
+            return false;
+        }
+        let reached = |origin| {
+            let of_others = stripe.seen.at(slot, origin).max(stripe.heard.at(slot, origin));
+            Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
+        };
+        let origins = stripe.seen.origins().chain(stripe.heard.origins()).chain([own]);
+        // The slot has forgotten nothing of a region that has joined since.
+        let is_stranger = |origin| {
+            until == stripe.floor(slot).time && stripe.floor_for(slot, Stamp { time: until, origin }) == Stamp::ZERO
+        };
+        // The first stamps of an origin may lie under the last watermark of its predecessor. So for what was
+        // forgotten early, it is not enough that the source has seen a whole region.
+        let is_early = |time| stripe.floor_counts_for_all(slot) && time > stripe.settings.frontier();
+        let is_known = |stamp: Stamp| {
+            self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
+                || !is_early(stamp.time) && self.source_has_seen(stamp)
+        };
+        let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
+        until <= self.arrived && !is_early(until)
+            || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
+            || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
+    }
+
+    fn is_behind(&self, until: Time) -> bool {
+        let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
+        let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
+        // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
+        let is_ahead = |(origin, time): (Origin, Time)| {
+            let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
+            let reached = reached.fold(here.at(origin), Time::max);
+            // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
+            let is_sender = Some(origin.region()) == self.sender.region;
+            let may_be_forgotten = if is_sender { !self.only_inherits } else { reached > Time::ZERO || !has_met };
+            origin.region() != own && reached < time.min(until) && may_be_forgotten
+        };
+        match self.sender.seen {
+            Some(seen) => seen.iter().any(is_ahead),
+            None => self.is_copy() && self.stripe.arrived(self.slot) < until,
+        }
+    }
+
+    fn doubts(&self, gone: Stamp) -> bool {
+        let own = self.stripe.hlc.origin().region();
+        // What a stranger has forgotten says nothing about the writes of this region.
+        let knows_region = |seen: &Seen| {
+            seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
+        };
+        let is_behind = || self.is_behind(gone.time) || !self.only_inherits && self.has_missed(gone);
+        // It has seen this region by now, but may have forgotten a stamp from the future before that.
+        let was_stranger = !self.is_concerned && self.sender.region == Some(gone.origin.region());
+        self.sender.seen.map_or(self.is_copy(), |seen| is_behind() && knows_region(seen) && !was_stranger)
+    }
+
+    fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
+        self.stripe.are_concurrent(self.slot, held, sent, self.sender.row)
+    }
+
+    fn floor_if_repeated(&self, sent: &Head) -> Stamp {
+        let Self { stripe, slot, sender, .. } = *self;
+        let is_repeated = sender.source == Source::Region
+            && sender.seen.is_none()
+            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_seen_by_name(slot, stamp));
+        if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
+    }
+
+    fn judge_old(&self, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
+        let is_stranger = !self.stripe.floor_counts_for(self.slot, stamp.origin.region());
+        if is_stranger || can_vouch && self.source_knows(floor) {
+            Verdict::Accepted
+        } else if self.sender.source == Source::Replica {
+            Verdict::Lost
+        } else {
+            Verdict::Unknown
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! A slot that arrives whole: what the receiver drops because the source did not send it.
+//!
+//! A source that has forgotten a delete cannot send it. It sends all its keys and its floor instead, and the receiver
+//! drops the older values that are missing among them.
+//!
+//! A replica, or the new owner of a slot, becomes a copy of the source in this way. Any other receiver has values of
+//! its own that the source has evicted, or was never allowed to have. So it drops only what is in
+//! [doubt](crate::progress::doubt), and nothing at all if it has seen everything that the source has forgotten.
+//! Keys whose values do not reach all regions are in doubt only if the source has forgotten such a key. Keys that never
+//! leave their region are not. If the source may only have evicted a value in doubt, the receiver asks the other regions
+//! for it.
+
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
+
+use clock::{Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::Stripe;
+use crate::{
+    memory::{Entry, Handle, Item},
+    progress::{Forgotten, Matrix, Seen, all_of},
+    records::{Address, Kind, Part, Reach, Sabotage, bit},
+};
+
+/// What the source of a feed is to this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// The node that this one copies: its primary, or the giver of slots.
+    #[default]
+    Original,
+    /// A replica that returns records. It stamps nothing, so its watermarks are ignored.
+    Replica,
+    /// Another region.
+    Region,
+}
+
+/// The keys that a source has sent.
+pub(crate) type Kept = HashSet<Box<[u8]>>;
+
+/// What has arrived of a slot that is sent whole.
+#[derive(Debug, Default)]
+pub(crate) struct Whole {
+    pub(crate) kept: Kept,
+    /// The fills that the source has sent. It holds them in spite of all that it has forgotten.
+    pub(crate) fills: HashMap<Box<[u8]>, Stamp>,
+    /// `None` if the source is too old to say.
+    pub(crate) forgotten: Option<Forgotten>,
+}
+
+/// The end of a slot that was sent whole.
+#[derive(Clone, Copy)]
+pub(crate) struct WholeEnd<'a> {
+    pub(crate) source: Source,
+    /// Whether the source has the same rules for key prefixes as this node.
+    pub(crate) rules_agree: bool,
+    pub(crate) floor: Stamp,
+    /// What the source has seen of the slot.
+    pub(crate) seen: &'a Seen,
+    pub(crate) now: Time,
+}
+
+/// The times up to which entries are in doubt; zero where none is.
+#[derive(Clone, Copy)]
+struct Doubts {
+    /// Records of keys whose values reach all regions.
+    records: Time,
+    /// Fills and collections of those keys. Not even an older source has been sent all of them.
+    fills: Time,
+    /// Records and fills of keys whose values reach some regions, or none.
+    withheld: Time,
+}
+
+/// Decides which entries of a slot are in doubt.
+struct Judge {
+    /// For the entries that this region has stamped, and for tombstones and markers.
+    own: Doubts,
+    others: Doubts,
+    /// The regions whose entries can be in doubt, with one bit for each id.
+    regions: u64,
+    /// Whether keys that never leave their region can be in doubt.
+    has_local: bool,
+    /// The source may only have evicted values up to this time, so another region may still have them.
+    lost: Time,
+}
+
+impl Stripe {
+    /// Drops what the source of a whole slot has forgotten, as far as this node may lack it.
+    pub(crate) fn finish_whole(&mut self, slot: Slot, whole: &Whole, end: WholeEnd<'_>, matrix: &Matrix) {
+        let (WholeEnd { source, floor, seen, .. }, is_told) = (end, whole.forgotten.is_some());
+        let mut forgotten = whole.forgotten.clone().unwrap_or_else(|| Forgotten::guess(floor, seen));
+        if !end.rules_agree {
+            (forgotten.withheld, forgotten.withheld_early) = (floor.time, floor.time);
+        }
+        let doubts_at = |has: &Seen| {
+            if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
+                return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
+            }
+            let (doubt, withheld) = (forgotten.doubt(has), forgotten.doubt_of_withheld(has));
+            Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
+        };
+        let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
+        let judge = Judge {
+            others: doubts_at(&has),
+            own: doubts_at(&has_for_own),
+            regions: if source == Source::Original { u64::MAX } else { forgotten.regions },
+            has_local: source != Source::Region,
+            lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
+        };
+        let (doubts, own) = (judge.others, self.hlc.origin().region());
+        let is_empty = has.iter().all(|(origin, time)| origin.region() == own || time == Time::ZERO);
+        let mut has_changed = self.drop_unsent(slot, &whole.kept, &judge, end);
+        has_changed |= self.doubt_collections(slot, &whole.kept, &judge, end, forgotten.lost.min(doubts.fills));
+        if source == Source::Original {
+            if self.fills.are_used() {
+                self.note_fills_dropped(slot, seen.iter().map(|(_, time)| time).max().unwrap_or_default());
+            }
+        } else if doubts.fills > Time::ZERO {
+            // The readers of a slot that has started empty have all come after what other regions have forgotten.
+            let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
+            has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
+        }
+        // A predecessor that has started empty has passed on nothing of the incarnations before it.
+        let is_refilled = is_empty && source == Source::Region && forgotten.latest.at(all_of(own)) > Time::ZERO;
+        if doubts.records > Time::ZERO || is_refilled {
+            let before = self.forgotten(slot);
+            self.inherit(slot, &forgotten, floor.time);
+            // A region that gets the source's records through this node has the same doubt.
+            has_changed |= source != Source::Original && self.forgotten(slot) != before;
+            if floor > self.floor(slot) {
+                has_changed = true;
+                self.raise_floor(slot, floor);
+                let table = self.table_mut(slot);
+                table.newest = table.newest.max(floor.time);
+                // The source may have forgotten records before all regions had seen them.
+                table.has_early_drops = true;
+            }
+        }
+        if has_changed {
+            // A consumer that follows this node in everything must drop those records as well.
+            self.append(Item::reset(slot, floor));
+        }
+    }
+
+    /// Returns the time up to which an entry is in doubt.
+    fn doubt_of(&self, entry: Entry<'_>, judge: &Judge) -> Time {
+        let region = entry.stamp().origin.region();
+        // Only a value can be wrong to keep. A stranger has forgotten nothing that replaces the others.
+        let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
+        let doubts = if is_own { judge.own } else { judge.others };
+        match self.prefixes.rule(entry.key()) {
+            _ if judge.regions & bit(region) == 0 => Time::ZERO,
+            rule if rule.is_withheld() => doubts.withheld,
+            rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
+            _ if entry.is_fill() || entry.is_collection() => doubts.fills,
+            _ => doubts.records,
+        }
+    }
+
+    /// Drops the records in doubt that the source did not send. If such a life has a part later than the source's
+    /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
+    /// were any.
+    fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge, end: WholeEnd<'_>) -> bool {
+        let is_gone = |entry: Entry<'_>| {
+            entry.stamp() <= end.floor
+                && entry.stamp().time <= self.doubt_of(entry, judge)
+                && !(entry.is_partial() || entry.is_fill() || kept.contains(entry.key()))
+        };
+        let (gone, mut with_parts) = (self.handles_where(slot, is_gone), Vec::new());
+        for handle in &gone {
+            let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
+            if end.source != Source::Original && !self.is_flushed(slot, entry) {
+                self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
+                // A third region may lack this record, although it has seen all that the source has forgotten.
+                let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
+                let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
+                let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
+                self.note_lost(slot, stamp.time);
+                // The writes of a stranger have replaced nothing in the other regions.
+                let is_known = |write: &Stamp| judge.regions & bit(write.origin.region()) != 0;
+                for write in writes.into_iter().filter(is_known).chain([stamp]) {
+                    self.note_unseen(slot, write, is_withheld, judge.regions);
+                }
+                asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
+            }
+            let entry = Entry::at(&self.heap, *handle);
+            match entry.part().filter(|part| part.stamp > end.floor) {
+                Some(part) => with_parts.push((hash, part.key.to_vec(), Part { key: &[], ..part })),
+                None => self.remove(slot, hash, *handle),
+            }
+        }
+        // A new marker may push others out of the graveyard, so handles do not last.
+        for (hash, key, part) in with_parts {
+            let at = Address { slot, hash };
+            if let Some(handle) = self.find(at, &key)
+                && self.keep_part(at, Some(handle), &Part { key: &key, ..part }).is_err()
+            {
+                self.forget(slot, handle);
+            }
+        }
+        !gone.is_empty()
+    }
+
+    /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
+    /// have not come here. Returns whether any has changed.
+    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, end: WholeEnd<'_>, lost: Time) -> bool {
+        self.note_lost(slot, lost);
+        let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
+        let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
+            let doubt = self.doubt_of(entry, judge).min(end.floor.time);
+            let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
+            // Any string that the source has forgotten may be the base of a counter in a third region.
+            let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
+            let lost = if is_shared { lost } else { Time::ZERO };
+            // What a stranger has forgotten ends nothing here, but what it has lost may belong to this collection.
+            let may_lack = lost > Time::ZERO && end.source == Source::Region && entry.kind() == Kind::Value;
+            (doubt > Time::ZERO || may_lack).then(|| (entry.key().to_vec(), doubt, lost))
+        });
+        let doubtful: Vec<_> = doubtful.collect();
+        let mut has_changed = false;
+        for (key, doubt, lost) in doubtful {
+            has_changed |= self.doubt_collection(slot, &key, end, doubt, lost);
+        }
+        has_changed
+    }
+
+    /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a
+    /// forgotten delete was over, by clocks that differ by up to `skew`. Returns whether there were any.
+    fn drop_doubtful_fills(&mut self, slot: Slot, whole: &Whole, judge: &Judge, skew: Duration) -> bool {
+        if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
+            return false;
+        }
+        self.fills.tokens.void_slot(slot);
+        let gone = self.handles_where(slot, |entry| {
+            let (doubt, hold) = (self.doubt_of(entry, judge), self.prefixes.rule(entry.key()).hold);
+            let is_sent = || whole.fills.get(entry.key()) == Some(&entry.stamp());
+            entry.is_fill() && doubt > Time::ZERO && entry.missed() <= doubt.after(hold + skew) && !is_sent()
+        });
+        self.counters.dropped_in_doubt += gone.len() as u64;
+        gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
+        !gone.is_empty()
+    }
+
+    /// Drops the fills that the former owner of a slot no longer has, and voids the tokens. Later fills stay.
+    pub(crate) fn drop_unsent_fills(&mut self, slot: Slot, whole: &Whole) {
+        self.fills.tokens.void_slot(slot);
+        let gone = self.handles_where(slot, |entry| {
+            let stamp = entry.stamp();
+            entry.is_fill() && stamp.origin != self.hlc.origin() && whole.fills.get(entry.key()) != Some(&stamp)
+        });
+        gone.iter().for_each(|handle| self.drop_fill(Address { slot, hash: self.hash_of(*handle) }, *handle));
+    }
+
+    /// Returns the entries of a slot that meet a condition.
+    pub(super) fn handles_where(&self, slot: Slot, condition: impl Fn(Entry<'_>) -> bool) -> Vec<Handle> {
+        self.table(slot).handles().filter(|handle| condition(Entry::at(&self.heap, *handle))).collect()
+    }
+}

@@ -1,0 +1,297 @@
+//! Streams: entries, groups, consumers and pending entries are members, each kind in a name space of its own.
+//!
+//! | name | value |
+//! |---|---|
+//! | `TRIM`, id | empty; it ends the entries up to the id |
+//! | `PAST` | the last id, the greatest deleted id, and the number of removed entries |
+//! | `TOP`, writer | the last id that this writer has generated |
+//! | `GROUP`, group, writer | the [`Position`] to which this writer has brought the group |
+//! | `CONSUMER`, group, consumer | when it was last seen, and when it last got an entry |
+//! | `PENDING`, group, id | when and how often the entry was delivered, and to whom |
+//! | `ENTRY`, id | its writer and the `TOP` of that before it, if it has become that; then fields and values |
+//!
+//! A *writer* is one run of a primary. It has all that it has written, which its successor may not. A node without
+//! replicas and peers keeps no `TOP`.
+//!
+//! Members are ordered by their names, so counts and ranges follow from ranks. An entry that is added changes nothing
+//! that another region writes. A stream without entries has `PAST` or a group, so its key stays.
+
+mod coding;
+mod group;
+mod id;
+mod position;
+
+use std::{iter, ops::RangeInclusive, time::Duration};
+
+use clock::Origin;
+
+use self::coding::{Bytes, Reader};
+pub(crate) use self::group::owner_of;
+pub use self::{
+    group::{Consumer, Group, Pending},
+    id::Id,
+    position::Position,
+};
+use crate::{
+    Edit, Pair, TRIM, TRIMMABLE as ENTRY, View,
+    limits::{LATE_ENTRY_MARGIN, RETURNED_ENTRY_MARGIN},
+};
+
+const PAST: u8 = 1;
+const TOP: u8 = 2;
+const GROUP: u8 = 3;
+const CONSUMER: u8 = 4;
+const PENDING: u8 = 5;
+
+/// Reads a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Stream<'a>(pub View<'a>);
+
+/// An entry of a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    /// Its id.
+    pub id: Id,
+    /// Its writer and the id that this has generated before, if it has become the `TOP` of one.
+    previous: Option<(u64, Id)>,
+    fields: &'a [u8],
+}
+
+/// What a stream knows beyond the entries that it has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Past {
+    /// New entries get greater ids than this.
+    pub last: Id,
+    /// The greatest id that XDEL has removed.
+    pub deleted_max: Id,
+    /// The number of entries that were deleted or trimmed.
+    pub removed: u64,
+}
+
+/// The id that a client wants for a new entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NewId {
+    /// One that follows the clock.
+    Generated,
+    /// One within this millisecond.
+    Within(u64),
+    /// This one.
+    Given(Id),
+}
+
+impl<'a> Stream<'a> {
+    /// Returns whether the key exists.
+    pub fn exists(self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Returns the number of entries.
+    pub fn length(self) -> usize {
+        self.0.len() - self.0.rank_of(&[ENTRY])
+    }
+
+    /// Returns the number of entries with a smaller id.
+    pub fn count_before(self, id: Id) -> usize {
+        self.0.rank_of(&entry_name(id)) - self.0.rank_of(&[ENTRY])
+    }
+
+    /// Returns the entry with this id.
+    pub fn entry(self, id: Id) -> Option<Entry<'a>> {
+        self.0.value(&entry_name(id)).map(|value| Entry::read(id, value))
+    }
+
+    /// Returns the entry with this many before it.
+    pub fn nth(self, index: usize) -> Option<Entry<'a>> {
+        Entry::of(self.0.at(self.0.rank_of(&[ENTRY]) + index)?)
+    }
+
+    /// Returns the entry with the least id, and the number of entries.
+    pub fn first_and_length(self) -> (Option<Entry<'a>>, usize) {
+        let (rank, mut members) = self.0.ranked_from(&[ENTRY]);
+        (members.next().and_then(Entry::of), self.0.len() - rank)
+    }
+
+    /// Returns the entry with the greatest id.
+    pub fn last(self) -> Option<Entry<'a>> {
+        Entry::of(self.0.last()?)
+    }
+
+    /// Returns the entries with these ids, in their order.
+    pub fn range(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        let entries = self.0.ascending_from(&entry_name(*ids.start())).map_while(Entry::of);
+        entries.take_while(move |entry| entry.id <= *ids.end())
+    }
+
+    /// As [`range`](Self::range), the last one first.
+    pub fn reversed(self, ids: RangeInclusive<Id>) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        let end = ids.end().next().map_or(self.0.len(), |beyond| self.0.rank_of(&entry_name(beyond)));
+        self.0.descending(end).map_while(Entry::of).take_while(move |entry| entry.id >= *ids.start())
+    }
+
+    /// Returns the entries with a greater id.
+    pub fn after(self, id: Id) -> impl Iterator<Item = Entry<'a>> + use<'a> {
+        self.0.ascending_from(entry_name(id).raw(&[0])).map_while(Entry::of)
+    }
+
+    /// Returns what is known beyond the entries.
+    pub fn past(self) -> Past {
+        let last = self.0.last().and_then(|(name, _)| name.strip_prefix(&[ENTRY]));
+        let mut past = Past { last: last.map_or(Id::MIN, |id| Reader(id).id()), ..Past::default() };
+        for (name, value) in self.0.iter().take_while(|(name, _)| name.first() <= Some(&TOP)) {
+            let stored = if name == [PAST] { Past::read(value) } else { Past { last: Reader(value).id(), ..past } };
+            past = Past { last: past.last.max(stored.last), ..stored };
+        }
+        past
+    }
+
+    /// Returns the number of entries that were deleted or trimmed. It costs less than all of the [past](Self::past).
+    pub fn removed(self) -> u64 {
+        let past = self.0.iter().find(|(name, _)| name.first() >= Some(&PAST)).filter(|(name, _)| *name == [PAST]);
+        past.map_or(0, |(_, value)| Past::read(value).removed)
+    }
+
+    /// Returns the last id that each writer has generated.
+    fn tops(self) -> impl Iterator<Item = (u64, Id)> {
+        self.within(Bytes::within(TOP), &[]).map(|(writer, id)| (Reader(writer).number(), Reader(id).id()))
+    }
+
+    /// Returns the members whose names begin with a prefix, from a rest of the name on. The prefix is cut off.
+    #[inline(always)]
+    fn within(self, mut prefix: Bytes, from: &[u8]) -> impl Iterator<Item = Pair<'a>> + use<'a> {
+        let (length, members) = (prefix.len(), self.0.ascending_from(prefix.raw(from)));
+        members.map_while(move |(name, value)| Some((name.strip_prefix(&prefix[..length])?, value)))
+    }
+}
+
+impl Past {
+    #[inline]
+    fn read(value: &[u8]) -> Self {
+        let value = &mut Reader(value);
+        Self { last: value.id(), deleted_max: value.id(), removed: value.number() }
+    }
+}
+
+impl<'a> Entry<'a> {
+    /// Returns the fields and their values, in turn.
+    pub fn words(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let mut rest = Reader(self.fields);
+        iter::from_fn(move || (!rest.0.is_empty()).then(|| rest.counted()))
+    }
+
+    /// Returns the size of the fields and their values, in bytes.
+    pub const fn bytes(&self) -> usize {
+        self.fields.len()
+    }
+
+    fn of((name, value): Pair<'a>) -> Option<Self> {
+        name.strip_prefix(&[ENTRY]).map(|id| Self::read(Reader(id).id(), value))
+    }
+
+    fn read(id: Id, value: &'a [u8]) -> Self {
+        let mut value = Reader(value);
+        let previous = value.optional().map(|age| Id { ms: id.ms.saturating_sub(age), sequence: value.number() });
+        let previous = previous.map(|previous| (value.number(), previous));
+        Self { id, previous, fields: value.0 }
+    }
+}
+
+/// Adds an entry with these fields and values. Returns its id; `None` if none is left that is greater than the last.
+pub fn add<'w>(edit: &mut Edit<'_>, wanted: NewId, words: impl Iterator<Item = &'w [u8]>) -> Option<Id> {
+    let (last, region) = (Stream(edit.view()).past().last, edit.is_shared().then(|| region_of(edit)));
+    let id = match wanted {
+        NewId::Generated => {
+            let now = edit.time().unix_ms();
+            let may_lack_later = last.ms > now && !edit.is_alone() && !edit.is_own(&entry_name(last));
+            if may_lack_later { last.leap(now) } else { last }.generate_after(now, region)
+        }
+        NewId::Within(ms) => last.generate_after(ms, region).filter(|id| id.ms == ms),
+        NewId::Given(id) => Some(id).filter(|id| *id > last),
+    }?;
+    let mut value = Bytes::default();
+    if wanted == NewId::Generated && !edit.is_alone() {
+        let top = &mut Bytes::within(TOP);
+        let previous = edit.view().value(top.number(edit.writer())).map(|id| Reader(id).id());
+        let previous = previous.unwrap_or_else(|| {
+            remove_idle_tops(edit);
+            Id::MIN
+        });
+        value.optional(Some(id.ms - previous.ms)).number(previous.sequence).number(edit.writer());
+        edit.put(&**top, Bytes::default().id(id));
+    } else {
+        value.optional(None);
+    }
+    words.for_each(|word| _ = value.counted(word));
+    edit.put(&*entry_name(id), &value);
+    Some(id)
+}
+
+/// Removes each `TOP` if all entries of its writer are gone, and cannot come back.
+fn remove_idle_tops(edit: &mut Edit<'_>) {
+    let stream = Stream(edit.view());
+    let end = stream.nth(0).map_or(Id::MAX, |first| first.id).min(settled(edit, RETURNED_ENTRY_MARGIN));
+    let idle: Vec<_> = stream.tops().filter(|(_, top)| *top < end).collect();
+    idle.into_iter().for_each(|(writer, _)| _ = edit.remove(Bytes::within(TOP).number(writer)));
+}
+
+/// Removes this many entries from the start.
+pub fn trim(edit: &mut Edit<'_>, count: usize) {
+    let stream = Stream(edit.view());
+    let Some(last) = count.checked_sub(1).and_then(|index| stream.nth(index)) else { return };
+    let (past, last) = (stream.past(), last.id);
+    write_past(edit, Past { removed: past.removed.saturating_add(count as u64), ..past });
+    edit.trim(Bytes::within(TRIM).id(last));
+}
+
+/// Removes entries, even those that only another region has. Returns how many were here.
+pub fn delete(edit: &mut Edit<'_>, ids: &[Id]) -> usize {
+    let (mut past, mut count) = (Stream(edit.view()).past(), 0);
+    for id in ids.iter().filter(|id| edit.remove(&entry_name(**id))) {
+        (past.deleted_max, count) = (past.deleted_max.max(*id), count + 1);
+    }
+    if count > 0 {
+        write_past(edit, Past { removed: past.removed.saturating_add(count as u64), ..past });
+    }
+    count
+}
+
+/// Returns whether an entry that is not here may still be on its way from another region.
+pub fn may_arrive(edit: &Edit<'_>, id: Id) -> bool {
+    let stream = Stream(edit.view());
+    let is_trimmed = || stream.within(Bytes::within(TRIM), &[]).any(|(last, _)| id <= Reader(last).id());
+    let is_foreign = || id.region() != region_of(edit) && stream.tops().any(|(it, _)| region_in(it) == id.region());
+    edit.is_shared() && id > settled(edit, LATE_ENTRY_MARGIN) && is_foreign() && !is_trimmed()
+}
+
+/// Replaces what is known beyond the entries. The last id may go down, as far as that of the last entry.
+pub fn set_past(edit: &mut Edit<'_>, past: Past) {
+    let beyond: Vec<_> = Stream(edit.view()).tops().filter(|(_, top)| *top > past.last).collect();
+    for (writer, _) in beyond {
+        edit.put(&**Bytes::within(TOP).number(writer), Bytes::default().id(past.last));
+    }
+    write_past(edit, past);
+}
+
+fn write_past(edit: &mut Edit<'_>, past: Past) {
+    edit.put(&[PAST], Bytes::default().id(past.last).id(past.deleted_max).number(past.removed));
+}
+
+/// Returns the id up to which the generated entries of all regions are here, less a margin. No such id is earlier than
+/// its stamp.
+fn settled(edit: &Edit<'_>, margin: Duration) -> Id {
+    Id { ms: edit.settled().min(edit.time()).before(margin).unix_ms(), sequence: 0 }
+}
+
+#[inline(always)]
+fn entry_name(id: Id) -> Bytes {
+    let mut name = Bytes::within(ENTRY);
+    name.id(id);
+    name
+}
+
+fn region_of(edit: &Edit<'_>) -> u64 {
+    region_in(edit.writer())
+}
+
+fn region_in(writer: u64) -> u64 {
+    Origin::from_bits(writer as u16).map_or(0, |origin| origin.region().number().into())
+}

@@ -1,0 +1,43 @@
+//! How amounts add up. An amount is written like the values that it is added to: as a score, or else as text.
+
+use node_protocol::{number, number::Float};
+use smallvec::SmallVec;
+
+use super::score::Score;
+use crate::Shape;
+
+/// A number as the value of a member.
+pub type Amount = SmallVec<[u8; 24]>;
+
+/// Returns the sum of two numbers of a collection; `None` if one is no number, or the sum cannot be a value.
+pub fn add(shape: Shape, one: &[u8], other: &[u8]) -> Option<Amount> {
+    if shape == Shape::SortedSet {
+        let sum = Score::read(one) + Score::read(other);
+        return (!sum.is_nan()).then(|| Score::new(sum).bytes().into());
+    }
+    let whole = || number::parse_i64(one)?.checked_add(number::parse_i64(other)?);
+    match whole() {
+        Some(sum) => Some(itoa::Buffer::new().format(sum).as_bytes().into()),
+        None => Some(Float::parse(one)?.checked_add(Float::parse(other)?)?.to_string().as_bytes().into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Score, Shape, add};
+
+    #[test]
+    fn text_adds_up_exactly_beyond_64_bits() {
+        let sum = |one: &str, other: &str| add(Shape::Hash, one.as_bytes(), other.as_bytes()).map(|it| it.to_vec());
+        assert_eq!(sum("9223372036854775807", "2"), Some(b"9223372036854775809".into()));
+        assert_eq!(sum("0.1", "0.2"), Some(b"0.3".into()));
+        assert_eq!((sum("a", "1"), sum("1e308", "1e308")), (None, None));
+    }
+
+    #[test]
+    fn opposite_infinities_have_no_sum() {
+        let sum = |one, other| add(Shape::SortedSet, Score::new(one).bytes(), Score::new(other).bytes());
+        assert_eq!(sum(1.5, -4.0).as_deref().map(Score::read), Some(-2.5));
+        assert_eq!(sum(f64::INFINITY, f64::NEG_INFINITY), None);
+    }
+}

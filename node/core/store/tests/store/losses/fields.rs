@@ -1,0 +1,254 @@
+//! The expiry of a field belongs to its value, in all regions and on replicas.
+
+use node_protocol::slot::SlotRange;
+use node_store::{Digest, Digests, ScanPosition, Sections, Store};
+use proptest::{
+    collection::vec,
+    prelude::{prop_assert_eq, proptest},
+    sample::select,
+};
+
+use super::{Link, node, replica_of, run, settle, tend};
+use crate::support::{at_ms, sampled};
+
+/// Too long for a lapsed field to keep.
+const LONG: &str = "a-value-of-more-than-twenty-four-bytes";
+
+/// Returns two regions that both have the result of these commands.
+fn regions_with(commands: &[&str]) -> [Store; 2] {
+    let regions = [node(1, 2, 10_000), node(2, 2, 10_000)];
+    commands.iter().for_each(|command| drop(run(&regions[0], command, 1)));
+    settle(&[&regions[0], &regions[1]], 2);
+    regions
+}
+
+/// Returns the value of a field of `h`, and its time to live.
+fn field(store: &Store, name: &str, ms: u64) -> String {
+    [run(store, &format!("HGET h {name}"), ms), run(store, &format!("HPTTL h FIELDS 1 {name}"), ms)].concat().join(" ")
+}
+
+#[track_caller]
+fn agree_on(regions: &[Store; 2], ms: u64, expected: &str) {
+    settle(&[&regions[0], &regions[1]], ms);
+    assert_eq!(regions.each_ref().map(|store| field(store, "f", ms + 2)), [expected; 2]);
+    assert!(regions.iter().all(|store| store.counters().refused_news == 0));
+}
+
+#[test]
+fn expiry_undoes_no_write_of_another_region() {
+    for (write, expected) in [("HDEL h f", ":-2"), ("DEL h", ":-2"), ("HSET h f new", "new :-1")] {
+        for expiry in ["HPEXPIRE h 50 FIELDS 1 f", "HPEXPIRE h 5000 FIELDS 1 f", "HPERSIST h FIELDS 1 f"] {
+            for (write_ms, expiry_ms) in [(10, 20), (20, 10)] {
+                let regions = regions_with(&["HSETEX h PX 1000 FIELDS 1 f old"]);
+                run(&regions[0], write, write_ms);
+                run(&regions[1], expiry, expiry_ms);
+                tend(&regions[1], 90);
+                agree_on(&regions, 100, expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn expired_field_hides_an_older_value_that_arrives_later() {
+    let regions = regions_with(&["HSET h other 1"]);
+    run(&regions[1], "HSET h f old", 10);
+    run(&regions[0], "HSETEX h PX 5 FIELDS 1 f new", 20);
+    tend(&regions[0], 60_000);
+    agree_on(&regions, 60_001, ":-2");
+}
+
+#[test]
+fn extension_behind_a_cut_brings_a_field_back() {
+    for other in ["HSET h other 1", "HLEN h"] {
+        let regions = regions_with(&[&format!("HSETEX h PX 100 FIELDS 1 f {LONG}"), other]);
+        let replica = replica_of(&regions[0]);
+        let mut to_replica = Link::new(&regions[0], &replica, 3);
+        to_replica.flow(4);
+        run(&regions[1], "HPEXPIRE h 90000 FIELDS 1 f", 50);
+        for store in [&regions[0], &replica] {
+            tend(store, 60_000);
+            assert_eq!((store.counters().expired_fields, &*field(store, "f", 60_000)), (1, ":-2"));
+        }
+        agree_on(&regions, 60_048, &format!("{LONG} :30000"));
+        to_replica.flow(60_050);
+        assert_eq!(field(&replica, "f", 60_050), format!("{LONG} :30000"));
+    }
+}
+
+/// Returns two regions. In the first a field has lapsed, and all have seen that. The second has removed its expiry before
+/// it heard of it, and has not sent that yet.
+fn regions_with_a_late_change() -> [Store; 2] {
+    let regions = regions_with(&["HSET h f v other 1", "HEXPIRE h 900 FIELDS 1 f"]);
+    let [us, eu] = &regions;
+    run(us, "HPEXPIRE h 1 FIELDS 1 f", 10);
+    Link::new(eu, us, 20).flow(20);
+    run(eu, "HPERSIST h FIELDS 1 f", 30);
+    Link::new(us, eu, 40).flow(40);
+    us.update_matrix(|matrix| matrix.report(eu.origin(), &eu.seen_minima(at_ms(41))));
+    regions
+}
+
+#[test]
+fn lapsed_field_waits_for_a_change_that_a_report_has_overtaken() {
+    let regions = regions_with_a_late_change();
+    [50, 51, 5_000, 5_001].into_iter().for_each(|ms| tend(&regions[0], ms));
+    assert!(regions[0].settings().frontier() > at_ms(12).wall && regions[0].settings().tombstone_bytes() > 0);
+    agree_on(&regions, 6_000, "v :-1");
+}
+
+#[test]
+fn lapsed_field_waits_for_a_region_whose_stamps_are_ahead_of_its_clock() {
+    let regions = regions_with(&["HSET h f 1 other 1", "HPEXPIRE h 99 FIELDS 1 f"]);
+    let mut links = [0, 1].map(|from| Link::new(&regions[from], &regions[1 - from], 150));
+    for ms in 150..160 {
+        links.iter_mut().for_each(|link| link.flow(ms));
+        tend(&regions[0], ms);
+    }
+    assert_eq!(run(&regions[1], "HINCRBY h f 1", 90), [":2"]);
+    links[1].flow(160);
+    agree_on(&regions, 200, ":-2");
+}
+
+#[test]
+fn change_of_a_field_that_was_forgotten_early_costs_a_miss_at_most() {
+    let [us, eu] = regions_with_a_late_change();
+    us.settings().set_tombstone_budget(0);
+    tend(&us, 50);
+    assert_eq!((us.counters().expired_fields, us.settings().tombstone_bytes()), (1, 0));
+    settle(&[&us, &eu], 60);
+    assert_eq!(run(&eu, "HMGET h f other", 70), ["v", "1"]);
+    let shown = run(&us, "HMGET h f other", 70);
+    assert!(shown == ["v", "1"] || shown.is_empty() && us.counters().refused_news > 0, "{shown:?}");
+}
+
+#[test]
+fn increments_add_up_within_each_window() {
+    let regions = regions_with(&["HINCRBY h f 100", "HPEXPIRE h 99 FIELDS 1 f"]);
+    let count = |ms| {
+        for (store, amount) in regions.iter().zip([1, 2]) {
+            run(store, &format!("HINCRBY h f {amount}"), ms);
+            run(store, "HPEXPIRE h 100 NX FIELDS 1 f", ms);
+        }
+    };
+    count(10);
+    agree_on(&regions, 18, "103 :80");
+    count(200);
+    agree_on(&regions, 208, "3 :90");
+    // Only one region has forgotten that window when the next begins.
+    let mut links = [0, 1].map(|from| Link::new(&regions[from], &regions[1 - from], 400));
+    for ms in (400..4_000).step_by(400) {
+        links.iter_mut().for_each(|link| link.flow(ms));
+        tend(&regions[0], ms);
+    }
+    assert_eq!(regions.each_ref().map(|store| store.census().values + store.census().tombstones > 0), [false, true]);
+    run(&regions[0], "HINCRBY h f 7", 4_010);
+    run(&regions[0], "HPEXPIRE h 100 FIELDS 1 f", 4_010);
+    agree_on(&regions, 4_018, "7 :90");
+}
+
+#[test]
+fn increment_after_an_unknown_expiry_begins_the_field_anew() {
+    let regions = regions_with(&["HSET h f 100"]);
+    run(&regions[0], "HPEXPIRE h 10 FIELDS 1 f", 10);
+    run(&regions[1], "HINCRBY h f 5", 15);
+    run(&regions[1], "HINCRBY h f 1", 5_000);
+    agree_on(&regions, 6_000, "1 :-1");
+    run(&regions[0], "HPEXPIRE h 1002 FIELDS 1 f", 7_000);
+    agree_on(&regions, 7_000, "1 :1000");
+}
+
+#[test]
+fn large_hash_expires_in_steps_and_leaves_nothing() {
+    const FIELDS: u64 = 5_000;
+    for regions in [1, 2] {
+        let (store, other) = (node(1, regions, 10), node(2, 2, 10));
+        (0..FIELDS).for_each(|field| drop(run(&store, &format!("HSETEX h PX 10 FIELDS 1 {field} v"), 1)));
+        let (index, mut steps) = (store.stripe_of(store.address(b"h").slot), 0);
+        store.lock(index).sweep(at_ms(20).wall, usize::MAX);
+        while store.counters().expired_fields < FIELDS && store.lock(index).collect(1) {
+            steps += 1;
+        }
+        assert_eq!((store.counters().expired_fields, store.counters().expired), (FIELDS, 1));
+        assert!(steps >= FIELDS / node_store::limits::EXPIRED_FIELDS_PER_HOLD as u64, "{steps}");
+        if regions == 2 {
+            [30, 2_000].into_iter().for_each(|ms| settle(&[&store, &other], ms));
+        }
+        tend(&store, 2_010);
+        assert_eq!((store.census().values, store.census().tombstones, store.settings().tombstone_bytes()), (0, 0, 0));
+    }
+}
+
+fn digest(store: &Store, ms: u64) -> Digest {
+    let walk = Digests { slots: SlotRange::ALL, sections: Sections::Buckets(1), at: at_ms(ms).wall };
+    walk.step(store, (SlotRange::ALL.first, ScanPosition::default())).digests[0]
+}
+
+#[test]
+fn digest_has_the_expiries_and_does_not_depend_on_the_sweep() {
+    for fields in [3, 300] {
+        let sets: Vec<_> = (0..fields).map(|field| format!("HSETEX h PX {} FIELDS 1 f{field} v", 99 + field)).collect();
+        let [us, eu] = regions_with(&sets.iter().map(String::as_str).collect::<Vec<_>>());
+        tend(&us, 102);
+        assert_eq!((us.counters().expired_fields, digest(&us, 102)), (2, digest(&eu, 102)));
+        assert_ne!(digest(&eu, 101), digest(&eu, 102));
+        assert_eq!(digest(&eu, 999), Digest::default());
+    }
+    let [one, other] = [100, 101].map(|ms| regions_with(&[&format!("HSETEX h PX {ms} FIELDS 1 f v")]));
+    assert_ne!(digest(&one[0], 5), digest(&other[0], 5));
+}
+
+const COMMANDS: [&str; 14] = [
+    "HSET h @ #",
+    "HSETEX h PX 25 FIELDS 1 @ #",
+    "HSETEX h PX 25 FIELDS 1 @ #.000000000000000000000000000",
+    "HSETEX h KEEPTTL FIELDS 1 @ #",
+    "HPEXPIRE h 15 FIELDS 1 @",
+    "HPEXPIRE h 40 FIELDS 1 @",
+    "HPEXPIRE h 90000 FIELDS 1 @",
+    "HPERSIST h FIELDS 1 @",
+    "HDEL h @",
+    "HINCRBY h n #",
+    "HINCRBY h n #",
+    "HPEXPIRE h 20 NX FIELDS 1 n",
+    "HSETEX h PX 30 FIELDS 1 n #",
+    "DEL h",
+];
+
+proptest! {
+    #![proptest_config(sampled())]
+
+    /// Each step is a command, the delivery of all that one link has, or periodic work.
+    #[test]
+    fn regions_and_a_replica_agree_whenever_changes_arrive(
+        steps in vec((0..3_usize, 0..9_usize, select(&COMMANDS[..]), select(&["a", "b", "n"][..])), 1..250),
+        padding in select(&[0, 1, 200][..]),
+    ) {
+        let regions = [1, 2, 3].map(|id| node(id, 3, 10_000));
+        (0..padding).for_each(|field| drop(run(&regions[0], &format!("HSET h {field} v"), 1)));
+        settle(&regions.each_ref(), 2);
+        let replica = replica_of(&regions[0]);
+        let mut to_replica = Link::new(&regions[0], &replica, 4);
+        let mut links = [0, 1, 2].map(|from| [1, 2].map(|step| Link::new(&regions[from], &regions[(from + step) % 3], 4)));
+        for (ms, (region, what, command, name)) in (10..).zip(steps) {
+            let is_text = command.contains("#.");
+            match what {
+                0..4 => links[region][what % 2].flow(ms),
+                4 => tend(&regions[region], ms),
+                5 if region == 0 => to_replica.flow(ms),
+                5 => tend(&replica, ms),
+                _ if is_text && name == "n" => {}
+                _ => drop(run(&regions[region], &command.replace('@', name).replace('#', &ms.to_string()), ms)),
+            }
+        }
+        for ms in [1_000, 1_001, 1_002, 3_000, 3_001] {
+            links.iter_mut().flatten().for_each(|link| link.flow(ms));
+            regions.iter().for_each(|store| tend(store, ms));
+            to_replica.flow(ms);
+        }
+        let state = |store| (["a", "b", "n"].map(|name| field(store, name, 4_000)), run(store, "HLEN h", 4_000));
+        for store in [&regions[1], &regions[2], &replica] {
+            prop_assert_eq!((state(store), store.counters().refused_news), (state(&regions[0]), 0));
+        }
+    }
+}

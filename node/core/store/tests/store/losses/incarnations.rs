@@ -1,0 +1,173 @@
+//! A change of incarnations loses no key: failovers, restarts, added regions, and incarnations that are forgotten under
+//! the base.
+
+use clock::{Incarnation, Origin, Time};
+use node_protocol::slot::{Slot, SlotSet};
+use node_store::{Claim, Feed, FeedItem, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
+
+use super::{Link, fill, node, read, replica_of, settle, tend};
+use crate::support::{at_ms, delete, options, origin, region, write};
+
+const KEY: &[u8] = b"{t}key";
+
+fn has_key(store: &Store) -> bool {
+    read(store, KEY, 0).is_some()
+}
+
+/// Returns a vector in which all origins are seen up to a time.
+fn base_at(ms: u64) -> Seen {
+    let mut seen = Seen::new();
+    seen.raise_base(at_ms(ms).wall);
+    seen
+}
+
+/// Tells a node that the slot of [`KEY`] has seen this.
+fn claim(store: &Store, seen: Seen) {
+    let end = FeedItem::SlotEnd { slot: Slot::of(KEY), floor: None, seen };
+    Intake::of_region(None).take(store, &end, &Seen::new(), at_ms(0)).unwrap();
+}
+
+fn seen_of(store: &Store, origin: Origin) -> Time {
+    store.lock(store.stripe_of(Slot::of(KEY))).seen().at(Slot::of(KEY), origin)
+}
+
+#[test]
+fn region_that_starts_empty_is_refilled_whatever_its_former_incarnation_has_reported() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    write(&us, KEY, b"v", None, at_ms(1));
+    settle(&[&us, &eu], 2);
+    us.update_matrix(|matrix| matrix.report(eu.origin(), &base_at(2)));
+    let empty = node(2, 2, 100);
+    Link::new(&us, &empty, 5).flow(5);
+    assert!(has_key(&empty));
+}
+
+#[test]
+fn first_write_of_a_successor_whose_clock_is_behind_is_accepted() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let heir = Store::new(&StoreOptions { origin: origin(1, 1), peers: vec![region(2)], ..options(2, 100) });
+    settle(&[&us, &eu], 0);
+    delete(&us, b"{t}gone", at_ms(1_000));
+    settle(&[&us, &eu], 1_001);
+    assert_eq!(eu.census().tombstones, 0);
+    claim(&heir, [(us.origin(), at_ms(1_001).wall)].into_iter().collect());
+    let mut link = Link::new(&heir, &eu, 900);
+    link.flow(900);
+    assert!(write(&heir, KEY, b"v", None, at_ms(901)).time < at_ms(1_000).wall);
+    link.flow(902);
+    assert_eq!((has_key(&eu), eu.counters().refused_news), (true, 0));
+}
+
+#[test]
+fn base_of_other_slots_does_not_erase_what_a_slot_has_seen() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    write(&eu, KEY, b"v", None, at_ms(1));
+    Link::new(&eu, &us, 2).flow(2);
+    let (seen, neighbour) = (seen_of(&us, eu.origin()), Slot::new(Slot::of(KEY).number() ^ 1).unwrap());
+    let rest = Origin::new(region(1), Incarnation::UNBORN);
+    let slots: SlotSet = [neighbour].into_iter().collect();
+    us.lock(us.stripe_of(neighbour)).advance_seen(&slots.ranges()[0], rest, at_ms(10).wall);
+    assert_eq!(seen_of(&us, eu.origin()), seen);
+}
+
+#[test]
+fn added_region_delivers_its_data_although_another_one_still_claims_a_base() {
+    let (us, asia) = (node(1, 2, 100), node(3, 3, 100));
+    write(&asia, KEY, b"v", None, at_ms(1));
+    claim(&us, base_at(10));
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    claim(&us, base_at(10));
+    Link::new(&asia, &us, 20).flow(20);
+    assert!(has_key(&us));
+}
+
+#[test]
+fn returning_region_loses_its_old_row_although_the_other_has_restarted_meanwhile() {
+    let (us, eu) = (node(1, 1, 100), node(2, 2, 100));
+    fill(&eu, KEY, 1);
+    claim(&eu, [(origin(1, 7), at_ms(1).wall)].into_iter().collect());
+    delete(&us, KEY, at_ms(2));
+    tend(&us, 3);
+    assert_eq!(us.census().tombstones, 0);
+    us.update_matrix(|matrix| {
+        matrix.set_member(region(2), true);
+        matrix.retire(region(2), Incarnation::new(1_000));
+    });
+    Link::new(&us, &eu, 10).flow(10);
+    assert_eq!((has_key(&eu), eu.counters().dropped_in_doubt), (false, 1));
+}
+
+#[test]
+fn region_that_joins_keeps_the_fills_that_come_with_its_clone() {
+    let (us, eu) = (node(1, 1, 100), node(2, 2, 100));
+    let rules = [(&b""[..], Rule { ships_fills: true, ..Rule::DEFAULT })];
+    let prefixes = Prefixes { rules: rules.into_iter().collect(), checksum: 7 };
+    [&us, &eu].iter().for_each(|store| store.set_prefixes(prefixes.clone()));
+    fill(&us, KEY, 10_000);
+    delete(&us, b"{t}gone", at_ms(10_001));
+    (0..2).for_each(|_| tend(&us, 100_000));
+    assert_eq!(us.census().tombstones, 0);
+    us.update_matrix(|matrix| matrix.set_member(region(2), true));
+    let mut link = Link::new(&us, &eu, 100_001);
+    link.feed = Feed::clone_all(&us, Scope::Region(region(1)), eu.origin());
+    link.flow(100_001);
+    assert_eq!((has_key(&eu), eu.counters().dropped_in_doubt), (true, 0));
+}
+
+#[test]
+fn slot_that_was_taken_over_forgets_only_after_later_reports() {
+    let (giver, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let taker = Store::new(&StoreOptions { origin: origin(1, 1), peers: vec![region(2)], ..options(2, 100) });
+    taker.update_matrix(|matrix| matrix.announce(eu.origin(), Time::ZERO, &Claim::all()));
+    taker.set_owned(SlotSet::new(), 1);
+    tend(&taker, 0);
+    delete(&giver, KEY, at_ms(1));
+    Link::new(&eu, &giver, 2).flow(2);
+    super::copies::move_slot(&giver, &taker, 3);
+    let tombstones_at = |ms| {
+        taker.settings().set_frontier(at_ms(ms).wall);
+        tend(&taker, ms);
+        taker.census().tombstones
+    };
+    assert_eq!(tombstones_at(1_000), 1, "it is not owned yet");
+    taker.set_owned([Slot::of(KEY)].into_iter().collect(), 2);
+    assert_eq!([1_001, 1_500, 4_000].map(tombstones_at), [1, 1, 0]);
+}
+
+#[test]
+fn replica_drops_the_fills_that_its_new_primary_never_got() {
+    let former = node(1, 1, 100);
+    let heir = replica_of(&former);
+    fill(&former, b"{t}copied", 1);
+    Link::new(&former, &heir, 2).flow(2);
+    fill(&former, KEY, 3);
+    heir.begin_incarnation(origin(1, 1), at_ms(4).wall, Time::ZERO);
+    former.follow(heir.origin(), at_ms(4).wall);
+    let slots = former.drop_unseen_fills(&heir.seen_table_at_home(at_ms(5)));
+    assert_eq!(slots.iter().collect::<Vec<_>>(), [Slot::of(KEY)]);
+    assert_eq!((has_key(&former), read(&former, b"{t}copied", 5).is_some()), (false, true));
+}
+
+#[test]
+fn what_other_regions_claim_of_a_former_primary_does_not_keep_its_records_from_returning() {
+    let former = node(1, 2, 100);
+    let heir = replica_of(&former);
+    Link::new(&former, &heir, 2).flow(2);
+    heir.begin_incarnation(origin(1, 1), at_ms(4).wall, Time::ZERO);
+    let copied = seen_of(&heir, former.origin());
+    claim(&heir, [(former.origin(), at_ms(3).wall)].into_iter().collect());
+    assert!(seen_of(&heir, former.origin()) > copied);
+    assert_eq!(heir.seen_table_at_home(at_ms(5)).at(Slot::of(KEY), former.origin()), copied);
+}
+
+#[test]
+fn replica_learns_what_single_slots_have_seen() {
+    let us = node(1, 2, 100);
+    let replica = replica_of(&us);
+    write(&us, KEY, b"v", None, at_ms(1));
+    let mut follow = Link::new(&us, &replica, 1);
+    follow.flow(1);
+    claim(&us, [(origin(2, 0), at_ms(2).wall)].into_iter().collect());
+    follow.flow(3);
+    assert_eq!((seen_of(&replica, origin(2, 0)), follow.values), (at_ms(2).wall, 1));
+}

@@ -1,0 +1,21 @@
+//! The store from outside: its laws, and seeded worlds of several stores.
+
+mod conflicts;
+mod eviction;
+mod feeds;
+mod fills;
+mod forgetting;
+mod laws;
+mod layers;
+mod losses;
+mod news;
+mod parts;
+mod spans;
+mod support;
+mod turns;
+mod waits;
+mod world;
+
+/// Worlds spend a tenth of their time in the allocator of the system.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
