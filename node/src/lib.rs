@@ -1,7 +1,6 @@
 //! The server of a Meridian node: client connections, commands and replication, around the packages of `node/core`.
 //!
 //! Start with [`server`], which shows the path of a request. The package `meridian-daemon` makes a process of it.
-//! Operators and labs are clients of nodes, through [`bus::control`], [`resp_client`] and [`tls`].
 
 mod allocator;
 pub mod channels;
@@ -9,7 +8,6 @@ mod clients;
 pub mod cluster;
 mod command;
 pub mod container;
-pub mod credentials;
 mod functions;
 pub mod gateway_streams;
 mod hot_keys;
@@ -30,7 +28,6 @@ mod prefixes;
 pub mod process;
 pub mod rates;
 pub mod regions;
-pub mod resp_client;
 pub mod rests;
 mod scripts;
 pub mod server;
@@ -41,5 +38,3 @@ pub mod status;
 mod tracking;
 mod transaction;
 pub mod users;
-
-pub use self::server::tls;

@@ -290,7 +290,7 @@ fn options(server: &Server, gateway: &config::Gateway) -> anyhow::Result<Option<
     let config = &server.config;
     let (Listen::At(listen), Some(files)) = (gateway.listen, gateway.files()) else { return Ok(None) };
     let name = config.region.name.to_string();
-    let tls = crate::credentials::material(&name, files)?;
+    let tls = node_client::credentials::material(&name, files)?;
     Ok(Some(GatewayOptions {
         name,
         listen,

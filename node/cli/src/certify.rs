@@ -13,7 +13,7 @@ use std::{
 use anyhow::Context;
 use clap::Args;
 use config::RegionName;
-use daemon::authority::Authority;
+use operator::authority::Authority;
 
 use crate::{
     USAGE,

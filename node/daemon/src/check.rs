@@ -8,7 +8,7 @@ use node_acl::User;
 pub fn credentials(process: &Process, problems: &mut Problems) {
     let region = process.region().name.as_str();
     for (section, files) in process.credentials() {
-        if let Some((key, why)) = meridian_node::credentials::fault(region, files) {
+        if let Some((key, why)) = node_client::credentials::fault(region, files) {
             problems.add(
                 Problem::new(format!("`{section}.{key}` cannot work")).at(format!("{section}.{key}")).label(why).help(
                     "`meridian config new` makes valid certificates, and `meridian config renew` replaces old ones",

@@ -6,7 +6,6 @@
 
 pub mod admin;
 mod aside;
-pub mod authority;
 mod certificates;
 pub mod check;
 mod cluster;

@@ -15,10 +15,7 @@ use std::net::SocketAddr;
 use anyhow::Context;
 use config::NodeConfig;
 use futures_util::future::join_all;
-use meridian_node::{
-    credentials,
-    resp_client::{ReplyLimits, RespClient},
-};
+use node_client::{ReplyLimits, RespClient, credentials};
 use node_cluster::{ClusterMap, NodeId, Role};
 use node_protocol::resp::Value;
 use operator::cluster::{Caller, Founding, FoundingError};

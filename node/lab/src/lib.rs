@@ -55,12 +55,12 @@ use std::{
 use anyhow::{Context, bail};
 pub use args::LabArgs;
 use cluster::Cluster;
-use daemon::authority::Authority;
 use description::{Description, Pids};
 use futures_util::future::join_all;
 use look::Snapshot;
 use operator::{
     USAGE,
+    authority::Authority,
     terminal::{Line, Screen, Style},
 };
 use page::Restart;

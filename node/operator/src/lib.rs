@@ -1,8 +1,9 @@
 //! Operates regions as a client of their nodes: founds, inspects and changes clusters, and asks and compares regions.
 //!
 //! [`cluster`] and [`region`] are the commands `meridian cluster` and `meridian region`, with their arguments. The lab
-//! founds its clusters with the same code as the first. [`transfer`] is `meridian import` and `meridian export`.
+//! founds its clusters with the same code as the first. [`authority`] makes certificates. [`transfer`] is `meridian import` and `meridian export`.
 
+pub mod authority;
 pub mod cluster;
 mod ports;
 pub mod region;

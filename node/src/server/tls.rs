@@ -1,29 +1,17 @@
-//! TLS for clients: turns PEM files into acceptors for the server, and into connectors for our own client.
+//! TLS for clients: acceptors from the configured files, and handshakes that leave room for commands.
 
-use std::{
-    future::poll_fn,
-    io, mem,
-    path::{Path, PathBuf},
-    sync::Arc,
-    task::Poll,
-};
+use std::{future::poll_fn, io, mem, sync::Arc, task::Poll};
 
 use arc_swap::ArcSwap;
-use config::{CertificateField, TlsFiles, text};
-use rustls::{
-    ClientConfig, RootCertStore, ServerConfig, ServerConnection,
-    pki_types::{
-        CertificateDer, PrivateKeyDer,
-        pem::{self, PemObject},
-    },
-    server::{VerifierBuilderError, WebPkiClientVerifier},
-};
+use config::{CertificateField, TlsFiles};
+use node_client::tls::{TlsError, authorities, identity};
+use rustls::{ServerConfig, ServerConnection, server::WebPkiClientVerifier};
 use tokio::{
     sync::Semaphore,
     task::yield_now,
     time::{Instant, timeout},
 };
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::TlsAcceptor;
 use x509_cert::{
     Certificate,
     der::{Decode as _, Tag, Tagged as _, oid::db::rfc4519::CN},
@@ -31,34 +19,6 @@ use x509_cert::{
 };
 
 use crate::limits::HANDSHAKE_MAX;
-
-/// Why the configured files cannot be used for TLS.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsError {
-    /// A file cannot be read, or is not a PEM file.
-    #[error("cannot read {path}: {error}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with the file.
-        error: pem::Error,
-    },
-    /// A file contains no certificate.
-    #[error("no certificate in {0}")]
-    Empty(PathBuf),
-    /// The key does not belong to the certificate, or its type is not supported.
-    #[error("certificate and key cannot be used: {0}")]
-    Unusable(#[from] rustls::Error),
-    /// The authorities for client certificates cannot be used.
-    #[error("authorities for client certificates cannot be used: {0}")]
-    Authorities(#[from] VerifierBuilderError),
-}
-
-impl From<TlsError> for io::Error {
-    fn from(error: TlsError) -> Self {
-        Self::new(io::ErrorKind::InvalidData, error)
-    }
-}
 
 /// The present TLS configuration for clients.
 pub struct Handshakes(ArcSwap<ServerConfig>);
@@ -137,44 +97,4 @@ fn server_config(files: TlsFiles<'_>) -> Result<Arc<ServerConfig>, TlsError> {
         }
     };
     Ok(Arc::new(builder.with_single_cert(chain, key)?))
-}
-
-/// Reads the files of a client: the authorities that it trusts, and optionally its own certificate and key.
-///
-/// # Errors
-/// [`TlsError`]
-pub fn connector(ca: &Path, own: Option<(&Path, &Path)>) -> Result<TlsConnector, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let builder = builder.with_root_certificates(authorities(ca)?);
-    let config = match own {
-        None => builder.with_no_client_auth(),
-        Some((cert, key)) => {
-            let (chain, key) = identity(cert, key)?;
-            builder.with_client_auth_cert(chain, key)?
-        }
-    };
-    Ok(TlsConnector::from(Arc::new(config)))
-}
-
-/// Reads a certificate chain and its key.
-fn identity(cert: &Path, key: &Path) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
-    let file = |error| TlsError::File { path: key.to_owned(), error };
-    Ok((certificates(cert)?, PrivateKeyDer::from_pem_slice(&read(key)?).map_err(file)?))
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    text::read(path).map_err(|error| TlsError::File { path: path.to_owned(), error: pem::Error::Io(error) })
-}
-
-fn authorities(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut authorities = RootCertStore::empty();
-    certificates(path)?.into_iter().try_for_each(|certificate| authorities.add(certificate))?;
-    Ok(authorities)
-}
-
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let failed = |error| TlsError::File { path: path.to_owned(), error };
-    let all: Vec<_> = CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<_, _>>().map_err(failed)?;
-    if all.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(all) }
 }

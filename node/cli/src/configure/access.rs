@@ -8,8 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use daemon::authority::{Authority, write_secret};
 use meridian_node::users::sha256;
+use operator::authority::{Authority, write_secret};
 
 use super::{
     certificates::AuthorityError,

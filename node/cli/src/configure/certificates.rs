@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::Context;
-use daemon::authority::Authority;
+use operator::authority::Authority;
 
 use super::{
     access,

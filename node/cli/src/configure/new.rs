@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context;
 use clap::Args;
-use daemon::authority::write_secret;
+use operator::authority::write_secret;
 
 use super::{
     access, certificates,

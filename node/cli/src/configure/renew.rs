@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
 use config::RegionName;
-use daemon::authority::CERTIFICATE_DAYS;
+use operator::authority::CERTIFICATE_DAYS;
 
 use super::{
     certificates::{certify, check_authorities},

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use config::{Problem, Problems, Process, TlsFiles};
-use meridian_node::credentials::fault;
+use node_client::credentials::fault;
 
 /// The processes that were checked so far.
 #[derive(Default)]

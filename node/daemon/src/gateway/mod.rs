@@ -163,10 +163,10 @@ impl Gateway {
     pub(crate) async fn start(config: &GatewayConfig) -> anyhow::Result<Self> {
         let region = config.region.name.as_str();
         let recorder = admin::install_recorder()?;
-        let credentials = config.cluster.files().map(|files| meridian_node::credentials::from_files(region, files));
+        let credentials = config.cluster.files().map(|files| node_client::credentials::from_files(region, files));
         let credentials = credentials.transpose().context("cannot use the certificates of the bus")?;
         let material =
-            config.gateway.files().map(|files| meridian_node::credentials::material(region, files)).transpose()?;
+            config.gateway.files().map(|files| node_client::credentials::material(region, files)).transpose()?;
         let peers = links::peers(&config.peers);
         let options = TunnelOptions { region: region.to_owned(), peers: peers.clone(), tls: material.clone() };
         let tunnels = Arc::new(Tunnels::new(&options).context("cannot use the certificates of links")?);
@@ -289,14 +289,14 @@ fn certificates(
     let mut certificates = Certificates::default();
     if let (Some(files), Some(own)) = (config.gateway.files(), own) {
         certificates.watch("links", files, move |files| {
-            let material = meridian_node::credentials::renewed(own.region(), files)?;
+            let material = node_client::credentials::renewed(own.region(), files)?;
             tunnels.reload_tls(&material)?;
             Ok(own.reload(&material)?)
         });
     }
     if let (Some(files), Some(credentials)) = (config.cluster.files(), bus) {
         certificates.watch("bus", files, move |files| {
-            Ok(credentials.reload(&meridian_node::credentials::renewed(credentials.region(), files)?)?)
+            Ok(credentials.reload(&node_client::credentials::renewed(credentials.region(), files)?)?)
         });
     }
     certificates

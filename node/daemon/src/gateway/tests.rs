@@ -25,6 +25,7 @@ use node_cluster::{
     gateways::{Attachment, Suitability},
 };
 use node_protocol::slot::{SLOTS, SlotRange};
+use operator::authority::Authority;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
@@ -37,7 +38,6 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use super::Gateway;
-use crate::authority::Authority;
 
 #[tokio::test]
 async fn a_primary_reaches_another_region_through_a_gateway() {
@@ -302,7 +302,7 @@ impl World {
     fn bus_credentials(&self, region: &str) -> Option<Arc<Credentials>> {
         let [cert, key] = ["pem", "key"].map(|end| self.path().join(format!("{region}.{end}")));
         let files = config::TlsFiles { cert: &cert, key: &key, ca: Some(&self.path().join("ca.pem")) };
-        self.bus_has_certificates.then(|| meridian_node::credentials::from_files(region, files).unwrap())
+        self.bus_has_certificates.then(|| node_client::credentials::from_files(region, files).unwrap())
     }
 
     /// Starts nodes of us-east that have the same cluster map.
@@ -407,7 +407,7 @@ impl Echo {
         let [cert, key] = ["pem", "key"].map(|end| world.path().join(format!("{region}.{end}")));
         let files = config::TlsFiles { cert: &cert, key: &key, ca: Some(&world.path().join("ca.pem")) };
         let credentials =
-            Credentials::new(region, PROTOCOL, &meridian_node::credentials::material(region, files).unwrap()).unwrap();
+            Credentials::new(region, PROTOCOL, &node_client::credentials::material(region, files).unwrap()).unwrap();
         let acceptor = TlsAcceptor::from(credentials.server());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();

@@ -108,7 +108,7 @@ impl Node {
         let path = dir.as_ref().map(|dir| dir.path().to_owned());
 
         let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
-        let credentials = meridian_node::credentials::of_node(&server.config)?;
+        let credentials = node_client::credentials::of_node(&server.config)?;
         memory::note_start();
         let loaded = found.zip(dir.as_mut()).map(|(found, dir)| found.load(&server, dir)).transpose()?;
         if loaded.is_some() {
@@ -226,7 +226,7 @@ fn certificates(
     watch_links(server, &mut certificates);
     if let (Some(files), Some(credentials)) = (config.cluster.files(), bus) {
         certificates.watch("bus", files, move |files| {
-            Ok(credentials.reload(&meridian_node::credentials::renewed(credentials.region(), files)?)?)
+            Ok(credentials.reload(&node_client::credentials::renewed(credentials.region(), files)?)?)
         });
     }
     if let (Some(files), Some(clients)) = (config.tls.files(), clients) {

@@ -331,7 +331,7 @@ fn watch_links(server: &Arc<Server>, certificates: &mut Certificates) {
             let Some(server) = server.upgrade() else { return Ok(()) };
             Ok(server
                 .links
-                .reload_tls(&meridian_node::credentials::renewed(server.config.region.name.as_str(), files)?)?)
+                .reload_tls(&node_client::credentials::renewed(server.config.region.name.as_str(), files)?)?)
         });
     }
 }

@@ -10,7 +10,7 @@ use clap::Args;
 use config::{NodeConfig, PeerAddress, RegionName, TlsFiles};
 use futures_util::future::join_all;
 use geo_link::tls::Credentials;
-use meridian_node::credentials;
+use node_client::credentials;
 use node_cluster::{
     ClusterMap, Refused,
     control::{Introduction, Loss, Request, Response},

@@ -7,8 +7,7 @@ use std::{
 };
 
 use clap::Parser;
-use daemon::authority::Authority;
-use meridian_node::credentials;
+use node_client::credentials;
 use node_cluster::{ClusterMap, MapCommand, Refused, Role, ShardId, control::Introduction};
 use serde_json::Value;
 
@@ -23,6 +22,7 @@ use super::{
     rebalance, remove_node, status,
     testing::{Region, founded, founder},
 };
+use crate::authority::Authority;
 
 #[tokio::test]
 async fn empty_nodes_become_a_cluster_that_all_of_them_know() {

@@ -16,10 +16,7 @@ use std::{
 use anyhow::Context;
 use clap::Args;
 use config::Secret;
-use meridian_node::{
-    resp_client::{Received, ReplyLimits, RespClient, put_command},
-    tls,
-};
+use node_client::{Received, ReplyLimits, RespClient, put_command, tls};
 use node_protocol::resp::Value;
 use rustls::pki_types::ServerName;
 use tokio::{

@@ -5,7 +5,7 @@ use std::{path::PathBuf, str::FromStr};
 use anyhow::Context as _;
 use clap::Args;
 use config::{PeerAddress, Secret};
-use meridian_node::tls;
+use node_client::tls;
 
 use crate::region::connection::{Dialler, password};
 

@@ -197,7 +197,7 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use meridian_node::resp_client::put_command;
+    use node_client::put_command;
     use node_protocol::resp::Value;
 
     use super::{Change, Position, interpret};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use futures_util::future::join_all;
-use meridian_node::resp_client::{Received, ReplyLimits, RespClient, put_command};
+use node_client::{Received, ReplyLimits, RespClient, put_command};
 use node_protocol::{resp::Value, slot::Slot};
 use tokio::time::{Instant, sleep};
 

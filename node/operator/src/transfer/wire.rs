@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use meridian_node::resp_client::put_command;
+use node_client::put_command;
 use node_protocol::resp::{
     ArgsBuf, Value,
     value::{Decoder, LINE_BYTES_MAX},

@@ -19,6 +19,7 @@ use std::{
 };
 
 use node_acl::NODE;
+use node_client::{Received, ReplyLimits, RespClient, put_command};
 use node_protocol::resp::{ArgsBuf, Protocol, Value};
 use socket2::SockRef;
 use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
@@ -27,7 +28,6 @@ use super::super::worker::Worker;
 use crate::{
     command::Signal,
     limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
-    resp_client::{Received, ReplyLimits, RespClient, put_command},
 };
 
 /// The connections of a worker to other nodes.
