@@ -20,12 +20,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use lab::{LabArgs, leash};
 use meridian_node::memory::allow_huge_pages;
-use operator::{
-    USAGE,
-    cluster::{self, ClusterCommand},
-    region::{self, RegionCommand},
-    transfer::{self, ExportArgs, ImportArgs},
-};
+use operator::{USAGE, cluster, cluster::ClusterCommand, region, region::RegionCommand};
+use transfer::{ExportArgs, ImportArgs};
 
 /// A geo-replicated, multi-region cache that speaks the Redis protocol.
 #[derive(Debug, Parser)]

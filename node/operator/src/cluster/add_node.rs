@@ -9,15 +9,18 @@ use node_cluster::{ClusterMap, Joins, MapCommand, Refused, ShardId, control::Int
 use serde_json::json;
 
 use super::{
-    UsageError,
     connection::{NodeArgs, OperateError},
-    founding::{self, check_free, check_region},
+    founding,
+    founding::{check_free, check_region},
     layout::ORDINARY,
     operator::Operator,
     output::{ChangeArgs, Consent, Output, Plan},
     table,
 };
-use crate::terminal::{Line, Style};
+use crate::{
+    UsageError,
+    terminal::{Line, Style},
+};
 
 /// Add an empty node, as a replica or as the primary of a new shard
 ///

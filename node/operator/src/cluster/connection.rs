@@ -17,8 +17,8 @@ use node_cluster::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{UsageError, limits};
-use crate::ports;
+use super::limits;
+use crate::{UsageError, ports};
 
 /// The credentials that an operator presents to the nodes of a region.
 #[derive(Debug, Args)]

@@ -22,19 +22,22 @@ use tokio::{
 
 use self::decision::{Mode, Obstacle, Seen, Step, Wanted};
 use super::{
-    UsageError, add_node,
+    add_node,
     connection::{Caller, CredentialArgs},
-    create, failover, founding,
-    layout::{self, ORDINARY},
+    create, failover, founding, layout,
+    layout::ORDINARY,
     limits,
     moves::Pace,
     operator::Operator,
     output::{ChangeArgs, Consent, Output},
-    rebalance, recover,
-    remove_node::{self, Removal},
+    rebalance, recover, remove_node,
+    remove_node::Removal,
     replace_node, table,
 };
-use crate::terminal::{Line, Style};
+use crate::{
+    UsageError,
+    terminal::{Line, Style},
+};
 
 /// Change the cluster until it consists of these nodes
 ///

@@ -8,14 +8,16 @@ use node_cluster::limits::{NODES_MAX, WEIGHT_MAX};
 use serde_json::json;
 
 use super::{
-    UsageError,
     connection::{Caller, CredentialArgs},
     founding::{Founding, FoundingError},
     layout,
     output::{ChangeArgs, Consent, Output, Plan},
     survival, table,
 };
-use crate::terminal::{Line, Style, grouped};
+use crate::{
+    UsageError,
+    terminal::{Line, Style, grouped},
+};
 
 /// Make a cluster of empty nodes
 ///

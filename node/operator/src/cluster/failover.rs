@@ -9,14 +9,16 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    UsageError,
     connection::{NodeArgs, OperateError},
     limits::{ATTEMPT_PAUSE, FAILOVER_MAX},
     operator::Operator,
     output::{ChangeArgs, Consent, Output, Plan},
     table,
 };
-use crate::terminal::{Line, Style};
+use crate::{
+    UsageError,
+    terminal::{Line, Style},
+};
 
 /// Make a replica the primary of its shard, without loss
 ///

@@ -39,7 +39,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::{fmt::Display, process::ExitCode};
+use std::process::ExitCode;
 
 use clap::Subcommand;
 
@@ -47,7 +47,7 @@ pub use self::{
     connection::{Caller, OperateError},
     founding::{Founding, FoundingError},
 };
-use crate::USAGE;
+use crate::run_to_end;
 
 /// A command for a cluster.
 #[derive(Debug, Subcommand)]
@@ -62,17 +62,6 @@ pub enum ClusterCommand {
     Failover(failover::FailoverArgs),
     Recover(recover::RecoverArgs),
     Converge(converge::ConvergeArgs),
-}
-
-/// Wrong usage: the command ends with exit code 2.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct UsageError(String);
-
-impl UsageError {
-    pub(crate) fn new(error: impl Display) -> Self {
-        Self(error.to_string())
-    }
 }
 
 /// Runs a command for a cluster.
@@ -92,17 +81,5 @@ pub fn run(command: ClusterCommand) -> anyhow::Result<ExitCode> {
             ClusterCommand::Recover(args) => recover::run(args).await,
             ClusterCommand::Converge(args) => converge::run(args).await,
         }
-    })
-}
-
-/// Runs a command. If it fails with a [`UsageError`], prints the error and returns the exit code for wrong usage.
-pub(crate) fn run_to_end(work: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(work).or_else(|error| match error.downcast::<UsageError>() {
-        Ok(usage) => {
-            eprintln!("error: {usage}");
-            Ok(ExitCode::from(USAGE))
-        }
-        Err(error) => Err(error),
     })
 }

@@ -14,8 +14,11 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{UsageError, limits};
-use crate::terminal::{Line, Screen, Style, grouped};
+use super::limits;
+use crate::{
+    UsageError,
+    terminal::{Line, Screen, Style, grouped},
+};
 
 /// Options of all commands that change something.
 #[derive(Debug, Args)]
@@ -193,8 +196,8 @@ fn bar(what: &str, done: usize, of: usize) -> Line {
 
 #[cfg(test)]
 mod tests {
-    use super::{Consent, Output, Plan, UsageError, bar};
-    use crate::cluster::tests::Sink;
+    use super::{Consent, Output, Plan, bar};
+    use crate::{UsageError, cluster::tests::Sink};
 
     #[test]
     fn a_bar_fills_from_the_left() {

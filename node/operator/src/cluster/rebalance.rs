@@ -12,13 +12,16 @@ use node_protocol::slot::Slot;
 use serde_json::{Value, json};
 
 use super::{
-    UsageError,
     connection::{NodeArgs, OperateError},
-    moves::{self, Pace},
+    moves,
+    moves::Pace,
     operator::Operator,
     output::{ChangeArgs, Consent, Output, Plan},
 };
-use crate::terminal::{Line, Style, grouped};
+use crate::{
+    UsageError,
+    terminal::{Line, Style, grouped},
+};
 
 /// Give each shard its share of the slots
 ///

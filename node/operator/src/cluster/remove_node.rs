@@ -11,15 +11,19 @@ use node_protocol::slot::SlotSet;
 use serde_json::json;
 
 use super::{
-    UsageError,
     connection::{NodeArgs, OperateError},
-    moves::{self, Pace},
+    moves,
+    moves::Pace,
     operator::Operator,
     output::{ChangeArgs, Consent, Output, Plan},
-    rebalance::{self, PlanError},
+    rebalance,
+    rebalance::PlanError,
     table,
 };
-use crate::terminal::{Line, Style};
+use crate::{
+    UsageError,
+    terminal::{Line, Style},
+};
 
 /// Remove a node; a primary first moves its slots away
 ///

@@ -14,7 +14,6 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    UsageError,
     connection::{NodeArgs, OperateError},
     founding::{check_free, check_region},
     limits::{ATTEMPT_PAUSE, COPY_MAX, TAKE_OVER_MAX},
@@ -22,7 +21,10 @@ use super::{
     output::{ChangeArgs, Consent, Output, Plan},
     table,
 };
-use crate::terminal::{Line, Style};
+use crate::{
+    UsageError,
+    terminal::{Line, Style},
+};
 
 /// Put an empty node in the place of another, dead or alive
 ///

@@ -12,7 +12,7 @@ use node_cluster::{ClusterMap, MapCommand, Refused, Role, ShardId, control::Intr
 use serde_json::Value;
 
 use super::{
-    ClusterCommand, UsageError, add_node,
+    ClusterCommand, add_node,
     connection::{Caller, OperateError},
     create, failover,
     founding::FoundingError,
@@ -22,7 +22,7 @@ use super::{
     rebalance, remove_node, status,
     testing::{Region, founded, founder},
 };
-use crate::authority::Authority;
+use crate::{UsageError, authority::Authority};
 
 #[tokio::test]
 async fn empty_nodes_become_a_cluster_that_all_of_them_know() {

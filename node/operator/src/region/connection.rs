@@ -31,7 +31,7 @@ use super::limits::{ANSWER_MAX, REPLY_BYTES_MAX};
 /// How to connect to nodes.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
-pub(crate) struct ConnectionArgs {
+pub struct ConnectionArgs {
     /// The user to log in as; `default` if none is named
     #[arg(long, value_name = "NAME", env = "MERIDIAN_USER")]
     user: Option<String>,
@@ -59,7 +59,7 @@ impl ConnectionArgs {
     ///
     /// # Errors
     /// If a file cannot be read or used.
-    pub(crate) fn dialler(&self) -> anyhow::Result<Dialler> {
+    pub fn dialler(&self) -> anyhow::Result<Dialler> {
         let passwords = self.password_file.iter().map(|file| password(file)).collect::<anyhow::Result<Vec<_>>>()?;
         let tls = self.tls_ca.as_ref().map(|ca| {
             let own = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
@@ -74,7 +74,7 @@ impl ConnectionArgs {
 ///
 /// # Errors
 /// If it cannot be read, or is empty.
-pub(crate) fn password(file: &Path) -> anyhow::Result<Option<Secret>> {
+pub fn password(file: &Path) -> anyhow::Result<Option<Secret>> {
     let auth = config::Auth { requirepass_file: Some(file.to_owned()), ..config::Auth::default() };
     auth.password().with_context(|| format!("cannot use the password file {}", file.display()))
 }
@@ -95,7 +95,7 @@ impl Traffic {
 
 /// Opens connections.
 #[derive(Clone)]
-pub(crate) struct Dialler {
+pub struct Dialler {
     /// The user, unless it is the default one.
     user: Option<String>,
     /// The passwords of all regions.
@@ -112,7 +112,7 @@ impl std::fmt::Debug for Dialler {
 
 /// Why a node has not answered, or not with what was requested.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub enum AskError {
     /// The node does not answer.
     #[error("{address} does not answer: {error}")]
     Unreachable {
@@ -156,7 +156,8 @@ impl AskError {
 }
 
 impl Dialler {
-    pub(crate) fn new(user: Option<String>, passwords: Vec<Secret>, tls: Option<TlsConnector>) -> Self {
+    /// Creates a dialler that tries each of these passwords.
+    pub fn new(user: Option<String>, passwords: Vec<Secret>, tls: Option<TlsConnector>) -> Self {
         Self { user, passwords, tls, traffic: Arc::default() }
     }
 
@@ -164,7 +165,7 @@ impl Dialler {
     ///
     /// # Errors
     /// [`AskError`]
-    pub(crate) async fn open(&self, address: &str) -> Result<Box<dyn Socket>, AskError> {
+    pub async fn open(&self, address: &str) -> Result<Box<dyn Socket>, AskError> {
         Ok(self.dial(address).await?.client.into_stream())
     }
 
@@ -215,7 +216,7 @@ impl Dialler {
 }
 
 /// A socket, plain or with TLS. There are only a few, so dynamic dispatch costs nothing.
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {}
+pub trait Socket: AsyncRead + AsyncWrite + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 

@@ -26,7 +26,7 @@ use super::{
     limits::{ATTEMPT_PAUSE, ATTEMPTS_MAX},
     replies::{self, Fetched, SlotRows, list, text},
 };
-use crate::{cluster::UsageError, ports};
+use crate::{UsageError, ports};
 
 /// The region that a node says it belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 //! peers        add, remove, pause, resume, limit        restamp, status, verify: one subcommand each
 //! ```
 
-pub(crate) mod connection;
+pub mod connection;
 mod contact;
 mod limits;
 mod peers;
@@ -21,7 +21,7 @@ use clap::{Args, Subcommand};
 use config::PeerAddress;
 
 use self::connection::ConnectionArgs;
-use crate::cluster::{output::ChangeArgs, run_to_end};
+use crate::{cluster::output::ChangeArgs, run_to_end};
 
 /// A command for regions.
 #[derive(Debug, Subcommand)]

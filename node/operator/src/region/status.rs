@@ -14,7 +14,8 @@ use super::{
     contact::{meet_some, now},
 };
 use crate::{
-    cluster::{UsageError, output::Output},
+    UsageError,
+    cluster::output::Output,
     terminal::{Line, Style},
 };
 

@@ -44,9 +44,9 @@ use super::{
     connection::{ConnectionArgs, Dialler},
     contact::{Region, meet},
 };
-use crate::cluster::{
+use crate::{
     UsageError,
-    output::{ChangeArgs, Output},
+    cluster::output::{ChangeArgs, Output},
 };
 
 /// Compare the data of regions, and show where they differ

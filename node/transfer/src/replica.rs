@@ -22,10 +22,10 @@ use super::{
 /// A server does not accept replicas, or not from this user.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Refused(String);
+pub(crate) struct Refused(String);
 
 /// See the module documentation.
-pub(super) struct Replica {
+pub(crate) struct Replica {
     /// Pinned to the shard.
     servers: Servers,
     /// The name of the shard in marks.
@@ -47,13 +47,13 @@ struct Session {
 
 impl Replica {
     /// Asks the primary of a shard for a full copy. The error may be [`Refused`].
-    pub(super) async fn open(servers: Servers, slot: u16) -> Result<Self> {
+    pub(crate) async fn open(servers: Servers, slot: u16) -> Result<Self> {
         let session = Session::open(&servers, None).await?;
         Ok(Self { servers, slot, session, database: 0, copies: 0 })
     }
 
     /// Passes on changes until it fails for good.
-    pub(super) async fn run(mut self, changes: Changes) -> Result<()> {
+    pub(crate) async fn run(mut self, changes: Changes) -> Result<()> {
         loop {
             let Err(failure) = self.follow(&changes).await;
             if failure.is::<rdb::Error>() {

@@ -4,56 +4,56 @@ use std::time::Duration;
 
 /// How long a server may be silent, unreachable or without an owner for a slot. It is Redis's timeout for replicas.
 /// Policy: the command fails.
-pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// The pause between two attempts.
-pub(super) const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// How many full copies one shard of the source may begin. Policy: the command fails.
-pub(super) const FULL_COPIES_MAX: usize = 5;
+pub(crate) const FULL_COPIES_MAX: usize = 5;
 
 /// The size of one value or reply in memory. Policy: the command fails.
-pub(super) const VALUE_BYTES_MAX: usize = 4 << 30;
+pub(crate) const VALUE_BYTES_MAX: usize = 4 << 30;
 
 /// The longest payload that is sent: the default of `proto-max-bulk-len`. Policy: the key is reported as not copied.
-pub(super) const PAYLOAD_BYTES_MAX: usize = 512 << 20;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 512 << 20;
 
 /// How many keys are requested at once.
-pub(super) const BATCH_KEYS: usize = 1_000;
+pub(crate) const BATCH_KEYS: usize = 1_000;
 
 /// How many bytes of an RDB file are read at once, unless a value is larger.
-pub(super) const CHUNK_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
 /// How many batches of changes may wait to be applied. Policy: no more are read, so the source buffers them.
-pub(super) const WAITING_BATCHES_MAX: usize = 8;
+pub(crate) const WAITING_BATCHES_MAX: usize = 8;
 
 /// How often a source is asked how far its changes go. It is the resolution of the lag.
-pub(super) const MARK_EVERY: Duration = Duration::from_millis(50);
+pub(crate) const MARK_EVERY: Duration = Duration::from_millis(50);
 
 /// How many of its answers are kept until the changes before them have arrived. Policy: it is not asked again.
-pub(super) const MARKS_MAX: usize = 10_000;
+pub(crate) const MARKS_MAX: usize = 10_000;
 
 /// From this size of its payload on, a key is not copied again for each change.
-pub(super) const LARGE_BYTES: usize = 32 << 10;
+pub(crate) const LARGE_BYTES: usize = 32 << 10;
 
 /// How many large keys, and how many streams, are remembered. Policy: further ones are treated as any other key.
-pub(super) const REMEMBERED_KEYS_MAX: usize = 1_000_000;
+pub(crate) const REMEMBERED_KEYS_MAX: usize = 1_000_000;
 
 /// After large keys were copied, the next ones wait this many times as long as that took. A source is blocked by DUMP.
-pub(super) const LARGE_PAUSE_FACTOR: u32 = 9;
+pub(crate) const LARGE_PAUSE_FACTOR: u32 = 9;
 
 /// A command is not repeated on a key that expires within this many milliseconds, since the key may be gone when the
 /// command arrives. Policy: the key is copied.
-pub(super) const EXPIRY_MARGIN_MS: u64 = 10_000;
+pub(crate) const EXPIRY_MARGIN_MS: u64 = 10_000;
 
 /// How far expiries may differ if one of them was computed from a time to live, in milliseconds.
-pub(super) const EXPIRY_TOLERANCE_MS: u64 = 5_000;
+pub(crate) const EXPIRY_TOLERANCE_MS: u64 = 5_000;
 
 /// How many keys that seem to differ are collected before they are looked at again.
-pub(super) const SUSPECTS_MAX: usize = 20_000;
+pub(crate) const SUSPECTS_MAX: usize = 20_000;
 
 /// How many keys that were not copied are remembered. Policy: further ones are counted for each attempt.
-pub(super) const MISSED_KEYS_MAX: usize = 1_000_000;
+pub(crate) const MISSED_KEYS_MAX: usize = 1_000_000;
 
 /// How often progress is shown.
-pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const PROGRESS_EVERY: Duration = Duration::from_secs(5);

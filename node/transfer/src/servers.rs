@@ -6,13 +6,13 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use futures_util::future::join_all;
 use node_client::{Received, ReplyLimits, RespClient, put_command};
 use node_protocol::{resp::Value, slot::Slot};
+use operator::region::connection::{Dialler, Socket};
 use tokio::time::{Instant, sleep};
 
 use super::{
     backlog::Key,
     limits::{ATTEMPT_PAUSE, BATCH_KEYS, OUTAGE_MAX, VALUE_BYTES_MAX},
 };
-use crate::region::connection::{Dialler, Socket};
 
 const LIMITS: ReplyLimits = ReplyLimits { bytes_max: VALUE_BYTES_MAX, silence_max: Some(OUTAGE_MAX) };
 
@@ -24,12 +24,12 @@ const PASSING: [&str; 8] =
     ["MOVED ", "ASK ", "TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "READONLY ", "BUSY "];
 
 /// See the module documentation.
-pub(super) struct Servers {
-    pub(super) dialler: Dialler,
+pub(crate) struct Servers {
+    pub(crate) dialler: Dialler,
     /// The address that the user has named.
-    pub(super) seed: String,
+    pub(crate) seed: String,
     /// Whether they know PEXPIRETIME, as Redis does since 7.0.
-    pub(super) has_exact_expiries: bool,
+    pub(crate) has_exact_expiries: bool,
     /// The first slot of each range, and its primary and replicas, in the order of the slots.
     ranges: Vec<(u16, Vec<String>)>,
     /// Whether all requests go to one shard, whichever slots it has.
@@ -42,7 +42,7 @@ pub(super) struct Servers {
 }
 
 /// Commands for one database of the server that has a slot.
-pub(super) struct Request {
+pub(crate) struct Request {
     database: u64,
     slot: u16,
     bytes: Vec<u8>,
@@ -55,26 +55,26 @@ struct Link {
 }
 
 /// How far a pass over all keys has come.
-pub(super) struct Scan {
+pub(crate) struct Scan {
     /// A slot of a primary, a database, and the cursor in it. The last one is next.
     places: Vec<(u16, u64, Vec<u8>)>,
     /// The number of keys when the pass began.
-    pub(super) total: u64,
+    pub(crate) total: u64,
 }
 
 impl Request {
     /// Begins a request for the server that has a slot.
-    pub(super) const fn at(slot: u16, database: u64) -> Self {
+    pub(crate) const fn at(slot: u16, database: u64) -> Self {
         Self { database, slot, bytes: Vec::new(), commands: 0 }
     }
 
     /// Begins a request for the server that has a key.
-    pub(super) fn on(key: &Key) -> Self {
+    pub(crate) fn on(key: &Key) -> Self {
         Self::at(Slot::of(&key.name).number(), key.database)
     }
 
     /// Adds a command.
-    pub(super) fn and(mut self, words: &[&[u8]]) -> Self {
+    pub(crate) fn and(mut self, words: &[&[u8]]) -> Self {
         self.bytes.reserve(words.iter().map(|word| word.len() + WORD_OVERHEAD).sum::<usize>() + 2 * WORD_OVERHEAD);
         put_command(words.iter().copied(), &mut self.bytes);
         self.commands += 1;
@@ -84,7 +84,7 @@ impl Request {
 
 impl Servers {
     /// Connects to a server, and finds the others if it is part of a cluster.
-    pub(super) async fn connect(dialler: Dialler, seed: String) -> Result<Self> {
+    pub(crate) async fn connect(dialler: Dialler, seed: String) -> Result<Self> {
         let mut servers = Self {
             dialler,
             seed,
@@ -102,7 +102,7 @@ impl Servers {
     }
 
     /// Returns a client of only the shard that has a slot now. It stays with that shard if the slot moves.
-    pub(super) fn pinned(&self, slot: u16) -> Self {
+    pub(crate) fn pinned(&self, slot: u16) -> Self {
         Self {
             dialler: self.dialler.clone(),
             seed: self.seed.clone(),
@@ -116,23 +116,23 @@ impl Servers {
     }
 
     /// Returns one slot of each primary.
-    pub(super) fn shards(&self) -> Vec<u16> {
+    pub(crate) fn shards(&self) -> Vec<u16> {
         let mut primaries = BTreeSet::new();
         self.ranges.iter().filter(|(_, nodes)| primaries.insert(&nodes[0])).map(|(slot, _)| *slot).collect()
     }
 
     /// Returns the address of the primary that has a slot.
-    pub(super) fn primary(&self, slot: u16) -> &str {
+    pub(crate) fn primary(&self, slot: u16) -> &str {
         &self.nodes(slot)[0]
     }
 
     /// Returns the addresses of the shard that has a slot, that of its primary first.
-    pub(super) fn nodes(&self, slot: u16) -> &[String] {
+    pub(crate) fn nodes(&self, slot: u16) -> &[String] {
         &self.ranges[self.ranges.partition_point(|(first, _)| *first <= slot).saturating_sub(1)].1
     }
 
     /// Asks the first node that answers who has which slots. Without an answer, nothing changes.
-    pub(super) async fn refresh(&mut self) {
+    pub(crate) async fn refresh(&mut self) {
         for address in self.known.clone() {
             if self.read_map(&address).await.is_ok() {
                 return;
@@ -167,7 +167,7 @@ impl Servers {
 
     /// Sends requests once, in their order for each key. Returns the replies to each. An error in their place says why
     /// it may have had no effect, and may pass.
-    pub(super) async fn send(&mut self, requests: &[&Request]) -> Vec<Result<Vec<Value>>> {
+    pub(crate) async fn send(&mut self, requests: &[&Request]) -> Vec<Result<Vec<Value>>> {
         let mut outcomes: Vec<_> = requests.iter().map(|_| Ok(Vec::new())).collect();
         let mut shares = BTreeMap::<String, Vec<usize>>::new();
         for (at, request) in requests.iter().enumerate() {
@@ -199,7 +199,7 @@ impl Servers {
     }
 
     /// Sends requests until each has its replies. They have to be safe to repeat, in any order.
-    pub(super) async fn ask(&mut self, requests: &[Request]) -> Result<Vec<Vec<Value>>> {
+    pub(crate) async fn ask(&mut self, requests: &[Request]) -> Result<Vec<Vec<Value>>> {
         let (mut replies, mut open) = (vec![Vec::new(); requests.len()], (0..requests.len()).collect::<Vec<_>>());
         let start = Instant::now();
         loop {
@@ -223,18 +223,18 @@ impl Servers {
     }
 
     /// As [`ask`](Self::ask), for one request. Returns its last reply.
-    pub(super) async fn ask_one(&mut self, request: Request) -> Result<Value> {
+    pub(crate) async fn ask_one(&mut self, request: Request) -> Result<Value> {
         self.ask(&[request]).await?.into_iter().flatten().next_back().context("a request has a reply")
     }
 
     /// Returns a section of the INFO of the primary that has a slot.
-    pub(super) async fn info(&mut self, slot: u16, section: &str) -> Result<String> {
+    pub(crate) async fn info(&mut self, slot: u16, section: &str) -> Result<String> {
         let reply = self.ask_one(Request::at(slot, 0).and(&[b"INFO", section.as_bytes()])).await?;
         Ok(text(&accepted(reply).with_context(|| format!("{} refuses INFO", self.seed))?))
     }
 
     /// Begins a pass over all keys.
-    pub(super) async fn scan(&mut self) -> Result<Scan> {
+    pub(crate) async fn scan(&mut self) -> Result<Scan> {
         let mut scan = Scan { places: Vec::new(), total: 0 };
         for slot in self.shards() {
             for line in self.info(slot, "keyspace").await?.lines() {
@@ -249,7 +249,7 @@ impl Servers {
     }
 
     /// Returns the next keys of a pass; `None` at its end.
-    pub(super) async fn next_keys(&mut self, scan: &mut Scan) -> Result<Option<Vec<Key>>> {
+    pub(crate) async fn next_keys(&mut self, scan: &mut Scan) -> Result<Option<Vec<Key>>> {
         let Some((slot, database, cursor)) = scan.places.pop() else { return Ok(None) };
         let count = BATCH_KEYS.to_string();
         let reply =
@@ -342,17 +342,17 @@ fn slot_range(range: &Value, own_host: &str) -> Option<(u16, Vec<String>)> {
 }
 
 /// Turns an error reply into an error.
-pub(super) fn accepted(reply: Value) -> Result<Value> {
+pub(crate) fn accepted(reply: Value) -> Result<Value> {
     if matches!(reply, Value::Error(_)) { Err(anyhow!(text(&reply))) } else { Ok(reply) }
 }
 
 /// Returns the bytes of a bulk string.
-pub(super) fn bulk(reply: Value) -> Option<Vec<u8>> {
+pub(crate) fn bulk(reply: Value) -> Option<Vec<u8>> {
     if let Value::Bulk(bytes) = reply { Some(bytes) } else { None }
 }
 
 /// Returns the text of a string or an error, and nothing for other replies.
-pub(super) fn text(reply: &Value) -> String {
+pub(crate) fn text(reply: &Value) -> String {
     match reply {
         Value::Simple(bytes) | Value::Error(bytes) | Value::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         _ => String::new(),
@@ -360,6 +360,6 @@ pub(super) fn text(reply: &Value) -> String {
 }
 
 /// Returns the value of a field of INFO.
-pub(super) fn field<'t>(info: &'t str, name: &str) -> Option<&'t str> {
+pub(crate) fn field<'t>(info: &'t str, name: &str) -> Option<&'t str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
 }

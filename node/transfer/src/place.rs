@@ -6,20 +6,19 @@ use anyhow::Context as _;
 use clap::Args;
 use config::{PeerAddress, Secret};
 use node_client::tls;
-
-use crate::region::connection::{Dialler, password};
+use operator::region::connection::{Dialler, password};
 
 /// Where keys come from or go to.
 #[derive(Clone, Debug)]
-pub(super) enum Place {
+pub(crate) enum Place {
     File(PathBuf),
     Server(Url),
 }
 
 /// `redis[s]://[[user]:password@]host[:port]`
 #[derive(Clone, Debug)]
-pub(super) struct Url {
-    pub(super) address: String,
+pub(crate) struct Url {
+    pub(crate) address: String,
     user: Option<String>,
     password: Option<Secret>,
     has_tls: bool,
@@ -28,7 +27,7 @@ pub(super) struct Url {
 /// How to connect to a Redis.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection to Redis")]
-pub(super) struct RedisArgs {
+pub(crate) struct RedisArgs {
     /// A file with the password; other users of the machine can see one that is in the URL
     #[arg(long, value_name = "FILE")]
     redis_password_file: Option<PathBuf>,
@@ -48,7 +47,7 @@ pub(super) struct RedisArgs {
 
 impl RedisArgs {
     /// Reads the password and certificate files.
-    pub(super) fn dialler(&self, url: &Url) -> anyhow::Result<Dialler> {
+    pub(crate) fn dialler(&self, url: &Url) -> anyhow::Result<Dialler> {
         let from_file = self.redis_password_file.as_deref().map(password).transpose()?.flatten();
         let own = self.redis_tls_cert.as_deref().zip(self.redis_tls_key.as_deref());
         let tls = url.has_tls.then(|| tls::connector(&self.redis_tls_ca, own)).transpose();

@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use futures_util::future::try_join_all;
 use node_protocol::resp::Value;
+use operator::terminal::grouped;
 use rdb::payload;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -31,22 +32,21 @@ use super::{
     servers::{Request, Servers},
     wire::Change,
 };
-use crate::terminal::grouped;
 
 /// How a source is followed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// Whether PSYNC is not even tried.
-    pub(super) scans: bool,
+    pub(crate) scans: bool,
     /// Whether to end after the first comparison.
-    pub(super) ends: bool,
+    pub(crate) ends: bool,
 }
 
 /// The loop: see the module documentation.
-pub(super) struct Follower {
-    pub(super) source: Servers,
-    pub(super) target: Target,
-    pub(super) backlog: Backlog,
+pub(crate) struct Follower {
+    pub(crate) source: Servers,
+    pub(crate) target: Target,
+    pub(crate) backlog: Backlog,
     changes: Receiver<Vec<Change>>,
     is_replica: bool,
     /// The nodes of the shards that are followed.
@@ -58,11 +58,11 @@ pub(super) struct Follower {
     /// When large keys may be copied again.
     large_from: Instant,
     /// Without PSYNC: the streams with groups, which change without events. They are copied again at the end.
-    pub(super) streams: HashSet<Key>,
+    pub(crate) streams: HashSet<Key>,
 }
 
 /// Follows a source until the target may take its place.
-pub(super) async fn run(source: Servers, target: Target, options: Options) -> Result<ExitCode> {
+pub(crate) async fn run(source: Servers, target: Target, options: Options) -> Result<ExitCode> {
     let (shards, (sender, changes)) = (source.shards(), channel(WAITING_BATCHES_MAX));
     let (mut replicas, mut listeners) = (Vec::new(), Vec::new());
     if !options.scans {
@@ -173,7 +173,7 @@ impl Follower {
     }
 
     /// Returns when the target has all changes from before the call.
-    pub(super) async fn catch_up(&mut self) -> Result<()> {
+    pub(crate) async fn catch_up(&mut self) -> Result<()> {
         let now = Some(Instant::now());
         while self.applied < now {
             if self.arrived() >= now {
@@ -186,7 +186,7 @@ impl Follower {
     }
 
     /// Applies the changes that wait, or that arrive within a time.
-    pub(super) async fn step(&mut self, patience: Duration) -> Result<()> {
+    pub(crate) async fn step(&mut self, patience: Duration) -> Result<()> {
         let mut batches = Vec::new();
         if !(patience.is_zero() && self.changes.is_empty()) {
             // A full copy goes chunk by chunk, so that the next one is read while the target works.
@@ -272,7 +272,7 @@ impl Follower {
     }
 
     /// Shows what is being done and the lag, if it is time for that.
-    pub(super) fn show_progress(&mut self, doing: &str) {
+    pub(crate) fn show_progress(&mut self, doing: &str) {
         self.target.report.progress(|report| match self.applied {
             Some(applied) => format!("{doing}: {} ms behind", grouped(applied.elapsed().as_millis() as u64)),
             None => format!("copying: {} keys", grouped(report.copied)),

@@ -7,6 +7,7 @@ use std::{collections::HashSet, time::Duration};
 
 use anyhow::Result;
 use node_protocol::resp::Value as Reply;
+use operator::terminal::grouped;
 use rdb::{Dialect, Value, payload};
 
 use super::{
@@ -17,10 +18,9 @@ use super::{
     report::say,
     servers::Request,
 };
-use crate::terminal::grouped;
 
 /// Compares, repairs, and says what it has found. A key that still differs is reported as not copied.
-pub(super) async fn compare(follower: &mut Follower) -> Result<()> {
+pub(crate) async fn compare(follower: &mut Follower) -> Result<()> {
     let (mut suspects, mut compared, mut repaired) = (Vec::new(), 0, 0);
     let mut scan = follower.source.scan().await?;
     while let Some(keys) = follower.source.next_keys(&mut scan).await? {

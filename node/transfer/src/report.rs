@@ -8,25 +8,25 @@ use std::{
     time::Instant,
 };
 
+use operator::terminal::grouped;
 use rdb::{Dialect, Value};
 
 use super::{
     backlog::Key,
     limits::{MISSED_KEYS_MAX, PROGRESS_EVERY},
 };
-use crate::terminal::grouped;
 
 /// What no copy of a stream has.
-pub(super) const PRODUCERS: &str = "idempotent producers of a stream";
+pub(crate) const PRODUCERS: &str = "idempotent producers of a stream";
 
 /// What KeyDB's EXPIREMEMBER sets. No payload has it.
-pub(super) const MEMBER_EXPIRIES: &str = "expiries of members, which KeyDB has set";
+pub(crate) const MEMBER_EXPIRIES: &str = "expiries of members, which KeyDB has set";
 
 /// See the module documentation.
 #[derive(Debug, Default)]
-pub(super) struct Report {
+pub(crate) struct Report {
     /// How often a key was written.
-    pub(super) copied: u64,
+    pub(crate) copied: u64,
     /// The keys that the target lacks, and why.
     missed: HashMap<Key, Rc<str>>,
     /// For each of those reasons: how many keys it has, and the first of them.
@@ -38,7 +38,7 @@ pub(super) struct Report {
 
 impl Report {
     /// Notes that the target lacks a key.
-    pub(super) fn note_missed(&mut self, key: &Key, reason: &str) {
+    pub(crate) fn note_missed(&mut self, key: &Key, reason: &str) {
         self.forget_missed(key);
         let entry = self.reasons.entry(reason.into());
         if self.missed.len() < MISSED_KEYS_MAX {
@@ -48,7 +48,7 @@ impl Report {
     }
 
     /// Notes that a key has changed, so that it may be copied after all.
-    pub(super) fn forget_missed(&mut self, key: &Key) {
+    pub(crate) fn forget_missed(&mut self, key: &Key) {
         if !self.missed.is_empty()
             && let Some((count, _)) = self.missed.remove(key).and_then(|reason| self.reasons.get_mut(&reason))
         {
@@ -56,17 +56,17 @@ impl Report {
         }
     }
 
-    pub(super) fn is_missed(&self, key: &Key) -> bool {
+    pub(crate) fn is_missed(&self, key: &Key) -> bool {
         self.missed.contains_key(key)
     }
 
     /// Notes that something other than a key was left out. `what` is a plural.
-    pub(super) fn note_dropped(&mut self, what: String) {
+    pub(crate) fn note_dropped(&mut self, what: String) {
         *self.dropped.entry(what).or_default() += 1;
     }
 
     /// Notes what a value loses when it is written in a dialect.
-    pub(super) fn note_losses(&mut self, value: &Value<'_>, dialect: Dialect) {
+    pub(crate) fn note_losses(&mut self, value: &Value<'_>, dialect: Dialect) {
         if dialect == Dialect::Redis70 && value.has_expiring_fields() {
             self.note_dropped("expiries of the fields of a hash, which Redis 7.0 does not have".to_owned());
         } else if matches!(value, Value::Stream(stream) if stream.producers > 0) {
@@ -75,7 +75,7 @@ impl Report {
     }
 
     /// Shows a line of progress, if it is time for one.
-    pub(super) fn progress(&mut self, line: impl FnOnce(&Self) -> String) {
+    pub(crate) fn progress(&mut self, line: impl FnOnce(&Self) -> String) {
         if self.shown.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_EVERY {
             self.shown = Some(Instant::now());
             say(&line(self));
@@ -83,7 +83,7 @@ impl Report {
     }
 
     /// Shows what was not copied. Returns whether the target has all keys.
-    pub(super) fn show_gaps(&self) -> bool {
+    pub(crate) fn show_gaps(&self) -> bool {
         for (what, count) in &self.dropped {
             say(&format!("left out: {what}: {}", grouped(*count)));
         }
@@ -96,7 +96,7 @@ impl Report {
     }
 
     /// Shows what was not copied and a last line, and returns the exit code.
-    pub(super) fn finish(&self, last: &str) -> ExitCode {
+    pub(crate) fn finish(&self, last: &str) -> ExitCode {
         let is_whole = self.show_gaps();
         say(last);
         if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -104,6 +104,6 @@ impl Report {
 }
 
 /// Prints a line. A transfer goes on if nobody reads it.
-pub(super) fn say(line: &str) {
+pub(crate) fn say(line: &str) {
     _ = writeln!(io::stdout(), "{line}");
 }

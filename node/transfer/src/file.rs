@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use operator::terminal::grouped;
 use rdb::{Dialect, Entry, Item, Reader, Value, Writer, payload};
 
 use super::{
@@ -20,11 +21,10 @@ use super::{
     report::{MEMBER_EXPIRIES, PRODUCERS, Report},
     servers::Servers,
 };
-use crate::terminal::grouped;
 
 /// Consecutive items of a file, or of the full copy that a server sends.
 #[derive(Debug, Default)]
-pub(super) struct Chunk {
+pub(crate) struct Chunk {
     states: States,
     /// The keys whose values are foreign, with their types.
     foreign: Vec<(Key, String)>,
@@ -32,13 +32,13 @@ pub(super) struct Chunk {
     /// What is left out and is no key.
     dropped: Vec<String>,
     /// The database of the first command after a full copy.
-    pub(super) next_database: Option<u64>,
-    pub(super) is_last: bool,
+    pub(crate) next_database: Option<u64>,
+    pub(crate) is_last: bool,
 }
 
 impl Chunk {
     /// Reads the complete items at the start of some bytes. Returns how many bytes that has taken, too.
-    pub(super) fn read(reader: &mut Reader, bytes: &[u8], at: Option<&Position>) -> Result<(Self, usize), rdb::Error> {
+    pub(crate) fn read(reader: &mut Reader, bytes: &[u8], at: Option<&Position>) -> Result<(Self, usize), rdb::Error> {
         let (mut chunk, mut rest) = (Self::default(), bytes);
         while !chunk.is_last {
             match reader.read(&mut rest)? {
@@ -60,7 +60,7 @@ impl Chunk {
     }
 
     /// Writes the items to a target. Returns what its keys have got.
-    pub(super) async fn store(mut self, target: &mut Target) -> Result<States> {
+    pub(crate) async fn store(mut self, target: &mut Target) -> Result<States> {
         target.store(&mut self.states).await?;
         target.store_libraries(&payload::dump_libraries(self.libraries.iter().map(Vec::as_slice))).await?;
         for (key, name) in self.foreign {
@@ -132,7 +132,7 @@ impl Source {
 }
 
 /// Copies the keys of a file to a target. The file is checked first, so a damaged one changes nothing.
-pub(super) async fn import(path: &Path, mut target: Target) -> Result<ExitCode> {
+pub(crate) async fn import(path: &Path, mut target: Target) -> Result<ExitCode> {
     let unreadable = || format!("cannot read {}", path.display());
     let total = grouped(Source::open(path).and_then(Source::check).with_context(unreadable)?);
     let mut source = Source::open(path).with_context(unreadable)?;
@@ -148,7 +148,7 @@ pub(super) async fn import(path: &Path, mut target: Target) -> Result<ExitCode> 
 }
 
 /// Writes the keys of a region to a file. Each is from a moment of its own.
-pub(super) async fn export(mut region: Servers, path: &Path, dialect: Dialect, overwrites: bool) -> Result<ExitCode> {
+pub(crate) async fn export(mut region: Servers, path: &Path, dialect: Dialect, overwrites: bool) -> Result<ExitCode> {
     ensure!(overwrites || !path.exists(), "{} exists; see --overwrite", path.display());
     ensure!(!path.exists() || path.is_file(), "{} is not a regular file", path.display());
     let unfinished = path.with_added_extension(format!("{}.tmp", std::process::id()));

@@ -21,41 +21,41 @@ use super::limits::{EXPIRY_MARGIN_MS, LARGE_BYTES, REMEMBERED_KEYS_MAX};
 
 /// A key of a database.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Key {
-    pub(super) database: u64,
-    pub(super) name: Vec<u8>,
+pub(crate) struct Key {
+    pub(crate) database: u64,
+    pub(crate) name: Vec<u8>,
 }
 
 /// A place in the changes that a server sends to its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(crate) struct Position {
     /// The replication id.
-    pub(super) history: Rc<str>,
+    pub(crate) history: Rc<str>,
     /// The number of bytes before the place.
-    pub(super) offset: u64,
+    pub(crate) offset: u64,
 }
 
 /// What a key holds.
 #[derive(Debug)]
-pub(super) struct State {
-    pub(super) payload: Vec<u8>,
+pub(crate) struct State {
+    pub(crate) payload: Vec<u8>,
     /// Whether the payload was written for the target, and not by a source.
-    pub(super) is_translated: bool,
+    pub(crate) is_translated: bool,
     /// In milliseconds since the Unix epoch.
-    pub(super) expiry_ms: Option<u64>,
+    pub(crate) expiry_ms: Option<u64>,
     /// Where the source was when it had this state, if that is known.
-    pub(super) position: Option<Position>,
+    pub(crate) position: Option<Position>,
 }
 
 /// The keys that have to be copied again.
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
-    pub(super) stale: HashSet<Key>,
-    pub(super) stale_large: HashSet<Key>,
+pub(crate) struct Backlog {
+    pub(crate) stale: HashSet<Key>,
+    pub(crate) stale_large: HashSet<Key>,
     /// Whether any key may be stale, so that both sides have to be compared.
-    pub(super) has_gap: bool,
+    pub(crate) has_gap: bool,
     /// While a comparison wants to know: all keys that have changed.
-    pub(super) changed: Option<HashSet<Key>>,
+    pub(crate) changed: Option<HashSet<Key>>,
     large: HashMap<Key, Large>,
 }
 
@@ -68,19 +68,19 @@ struct Large {
 
 impl Backlog {
     /// Notes that a key has to be copied again.
-    pub(super) fn note_change(&mut self, key: Key) {
+    pub(crate) fn note_change(&mut self, key: Key) {
         self.note_touched(&key);
         if self.large.contains_key(&key) { &mut self.stale_large } else { &mut self.stale }.insert(key);
     }
 
     /// Notes that any key may have changed.
-    pub(super) fn note_gap(&mut self) {
+    pub(crate) fn note_gap(&mut self) {
         self.has_gap = true;
         self.large.clear();
     }
 
     /// Notes what the target has got for a key. `None` if it lacks the key now.
-    pub(super) fn note_copy(&mut self, key: &Key, state: Option<&State>) {
+    pub(crate) fn note_copy(&mut self, key: &Key, state: Option<&State>) {
         match state.filter(|state| state.payload.len() >= LARGE_BYTES && self.large.len() < REMEMBERED_KEYS_MAX) {
             Some(State { expiry_ms, position, .. }) => {
                 self.large.insert(key.clone(), Large { position: position.clone(), expiry_ms: *expiry_ms });
@@ -92,7 +92,7 @@ impl Backlog {
 
     /// Notes a command that ends at a position. Returns its key if the target has to execute it, before any stale key is
     /// copied. If that fails, the key is stale.
-    pub(super) fn note_command(&mut self, database: u64, args: Args<'_>, at: &Position, now_ms: u64) -> Option<Key> {
+    pub(crate) fn note_command(&mut self, database: u64, args: Args<'_>, at: &Position, now_ms: u64) -> Option<Key> {
         let key = |name: &[u8]| Key { database, name: name.to_vec() };
         let Ok(command) = command_table::resolve(args) else {
             // The commands of modules and of later versions name their key first.

@@ -30,6 +30,7 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use config::PeerAddress;
+use operator::{region::connection::ConnectionArgs, run_to_end};
 use rdb::Dialect;
 
 use self::{
@@ -38,7 +39,6 @@ use self::{
     place::{Place, RedisArgs},
     servers::Servers,
 };
-use crate::{cluster::run_to_end, region::connection::ConnectionArgs};
 
 /// Copy the keys of a running Redis or Valkey, or of an RDB file, into a region
 ///

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_protocol::resp::Value;
+use operator::terminal::grouped;
 use rdb::{Dialect, payload};
 
 use super::{
@@ -12,31 +13,30 @@ use super::{
     report::Report,
     servers::{Request, Servers, accepted, bulk, field, text},
 };
-use crate::terminal::grouped;
 
 /// The errors of a target that all further keys would get as well.
 const FATAL: [&str; 4] = ["OOM ", "NOPERM ", "MISCONF ", "ERR unknown command"];
 
 /// Keys with their states. A key without one is absent.
-pub(super) type States = Vec<(Key, Option<State>)>;
+pub(crate) type States = Vec<(Key, Option<State>)>;
 
 /// The servers to which keys are copied.
-pub(super) struct Target {
-    pub(super) servers: Servers,
-    pub(super) dialect: Dialect,
-    pub(super) report: Report,
+pub(crate) struct Target {
+    pub(crate) servers: Servers,
+    pub(crate) dialect: Dialect,
+    pub(crate) report: Report,
 }
 
 impl Target {
     /// Fails if the servers have keys, unless they may be overwritten.
-    pub(super) async fn new(mut servers: Servers, dialect: Dialect, overwrites: bool) -> Result<Self> {
+    pub(crate) async fn new(mut servers: Servers, dialect: Dialect, overwrites: bool) -> Result<Self> {
         let count = servers.scan().await?.total;
         ensure!(overwrites || count == 0, "{} has {} keys; see --overwrite", servers.seed, grouped(count));
         Ok(Self { servers, dialect, report: Report::default() })
     }
 
     /// Gives keys these states. A key whose state is refused is deleted, is reported, and has none afterwards.
-    pub(super) async fn store(&mut self, states: &mut States) -> Result<()> {
+    pub(crate) async fn store(&mut self, states: &mut States) -> Result<()> {
         let requests: Vec<_> = states.iter_mut().map(|(key, state)| self.request(key, state)).collect();
         let mut deletes = Vec::new();
         for ((key, state), mut replies) in states.iter_mut().zip(self.servers.ask(&requests).await?) {
@@ -56,7 +56,7 @@ impl Target {
     }
 
     /// Adds libraries of functions, from the payload of FUNCTION DUMP. They replace those with the same names.
-    pub(super) async fn store_libraries(&mut self, dumped: &[u8]) -> Result<()> {
+    pub(crate) async fn store_libraries(&mut self, dumped: &[u8]) -> Result<()> {
         for library in payload::restore_libraries(dumped, VALUE_BYTES_MAX)? {
             for slot in self.servers.shards() {
                 let request = Request::at(slot, 0).and(&[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
@@ -93,7 +93,7 @@ impl Target {
 }
 
 /// Reads the states of keys. A value and its expiry may be from different moments, unless the position is wanted too.
-pub(super) async fn fetch(servers: &mut Servers, keys: Vec<Key>, with_position: bool) -> Result<States> {
+pub(crate) async fn fetch(servers: &mut Servers, keys: Vec<Key>, with_position: bool) -> Result<States> {
     let is_exact = servers.has_exact_expiries;
     let request = |key: &Key| {
         let expiry: &[u8] = if is_exact { b"PEXPIRETIME" } else { b"PTTL" };
@@ -131,18 +131,18 @@ fn state(mut replies: Vec<Value>, start_ms: u64) -> Result<Option<State>> {
 }
 
 /// Reads the position of a server from its INFO.
-pub(super) fn position(info: &str) -> Option<Position> {
+pub(crate) fn position(info: &str) -> Option<Position> {
     let offset = field(info, "master_repl_offset")?.parse().ok()?;
     Some(Position { history: field(info, "master_replid")?.into(), offset })
 }
 
 /// Returns the payload of FUNCTION DUMP, unless the servers have no functions or refuse to tell.
-pub(super) async fn libraries(servers: &mut Servers) -> Result<Option<Vec<u8>>> {
+pub(crate) async fn libraries(servers: &mut Servers) -> Result<Option<Vec<u8>>> {
     servers.ask_one(Request::at(0, 0).and(&[b"FUNCTION", b"DUMP"])).await.map(bulk)
 }
 
 /// Finds out which payloads a Redis or Valkey reads.
-pub(super) async fn dialect(servers: &mut Servers) -> Result<Dialect> {
+pub(crate) async fn dialect(servers: &mut Servers) -> Result<Dialect> {
     let info = servers.info(0, "server").await?;
     let version = |name| {
         let mut numbers = field(&info, name)?.split('.').map(|number| number.parse::<u32>().ok());
@@ -158,6 +158,6 @@ pub(super) async fn dialect(servers: &mut Servers) -> Result<Dialect> {
 }
 
 /// Returns the milliseconds since the Unix epoch.
-pub(super) fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

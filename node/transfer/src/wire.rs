@@ -8,6 +8,7 @@ use node_protocol::resp::{
     ArgsBuf, Value,
     value::{Decoder, LINE_BYTES_MAX},
 };
+use operator::region::connection::Socket;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     sync::mpsc::Sender,
@@ -21,13 +22,12 @@ use super::{
     report::say,
     servers::Servers,
 };
-use crate::region::connection::Socket;
 
 /// How long to wait for more of a large value before what has arrived is parsed again.
 const LULL: Duration = Duration::from_millis(100);
 
 /// What is learnt about one shard of a source.
-pub(super) enum Change {
+pub(crate) enum Change {
     /// A part of a full copy.
     Copy(Chunk),
     /// A command was executed, and ends at this position.
@@ -43,10 +43,10 @@ pub(super) enum Change {
 }
 
 /// Where changes go, in batches.
-pub(super) type Changes = Sender<Vec<Change>>;
+pub(crate) type Changes = Sender<Vec<Change>>;
 
 /// A connection to the primary of a shard.
-pub(super) struct Wire {
+pub(crate) struct Wire {
     socket: Box<dyn Socket>,
     buffer: Vec<u8>,
     /// The length of the part of the buffer that is done with.
@@ -58,28 +58,28 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    pub(super) async fn open(servers: &Servers) -> Result<Self> {
+    pub(crate) async fn open(servers: &Servers) -> Result<Self> {
         let (socket, decoder) = (servers.dialler.open(servers.primary(0)).await?, Decoder::new(VALUE_BYTES_MAX));
         Ok(Self { socket, buffer: Vec::new(), start: 0, decoder, decoded: 0, heard: Instant::now() })
     }
 
-    pub(super) async fn send(&mut self, words: &[&str]) -> Result<()> {
+    pub(crate) async fn send(&mut self, words: &[&str]) -> Result<()> {
         let mut bytes = Vec::new();
         put_command(words.iter().map(|word| word.as_bytes()), &mut bytes);
         let write = async { self.socket.write_all(&bytes).await.and(self.socket.flush().await) };
         Ok(timeout(OUTAGE_MAX, write).await??)
     }
 
-    pub(super) fn unread(&self) -> &[u8] {
+    pub(crate) fn unread(&self) -> &[u8] {
         &self.buffer[self.start..]
     }
 
-    pub(super) const fn consume(&mut self, bytes: usize) {
+    pub(crate) const fn consume(&mut self, bytes: usize) {
         self.start += bytes;
     }
 
     /// Waits for more bytes. It is safe to cancel.
-    pub(super) async fn fill(&mut self) -> Result<()> {
+    pub(crate) async fn fill(&mut self) -> Result<()> {
         self.buffer.drain(..std::mem::take(&mut self.start));
         self.buffer.reserve(CHUNK_BYTES);
         let mut socket = (&mut self.socket).take(CHUNK_BYTES as u64);
@@ -90,7 +90,7 @@ impl Wire {
     }
 
     /// Waits until the unread bytes have doubled, or have grown and no more arrive.
-    pub(super) async fn double(&mut self) -> Result<()> {
+    pub(crate) async fn double(&mut self) -> Result<()> {
         let wanted = 2 * self.unread().len();
         self.fill().await?;
         while self.unread().len() < wanted {
@@ -101,7 +101,7 @@ impl Wire {
     }
 
     /// Returns the next line that is not empty. A server that prepares a full copy sends empty ones.
-    pub(super) async fn line(&mut self) -> Result<String> {
+    pub(crate) async fn line(&mut self) -> Result<String> {
         loop {
             match self.unread().iter().position(|byte| *byte == b'\n') {
                 Some(0) => self.consume(1),
@@ -117,7 +117,7 @@ impl Wire {
     }
 
     /// Returns the next value and its size in bytes, if it has arrived.
-    pub(super) fn value(&mut self) -> Result<Option<(Value, usize)>> {
+    pub(crate) fn value(&mut self) -> Result<Option<(Value, usize)>> {
         let decoded = self.decoder.decode(&self.buffer[self.start..])?;
         self.start += decoded.consumed;
         self.decoded += decoded.consumed;
@@ -126,7 +126,7 @@ impl Wire {
 }
 
 /// Passes on changes, and waits while too many are not applied.
-pub(super) async fn pass_on(changes: &Changes, batch: Vec<Change>) {
+pub(crate) async fn pass_on(changes: &Changes, batch: Vec<Change>) {
     if !batch.is_empty() {
         // The receiver ends only together with all senders.
         _ = changes.send(batch).await;
@@ -134,7 +134,7 @@ pub(super) async fn pass_on(changes: &Changes, batch: Vec<Change>) {
 }
 
 /// Tries to connect to a shard again after a failure, until it has been away for too long.
-pub(super) async fn reconnect<T>(
+pub(crate) async fn reconnect<T>(
     servers: &mut Servers,
     failure: anyhow::Error,
     mut connect: impl AsyncFnMut(&mut Servers) -> Result<T>,

@@ -18,7 +18,7 @@ use super::{
 };
 
 /// See the module documentation.
-pub(super) struct Listener {
+pub(crate) struct Listener {
     /// Pinned to the shard.
     servers: Servers,
     /// The name of the shard in marks.
@@ -29,13 +29,13 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Subscribes at the primary of a shard. Fails if events are needed, and it is known to send none.
-    pub(super) async fn open(mut servers: Servers, slot: u16, needs_events: bool) -> Result<Self> {
+    pub(crate) async fn open(mut servers: Servers, slot: u16, needs_events: bool) -> Result<Self> {
         let wire = subscribe(&mut servers, needs_events).await?;
         Ok(Self { servers, slot, wire, needs_events })
     }
 
     /// Passes on changes until it fails for good.
-    pub(super) async fn run(mut self, changes: Changes) -> Result<()> {
+    pub(crate) async fn run(mut self, changes: Changes) -> Result<()> {
         let needs_events = self.needs_events;
         loop {
             let Err(failure) = self.follow(&changes).await;
