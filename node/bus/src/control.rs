@@ -1,4 +1,4 @@
-//! Requests to the nodes of a region, as an operator sends them.
+//! Requests to the nodes of a region, from other nodes and from operators.
 //!
 //! A connection is opened when it is needed, and shows a certificate of the region if the region uses any.
 
@@ -8,7 +8,42 @@ use geo_link::tls::Credentials;
 use node_cluster::control::{Request, Response};
 use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
-use crate::{Arrival, Bus, CallError, Channel, Handlers, Malformed, Version};
+use crate::{Arrival, Bus, CallError, Channel, Handlers, Malformed, Peer, Version, calls};
+
+impl Peer {
+    /// Sends a request on [`Channel::Control`], unless the peer's version lacks it. Waits as [`Peer::call`] does.
+    ///
+    /// # Errors
+    /// As [`Peer::call`]; [`CallError::Unsupported`] if nothing was sent because of the version.
+    pub async fn ask(&self, request: &Request, patience: Duration) -> Result<Response, CallError> {
+        let (since, frame) = (since(request), encode(request)?);
+        let frame = move |version| if version >= since { Ok(frame) } else { Err(CallError::Unsupported(version)) };
+        decode(&self.exchange(Channel::Control, frame, patience).await?)
+    }
+}
+
+/// Returns the first version that knows a request.
+const fn since(request: &Request) -> Version {
+    match request {
+        Request::Outlive(_) => Version::OUTLIVE,
+        Request::Admit => Version::ADMIT,
+        Request::Libraries { .. } => Version::LIBRARIES,
+        Request::Users { .. } => Version::USERS,
+        Request::Inspect(_) => Version::INSPECT,
+        _ => Version::FIRST,
+    }
+}
+
+/// The messages contain the whole map. Their codecs are plain functions, so that they are compiled only here.
+#[inline(never)]
+fn encode(request: &Request) -> Result<Vec<u8>, CallError> {
+    calls::frame(request, Channel::Control)
+}
+
+#[inline(never)]
+fn decode(answer: &[u8]) -> Result<Response, CallError> {
+    rmp_serde::from_slice(answer).map_err(CallError::Answer)
+}
 
 /// Sends requests to nodes.
 #[derive(Debug)]
@@ -39,16 +74,7 @@ impl Control {
     /// # Errors
     /// [`Unanswered`], also if the node is of a version that does not have the request.
     pub async fn ask(&self, address: &str, request: &Request, patience: Duration) -> Result<Response, Unanswered> {
-        let peer = self.0.peer(address);
-        let answer = match request {
-            Request::Outlive(loss) => {
-                let loss = loss.clone();
-                let request = |version| (version >= Version::OUTLIVE).then_some(Request::Outlive(loss));
-                peer.call_by_version(Channel::Control, request, patience).await
-            }
-            request => peer.call(Channel::Control, request, patience).await,
-        };
-        answer.map_err(Unanswered)
+        self.0.peer(address).ask(request, patience).await.map_err(Unanswered)
     }
 
     /// Closes all connections.

@@ -150,41 +150,24 @@ impl Peer {
         patience: Duration,
     ) -> Result<Response, CallError> {
         let frame = calls::frame(request, channel)?;
-        self.ask(channel, move |_| Ok(frame), patience).await
+        let answer = self.exchange(channel, move |_| Ok(frame), patience).await?;
+        rmp_serde::from_slice(&answer).map_err(CallError::Answer)
     }
 
-    /// Like [`Peer::call`], with a request that depends on the version of the peer, which is known once there is a
-    /// connection. `None` means that this version has no such request: then nothing is sent.
-    ///
-    /// # Errors
-    /// As [`Peer::call`]; [`CallError::Unsupported`] if `request` returned `None`.
-    pub async fn call_by_version<Request: Serialize, Response: DeserializeOwned>(
-        &self,
-        channel: Channel,
-        request: impl FnOnce(Version) -> Option<Request> + Send + 'static,
-        patience: Duration,
-    ) -> Result<Response, CallError> {
-        let frame = move |version| match request(version) {
-            Some(request) => calls::frame(&request, channel),
-            None => Err(CallError::Unsupported(version)),
-        };
-        self.ask(channel, frame, patience).await
-    }
-
-    async fn ask<Response: DeserializeOwned>(
+    /// Sends the frame that suits the version of the peer, which is known once there is a connection.
+    pub(super) async fn exchange(
         &self,
         channel: Channel,
         frame: impl FnOnce(Version) -> Result<Vec<u8>, CallError> + Send + 'static,
         patience: Duration,
-    ) -> Result<Response, CallError> {
+    ) -> Result<Bytes, CallError> {
         let (call, answer) = Call::new(frame);
         let line = Line { address: self.address.clone(), channel };
         let bus = self.bus.clone();
         self.bus.0.calls.send(line.clone(), call, |calls| calls::run(bus, line, calls))?;
         let answer = timeout(patience.min(ANSWER_MAX), answer).await.map_err(|_| CallError::Timeout)?;
         // A connection that ends drops the calls that wait on it.
-        let answer = answer.unwrap_or(Err(CallError::Lost))?;
-        rmp_serde::from_slice(&answer).map_err(CallError::Answer)
+        answer.unwrap_or(Err(CallError::Lost))
     }
 
     /// Sends a gossip message, or drops it. Never waits.

@@ -37,17 +37,17 @@ impl Version {
     /// Meridian 0.1.0.
     pub const FIRST: Self = Self(1);
     /// Knows [`Request::Outlive`](node_cluster::control::Request::Outlive).
-    pub const OUTLIVE: Self = Self(3);
+    pub(super) const OUTLIVE: Self = Self(3);
     /// Knows [`Request::Admit`](node_cluster::control::Request::Admit).
-    pub const ADMIT: Self = Self(4);
+    pub(super) const ADMIT: Self = Self(4);
     /// Knows [`Request::Libraries`](node_cluster::control::Request::Libraries).
-    pub const LIBRARIES: Self = Self(5);
+    pub(super) const LIBRARIES: Self = Self(5);
     /// Reads feeds with the flushes of single databases.
     pub const DATABASES: Self = Self(6);
     /// Knows [`Request::Inspect`](node_cluster::control::Request::Inspect).
-    pub const INSPECT: Self = Self(7);
+    pub(super) const INSPECT: Self = Self(7);
     /// Knows [`Request::Users`](node_cluster::control::Request::Users).
-    pub const USERS: Self = Self(7);
+    pub(super) const USERS: Self = Self(7);
     /// The version of this build.
     pub const OWN: Self = Self::INSPECT;
 

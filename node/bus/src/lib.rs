@@ -35,8 +35,8 @@
 //!    renamed.
 //! 2. **A new field is the last of its struct**, with `#[serde(default)]`: an older node ignores it, and sends none.
 //! 3. **A change that an older node may not ignore raises [`Version::OWN`]**, with a constant of its own. A new variant
-//!    is such a change. It is sent only to a peer of that version or later: [`Peer::call_by_version`] builds the
-//!    request once the version is known, and an older peer is not sent the request. For the first frame of a feed,
+//!    is such a change. It is sent only to a peer of that version or later: [`Peer::ask`] knows the first
+//!    version of each request, and does not send it to an older peer. For the first frame of a feed,
 //!    [`Peer::connect_by_version`] returns the version.
 //! 4. **A new variant in an answer** needs a new field or variant in the request. A node that did not send that gets
 //!    the previous form of the answer.

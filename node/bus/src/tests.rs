@@ -96,15 +96,14 @@ async fn request_is_made_for_the_version_of_the_peer() {
     let old_address = old.local_addr().unwrap().to_string();
     let answering = tokio::spawn(answer_as_first_version(old));
     for (address, expected) in [(node.at(), Version::OWN), (old_address.clone(), Version::FIRST)] {
-        let made = |version: Version| Some(version.to_string());
-        let answer: String =
-            bus.peer(address).call_by_version(Channel::Control, made, PATIENCE).await.expect("the peer answers");
+        let made = |version: Version| crate::calls::frame(&version.to_string(), Channel::Control);
+        let answer = bus.peer(address).exchange(Channel::Control, made, PATIENCE).await.expect("the peer answers");
+        let answer: String = rmp_serde::from_slice(&answer).unwrap();
         assert!(answer.ends_with(&expected.to_string()), "{answer}");
     }
     // On the same connection: a request that the old peer does not know is not sent, and the next call still works.
     let peer = bus.peer(old_address);
-    let newer = |version| (version >= Version::OUTLIVE).then_some("newer");
-    let error = peer.call_by_version::<_, String>(Channel::Control, newer, PATIENCE).await.unwrap_err();
+    let error = peer.ask(&node_cluster::control::Request::Admit, PATIENCE).await.unwrap_err();
     assert!(matches!(error, CallError::Unsupported(Version::FIRST)), "{error}");
     assert!(!error.was_sent());
     assert_eq!(peer.call::<_, String>(Channel::Control, &"still there?", PATIENCE).await.unwrap(), "still there?");

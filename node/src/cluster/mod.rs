@@ -25,7 +25,7 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use bus::{Bus, CallError, Channel, Version};
+use bus::{Bus, CallError};
 use bytes::Bytes;
 use clock::{RegionId, Time};
 use config::Secret;
@@ -452,8 +452,7 @@ impl Cluster {
         let node = there.max_by_key(|(_, node)| node.health == Health::Up);
         let ((_, node), running) = node.zip(self.running.get()).ok_or(CallError::Lost)?;
         let peer = running.replication.bus.peer(node.addresses.bus());
-        let request = |version| (version >= Version::ADMIT).then_some(Request::Admit);
-        match peer.call_by_version(Channel::Control, request, DIAL_MAX / 2).await {
+        match peer.ask(&Request::Admit, DIAL_MAX / 2).await {
             Ok(Response::Admission(secret)) => Ok(Some(Secret::new(secret))),
             Ok(_) | Err(CallError::Unsupported(_)) => Ok(None),
             Err(error) => Err(error),

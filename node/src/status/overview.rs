@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use bus::{Channel, Version};
 use clock::Now;
 use geo_link_core::availability::{Progress, Report, majority_ahead};
 use node_cluster::{
@@ -200,8 +199,7 @@ impl Overview {
 pub async fn inspect_other(server: &Server, node: NodeId, topic: &str, patience: Duration) -> Option<String> {
     let peer = server.cluster.replication()?.bus.peer(server.cluster.map().node(node)?.addresses.bus());
     let request = Request::Inspect(topic.to_owned());
-    let request = |version| (version >= Version::INSPECT).then_some(request);
-    match peer.call_by_version(Channel::Control, request, patience).await {
+    match peer.ask(&request, patience).await {
         Ok(Response::Inspected(json)) => Some(json),
         _ => None,
     }

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use bus::{Bus, Channel, ticks::ticks};
+use bus::{Bus, ticks::ticks};
 use clock::{Incarnation, Time};
 use meridian_node::{
     cluster::{
@@ -349,7 +349,7 @@ impl NodeAgent {
         }
         let address = self.leader_address()?;
         let request = Request::Report(report);
-        match self.parts.bus.peer(address).call(Channel::Control, &request, patience).await {
+        match self.parts.bus.peer(address).ask(&request, patience).await {
             Ok(Response::Standing(reply)) => Some(reply),
             Ok(_) => None,
             Err(error) => {

@@ -2,7 +2,7 @@
 //! while its clock disagrees with most of them. Also detects that this machine has slept, so that no lease lasts longer
 //! than it should.
 
-use bus::{Channel, ticks::ticks};
+use bus::ticks::ticks;
 use clock::Exchange;
 use meridian_node::limits::TURN_PAUSE;
 use node_cluster::{
@@ -93,7 +93,7 @@ impl NodeAgent {
             let (peer, clock) = (self.parts.bus.peer(node.addresses.bus()), self.parts.server.clock.clone());
             asking.spawn(async move {
                 let asked = clock.now().wall;
-                let answer = peer.call(Channel::Control, &Request::Time, CLOCK_ASK_MAX).await;
+                let answer = peer.ask(&Request::Time, CLOCK_ASK_MAX).await;
                 let now = clock.now();
                 let Ok(Response::Time { received, answered }) = answer else { return None };
                 Some((id, Exchange { asked, received, answered, returned: now.wall }, now.monotonic))

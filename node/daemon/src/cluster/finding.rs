@@ -8,7 +8,6 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use bus::Channel;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use node_cluster::{
     NodeId, Report,
@@ -70,7 +69,7 @@ impl NodeAgent {
     }
 
     async fn ask_at(&self, address: &str, request: &Request) -> Option<Response> {
-        let answer = self.parts.bus.peer(address).call(Channel::Control, request, FIND_PATIENCE).await;
+        let answer = self.parts.bus.peer(address).ask(request, FIND_PATIENCE).await;
         answer.inspect_err(|error| tracing::debug!(address, %error, "a seed does not answer")).ok()
     }
 

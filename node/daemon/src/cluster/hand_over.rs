@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use bus::Channel;
 use node_cluster::{
     NodeId, Role,
     control::{Request, Response},
@@ -52,7 +51,7 @@ impl NodeAgent {
         let request = Request::HandOver { to: replica };
         let peer = self.parts.bus.peer(primary.addresses.bus());
         // The primary waits for the replica twice: until it has everything, and until it has been told.
-        match peer.call(Channel::Control, &request, FOLLOWER_MAX + 2 * HAND_OVER_MAX + SUCCESSION_MAX).await {
+        match peer.ask(&request, FOLLOWER_MAX + 2 * HAND_OVER_MAX + SUCCESSION_MAX).await {
             Ok(Response::Done) => {
                 // A client that reads the map on this node after the answer should see the new primary. If the wait
                 // fails, the hand-over is still done.

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use bus::Channel;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use node_cluster::{
     Report, ReportReply,
@@ -22,14 +21,14 @@ impl NodeAgent {
         let (map, (_, voters), request) = (self.map(), self.parts.plane.members(), &Request::Report(report));
         let others = voters.iter().filter(|voter| **voter != self.me()).filter_map(|voter| map.node(*voter));
         let ask = |address: String| async move {
-            let answer = self.parts.bus.peer(address.as_str()).call(Channel::Control, request, patience).await;
+            let answer = self.parts.bus.peer(address.as_str()).ask(request, patience).await;
             (address, answer)
         };
         let mut answers: FuturesUnordered<_> = others.map(|node| ask(node.addresses.bus())).collect();
         while let Some((address, answer)) = answers.next().await {
             let Ok(Response::Standing(reply)) = answer else { continue };
             if reply.epoch > map.epoch() {
-                let answer = self.parts.bus.peer(address).call(Channel::Control, &Request::Map, patience).await;
+                let answer = self.parts.bus.peer(address).ask(&Request::Map, patience).await;
                 if let Ok(Response::Map(map)) = answer {
                     self.parts.plane.learn(*map);
                 }

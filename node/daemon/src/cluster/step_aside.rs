@@ -19,13 +19,13 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, mem};
 
-use bus::{Channel, ticks::ticks};
+use bus::ticks::ticks;
 use clock::Incarnation;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use meridian_node::limits::MARK_OVERDUE;
 use node_cluster::{
     NodeId,
-    control::{Request, Response},
+    control::Request,
     sequencer::{Declined, limits::SUCCESSION_MAX},
 };
 use tokio::time::{sleep, timeout};
@@ -119,12 +119,7 @@ impl NodeAgent {
         let map = self.map();
         let Some((shard, _)) = map.shard_of(self.me()) else { return false };
         let ask = |address: String| async move {
-            self.parts
-                .bus
-                .peer(address)
-                .call::<_, Response>(Channel::Control, &Request::Time, LEAVE_ASK_MAX)
-                .await
-                .is_ok()
+            self.parts.bus.peer(address).ask(&Request::Time, LEAVE_ASK_MAX).await.is_ok()
         };
         let addresses: Vec<String> = map.replicas(shard).map(|(_, node)| node.addresses.bus()).collect();
         for _ in (0..LEAVE_ASKS).take_while(|_| !addresses.is_empty()) {

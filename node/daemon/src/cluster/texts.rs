@@ -4,7 +4,6 @@
 //! to time. So a node that is new, or was away, gets them from any other. Users cannot wait that long: a node asks all
 //! others for them as soon as it knows of any.
 
-use bus::{Channel, Version};
 use futures_util::future::join_all;
 use node_cluster::{
     Health, Texts, Topic,
@@ -54,12 +53,11 @@ impl NodeAgent {
         let (peer, mut digest, mut texts) = (self.parts.bus.peer(address), self.digest(topic), None);
         // The first answer has what this node may lack, the second request what the other one lacks.
         for _ in 0..2 {
-            let known = move |version| match topic {
-                Topic::Libraries => (version >= Version::LIBRARIES).then_some(Request::Libraries { digest, texts }),
-                Topic::Users => (version >= Version::USERS).then_some(Request::Users { digest, texts }),
+            let request = match topic {
+                Topic::Libraries => Request::Libraries { digest, texts },
+                Topic::Users => Request::Users { digest, texts },
             };
-            let Ok(Response::Libraries(theirs) | Response::Users(theirs)) =
-                peer.call_by_version(Channel::Control, known, FIND_PATIENCE).await
+            let Ok(Response::Libraries(theirs) | Response::Users(theirs)) = peer.ask(&request, FIND_PATIENCE).await
             else {
                 return false;
             };

@@ -6,7 +6,6 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use bus::Channel;
 use node_cluster::{
     ClusterMap, Epoch, NodeId,
     control::Request,
@@ -77,7 +76,7 @@ impl NodeAgent {
         let Some(address) = self.map().node(to).map(|node| node.addresses.bus()) else {
             return Outcome::Failed(Declined::NotPrimary);
         };
-        match self.parts.bus.peer(address).call(Channel::Control, request, patience).await {
+        match self.parts.bus.peer(address).ask(request, patience).await {
             Ok(response) => Outcome::Response(response),
             Err(error) => Outcome::Failed(Declined::NotTold(error.to_string())),
         }

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use bus::{Bus, CallError, Channel, ticks::ticks};
+use bus::{Bus, CallError, ticks::ticks};
 use config::PeerAddress;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use node_cluster::{
@@ -158,7 +158,7 @@ impl Attaching {
         let peers = map.regions().over(&self.peers.borrow()).iter().map(|peer| peer.id).collect();
         let attach = Attach { gateway: Attachment { peers, leaves, ..self.attachment.clone() }, epoch: map.epoch() };
         let peer = self.bus.peer(address.clone());
-        let outcome = peer.call(Channel::Control, &Request::Attach(attach), ATTACH_PATIENCE).await;
+        let outcome = peer.ask(&Request::Attach(attach), ATTACH_PATIENCE).await;
         (address, outcome)
     }
 

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use bus::{Bus, CallError, Channel};
+use bus::{Bus, CallError};
 use clock::{OsClock, RegionId};
 use config::NodeConfig;
 use meridian_node::cluster::Cluster;
@@ -192,7 +192,7 @@ impl Newcomer {
     }
 
     async fn ask(&self, seed: &str, request: &Request, patience: Duration) -> Result<Response, NotYet> {
-        let answer = self.bus.peer(seed.to_owned()).call(Channel::Control, request, patience).await;
+        let answer = self.bus.peer(seed.to_owned()).ask(request, patience).await;
         answer.map_err(NotYet::Silent)
     }
 }
