@@ -4,7 +4,8 @@
 //! Both gateways, the writer, the reader and the forwarder between them share the cores of the machine, so the results
 //! are a lower bound. This is not a divan benchmark, because it measures a process and not a function.
 
-#[path = "../tests/common/mod.rs"]
+#[allow(dead_code, reason = "the tests use the rest")]
+#[path = "../tests/all/common/mod.rs"]
 mod common;
 
 use std::{

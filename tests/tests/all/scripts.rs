@@ -4,7 +4,7 @@
 //! they also show what the node adds: the cache of scripts, the libraries of functions, and the checks before a script
 //! runs.
 
-#[path = "../../../node/script/tests/requests/mod.rs"]
+#[path = "../../../node/script/tests/all/requests/mod.rs"]
 #[allow(dead_code, reason = "the tests of the interpreter use the rest")]
 mod requests;
 

@@ -22,6 +22,8 @@ mod parcel;
 mod receiver;
 mod row;
 mod schedule;
+#[cfg(test)]
+mod schedule_tests;
 mod sender;
 mod sender_options;
 

@@ -1,6 +1,6 @@
 //! The atomics for hand-written concurrent code.
 //!
-//! They are imported here only, so that `tests/interleavings.rs` can replace them with those of loom and try every
+//! They are imported here only, so that `tests/store/interleavings.rs` can replace them with those of loom and try every
 //! order of threads.
 
 pub(crate) use std::sync::atomic::{

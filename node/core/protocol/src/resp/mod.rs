@@ -12,6 +12,8 @@ mod inline;
 mod pipeline;
 pub mod reply;
 pub mod request;
+#[cfg(test)]
+mod tests;
 pub mod value;
 
 pub use args::{Args, ArgsBuf, Start};

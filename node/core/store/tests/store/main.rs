@@ -5,6 +5,7 @@ mod eviction;
 mod feeds;
 mod fills;
 mod forgetting;
+mod interleavings;
 mod laws;
 mod layers;
 mod losses;
@@ -15,6 +16,15 @@ mod support;
 mod turns;
 mod waits;
 mod world;
+
+/// The files of the library that `interleavings` compiles find the atomics of loom here.
+mod atomics {
+    pub(crate) use loom::sync::atomic::{
+        AtomicU64,
+        Ordering::{Acquire, Relaxed, Release, SeqCst},
+        fence,
+    };
+}
 
 /// Worlds spend a tenth of their time in the allocator of the system.
 #[global_allocator]

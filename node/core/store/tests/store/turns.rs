@@ -1,4 +1,4 @@
-//! Tests of turns with real threads; `tests/interleavings.rs` tries every order of threads.
+//! Tests of turns with real threads; `tests/store/interleavings.rs` tries every order of threads.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

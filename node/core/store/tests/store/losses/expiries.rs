@@ -156,7 +156,7 @@ fn value_that_a_relay_has_evicted_is_asked_of_its_own_region() {
     heir.begin_incarnation(origin(1, 1), at_ms(4).wall, at_ms(4).wall);
     [2, 3].into_iter().for_each(|id| heir.update_matrix(|matrix| matrix.set_member(region(id), true)));
     let mut relay = Link::new(&eu, &heir, 5);
-    assert_eq!((1..100).map(|round| ask(&mut relay, round * 5_000)).sum::<usize>(), LACK_ATTEMPTS_MAX.into());
+    assert_eq!((1..100).map(|round| ask(&mut relay, round * 5_000)).sum::<usize>(), usize::from(LACK_ATTEMPTS_MAX));
     let mut direct = Link::new(&asia, &heir, 600_000);
     direct.flow(600_000);
     assert_eq!(read(&heir, KEY, 0), None);

@@ -8,18 +8,16 @@
 //! failing seed is printed with the command that replays it; see `seeds`. The crate `simulation` has the details of
 //! these worlds.
 
-#[path = "../../../node/core/store/tests/store/support/seeds.rs"]
-mod seeds;
-
-use seeds::Seeds;
 use simulation::{Broken, Region};
+
+use crate::seeds::Seeds;
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
 const SEEDS: u64 = 100;
 /// Worlds with restarts take longer, since they write snapshots.
 const SEEDS_WITH_RESTARTS: u64 = 20;
 /// Seeds that have revealed a bug.
-const ONCE_FAILED: &str = include_str!("../../seeds/register.txt");
+const ONCE_FAILED: &str = include_str!("../../../seeds/register.txt");
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 1_000;
 
@@ -134,9 +132,7 @@ fn run_all(weather: Weather) {
 
 fn fail(seed: u64, weather: Weather, wrong: &str, region: &Region) -> ! {
     let test = weather.test();
-    let replay = format!(
-        "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-simulation --test region {test}"
-    );
+    let replay = format!("MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-simulation {test}");
     panic!("{}\nseed {seed}, at {:?}: {wrong}\nreplay: {replay}", region.trace().join("\n"), region.now());
 }
 

@@ -1,9 +1,8 @@
 //! Tests the names and labels of the metrics that dashboards and alerts depend on.
 
-mod common;
-
-use common::{Lab, wait_until};
 use metrics_exporter_prometheus::PrometheusBuilder;
+
+use crate::common::{Lab, wait_until};
 
 #[test]
 fn links_are_measured_at_both_ends() {

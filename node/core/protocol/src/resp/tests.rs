@@ -1,7 +1,6 @@
 //! Tests the protocol: compares requests, replies and values with redis-protocol, an independent implementation, and
 //! checks that the result does not depend on how the input is split.
 
-use node_protocol::resp::{Limits, Parsed, Parser, Pipeline, Protocol, ProtocolError, Reply, Value, value::Decoder};
 use proptest::{
     collection::vec,
     prelude::{Just, Strategy, any, prop_oneof, proptest},
@@ -10,6 +9,8 @@ use redis_protocol::{
     resp2::types::{OwnedFrame as Frame2, Resp2Frame as _},
     resp3::types::OwnedFrame as Frame3,
 };
+
+use crate::resp::{Limits, Parsed, Parser, Pipeline, Protocol, ProtocolError, Reply, Value, value::Decoder};
 
 type Requests = Vec<Vec<Vec<u8>>>;
 

@@ -1,12 +1,11 @@
 //! Links between real gateways, with real TLS, on loopback.
 
-mod common;
-
 use std::time::Duration;
 
 use clock::{Incarnation, Offset, Origin};
-use common::{Authority, Lab, Start, fast_links, log, wait_until};
 use geo_link::{GatewayEvent, InState, LinkOptions, OutState};
+
+use crate::common::{Authority, Lab, Start, fast_links, log, wait_until};
 
 #[test]
 fn writes_reach_the_other_region() {

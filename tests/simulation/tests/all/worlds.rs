@@ -4,17 +4,11 @@
 //! some worlds, which shows that it can detect the fault. A failing seed is printed with the command that replays it;
 //! see `seeds`.
 
-#[path = "../../../node/core/store/tests/store/support/seeds.rs"]
-mod seeds;
-
 use std::collections::BTreeMap;
 
-use seeds::Seeds;
 use simulation::{Broken, World, WorldOptions};
 
-/// Worlds spend a tenth of their time in the allocator of the system.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::seeds::{self, Seeds};
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
 const SEEDS: u64 = 40;
@@ -33,14 +27,14 @@ const SEEDS_WITH_WARM_RESTARTS: u64 = 16;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
-const ONCE_FAILED: &str = include_str!("../../seeds/worlds.txt");
-const ONCE_FAILED_STRAINED: &str = include_str!("../../seeds/strained.txt");
-const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../seeds/members.txt");
-const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../seeds/fields.txt");
-const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../seeds/streams.txt");
-const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../seeds/snapshots.txt");
-const ONCE_FAILED_WARM: &str = include_str!("../../seeds/warm.txt");
-const ONCE_FAILED_LINKED: &str = include_str!("../../seeds/linked.txt");
+const ONCE_FAILED: &str = include_str!("../../../seeds/worlds.txt");
+const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
+const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
+const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
+const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../../seeds/streams.txt");
+const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../../seeds/snapshots.txt");
+const ONCE_FAILED_WARM: &str = include_str!("../../../seeds/warm.txt");
+const ONCE_FAILED_LINKED: &str = include_str!("../../../seeds/linked.txt");
 
 #[test]
 fn regions_keep_their_promises_in_calm_weather() {
@@ -229,9 +223,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
         WorldOptions { seed, is_stormy: true, .. } => (seed, "whatever_goes_wrong"),
         WorldOptions { seed, .. } => (seed, "in_calm_weather"),
     };
-    let replay = format!(
-        "MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-simulation --test worlds {test}"
-    );
+    let replay = format!("MERIDIAN_TEST_SEED={seed} MERIDIAN_TEST_SEEDS=1 cargo test -p meridian-simulation {test}");
     panic!("{}\nseed {seed}, at {:?}: {wrong}\nreplay: {replay}", world.trace().join("\n"), world.now());
 }
 

@@ -4,8 +4,6 @@
 //! gateway can listen on any port, a region can stop and restart at another address, and a link can be cut or stalled
 //! without either end knowing. Tests wait for conditions, never for a fixed time.
 
-#![allow(dead_code, reason = "each test binary uses a part of this")]
-
 use std::{
     collections::BTreeMap,
     io::Write,

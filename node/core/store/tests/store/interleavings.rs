@@ -2,21 +2,12 @@
 //!
 //! Each check has a counterpart without the fence or the right order, in which loom finds the failing run.
 
-/// The modules below use this as `crate::atomics`.
-mod atomics {
-    pub(crate) use loom::sync::atomic::{
-        AtomicU64,
-        Ordering::{Acquire, Relaxed, Release, SeqCst},
-        fence,
-    };
-}
-#[path = "../src/memory/news.rs"]
+#[path = "../../src/memory/news.rs"]
 mod news;
 #[expect(unreachable_pub, reason = "public in the library")]
-#[path = "../src/turns.rs"]
+#[path = "../../src/turns.rs"]
 mod turns;
 
-use atomics::{Acquire, AtomicU64, Relaxed, Release};
 use loom::{
     model,
     sync::{Arc, Mutex, Notify},
@@ -24,6 +15,8 @@ use loom::{
 };
 use news::News;
 use turns::Turns;
+
+use crate::atomics::{Acquire, AtomicU64, Relaxed, Release};
 
 /// A routing that turns depend on, and the writes that they make.
 struct Node {

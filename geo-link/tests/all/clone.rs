@@ -1,8 +1,6 @@
 //! A region continues its refill after its link was interrupted.
 
-mod common;
-
-use common::{Lab, log, wait_until};
+use crate::common::{Lab, log, wait_until};
 
 #[test]
 fn interrupted_clone_does_not_start_over() {

@@ -3,9 +3,6 @@
 //! Tests wait for conditions for at most [`PATIENCE`], and only assert lower bounds of time. So a busy machine makes
 //! them slower, but does not make them fail.
 
-// Each test file uses only a part of this module.
-#![allow(dead_code)]
-
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},

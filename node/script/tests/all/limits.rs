@@ -1,10 +1,9 @@
 //! What a script cannot do: use more memory or time than it may, or leave something for the next one.
 
-mod host;
-
-use host::Server;
 use node_protocol::resp::{Args, ArgsBuf, Protocol, Reply};
 use script::{Host, Interpreter, Limits, LogLevel, Script, ScriptError};
+
+use crate::host::Server;
 
 /// The memory of a run in these tests.
 const MEMORY_BYTES: usize = 8 << 20;

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
-use geo_link_core::{
+use node_protocol::slot::{Slot, SlotRange};
+use node_store::{Feed, FeedItem, Intake, Record, Seen, SeenTable, State, Store, StoreOptions};
+
+use crate::{
     limits::{BUSY_RECORDS, FRAME_BYTES_MAX, IDLE_AFTER, WATERMARKS_INTERVAL},
     link::{fill, handle_sender_event},
     stream::{Ack, FrameKind, Inbox, Sender, SenderEvent, SenderOptions, SendingEnd, Source, Unpacker, Want, Welcome},
 };
-use node_protocol::slot::{Slot, SlotRange};
-use node_store::{Feed, FeedItem, Intake, Record, Seen, SeenTable, State, Store, StoreOptions};
 
 const START: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(1) };
 const STEP: Duration = Duration::from_millis(1);

@@ -130,7 +130,7 @@ enum Language {
 
 #[test]
 fn manual_lists_the_results_of_all_features_with_the_tested_versions() -> Result<()> {
-    let page = include_str!("../../docs/clients.md");
+    let page = include_str!("../../../docs/clients.md");
     let (_, tables) = page.split_once("\n| use |").context("no table of libraries")?;
     let (tables, _) = tables.split_once("\n## ").context("no section after the libraries")?;
     let (working, unsharded) = tables.split_once("need one shard").context("no table of libraries for one shard")?;
@@ -266,8 +266,8 @@ fn is_pinned(feature: &str, version: &str) -> bool {
         "catbox-redis" => "@hapi/catbox-redis",
         package => package,
     };
-    include_str!("../libraries/requirements.txt").contains(&format!("\n{package}=={version}."))
-        || include_str!("../libraries/package.json").contains(&format!("\"{package}\": \"{version}."))
+    include_str!("../../libraries/requirements.txt").contains(&format!("\n{package}=={version}."))
+        || include_str!("../../libraries/package.json").contains(&format!("\"{package}\": \"{version}."))
 }
 
 /// The counter that the lock holders increment.

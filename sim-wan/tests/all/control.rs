@@ -1,15 +1,14 @@
 //! Tests the control API over plain HTTP and JSON.
 
-mod common;
-
 use std::{
     io::{Read, Write},
     net::TcpStream,
 };
 
-use common::{HERE, Lab, THERE, patient, receive, send};
 use serde_json::{Value, json};
 use sim_wan::{Wan, limits::CONTROL_BODY};
+
+use crate::common::{HERE, Lab, THERE, patient, receive, send};
 
 /// Sends one request. Returns the status and the body of the response.
 fn request(wan: &Wan, method: &str, path: &str, body: &str) -> (u16, Value) {

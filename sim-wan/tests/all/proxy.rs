@@ -1,8 +1,6 @@
 //! Tests the WAN between real sockets: the effects of delays, cuts, resets and ends of streams on a client and a
 //! target.
 
-mod common;
-
 use std::{
     io::{ErrorKind, Read},
     net::{Shutdown, TcpListener, TcpStream},
@@ -10,13 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use common::{HERE, Lab, THERE, any_port, link, patient, receive, send, topology, wait_until};
 use sim_wan::{
     StartError, Wan,
     limits::{CONTROL_ALLOWANCE, WINDOW},
     model::{Change, Delay, Loss, Rate, State},
     topology::LinkSpec,
 };
+
+use crate::common::{HERE, Lab, THERE, any_port, link, patient, receive, send, topology, wait_until};
 
 /// Returns bytes that depend on their position.
 fn pattern(size: usize) -> Vec<u8> {

@@ -2,12 +2,12 @@
 //!
 //! The host of these tests has the commands of a node and nothing else: no connections, users or cluster.
 
-mod host;
-mod requests;
-
-use host::Server;
 use node_protocol::resp::{ArgsBuf, Protocol};
-use requests::{random::Requests, redis::Redis};
+
+use crate::{
+    host::Server,
+    requests::{random::Requests, redis::Redis},
+};
 
 const PROTOCOLS: [Protocol; 2] = [Protocol::Resp2, Protocol::Resp3];
 /// The number of random requests in each protocol.
@@ -21,7 +21,7 @@ const RECORD_VARIABLE: &str = "MERIDIAN_RECORD_REPLIES";
 #[test]
 fn replies_to_the_list_are_those_of_redis() {
     let mut failures = Vec::new();
-    let cases = requests::read();
+    let cases = crate::requests::read();
     for protocol in PROTOCOLS {
         let mut server = Server::new(protocol);
         for case in &cases {
@@ -38,11 +38,11 @@ fn replies_to_the_list_are_those_of_redis() {
 #[test]
 fn the_list_has_the_replies_of_the_installed_redis() {
     let Some(redis) = Redis::start() else { return };
-    let cases = requests::read();
+    let cases = crate::requests::read();
     let replies = PROTOCOLS.map(|protocol| {
         let mut connection = redis.connect(protocol);
         for request in ["FLUSHALL", "SCRIPT FLUSH", "FUNCTION FLUSH"] {
-            connection.send(requests::words(request).as_args());
+            connection.send(crate::requests::words(request).as_args());
         }
         cases.iter().map(|case| connection.send(case.request.as_args()).escape_ascii().to_string()).collect::<Vec<_>>()
     });
@@ -61,9 +61,9 @@ fn the_list_has_the_replies_of_the_installed_redis() {
 fn record(replies: &[Vec<String>; 2]) {
     let mut list = String::new();
     let mut replies = replies[0].iter().zip(&replies[1]);
-    for line in requests::LIST.lines().filter(|line| !line.starts_with("2 ") && !line.starts_with("3 ")) {
+    for line in crate::requests::LIST.lines().filter(|line| !line.starts_with("2 ") && !line.starts_with("3 ")) {
         list.extend([line, "\n"]);
-        if requests::is_case(line) {
+        if crate::requests::is_case(line) {
             let (second, third) = replies.next().expect("each request has a reply");
             list.extend(["2 ", second, "\n"]);
             if second != third {
@@ -71,7 +71,7 @@ fn record(replies: &[Vec<String>; 2]) {
             }
         }
     }
-    std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/requests/list.txt"), list)
+    std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/all/requests/list.txt"), list)
         .expect("the list is writable");
 }
 
@@ -86,7 +86,7 @@ fn replies_to_random_values_are_those_of_redis() {
             let request: ArgsBuf = requests.next();
             let theirs = theirs.send(request.as_args()).escape_ascii().to_string();
             let ours = ours.execute(request.as_args()).expect("EVAL is known").escape_ascii().to_string();
-            let replay = format!("{SEED_VARIABLE}={seed} cargo test -p meridian-script --test replies");
+            let replay = format!("{SEED_VARIABLE}={seed} cargo test -p meridian-script --test all replies");
             assert_eq!(ours, theirs, "ours and Redis's reply to {request:?}\nreplay: {replay}");
         }
     }

@@ -1,11 +1,8 @@
 //! A peer with a valid certificate that sends invalid data loses its own connection and affects nothing else.
 
-mod common;
-
 use std::{sync::Arc, time::Duration};
 
 use clock::{Incarnation, Origin, Stamp, Time};
-use common::{Lab, TestRegion, log, runtime, wait_until};
 use geo_link::TlsMaterial;
 use geo_link_core::{
     limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION},
@@ -23,6 +20,8 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use crate::common::{Lab, TestRegion, log, runtime, wait_until};
 
 /// Connects over TLS as the region that `material` is for, without sending a greeting.
 async fn connect(victim: &TestRegion, material: &TlsMaterial) -> TlsStream<TcpStream> {

@@ -1,7 +1,5 @@
 //! Links between clusters: each primary has its own stream, which the gateway of the other region splits by slot owner.
 
-mod common;
-
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -9,7 +7,6 @@ use std::{
 };
 
 use clock::{Incarnation, Now, Origin, OsClock, RegionId};
-use common::{Authority, fast_links, runtime, wait_until};
 use geo_link::{
     Connect, GatewayEvent, Nodes, Owner, Owners, Peer, Splitter, Streams, TlsMaterial,
     tls::{self, Credentials},
@@ -23,6 +20,8 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::CancellationToken;
+
+use crate::common::{Authority, fast_links, runtime, wait_until};
 
 const REGIONS: [&str; 2] = ["alice", "bob"];
 
@@ -220,7 +219,7 @@ fn owners_of(primaries: &[Arc<Primary>]) -> Owners {
 }
 
 fn two_clusters() -> (Cluster, Cluster, Authority) {
-    common::start_log();
+    crate::common::start_log();
     let authority = Authority::new();
     let alice = Cluster::new("alice", &authority, &[0, 9_000]);
     let bob = Cluster::new("bob", &authority, &[0, 4_000, 12_000]);

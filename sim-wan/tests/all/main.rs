@@ -1,0 +1,5 @@
+//! The WAN between real sockets, and its control API.
+
+mod common;
+mod control;
+mod proxy;
