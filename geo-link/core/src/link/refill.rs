@@ -529,6 +529,18 @@ mod tests {
     }
 
     #[test]
+    fn owed_slot_that_moves_between_senders_is_sent_again_by_its_new_owner() {
+        let mut refill = Refill::go_on(1, RefillOptions::default());
+        refill.set_owed((*slots(0..10)).clone());
+        assert_eq!(refill.greeted(primary(1), true, &slots(0..10), None, NOW), Wish::Again);
+        assert_eq!(refill.greeted(primary(2), true, &slots(10..20), None, NOW), Wish::Again);
+        refill.claimed(primary(2), &slots(5..20));
+        refill.claimed(primary(1), &slots(0..5));
+        [1, 2].into_iter().for_each(|number| refill.watermark(primary(number), None));
+        assert_eq!(refill.paid([primary(1).region()].into_iter()), *slots(0..10));
+    }
+
+    #[test]
     fn region_without_peers_is_complete_at_once() {
         assert!(refill(0).is_complete());
         assert!(!refill(1).is_complete());

@@ -193,6 +193,22 @@ fn full_window_stops_the_feed_until_batches_are_acknowledged() {
 }
 
 #[test]
+fn sender_that_has_to_wait_sends_no_heartbeat_into_a_full_window() {
+    let mut sender = Sender::new(SenderOptions { window_bytes: 1, ..SenderOptions::new("a", origin(1), START.wall) });
+    connect(&mut sender, START);
+    welcome(&mut sender, START, Want::Later);
+    sender.poll_transmit(START, &mut Vec::new());
+    let beats = |sender: &mut Sender, ms: u32| {
+        sender.handle_timeout(START.after(ms * MS));
+        sent(sender, START.after(ms * MS)).is_some()
+    };
+    assert_eq!([100, 200, 300].map(|ms| beats(&mut sender, ms)), [true, false, false]);
+    assert!(sender.poll_timeout(true) > Some(START.monotonic + 300 * MS), "no timer is overdue");
+    acknowledge(&mut sender, START.after(350 * MS), 1).unwrap();
+    assert!(beats(&mut sender, 400));
+}
+
+#[test]
 fn silent_peer_times_out_but_one_that_answers_does_not() {
     let mut sender = streaming(START);
     let seconds = |n| START.after(Duration::from_secs(n));

@@ -121,6 +121,14 @@ impl Node {
         })
     }
 
+    /// Returns whether batches of other regions have to wait, if that has changed.
+    fn holds_batches(&mut self) -> Option<bool> {
+        self.effects().into_iter().rev().find_map(|effect| match effect {
+            Effect::Leave(is_leaving) => Some(is_leaving),
+            _ => None,
+        })
+    }
+
     fn routes(&self) -> Route<'_> {
         self.sequencer.routing().route(Slot::of(b"key"), WRITE)
     }
@@ -225,6 +233,23 @@ fn clients_are_not_held_for_a_long_script() {
     assert_eq!((node.after(QUIET_MAX), node.routes()), (Some(Err(Declined::Busy)), Route::Here));
     node.call(|sequencer, node| sequencer.handle_outcome(node, quiet, Outcome::Done));
     assert!(!node.sequencer.hands_over() && node.effects().is_empty());
+}
+
+#[test]
+fn batches_of_other_regions_wait_for_as_long_as_a_hand_over_lasts() {
+    let mut node = Node::primary();
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(1)));
+    assert_eq!(node.holds_batches(), Some(true), "the successor would lack what is reported as seen");
+    node.now += QUIET_MAX;
+    node.call(Sequencer::handle_change);
+    assert_eq!((node.holds_batches(), node.routes()), (Some(false), Route::Here));
+}
+
+#[test]
+fn replaced_primary_takes_no_batch_of_another_region() {
+    let mut node = Node::primary();
+    node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(promoted())));
+    assert_eq!(node.holds_batches(), Some(true));
 }
 
 fn founder() -> Founder {

@@ -92,6 +92,17 @@ fn wait_for_regions_needs_the_answer_of_the_new_owner() {
 }
 
 #[test]
+fn primary_that_has_handed_over_counts_no_region_that_lacks_its_writes() {
+    let (one, _, far) = regions();
+    link(&one, &far, 5);
+    report(&far, &one, 5);
+    write(&one, b"a", b"1", None, at_ms(10));
+    let during = Wait::for_regions(&one);
+    one.narrow_owned(&SlotSet::new());
+    assert_eq!([during, Wait::for_regions(&one)].map(|mut wait| wait.reached(&one, |_| 0)), [0, 0]);
+}
+
+#[test]
 fn report_of_a_feed_that_lacks_a_taken_slot_does_not_count() {
     let (one, other, far) = regions();
     let mut feed = link(&other, &far, 5);

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use node_store::{
-    Claim, Sabotage, Store,
+    Claim, Feed, Sabotage, Scope, Store, StoreOptions,
     keyspace::Keyspace,
     limits::{RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 
-use super::{Link, node, read, replica_of, tend};
-use crate::support::{at_ms, origin, write};
+use super::{Link, node, read, replica_of, run, settle, tend};
+use crate::support::{at_ms, options, origin, region, write};
 
 const KEYS: [&[u8]; 4] = [b"{t}a", b"{t}b", b"{t}c", b"{t}d"];
 
@@ -31,6 +31,14 @@ fn change(store: &Store, keys: &[(&[u8], Option<u64>)], ms: u64) {
             None => _ = stripe.delete(at, key, now).unwrap(),
         });
     }
+}
+
+/// Sends everything. Returns the states that the receiver shows meanwhile, other than the one that it had.
+fn states_shown(link: &mut Link<'_>, ms: u64) -> BTreeSet<State> {
+    let (to, before, mut shown) = (link.to, state(link.to), BTreeSet::new());
+    while !link.step(at_ms(ms), 1, || _ = shown.insert(state(to))) {}
+    shown.remove(&before);
+    shown
 }
 
 /// Runs random changes past a replica, another region and its replica, over links that lag and break. The slot has
@@ -122,8 +130,45 @@ fn last_change_of_an_ended_incarnation_does_not_overtake_the_one_before() {
     change(&asia, &[(KEYS[1], Some(2)), (KEYS[2], Some(2))], 3);
     inward.flow(3);
     eu.update_matrix(|matrix| matrix.announce(origin(3, 1), at_ms(4).wall, &Claim::all()));
-    let mut shown = BTreeSet::new();
-    while !onward.step(at_ms(5), 1, || _ = shown.insert(state(&us))) {}
-    shown.remove(&State::default());
-    assert_eq!(shown, [state(&asia)].into());
+    assert_eq!(states_shown(&mut onward, 5), [state(&asia)].into());
+}
+
+#[test]
+fn change_of_a_third_region_that_has_overwritten_a_write_is_not_passed_on_in_part() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SET {t}a 1", 1);
+    run(&asia, "MSET {t}a 2 {t}b 2", 2);
+    run(&asia, "MSET {t}b 3 {t}c 3", 3);
+    Link::new(&asia, &us, 4).flow(4);
+    assert_eq!(states_shown(&mut Link::new(&us, &eu, 5), 5), [state(&asia)].into());
+}
+
+#[test]
+fn new_primary_does_not_get_a_lost_change_of_its_predecessor_in_part() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let heir = Store::new(&StoreOptions { origin: origin(2, 1), peers: vec![region(1)], ..options(2, 100) });
+    run(&us, "SET {t}a 1", 1);
+    run(&eu, "MSET {t}a 2 {t}b 2", 2);
+    run(&eu, "MSET {t}b 3 {t}c 3", 3);
+    Link::new(&eu, &us, 4).flow(4);
+    // The sender has not heard of the failover yet.
+    let feed = Feed::resume(&us, Scope::Region(region(1)), heir.origin(), heir.seen_table(at_ms(5)));
+    let mut link = Link { to: &heir, feed, ..Link::new(&us, &eu, 5) };
+    assert_eq!(states_shown(&mut link, 5), [state(&eu)].into());
+}
+
+#[test]
+fn replica_shows_a_change_at_once_although_its_delete_was_forgotten_before_it_was_sent() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let replica = replica_of(&eu);
+    run(&us, "MSET {t}a 1 {t}b 1", 1);
+    settle(&[&us, &eu], 2);
+    let mut follow = Link::new(&eu, &replica, 4);
+    follow.flow(4);
+    us.settings().set_tombstone_budget(0);
+    change(&us, &[(KEYS[0], Some(2)), (KEYS[1], None)], 5);
+    Link::new(&us, &eu, 6).flow(6);
+    // A key of another slot of the stripe.
+    run(&eu, "SET a 1", 7);
+    assert_eq!(states_shown(&mut follow, 8), [state(&us)].into());
 }

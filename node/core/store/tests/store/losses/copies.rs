@@ -7,7 +7,7 @@ use node_store::{
     limits::RUN_KEYS_MAX,
 };
 
-use super::{Link, fill, node, read, replica_of, settle, tend};
+use super::{Link, fill, node, read, replica_of, run, settle, tend};
 use crate::support::{at_ms, delete, options, origin, region, write};
 
 /// Writes keys of one slot, and then deletes as many others of it. Returns the written ones.
@@ -203,4 +203,46 @@ fn giver_that_sends_a_taken_slot_again_changes_no_fill_of_the_new_owner() {
     fill(&taker, b"{t}new", 20_000);
     move_slot(&giver, &taker, 20_001);
     assert_eq!([b"{t}old", b"{t}yet", b"{t}new"].map(|key| read(&taker, key, 20_002).is_some()), [false, true, true]);
+}
+
+#[test]
+fn replica_drops_a_fill_that_a_late_delete_has_ended_at_its_primary() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let replica = replica_of(&eu);
+    // The first delete loses against the second, so it does not travel on to the replica.
+    run(&us, "DEL row", 1);
+    run(&eu, "DEL row", 2);
+    fill(&eu, b"row", 10_000);
+    let mut follow = Link::new(&eu, &replica, 10_000);
+    follow.flow(10_000);
+    assert_eq!(run(&replica, "GET row", 10_000), ["row"]);
+    Link::new(&us, &eu, 10_001).flow(10_001);
+    follow.flow(10_002);
+    assert_eq!([&eu, &replica].map(|store| run(store, "EXISTS row", 10_002)), [[":0"], [":0"]]);
+}
+
+#[test]
+fn region_behind_a_relay_keeps_no_value_whose_successor_the_relay_has_refused() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&asia, "SET {t}key old", 1);
+    settle(&[&us, &eu, &asia], 2);
+    let (mut inward, mut relay) = (Link::new(&asia, &eu, 4), Link::new(&eu, &us, 4));
+    assert!(relay.feed.relay(&eu, &[region(3)].into()));
+    eu.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    eu.lock(eu.stripe_of(Slot::of(b"t"))).evict_one(at_ms(4).wall);
+    // The relay's clock is ahead, so the writes that follow are older than the delete that it forgets.
+    run(&eu, "DEL {t}gone", 400);
+    relay.flow(400);
+    eu.settings().set_tombstone_budget(0);
+    tend(&eu, 401);
+    // The first write that the relay refuses still arrives directly.
+    run(&asia, "SET {t}first v", 10);
+    Link::new(&asia, &us, 10).flow(10);
+    inward.flow(10);
+    relay.flow(410);
+    assert_eq!(run(&us, "GET {t}key", 10), ["old"]);
+    run(&asia, "SET {t}key new", 20);
+    inward.flow(20);
+    relay.flow(420);
+    assert_ne!(run(&us, "GET {t}key", 20), ["old"]);
 }

@@ -2,7 +2,7 @@
 
 use node_store::{Asker, EvictionPolicy, Expiry, Store, Vocabulary, limits::LACK_ATTEMPTS_MAX};
 
-use super::{Link, node, read, replica_of, settle, tend};
+use super::{Link, node, read, replica_of, run, settle, tend};
 use crate::support::{START_MS, at_ms, delete, held, origin, region, write};
 
 const KEY: &[u8] = b"{t}session";
@@ -197,4 +197,19 @@ fn promoted_replica_passes_on_a_value_that_only_it_had_kept_until_a_late_extensi
     eu.follow(next, birth);
     Link::new(&replica, &eu, 2_002).flow(2_002);
     assert_eq!(expiry(&eu), Some(at(9_000)));
+}
+
+#[test]
+fn replica_gets_a_value_again_that_is_extended_after_the_clock_has_gone_back() {
+    let primary = node(1, 1, 100);
+    let replica = replica_of(&primary);
+    run(&primary, "SET session v PX 1000", 0);
+    let mut follow = Link::new(&primary, &replica, 1);
+    follow.flow(1);
+    follow.flow(12_000);
+    tend(&replica, 12_000);
+    assert_eq!(run(&replica, "EXISTS session", 500), [":0"]);
+    assert_eq!(run(&primary, "PEXPIRE session 60000", 500), [":1"]);
+    follow.flow(501);
+    assert_eq!(run(&replica, "GET session", 13_000), ["v"]);
 }
