@@ -292,12 +292,12 @@ mod tests {
 
     use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
     use node_protocol::slot::{Slot, SlotRange, SlotSet};
-    use node_store::{Feed, FeedItem, Flush, Intake, Scope, Seen, Store, StoreOptions};
+    use node_store::{Claim, Feed, FeedItem, Flush, Intake, Scope, Seen, Store, StoreOptions};
 
     use super::{CloneProgress, Incoming};
     use crate::{
-        link::{LinkId, Wish},
-        stream::{Inbox, Malformed, Receiver, ReceiverOptions, Welcome},
+        link::{LinkId, Links, RefillOptions, Wish},
+        stream::{Inbox, Malformed, Receiver, ReceiverEvent, ReceiverOptions, SeenRow, Welcome},
     };
 
     const NOW: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(1) };
@@ -464,6 +464,21 @@ mod tests {
             stream.take(&receiver, &store, &speaks, NOW).unwrap().map(|claim| (claim.epoch, claim.slots.len()))
         };
         assert_eq!((claim_of(origin(2)), claim_of(origin(3))), (Some((7, 1)), None));
+    }
+
+    #[test]
+    fn report_counts_only_if_it_is_about_the_slots_that_its_sender_claims() {
+        let store = store();
+        let (mut stream, mut receiver) = stream(&store);
+        let mut links = Links::<()>::new(&store, [origin(2).region()], RefillOptions::default(), NOW.monotonic, NOW);
+        let claim = Claim { epoch: 1, slots: Arc::new(slots(&["b", "c"])) };
+        store.update_matrix(|matrix| matrix.announce(origin(2), Time::ZERO, &claim));
+        let seen: Seen = [(origin(1), NOW.wall)].into_iter().collect();
+        for (about, counts) in [(slots(&["c"]), false), (slots(&["b", "c"]), true)] {
+            let event = ReceiverEvent::Reported { origin: origin(2), row: SeenRow::new(seen.clone(), Some(&about)) };
+            stream.handle_event(&event, &mut receiver, &store, &mut links, NOW);
+            assert_eq!(store.matrix().reported(origin(2)) == Some(&seen), counts);
+        }
     }
 
     #[test]

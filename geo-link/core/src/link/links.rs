@@ -308,7 +308,7 @@ mod tests {
     use std::{collections::BTreeSet, time::Duration};
 
     use clock::{Incarnation, Now, Origin, RegionId, Time};
-    use node_protocol::slot::SlotSet;
+    use node_protocol::slot::{SlotRange, SlotSet};
     use node_store::{Claim, Store, StoreOptions};
 
     use super::{Links, LinksEvent};
@@ -432,6 +432,18 @@ mod tests {
         let links = Links::<()>::new(&store(), [region(2)], RefillOptions::default(), heartbeat, now(Duration::ZERO));
         assert_eq!(links.deaf(now(3 * heartbeat)), BTreeSet::new());
         assert_eq!(links.deaf(now(4 * heartbeat)), BTreeSet::from([region(2)]));
+    }
+
+    #[test]
+    fn lag_of_a_relayed_region_does_not_count_the_former_owner_of_its_slots() {
+        let store = store();
+        let mut links = links(&store);
+        let (former, started, later) = (hello(2, 1, 1), now(Duration::ZERO), now(10 * DEAF_AFTER));
+        admit(&mut links, &store, &former, "cut");
+        store.lock(0).advance_seen(&SlotRange::ALL, former.origin, started.wall);
+        // The new owner cannot greet. Its watermark comes through a third region.
+        store.lock(0).advance_seen(&SlotRange::ALL, hello(2, 2, 1).origin, later.wall);
+        assert_eq!(links.lag(&store, &store.seen_minima(later), region(2), started, later), Duration::ZERO);
     }
 
     #[test]

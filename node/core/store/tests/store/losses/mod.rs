@@ -3,11 +3,16 @@
 mod changes;
 mod collections;
 mod copies;
+mod evictions;
 mod expiries;
 mod fields;
 mod flushes;
 mod incarnations;
+mod lifetimes;
+mod owners;
 mod recreations;
+mod relays;
+mod removals;
 mod restamps;
 mod strangers;
 mod streams;

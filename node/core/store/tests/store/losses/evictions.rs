@@ -1,0 +1,173 @@
+//! A region that evicts a collection costs the others no member that they hold, and no reader gets a part of it.
+
+use node_store::{Asker, EvictionPolicy, Feed, Intake, Scope, Seen, Store};
+
+use super::{Link, node, run, settle, tend};
+use crate::support::{at_ms, origin, parcel::Parcel};
+
+/// Evicts a key, which has to be the only one of its stripe.
+pub(super) fn evict(store: &Store, key: &str, ms: u64) {
+    store.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    store.lock(store.stripe_of(store.address(key.as_bytes()).slot)).evict_one(at_ms(ms).wall);
+    assert_eq!(run(store, &format!("EXISTS {key}"), ms), [":0"]);
+}
+
+/// Returns the sorted members of the set `{t}k`.
+pub(super) fn members(store: &Store, ms: u64) -> Vec<String> {
+    let mut members = run(store, "SMEMBERS {t}k", ms);
+    members.sort_unstable();
+    members
+}
+
+/// Lets a region ask another one for what it lacks, and sends the answers.
+pub(super) fn ask(asking: &Store, asked: &Store, ms: u64) {
+    let mut link = Link::new(asked, asking, ms);
+    link.feed.send_again(Asker::new(at_ms(0).wall).poll(asking, asked.origin().region(), |_| true, at_ms(ms).wall));
+    link.flow(ms);
+}
+
+/// Sends all slots to another region, whatever that has seen.
+pub(super) fn send_all(from: &Store, to: &Store, ms: u64) {
+    let mut link = Link::new(from, to, ms);
+    link.feed = Feed::clone_all(from, Scope::Region(from.origin().region()), to.origin());
+    link.flow(ms);
+}
+
+#[test]
+fn set_that_its_writer_has_evicted_before_sending_a_change_is_fetched_from_a_third_region() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SADD {t}k a", 1);
+    settle(&[&us, &eu, &asia], 2);
+    run(&us, "SADD {t}k b", 5);
+    Link::new(&us, &asia, 6).flow(6);
+    evict(&us, "{t}k", 7);
+    Link::new(&us, &eu, 8).flow(8);
+    ask(&eu, &asia, 5_000);
+    assert_eq!(members(&eu, 5_000), ["a", "b"]);
+}
+
+#[test]
+fn set_that_has_arrived_stays_if_its_writer_evicts_it_before_the_next_watermark() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    settle(&[&us, &eu], 0);
+    run(&us, "SADD {t}k a b", 5);
+    // The link breaks after its first batch.
+    assert!(!Link::new(&us, &eu, 6).step(at_ms(6), 1, || {}));
+    assert_eq!(members(&eu, 6), ["a", "b"]);
+    evict(&us, "{t}k", 7);
+    Link::new(&us, &eu, 8).flow(8);
+    assert_eq!(members(&eu, 8), ["a", "b"]);
+}
+
+#[test]
+fn new_expiry_of_an_evicted_union_empties_it_in_no_region() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    // In any region but the first, the end of the former key has the same time as the write that replaces it.
+    run(&eu, "SADD {b}source a b", 1);
+    run(&eu, "SUNIONSTORE {t}k {b}source", 1);
+    settle(&[&us, &eu], 2);
+    evict(&us, "{t}k", 5);
+    run(&eu, "PEXPIRE {t}k 90000", 6);
+    Link::new(&eu, &us, 7).flow(7);
+    send_all(&us, &eu, 8);
+    assert_eq!(members(&eu, 8), ["a", "b"]);
+    ask(&us, &eu, 9);
+    assert_eq!(members(&us, 9), ["a", "b"]);
+}
+
+#[test]
+fn session_that_a_region_has_dropped_during_a_cut_stays_at_home_when_that_region_has_a_new_primary() {
+    for is_evicted in [false, true] {
+        let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+        run(&us, "SADD {t}k a b", 1);
+        run(&us, "PEXPIRE {t}k 1000", 1);
+        settle(&[&us, &eu], 2);
+        run(&us, "PEXPIRE {t}k 90000", 500);
+        if is_evicted {
+            evict(&eu, "{t}k", 600);
+        }
+        tend(&eu, 20_000);
+        eu.begin_incarnation(origin(2, 1), at_ms(20_001).wall, at_ms(20_001).wall);
+        Link::new(&us, &eu, 20_002).flow(20_002);
+        send_all(&eu, &us, 20_003);
+        assert_eq!(members(&us, 20_003), ["a", "b"], "evicted: {is_evicted}");
+    }
+}
+
+#[test]
+fn write_to_a_key_that_lacks_an_evicted_write_keeps_the_later_ones() {
+    let set = (["SADD k a", "SADD k b", "SADD k c"], "SMISMEMBER k b c", &[":1", ":1"][..]);
+    let counter = (["INCRBY k 1", "INCRBY k 10", "INCRBY k 100"], "GET k", &["110"][..]);
+    for ([evicted, later, last], read, expected) in [set, counter] {
+        let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+        settle(&[&us, &eu, &asia], 0);
+        run(&asia, evicted, 5);
+        evict(&asia, "k", 6);
+        run(&us, later, 7);
+        [&asia, &us].into_iter().for_each(|from| Link::new(from, &eu, 8).flow(8));
+        run(&eu, last, 9);
+        settle(&[&us, &eu, &asia], 10);
+        assert_eq!([&us, &eu].map(|store| run(store, read, 20)), [expected; 2]);
+    }
+}
+
+#[test]
+fn old_copy_that_arrives_again_with_a_later_report_does_not_stand_for_an_evicted_set() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    settle(&[&us, &eu], 0);
+    run(&us, "SADD {t}k a", 5);
+    let mut batch = Vec::new();
+    Link::new(&us, &eu, 6).feed.poll(&us, at_ms(6), usize::MAX, |item| batch.push_mut(Parcel::of(item)).bytes());
+    let deliver = |report: &Seen, ms| {
+        let mut intake = Intake::of_region(None).sent_by(us.origin().region());
+        batch.iter().for_each(|parcel| intake.take(&eu, &parcel.item(), report, at_ms(ms)).unwrap());
+    };
+    deliver(&Seen::new(), 6);
+    run(&eu, "SADD {t}k b", 7);
+    Link::new(&eu, &us, 8).flow(8);
+    evict(&eu, "{t}k", 9);
+    deliver(&us.seen_minima(at_ms(10)), 10);
+    assert_ne!(members(&eu, 10), ["a"]);
+}
+
+#[test]
+fn member_from_the_tick_of_a_flush_stays_if_the_flushing_region_evicts_it() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, "DEL {t}other", 1);
+    settle(&[&us, &eu], 2);
+    // At the same time, the region with the greater id is the later one.
+    us.flush(None, at_ms(5).wall);
+    run(&eu, "SADD {t}k a", 5);
+    Link::new(&eu, &us, 6).flow(6);
+    assert_eq!(members(&us, 6), ["a"]);
+    evict(&us, "{t}k", 7);
+    send_all(&us, &eu, 8);
+    assert_eq!(members(&eu, 8), ["a"]);
+}
+
+/// Returns three regions. The first has had to end a member of the third, which it had never heard before.
+fn regions_after_a_late_member() -> [Store; 3] {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&asia, "SADD {t}k late", 1);
+    run(&us, "SADD {t}k a", 2);
+    run(&us, "SREM {t}k late", 3);
+    Link::new(&us, &eu, 4).flow(4);
+    Link::new(&asia, &us, 10).flow(10);
+    [us, eu, asia]
+}
+
+#[test]
+fn region_that_has_ended_a_late_member_and_evicts_the_set_hides_it_nowhere_else() {
+    let [us, eu, _] = regions_after_a_late_member();
+    evict(&us, "{t}k", 11);
+    Link::new(&us, &eu, 12).flow(12);
+    assert_eq!(members(&eu, 12), ["a"]);
+}
+
+#[test]
+fn string_replaces_a_set_although_a_late_member_has_arrived_since() {
+    let [us, eu, asia] = regions_after_a_late_member();
+    run(&eu, "SET {t}k v", 7);
+    settle(&[&eu, &us, &asia], 11);
+    assert_eq!([&us, &eu, &asia].map(|store| run(store, "GET {t}k", 20)), [["v"]; 3]);
+}

@@ -1,0 +1,54 @@
+//! The expiry of a collection ends the members that it was meant for, and no others.
+
+use node_store::Store;
+
+use super::{
+    Link,
+    evictions::{members, send_all},
+    node, run, settle, tend,
+};
+
+/// Returns two regions after the first has emptied a set while the second gave it an expiry. The first has forgotten
+/// that, and has created the set again.
+fn regions_after_a_new_creation() -> [Store; 2] {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, "SADD {t}k old", 1);
+    settle(&[&us, &eu], 2);
+    run(&us, "SREM {t}k old", 5);
+    run(&eu, "PEXPIRE {t}k 5000", 6);
+    {
+        let mut links = [Link::new(&us, &eu, 10), Link::new(&eu, &us, 10)];
+        for ms in [10, 11] {
+            (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
+            tend(&us, ms);
+        }
+    }
+    run(&us, "SADD {t}k new", 20);
+    [us, eu]
+}
+
+#[test]
+fn set_that_is_created_again_does_not_take_the_expiry_that_another_region_still_holds() {
+    let [us, eu] = regions_after_a_new_creation();
+    send_all(&eu, &us, 21);
+    assert_eq!(run(&us, "PTTL {t}k", 21), [":-1"]);
+}
+
+#[test]
+fn region_drops_the_expiry_of_an_empty_set_when_another_one_creates_it_again() {
+    let [us, eu] = regions_after_a_new_creation();
+    Link::new(&us, &eu, 21).flow(21);
+    assert_eq!(run(&eu, "PTTL {t}k", 21), [":-1"]);
+}
+
+#[test]
+fn member_after_an_expiry_that_arrives_late_stays_while_a_third_region_is_cut_off() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SADD {t}k old", 1);
+    settle(&[&us, &eu, &asia], 2);
+    run(&eu, "PEXPIRE {t}k 10", 5);
+    run(&us, "SADD {t}k new", 50);
+    settle(&[&us, &eu], 60_000);
+    settle(&[&us, &eu, &asia], 70_000);
+    assert_eq!([&us, &eu, &asia].map(|store| members(store, 80_000)), [["new"]; 3]);
+}

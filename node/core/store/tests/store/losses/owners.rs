@@ -1,0 +1,134 @@
+//! A slot that changes its owner loses no write, and shows no part of a collection.
+
+use std::sync::Arc;
+
+use clock::Time;
+use node_protocol::slot::{Slot, SlotSet};
+use node_store::{Claim, Feed, Intake, Store, StoreOptions};
+
+use super::{
+    Link,
+    copies::move_slot,
+    evictions::{evict, members, send_all},
+    node,
+    relays::relay,
+    replica_of, run, settle,
+};
+use crate::support::{at_ms, options, origin, region};
+
+/// Returns a primary of region `id`, among regions 1 to `regions`.
+fn primary(id: u8, incarnation: u16, regions: u8) -> Store {
+    let peers = (1..=regions).filter(|peer| *peer != id).map(region).collect();
+    Store::new(&StoreOptions { origin: origin(id, incarnation), peers, ..options(2, 200) })
+}
+
+fn the_slot() -> SlotSet {
+    [Slot::of(b"t")].into_iter().collect()
+}
+
+/// Tells another region that a primary has got these slots.
+fn announce(owner: &Store, slots: SlotSet, to: &Store) {
+    let claim = Claim { epoch: 1, slots: Arc::new(slots) };
+    assert!(to.update_matrix(|matrix| matrix.announce(owner.origin(), Time::ZERO, &claim)));
+}
+
+#[test]
+fn slot_that_moves_back_does_not_serve_a_set_whose_first_members_were_evicted_meanwhile() {
+    let (first, second, eu) = (primary(1, 0, 2), primary(1, 1, 2), node(2, 2, 100));
+    run(&first, "SADD {t}k a", 1);
+    Link::new(&first, &eu, 2).flow(2);
+    move_slot(&first, &second, 3);
+    first.clear_slots(&the_slot());
+    evict(&second, "{t}k", 4);
+    run(&eu, "SADD {t}k b", 5);
+    Link::new(&eu, &second, 6).flow(6);
+    move_slot(&second, &first, 7);
+    assert_ne!(members(&first, 7), ["b"]);
+}
+
+#[test]
+fn new_owner_counts_no_refusal_for_a_set_that_the_giver_does_not_serve() {
+    let (giver, taker, eu) = (primary(1, 0, 2), primary(1, 1, 2), node(2, 2, 100));
+    taker.settings().set_tombstone_budget(0);
+    run(&eu, "SADD {t}k late", 1);
+    run(&giver, "SADD {t}k a", 2);
+    evict(&giver, "{t}k", 3);
+    move_slot(&giver, &taker, 4);
+    Link::new(&eu, &giver, 5).flow(5);
+    move_slot(&giver, &taker, 6);
+    assert_eq!([&giver, &taker].map(|store| (members(store, 6).len(), store.counters().refused_news)), [(0, 0); 2]);
+}
+
+#[test]
+fn expiry_that_a_former_owner_has_set_costs_no_other_set_of_its_slot() {
+    let (former, owner, eu) = (primary(1, 1, 2), primary(1, 0, 2), node(2, 2, 100));
+    for line in ["SADD {t}k a", "SADD {t}session s", "PEXPIRE {t}session 10"] {
+        run(&former, line, 1);
+    }
+    Link::new(&former, &eu, 2).flow(2);
+    let (feed, intake) = (Feed::of_slots(&former, SlotSet::all()), Intake::of_slots(SlotSet::all()));
+    Link { from: &former, to: &owner, feed, intake, values: 0 }.flow(2);
+    announce(&owner, SlotSet::all(), &eu);
+    settle(&[&owner, &eu], 20);
+    evict(&owner, "{t}k", 30);
+    run(&eu, "PEXPIRE {t}k 90000", 31);
+    Link::new(&eu, &owner, 32).flow(32);
+    send_all(&owner, &eu, 33);
+    assert_eq!(members(&eu, 33), ["a"]);
+}
+
+#[test]
+fn link_that_has_stopped_relaying_passes_on_the_last_write_of_a_former_owner() {
+    let [us, eu, giver] = [1, 2, 3].map(|id| node(id, 3, 100));
+    let (taker, mut rest) = (primary(3, 1, 3), SlotSet::all());
+    run(&giver, "SET {t}k v", 1);
+    move_slot(&giver, &taker, 2);
+    rest.subtract(&the_slot());
+    giver.set_owned(rest, 1);
+    taker.set_owned(the_slot(), 1);
+    announce(&taker, the_slot(), &eu);
+    let (mut inward, mut onward) = (Link::new(&giver, &eu, 3), relay(&eu, &us, &giver, 3));
+    onward.flow(3);
+    inward.flow(4);
+    // The relay ends in the middle of a backlog, with one key in each stripe.
+    run(&eu, "MSET a v b v", 5);
+    (0..2).for_each(|_| assert!(!onward.step(at_ms(6), 1, || {})));
+    assert!(onward.feed.relay(&eu, &[].into()));
+    onward.flow(7);
+    Link::new(&taker, &eu, 8).flow(8);
+    onward.flow(9);
+    assert_eq!([&eu, &us].map(|store| run(store, "GET {t}k", 9)), [["v"]; 2]);
+}
+
+#[test]
+fn group_gets_the_first_entry_of_a_new_primary_whose_clock_is_behind() {
+    let (us, former) = (node(1, 2, 100), node(2, 2, 100));
+    let heir = replica_of(&former);
+    run(&former, "XGROUP CREATE jobs all $ MKSTREAM", 1);
+    Link::new(&former, &heir, 2).flow(2);
+    settle(&[&us, &former], 10_000);
+    run(&us, "XADD jobs * job early", 10_002);
+    let take = |ms| run(&us, "XREADGROUP GROUP all ann STREAMS jobs >", ms).pop();
+    assert_eq!(take(10_003).as_deref(), Some("early"));
+    heir.begin_incarnation(origin(2, 1), at_ms(9_800).wall, at_ms(9_800).wall);
+    heir.update_matrix(|matrix| matrix.set_member(region(1), true));
+    run(&heir, "XADD jobs * job late", 9_900);
+    Link::new(&heir, &us, 10_004).flow(10_004);
+    assert_eq!(take(10_005).as_deref(), Some("late"));
+}
+
+#[test]
+fn report_covers_a_slot_that_its_giver_still_claims() {
+    let (giver, taker, eu) = (primary(1, 0, 2), primary(1, 1, 2), node(2, 2, 100));
+    giver.set_owned(SlotSet::all(), 0);
+    let mut link = Link::new(&giver, &eu, 0);
+    link.flow(1);
+    run(&giver, "SET {t}k v", 2);
+    let mut rest = SlotSet::all();
+    rest.subtract(&the_slot());
+    giver.set_owned(rest, 1);
+    announce(&taker, the_slot(), &eu);
+    link.flow(3);
+    assert_eq!(run(&eu, "EXISTS {t}k", 4), [":0"]);
+    assert!(eu.seen_minima(at_ms(4)).at(giver.origin()) < at_ms(2).wall);
+}

@@ -1,0 +1,57 @@
+//! What a region passes on for a third one arrives completely, and hides nothing that is later.
+
+use node_store::Store;
+
+use super::{
+    Link,
+    evictions::{ask, evict, members},
+    node, run, settle,
+};
+
+/// Returns a link that also carries the writes of a `third` region.
+pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {
+    let mut link = Link::new(from, to, ms);
+    assert!(link.feed.relay(from, &[third.origin().region()].into()));
+    link
+}
+
+#[test]
+fn relay_sends_all_members_of_a_change_whose_beginning_the_receiver_has() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&asia, "SADD {t}k a", 1);
+    settle(&[&us, &eu, &asia], 2);
+    run(&asia, "SADD {t}k b", 5);
+    Link::new(&asia, &us, 5).flow(5);
+    run(&asia, "SADD {t}k c", 6);
+    run(&asia, "SADD {t}k d", 7);
+    Link::new(&asia, &eu, 8).flow(8);
+    relay(&eu, &us, &asia, 9).flow(9);
+    assert_eq!(members(&us, 9), ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn string_that_a_relay_has_evicted_does_not_hide_a_later_set() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 0);
+    run(&asia, "SET {t}k v", 5);
+    Link::new(&asia, &eu, 5).flow(5);
+    evict(&eu, "{t}k", 6);
+    run(&us, "SADD {t}k a", 7);
+    relay(&eu, &us, &asia, 8).flow(8);
+    assert_eq!(members(&us, 8), ["a"]);
+}
+
+#[test]
+fn answer_with_a_write_of_a_third_region_brings_the_rest_of_its_change() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&asia, "SET {t}a old", 1);
+    settle(&[&us, &eu, &asia], 2);
+    evict(&us, "{t}a", 5);
+    run(&asia, "SET {t}b old", 6);
+    run(&eu, "PEXPIRE {t}a 90000", 6);
+    settle(&[&us, &eu, &asia], 7);
+    run(&asia, "MSET {t}a new {t}b new", 10);
+    Link::new(&asia, &eu, 11).flow(11);
+    ask(&us, &eu, 12);
+    assert_eq!(run(&us, "MGET {t}a {t}b", 12), ["new", "new"]);
+}

@@ -1,0 +1,166 @@
+//! A removal or a delete stays final if a region has to forget it before all others have seen it.
+
+use std::collections::BTreeSet;
+
+use node_store::{Store, limits::PIECE_MEMBERS};
+
+use super::{
+    Link,
+    evictions::{ask, evict, members, send_all},
+    node, replica_of, run, settle, tend,
+};
+use crate::support::{COLLIDING, at_ms};
+
+/// Makes a node forget all removals, deletes and evictions, as if it had no room for them.
+fn forget_early(store: &Store, ms: u64) {
+    store.settings().set_tombstone_budget(0);
+    tend(store, ms);
+    store.settings().set_tombstone_budget(usize::MAX);
+}
+
+/// Returns three regions that all hold the set `{t}k`, with the members `a` and `b`.
+fn regions() -> [Store; 3] {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SADD {t}k a b", 1);
+    settle(&[&us, &eu, &asia], 2);
+    [us, eu, asia]
+}
+
+#[test]
+fn set_that_was_dropped_in_doubt_does_not_return_from_a_region_that_has_missed_the_removal() {
+    let [us, eu, asia] = regions();
+    run(&us, "SREM {t}k a", 5);
+    evict(&us, "{t}k", 6);
+    forget_early(&us, 6);
+    run(&eu, "SADD {t}k c", 7);
+    Link::new(&eu, &asia, 8).flow(8);
+    Link::new(&us, &eu, 9).flow(9);
+    ask(&eu, &asia, 5_000);
+    assert_eq!(run(&eu, "SISMEMBER {t}k a", 5_000), [":0"]);
+}
+
+#[test]
+fn removal_ends_the_member_of_a_region_that_was_never_heard() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&eu, "SADD {t}k old", 1);
+    run(&us, "SADD {t}k new", 2);
+    run(&us, "SREM {t}k old", 3);
+    forget_early(&us, 4);
+    Link::new(&us, &eu, 5).flow(5);
+    assert_eq!(run(&eu, "SISMEMBER {t}k old", 5), [":0"]);
+}
+
+#[test]
+fn earlier_removal_does_not_admit_a_member_whose_later_removal_is_forgotten() {
+    let [us, eu, asia] = regions();
+    run(&us, "DEL {t}other", 4);
+    settle(&[&us, &eu, &asia], 4);
+    run(&eu, "SREM {t}k a", 5);
+    run(&asia, "SADD {t}k a", 6);
+    run(&us, "SREM {t}k a", 7);
+    forget_early(&us, 8);
+    [&us, &asia].into_iter().for_each(|from| Link::new(from, &eu, 9).flow(9));
+    assert_eq!(run(&eu, "SISMEMBER {t}k a", 9), [":0"]);
+}
+
+#[test]
+fn removal_that_is_forgotten_with_a_later_write_of_another_region_still_ends_its_member() {
+    let [us, eu, asia] = regions();
+    run(&us, "SREM {t}k a", 5);
+    Link::new(&us, &eu, 5).flow(5);
+    run(&eu, "SADD {t}k c", 6);
+    Link::new(&eu, &asia, 7).flow(7);
+    evict(&eu, "{t}k", 8);
+    forget_early(&eu, 8);
+    send_all(&eu, &asia, 9);
+    Link::new(&us, &asia, 10).flow(10);
+    assert_eq!(run(&asia, "SISMEMBER {t}k a", 10), [":0"]);
+}
+
+#[test]
+fn region_that_has_evicted_a_removal_does_not_bring_its_member_back() {
+    let [us, eu, asia] = regions();
+    run(&us, "SADD {t}k c", 5);
+    run(&eu, "SREM {t}k c", 6);
+    Link::new(&eu, &asia, 7).flow(7);
+    forget_early(&eu, 8);
+    evict(&asia, "{t}k", 8);
+    Link::new(&us, &asia, 9).flow(9);
+    send_all(&asia, &eu, 10);
+    assert_eq!(run(&eu, "SISMEMBER {t}k c", 10), [":0"]);
+}
+
+#[test]
+fn regions_agree_on_a_counter_of_which_a_third_one_has_evicted_and_forgotten_an_increment() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 0);
+    run(&asia, "INCRBY n 1", 5);
+    Link::new(&asia, &us, 5).flow(5);
+    evict(&us, "n", 6);
+    forget_early(&us, 6);
+    run(&eu, "INCRBY n 10", 7);
+    [&us, &asia].into_iter().for_each(|to| Link::new(&eu, to, 8).flow(8));
+    send_all(&us, &eu, 9);
+    settle(&[&us, &eu, &asia], 10);
+    let [here, there] = [&eu, &asia].map(|store| run(store, "GET n", 20));
+    assert!(here == there && (here == ["10"] || here == ["11"]), "{here:?} {there:?}");
+}
+
+#[test]
+fn replica_drops_a_deleted_string_although_an_older_member_of_its_key_has_arrived() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let replica = replica_of(&us);
+    settle(&[&us, &eu], 0);
+    run(&eu, "SADD k old", 3);
+    run(&us, "SET k v", 5);
+    Link::new(&us, &replica, 5).flow(5);
+    run(&us, "DEL k", 6);
+    forget_early(&us, 7);
+    Link::new(&eu, &us, 8).flow(8);
+    Link::new(&us, &replica, 9).flow(9);
+    assert_eq!([&us, &replica].map(|store| run(store, "EXISTS k", 9)), [[":0"]; 2]);
+}
+
+#[test]
+fn delete_arrives_although_a_collection_has_the_hash_of_its_key() {
+    let [string, set] = COLLIDING.each_ref().map(|key| str::from_utf8(key).unwrap());
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, &format!("SET {string} v"), 1);
+    settle(&[&us, &eu], 2);
+    run(&us, &format!("DEL {string}"), 5);
+    run(&us, &format!("SADD {set} a"), 6);
+    forget_early(&us, 7);
+    Link::new(&us, &eu, 8).flow(8);
+    assert_eq!([string, set].map(|key| run(&eu, &format!("EXISTS {key}"), 8)), [[":0"], [":1"]]);
+}
+
+#[test]
+fn delete_shows_with_the_next_write_of_its_slot_while_a_large_collection_is_still_arriving() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, "MSET {t}a old {t}b old", 1);
+    settle(&[&us, &eu], 2);
+    run(&us, "DEL {t}a", 5);
+    run(&us, "SET {t}b new", 5);
+    let many: Vec<_> = (0..3 * PIECE_MEMBERS).map(|number| number.to_string()).collect();
+    run(&us, &format!("SADD {{t}}k {}", many.join(" ")), 6);
+    forget_early(&us, 7);
+    let (mut link, mut shown) = (Link::new(&us, &eu, 8), BTreeSet::new());
+    while !link.step(at_ms(8), 1, || _ = shown.insert(run(&eu, "MGET {t}a {t}b", 8).join(" "))) {}
+    shown.remove("old old");
+    assert_eq!(Vec::from_iter(shown), ["new"]);
+}
+
+#[test]
+fn set_counts_as_dropped_in_doubt_only_if_it_has_not_expired() {
+    for (ttl_ms, dropped) in [(90_000, 1), (10, 0)] {
+        let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+        run(&us, "SADD {t}k a b", 1);
+        run(&us, &format!("PEXPIRE {{t}}k {ttl_ms}"), 1);
+        settle(&[&us, &eu], 2);
+        run(&us, "SREM {t}k a", 5);
+        forget_early(&us, 6);
+        evict(&us, "{t}k", 7);
+        Link::new(&us, &eu, 20).flow(20);
+        assert_eq!((members(&eu, 20).len(), eu.counters().dropped_in_doubt), (0, dropped), "{ttl_ms} ms");
+    }
+}
