@@ -10,7 +10,7 @@
 
 use simulation::{Broken, Region};
 
-use crate::seeds::Seeds;
+use crate::seeds::{self, Seeds};
 
 /// How many worlds of each weather one run has, unless the environment says otherwise.
 const SEEDS: u64 = 100;
@@ -186,10 +186,9 @@ fn shows(broken: Broken, weather: Weather, likely: u64) {
     let breaks = |seed| {
         let wrong = weather.region(seed, Some(broken)).run().err()?;
         // The same world must pass with the rule intact, so that the failure is due to the broken rule.
-        weather.region(seed, None).run().is_ok().then_some((seed, wrong))
+        weather.region(seed, None).run().is_ok().then_some(wrong)
     };
-    let shown = [likely].into_iter().chain(1..SEEDS_TO_SHOW).find_map(breaks);
-    let (seed, wrong) = shown.unwrap_or_else(|| panic!("{broken:?} is not detected in {SEEDS_TO_SHOW} worlds"));
+    let (seed, wrong) = seeds::detect(broken, likely, 1..SEEDS_TO_SHOW, breaks);
     let line = wrong.lines().next().unwrap_or_default();
     println!("{broken:?} is detected in world {seed}: {line}");
 }

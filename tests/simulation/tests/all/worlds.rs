@@ -286,10 +286,9 @@ fn shows(broken: Broken, only: &'static str, options: impl Fn(u64) -> WorldOptio
     let breaks = |seed| {
         let wrong = world(seed, Some(broken)).err().filter(|wrong| wrong.starts_with(only))?;
         // The same world must pass with the rule intact, so that the failure is due to the broken rule.
-        world(seed, None).is_ok().then_some((seed, wrong))
+        world(seed, None).is_ok().then_some(wrong)
     };
-    let shown = [likely].into_iter().chain(1..SEEDS_TO_SHOW).find_map(breaks);
-    let (seed, wrong) = shown.unwrap_or_else(|| panic!("{only} does not detect {broken:?} in {SEEDS_TO_SHOW} worlds"));
+    let (seed, wrong) = seeds::detect(broken, likely, 1..SEEDS_TO_SHOW, breaks);
     let lines: Vec<_> = wrong.lines().take(2).collect();
     println!("{only} detects {broken:?} in world {seed}: {}", lines.join(" "));
 }

@@ -10,7 +10,7 @@
 use node_store::Sabotage;
 
 use crate::{
-    support::seeds::{Seeds, variable},
+    support::seeds::{Seeds, detect, variable},
     world::{Broken, Summary, World},
 };
 
@@ -207,11 +207,8 @@ fn shows(broken: Broken, likely: u64) {
 
 fn shows_in(broken: Broken, likely: u64, world: impl Fn(u64, Option<Broken>) -> World) {
     let first = variable("MERIDIAN_TEST_SEED").unwrap_or(1);
-    let shown = [likely].into_iter().chain(first..first + SEEDS_TO_SHOW).find_map(|seed| {
-        let (wrong, _) = world(seed, Some(broken)).run().err()?;
-        Some((seed, wrong))
-    });
-    let (seed, wrong) = shown.unwrap_or_else(|| panic!("{broken:?} is not detected in {SEEDS_TO_SHOW} worlds"));
+    let breaks = |seed| world(seed, Some(broken)).run().err().map(|(wrong, _)| wrong);
+    let (seed, wrong) = detect(broken, likely, first..first + SEEDS_TO_SHOW, breaks);
     assert!(world(seed, None).run().is_ok(), "world {seed} fails with all rules intact, too");
     println!("{broken:?} is detected in world {seed}: {wrong}");
 }

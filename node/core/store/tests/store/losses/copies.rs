@@ -7,7 +7,7 @@ use node_store::{
     limits::RUN_KEYS_MAX,
 };
 
-use super::{Link, fill, node, read, replica_of, run, settle, tend};
+use super::{Link, fill, node, read, replica_of, run, settle, tend, the_slot};
 use crate::support::{at_ms, delete, options, origin, region, write};
 
 /// Writes keys of one slot, and then deletes as many others of it. Returns the written ones.
@@ -20,10 +20,6 @@ fn bystanders_and_deletes(store: &Store, count: usize) -> Vec<Vec<u8>> {
 
 fn missing(store: &Store, keys: &[Vec<u8>]) -> usize {
     keys.iter().filter(|key| read(store, key, 0).is_none()).count()
-}
-
-fn the_slot() -> SlotSet {
-    [Slot::of(b"t")].into_iter().collect()
 }
 
 /// Returns a second primary of region 1, which owns no slot and whose frontier is far ahead.

@@ -2,36 +2,8 @@
 
 use node_store::{Asker, EvictionPolicy, Feed, Intake, Scope, Seen, Store};
 
-use super::{Link, node, run, settle, tend};
+use super::{Link, ask, evict, members, node, run, send_all, settle, tend};
 use crate::support::{at_ms, origin, parcel::Parcel};
-
-/// Evicts a key, which has to be the only one of its stripe.
-pub(super) fn evict(store: &Store, key: &str, ms: u64) {
-    store.settings().set_policy(EvictionPolicy::AllKeysRandom);
-    store.lock(store.stripe_of(store.address(key.as_bytes()).slot)).evict_one(at_ms(ms).wall);
-    assert_eq!(run(store, &format!("EXISTS {key}"), ms), [":0"]);
-}
-
-/// Returns the sorted members of the set `{t}k`.
-pub(super) fn members(store: &Store, ms: u64) -> Vec<String> {
-    let mut members = run(store, "SMEMBERS {t}k", ms);
-    members.sort_unstable();
-    members
-}
-
-/// Lets a region ask another one for what it lacks, and sends the answers.
-pub(super) fn ask(asking: &Store, asked: &Store, ms: u64) {
-    let mut link = Link::new(asked, asking, ms);
-    link.feed.send_again(Asker::new(at_ms(0).wall).poll(asking, asked.origin().region(), |_| true, at_ms(ms).wall));
-    link.flow(ms);
-}
-
-/// Sends all slots to another region, whatever that has seen.
-pub(super) fn send_all(from: &Store, to: &Store, ms: u64) {
-    let mut link = Link::new(from, to, ms);
-    link.feed = Feed::clone_all(from, Scope::Region(from.origin().region()), to.origin());
-    link.flow(ms);
-}
 
 #[test]
 fn set_that_its_writer_has_evicted_before_sending_a_change_is_fetched_from_a_third_region() {

@@ -2,11 +2,7 @@
 
 use node_store::Store;
 
-use super::{
-    Link,
-    evictions::{members, send_all},
-    node, run, settle, tend,
-};
+use super::{Link, members, node, run, send_all, settle, settle_first, tend};
 
 /// Returns two regions after the first has emptied a set while the second gave it an expiry. The first has forgotten
 /// that, and has created the set again.
@@ -16,13 +12,7 @@ fn regions_after_a_new_creation() -> [Store; 2] {
     settle(&[&us, &eu], 2);
     run(&us, "SREM {t}k old", 5);
     run(&eu, "PEXPIRE {t}k 5000", 6);
-    {
-        let mut links = [Link::new(&us, &eu, 10), Link::new(&eu, &us, 10)];
-        for ms in [10, 11] {
-            (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
-            tend(&us, ms);
-        }
-    }
+    settle_first(&us, &eu, 10);
     run(&us, "SADD {t}k new", 20);
     [us, eu]
 }

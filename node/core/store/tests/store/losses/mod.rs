@@ -23,10 +23,11 @@ use node_protocol::{
     command_table::resolve,
     database::Database,
     resp::{ArgsBuf, Protocol, Reply},
+    slot::{Slot, SlotSet},
 };
 use node_store::{
-    Asking, Changes, Claim, Computed, Feed, FeedItem, Intake, Kind, Polled, Scope, Seen, Store, StoreOptions,
-    keyspace::Keyspace,
+    Asker, Asking, Changes, Claim, Computed, EvictionPolicy, Feed, FeedItem, Intake, Kind, Polled, Scope, Seen, Store,
+    StoreOptions, keyspace::Keyspace,
 };
 
 use crate::support::{at_ms, options, origin, parcel::Parcel, region};
@@ -103,6 +104,48 @@ fn settle(regions: &[&Store], ms: u64) {
         (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
         regions.iter().for_each(|store| tend(store, ms));
     }
+}
+
+/// Lets two regions exchange everything. Only the first one then forgets what both have seen.
+fn settle_first(us: &Store, eu: &Store, ms: u64) {
+    let mut links = [Link::new(us, eu, ms), Link::new(eu, us, ms)];
+    for ms in [ms, ms + 1] {
+        (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
+        tend(us, ms);
+    }
+}
+
+/// Evicts a key, which has to be the only one of its stripe.
+fn evict(store: &Store, key: &str, ms: u64) {
+    store.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    store.lock(store.stripe_of(store.address(key.as_bytes()).slot)).evict_one(at_ms(ms).wall);
+    assert_eq!(run(store, &format!("EXISTS {key}"), ms), [":0"]);
+}
+
+/// Returns the sorted members of the set `{t}k`.
+fn members(store: &Store, ms: u64) -> Vec<String> {
+    let mut members = run(store, "SMEMBERS {t}k", ms);
+    members.sort_unstable();
+    members
+}
+
+/// Lets a region ask another one for what it lacks, and sends the answers.
+fn ask(asking: &Store, asked: &Store, ms: u64) {
+    let mut link = Link::new(asked, asking, ms);
+    link.feed.send_again(Asker::new(at_ms(0).wall).poll(asking, asked.origin().region(), |_| true, at_ms(ms).wall));
+    link.flow(ms);
+}
+
+/// Sends all slots to another region, whatever that has seen.
+fn send_all(from: &Store, to: &Store, ms: u64) {
+    let mut link = Link::new(from, to, ms);
+    link.feed = Feed::clone_all(from, Scope::Region(from.origin().region()), to.origin());
+    link.flow(ms);
+}
+
+/// Returns the slot of the keys with the tag `{t}`.
+fn the_slot() -> SlotSet {
+    [Slot::of(b"t")].into_iter().collect()
 }
 
 /// Does the periodic work of a node.

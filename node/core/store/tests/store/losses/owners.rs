@@ -7,12 +7,7 @@ use node_protocol::slot::{Slot, SlotSet};
 use node_store::{Claim, Feed, Intake, Store, StoreOptions};
 
 use super::{
-    Link,
-    copies::move_slot,
-    evictions::{evict, members, send_all},
-    node,
-    relays::relay,
-    replica_of, run, settle,
+    Link, copies::move_slot, evict, members, node, relays::relay, replica_of, run, send_all, settle, the_slot,
 };
 use crate::support::{at_ms, options, origin, region};
 
@@ -20,10 +15,6 @@ use crate::support::{at_ms, options, origin, region};
 fn primary(id: u8, incarnation: u16, regions: u8) -> Store {
     let peers = (1..=regions).filter(|peer| *peer != id).map(region).collect();
     Store::new(&StoreOptions { origin: origin(id, incarnation), peers, ..options(2, 200) })
-}
-
-fn the_slot() -> SlotSet {
-    [Slot::of(b"t")].into_iter().collect()
 }
 
 /// Tells another region that a primary has got these slots.

@@ -4,17 +4,8 @@
 use node_protocol::slot::SlotSet;
 use node_store::Store;
 
-use super::{Link, node, replica_of, run, settle, tend};
+use super::{Link, node, replica_of, run, settle, settle_first, tend};
 use crate::support::{at_ms, origin};
-
-/// Lets two regions exchange everything. Only the first one then forgets what both have seen.
-fn settle_first(us: &Store, eu: &Store, ms: u64) {
-    let mut links = [Link::new(us, eu, ms), Link::new(eu, us, ms)];
-    for ms in [ms, ms + 1] {
-        (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
-        tend(us, ms);
-    }
-}
 
 /// Creates the key after a removal, and sends each change on its own. So the creation is no whole copy.
 fn create_again(from: &Store, to: &Store, lines: &[&str], ms: u64) {

@@ -2,11 +2,7 @@
 
 use node_store::Store;
 
-use super::{
-    Link,
-    evictions::{ask, evict, members},
-    node, run, settle,
-};
+use super::{Link, ask, evict, members, node, run, settle};
 
 /// Returns a link that also carries the writes of a `third` region.
 pub(super) fn relay<'s>(from: &'s Store, to: &'s Store, third: &Store, ms: u64) -> Link<'s> {

@@ -4,11 +4,7 @@ use std::collections::BTreeSet;
 
 use node_store::{Store, limits::PIECE_MEMBERS};
 
-use super::{
-    Link,
-    evictions::{ask, evict, members, send_all},
-    node, replica_of, run, settle, tend,
-};
+use super::{Link, ask, evict, members, node, replica_of, run, send_all, settle, tend};
 use crate::support::{COLLIDING, at_ms};
 
 /// Makes a node forget all removals, deletes and evictions, as if it had no room for them.

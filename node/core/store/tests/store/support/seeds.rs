@@ -10,9 +10,12 @@
 
 use std::{
     env,
+    fmt::Debug,
     hash::{BuildHasher, RandomState},
     io::{self, Write},
+    ops::Range,
     str::FromStr,
+    thread,
 };
 
 /// The default for the first seed.
@@ -20,7 +23,7 @@ const FIRST: u64 = 1;
 /// The value of `MERIDIAN_TEST_SEED` that asks for new seeds.
 const ASKS_FOR_NEW: &str = "new";
 /// The range of new seeds: above the fixed ones, and short enough to type.
-const NEW: std::ops::Range<u64> = 1_000_000..1_000_000_000;
+const NEW: Range<u64> = 1_000_000..1_000_000_000;
 
 /// A quick run takes one of this many seeds.
 const SAMPLE: usize = 10;
@@ -72,6 +75,24 @@ impl Seeds {
     pub(crate) fn all(&self) -> impl Iterator<Item = u64> {
         self.kept.iter().copied().chain(self.first..self.first + self.count)
     }
+}
+
+/// Returns the first world that detects a broken rule, and what it found. It tries `likely`, the seed that the test
+/// names, and then `others`. That search is slow, so it asks for the test to be updated.
+pub(crate) fn detect(
+    rule: impl Debug,
+    likely: u64,
+    others: Range<u64>,
+    detects: impl Fn(u64) -> Option<String>,
+) -> (u64, String) {
+    let count = others.end - others.start;
+    let found = [likely].into_iter().chain(others).find_map(|seed| Some((seed, detects(seed)?)));
+    let (seed, wrong) = found.unwrap_or_else(|| panic!("{rule:?} is not detected in {count} worlds"));
+    if seed != likely {
+        let test = thread::current().name().unwrap_or_default().to_owned();
+        let _ = writeln!(io::stderr(), "{test} had to search: replace its seed {likely} with {seed}");
+    }
+    (seed, wrong)
 }
 
 /// Returns a number from the environment.
