@@ -21,6 +21,7 @@ fn flush_of_the_new_version_ends_no_other_database_in_the_first_release() {
 }
 
 #[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn flush_of_the_previous_release_ends_no_other_database_in_the_new_version() {
     with_released_lab(Release::Previous, &of_one_node(&REGIONS), |lab, builds| {
         builds.new.replace(&mut lab.regions[1])?;
