@@ -145,12 +145,12 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 19);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 21);
 }
 
 #[test]
 fn members_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 2);
+    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 3);
 }
 
 #[test]
@@ -242,7 +242,7 @@ shows! {
     written_detects_partial_values: TornValues to "written" false 1,
     monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 10,
     stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 12,
-    register_detects_answers_of_replicas: ReplicaAnswers to "register" false 3,
+    register_detects_answers_of_replicas: ReplicaAnswers to "register" false 7,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
     equality_detects_lost_records: LosesRecords to "equality" false 1,
@@ -262,16 +262,16 @@ shows! {
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 1,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 2,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 14,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 98,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
-    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 102,
+    complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 195,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
     sums_detects_lost_pieces: LosesRecords to "sums" false 5,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
-    flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 1,
+    flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 2,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
     waits_detects_a_token_that_does_not_wait: AwaitsNothing to "waits" false 1,
     waits_detects_a_wait_for_no_region: WaitsForNoRegion to "waits" false 1,

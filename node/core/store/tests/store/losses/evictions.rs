@@ -1,6 +1,6 @@
 //! A region that evicts a collection costs the others no member that they hold, and no reader gets a part of it.
 
-use node_store::{Asker, EvictionPolicy, Feed, Intake, Scope, Seen, Store};
+use node_store::{Intake, Seen, Store};
 
 use super::{Link, ask, evict, members, node, run, send_all, settle, tend};
 use crate::support::{at_ms, origin, parcel::Parcel};

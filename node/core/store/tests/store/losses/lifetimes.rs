@@ -2,7 +2,7 @@
 
 use node_store::Store;
 
-use super::{Link, members, node, run, send_all, settle, settle_first, tend};
+use super::{Link, members, node, run, send_all, settle, settle_first};
 
 /// Returns two regions after the first has emptied a set while the second gave it an expiry. The first has forgotten
 /// that, and has created the set again.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clock::Time;
-use node_protocol::slot::{Slot, SlotSet};
+use node_protocol::slot::SlotSet;
 use node_store::{Claim, Feed, Intake, Store, StoreOptions};
 
 use super::{
