@@ -25,25 +25,9 @@ pub fn meridian() -> Result<&'static Path> {
     built.as_deref().map_err(|error| anyhow!("{error}"))
 }
 
-/// A profile of Cargo that is made for tests.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Profile {
-    pub(crate) name: &'static str,
-    /// Its folder in the build folder.
-    pub(crate) folder: &'static str,
-}
-
-impl Profile {
-    pub(crate) const DEV: Self = Self { name: "dev", folder: "debug" };
-    const FULL: Self = Self { name: "full", folder: "full" };
-
-    /// Returns the profile of the running test; `None` for any other profile, such as that of a bench.
-    pub(crate) fn of_test() -> Result<Option<Self>> {
-        // Tests run from BUILD/FOLDER/deps.
-        let test = env::current_exe()?;
-        let is_running = |profile: &Self| test.ancestors().nth(2).is_some_and(|path| path.ends_with(profile.folder));
-        Ok([Self::DEV, Self::FULL].into_iter().find(is_running))
-    }
+/// Returns whether this is a test, as opposed to a bench. Tests run from BUILD/debug/deps.
+fn is_test() -> Result<bool> {
+    Ok(env::current_exe()?.ancestors().nth(2).is_some_and(|path| path.ends_with("debug")))
 }
 
 fn build() -> Result<PathBuf> {
@@ -53,10 +37,7 @@ fn build() -> Result<PathBuf> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
     // With the whole workspace and a test selected, cargo chooses the same features as `cargo test --workspace`, and so
     // finds everything already built. Benches get the program that users build.
-    let selection: &[&str] = match Profile::of_test()? {
-        Some(profile) => &["--workspace", "--test=program", "--profile", profile.name],
-        None => &["--release"],
-    };
+    let selection: &[&str] = if is_test()? { &["--workspace", "--test=program"] } else { &["--release"] };
     let build = escargot::CargoBuild::new().manifest_path(manifest).args(selection).bin("meridian");
     let run = variables_of_test()
         .fold(build, escargot::CargoBuild::env_remove)

@@ -61,7 +61,7 @@ pub use prometheus::{Alert, Prometheus};
 pub use region::{Gateway, Region};
 pub use released::{Build, Builds, with_released_lab};
 pub use releases::Release;
-pub use seed::Seed;
+pub use seed::{Seed, sample};
 pub use verified::{Differing, Said, Verified, verify};
 pub use wait::{DEADLINE, meanwhile, until};
 pub use wan::Wan;

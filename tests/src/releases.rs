@@ -19,10 +19,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use toml::Table;
 
-use crate::{
-    binary::{Profile, variables_of_test},
-    note,
-};
+use crate::{binary::variables_of_test, note};
 
 /// The environment variable with the path of the previous release's program.
 const BINARY: &str = "MERIDIAN_RELEASED_BINARY";
@@ -104,17 +101,16 @@ impl Release {
         fs::write(sources.join("clock/tests/empty.rs"), "//! Empty.\n")?;
         let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.args(["build", "--locked", "--quiet", "--workspace", "--bin=meridian", "--test=empty"]);
-        let profile = Profile::of_test()?.unwrap_or(Profile::DEV);
-        command.args(["--profile", profile.name, "--target-dir=target"]);
+        command.arg("--target-dir=target");
         command.current_dir(sources).env("CARGO_INCREMENTAL", "0");
         variables_of_test().for_each(|name| _ = command.env_remove(name));
-        // Only the version tells the release's packages from those under test. Tests run from BUILD/FOLDER/deps.
+        // Only the version tells the release's packages from those under test. Tests run from BUILD/debug/deps.
         if self.version() != env!("CARGO_PKG_VERSION") {
             let test = env::current_exe()?;
             command.env("CARGO_BUILD_BUILD_DIR", test.ancestors().nth(3).context("the test is in no build folder")?);
         }
         finish(&mut command)?;
-        Ok(sources.join("target").join(profile.folder).join("meridian"))
+        Ok(sources.join("target/debug/meridian"))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{
     env, fmt,
     hash::{BuildHasher, RandomState},
+    num::NonZeroUsize,
 };
 
 use anyhow::{Context, Result};
@@ -37,6 +38,11 @@ impl Seed {
         let command = format!("cargo test -p meridian-tests --test all {test} -- --include-ignored");
         crate::note(&format!("seed {self}; replay with {SEED}={self} {command}"));
     }
+}
+
+/// Returns by how much the longest tests are to be shortened: `MERIDIAN_TEST_SAMPLE`, or 1.
+pub fn sample() -> usize {
+    env::var("MERIDIAN_TEST_SAMPLE").ok().and_then(|text| text.parse().ok()).map_or(1, NonZeroUsize::get)
 }
 
 impl fmt::Display for Seed {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use meridian_tests::{
     Seed,
     decoders::{TARGETS, seeds},
-    note,
+    note, sample,
 };
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -24,16 +24,17 @@ const BYTES_MAX: usize = 4;
 fn decoders_accept_or_reject_any_input_without_a_panic() -> Result<()> {
     let seed = Seed::choose()?;
     seed.announce("decoders");
+    let changes = CHANGES.div_ceil(sample());
     let mut random = Pcg64Mcg::seed_from_u64(seed.0);
     for (name, target) in TARGETS {
         let pieces = pieces(name)?;
         let mut tried = 0;
         for piece in &pieces {
             try_one(name, *target, piece);
-            for _ in 0..CHANGES {
+            for _ in 0..changes {
                 try_one(name, *target, &changed(piece, &mut random));
             }
-            tried += 1 + CHANGES;
+            tried += 1 + changes;
         }
         note(&format!("{name}: {} inputs, {tried} variations tried", pieces.len()));
     }

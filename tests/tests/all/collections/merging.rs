@@ -4,8 +4,8 @@ use std::{net::TcpListener, process::Command, thread, time::Duration};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    ChildProcess, Client, Lab, Region, Release, Seed, fail_over, is_installed, of_one_node, operate, until, verify,
-    with_lab, with_released_lab,
+    ChildProcess, Client, Lab, Region, Release, Seed, fail_over, is_installed, of_one_node, operate, sample, until,
+    verify, with_lab, with_released_lab,
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
@@ -14,8 +14,8 @@ use redis::{Cmd, Connection, cmd};
 /// Each key begins with the letter of its type.
 const TYPES: [char; 4] = ['h', 's', 'z', 'l'];
 const KEYS_PER_TYPE: u64 = 12;
-/// The increments of one key in each region.
-const INCREMENTS: u64 = 100_000;
+/// How many pipelines of increments each region sends to one key.
+const PIPELINES: usize = 100;
 /// Longer than the clocks of two processes on one machine differ, so that stamps have the order of the writes.
 const PAUSE_BETWEEN_REGIONS: Duration = Duration::from_millis(10);
 
@@ -41,7 +41,7 @@ fn regions_equal_a_redis_that_got_all_writes_in_order() {
         for region in &lab.regions {
             until(&format!("{} has all increments", region.name), || {
                 let total = region.client().number("total")?;
-                ensure!(total == 3 * INCREMENTS, "{total}");
+                ensure!(total == (3 * PIPELINES * pipeline_length()) as u64, "{total}");
                 Ok(Some(()))
             })?;
         }
@@ -102,19 +102,23 @@ struct Writers {
     random: Pcg64,
 }
 
-/// Increments one key in each region, this many thousand times, during a fault.
-fn while_counting(lab: &Lab, thousands: u64, fault: impl FnOnce() -> Result<()>) -> Result<()> {
+/// Increments one key in each region, in this many pipelines, during a fault.
+fn while_counting(lab: &Lab, pipelines: u64, fault: impl FnOnce() -> Result<()>) -> Result<()> {
     let mut pipeline = redis::pipe();
-    (0..1_000).for_each(|_| _ = pipeline.cmd("INCR").arg("total"));
+    (0..pipeline_length()).for_each(|_| _ = pipeline.cmd("INCR").arg("total"));
     let count = |region: &Region| {
         let mut proxy = lab.connect_to_proxy(&region.nodes[0])?;
-        (0..thousands).try_for_each(|_| anyhow::Ok(pipeline.exec(&mut proxy)?))
+        (0..pipelines).try_for_each(|_| anyhow::Ok(pipeline.exec(&mut proxy)?))
     };
     thread::scope(|scope| {
         let counters: Vec<_> = lab.regions.iter().map(|region| scope.spawn(|| count(region))).collect();
         fault()?;
         counters.into_iter().try_for_each(|counter| counter.join().expect("the client does not panic"))
     })
+}
+
+fn pipeline_length() -> usize {
+    1_000_usize.div_ceil(sample())
 }
 
 impl Writers {

@@ -29,6 +29,9 @@
 //! - INCRBYFLOAT gets numbers that the 80-bit floats of Redis print without rounding noise (see `number.rs`).
 
 mod requests;
+#[allow(dead_code, reason = "simulations use the rest")]
+#[path = "../../../store/tests/store/support/seeds.rs"]
+mod seeds;
 mod server;
 mod syntax;
 
@@ -108,9 +111,8 @@ fn compare_sequences(redis: Option<Redis>, commands: &[&'static str]) {
     let seed = std::env::var(SEED_VARIABLE).map_or(SEED, |seed| seed.parse().expect("a seed is a number"));
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
-    let sample = if std::env::args().any(|argument| argument == "--include-ignored") { 1 } else { 10 };
     let config = ProptestConfig {
-        cases: SEQUENCES_PER_COMMAND * commands.len() as u32 / sample,
+        cases: SEQUENCES_PER_COMMAND * commands.len() as u32 / seeds::sample(),
         failure_persistence: None,
         ..ProptestConfig::default()
     };

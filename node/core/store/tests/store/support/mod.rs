@@ -75,6 +75,5 @@ pub(crate) fn held(store: &Store, key: &[u8]) -> Option<(Stamp, Vec<u8>, Option<
 
 /// Returns the settings of a property with long cases. A quick run tries a tenth of them.
 pub(crate) fn sampled() -> ProptestConfig {
-    let all = ProptestConfig::default();
-    ProptestConfig { cases: if seeds::is_full_run() { all.cases } else { all.cases.div_ceil(10) }, ..all }
+    ProptestConfig::with_cases(seeds::variable("PROPTEST_CASES").unwrap_or(256_u32.div_ceil(seeds::sample())))
 }

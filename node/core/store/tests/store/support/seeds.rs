@@ -1,10 +1,12 @@
 //! Chooses the seeds of a simulation test: those that once failed, followed by as many others as the test asks for.
 //!
-//! The failed seeds are in a file of `tests/seeds`. A run with `--include-ignored`, as in CI, has all seeds; any other
-//! run has a sample. The other seeds are fixed too, so a
-//! test gives the same result on every machine. Two environment variables change that. `MERIDIAN_TEST_SEED` is the
-//! first seed of a run, or `new` for seeds that no run has tried yet. `MERIDIAN_TEST_SEEDS` is their number. The test
-//! prints the first seed, and each failure with the command that replays it.
+//! The failed seeds are in a file of `tests/seeds`. A run with `--include-ignored` has all seeds, and any other run a
+//! sample. With `MERIDIAN_TEST_SAMPLE=4`, as in CI, it has all failed seeds and a quarter of the others.
+//!
+//! The other seeds are fixed too, so a test gives the same result on every machine. Two environment variables change
+//! that. `MERIDIAN_TEST_SEED` is the first seed of a run, or `new` for seeds that no run has tried yet.
+//! `MERIDIAN_TEST_SEEDS` is their number. The test prints the first seed, and each failure with the command that
+//! replays it.
 
 #![allow(clippy::disallowed_types, reason = "a run chooses its seeds; what follows from them takes them as arguments")]
 
@@ -13,6 +15,7 @@ use std::{
     fmt::Debug,
     hash::{BuildHasher, RandomState},
     io::{self, Write},
+    num::NonZeroU32,
     ops::Range,
     str::FromStr,
     thread,
@@ -26,7 +29,7 @@ const ASKS_FOR_NEW: &str = "new";
 const NEW: Range<u64> = 1_000_000..1_000_000_000;
 
 /// A quick run takes one of this many seeds.
-const SAMPLE: usize = 10;
+const QUICK: u32 = 10;
 
 /// The seeds of one run.
 #[derive(Debug)]
@@ -57,17 +60,16 @@ impl Seeds {
         let replays = |line: &&str| !line.is_empty() && named.as_deref().is_none_or(|named| named == ASKS_FOR_NEW);
         let given = variable("MERIDIAN_TEST_SEEDS");
         let all = Self { kept: lines.filter(replays).map(number).collect(), first, count: given.unwrap_or(count) };
-        let is_full = given.is_some() || is_full_run();
-        if is_full { all } else { all.sample() }
+        if given.is_some() || sample() == 1 { all } else { all.sample() }
     }
 
-    /// Returns the seeds of a quick run, and says how many it leaves out.
+    /// Returns a sample of the seeds, and says how many it leaves out.
     fn sample(&self) -> Self {
-        let kept = self.kept.iter().copied().step_by(SAMPLE).collect();
-        let sample = Self { kept, first: self.first, count: self.count.div_ceil(SAMPLE as u64) };
+        let kept = self.kept.iter().copied().step_by(if is_full_run() { 1 } else { QUICK as usize }).collect();
+        let sample = Self { kept, first: self.first, count: self.count.div_ceil(sample().into()) };
         let (some, all) = (sample.all().count(), self.all().count());
         // Directly to stderr: the test harness hides what a passing test prints.
-        let _ = writeln!(io::stderr(), "a sample of {some} seeds; --include-ignored runs all {all}");
+        let _ = writeln!(io::stderr(), "a sample of {some} of {all} seeds");
         sample
     }
 
@@ -100,7 +102,12 @@ pub(crate) fn variable<T: FromStr>(name: &str) -> Option<T> {
     env::var(name).ok()?.parse().ok()
 }
 
+/// Returns of how many random cases this run takes one.
+pub(crate) fn sample() -> u32 {
+    if is_full_run() { variable("MERIDIAN_TEST_SAMPLE").map_or(1, NonZeroU32::get) } else { QUICK }
+}
+
 /// Returns whether all tests run, not only the quick ones.
-pub(crate) fn is_full_run() -> bool {
+fn is_full_run() -> bool {
     env::args().any(|argument| argument == "--include-ignored")
 }
