@@ -106,7 +106,15 @@ impl Stripe {
         let knowledge =
             Knowledge { stripe: self, slot: at.slot, sender, arrived, unknown, only_inherits, is_concerned, is_absent };
         let was_lacking = found.is_some() && collection.head.is_lacking();
+        let gone = collection.head.gone;
         let mut merged = collection.merge(content, &knowledge);
+        // The source has forgotten a removal, and older writes may still come: a third region adds a member, the source
+        // removes it and forgets that, and the member arrives here. So the floor has to count for that region.
+        // Until all regions were heard, one of them may be a stranger.
+        let is_early = |gone: Time| (Time::ZERO.next()..gone).contains(&self.arrived(at.slot));
+        if is_concerned && collection.head.gone > gone && is_early(collection.head.gone.time) {
+            self.note_purged(at.slot, false);
+        }
         // Copies of this node have been told of the lack.
         merged.is_regained |= was_lacking && !collection.head.is_lacking();
         // They may also have dropped it at its former expiry, and cannot ask for it.

@@ -47,10 +47,20 @@ fn removal_ends_the_member_of_a_region_that_was_never_heard() {
 }
 
 #[test]
+fn forgotten_removal_ends_a_late_member_in_a_region_that_has_forgotten_nothing_itself() {
+    let [us, eu, asia] = regions();
+    run(&asia, "SADD {t}k c", 6);
+    run(&us, "SREM {t}k c", 7);
+    forget_early(&us, 8);
+    [&us, &asia].into_iter().for_each(|from| Link::new(from, &eu, 9).flow(9));
+    assert_eq!(run(&eu, "SISMEMBER {t}k c", 9), [":0"]);
+    settle(&[&us, &eu, &asia], 10);
+    assert_eq!([&us, &eu, &asia].map(|store| run(store, "SISMEMBER {t}k c", 20)), [[":0"]; 3]);
+}
+
+#[test]
 fn earlier_removal_does_not_admit_a_member_whose_later_removal_is_forgotten() {
     let [us, eu, asia] = regions();
-    run(&us, "DEL {t}other", 4);
-    settle(&[&us, &eu, &asia], 4);
     run(&eu, "SREM {t}k a", 5);
     run(&asia, "SADD {t}k a", 6);
     run(&us, "SREM {t}k a", 7);
