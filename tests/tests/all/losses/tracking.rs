@@ -31,8 +31,9 @@ fn expiry_that_a_client_comes_across_is_not_its_own_change() -> Result<()> {
         let replies = (0..4).map(|_| Ok(reader.receive()?.1)).collect::<Result<Vec<_>>>()?;
         ensure!(replies[3] == "*2 +OK $1 1");
         until_expired(&mut writer)?;
-        reader.ask(request)?;
-        ensure!(invalidations(&mut reader)? == ["k"], "{mode}: {request}");
+        // If the node's sweep comes across the key first, its message precedes the reply.
+        let keys = [invalidations_before(&mut reader, request)?, invalidations(&mut reader)?].concat();
+        ensure!(keys == ["k"], "{mode}: {request}: {keys:?}");
     }
     Ok(())
 }
@@ -65,13 +66,16 @@ fn until_expired(client: &mut Wire) -> Result<()> {
 
 /// Returns the keys of the invalidations that were made so far.
 fn invalidations(reader: &mut Wire) -> Result<Vec<String>> {
-    let mut keys = Vec::new();
     // A message may follow the reply to the next request, but not that to the one after it.
-    for _ in 0..2 {
-        reader.send(&["PING"])?;
-        while let (Value::Push(_), text) = reader.receive()? {
-            keys.extend(text.rsplit(' ').next().map(str::to_owned));
-        }
+    Ok([invalidations_before(reader, "PING")?, invalidations_before(reader, "PING")?].concat())
+}
+
+/// Sends a request, and returns the keys of the invalidations that arrive before its reply.
+fn invalidations_before(reader: &mut Wire, request: &str) -> Result<Vec<String>> {
+    let mut keys = Vec::new();
+    reader.send(&[request])?;
+    while let (Value::Push(_), text) = reader.receive()? {
+        keys.extend(text.rsplit(' ').next().map(str::to_owned));
     }
     Ok(keys)
 }
