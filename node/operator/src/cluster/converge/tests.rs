@@ -162,8 +162,8 @@ proptest! {
         let mut world = World::new(12);
         for (shards, lost) in history {
             world.converge(&wanted(shards, size));
-            // The volumes of nodes that have left are deleted.
-            for index in (shards * size..12).chain([lost]) {
+            // The volumes of nodes that have left are deleted. One more node is lost, unless it has the only map.
+            for index in (shards * size..12).chain((shards * size > 1).then_some(lost)) {
                 world.lose(index);
             }
             world.converge(&wanted(shards, size));
