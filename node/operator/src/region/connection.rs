@@ -161,7 +161,7 @@ impl Dialler {
         Self { user, passwords, tls, traffic: Arc::default() }
     }
 
-    /// As [`dial`](Self::dial), for a caller that speaks the protocol itself.
+    /// Connects to a node, for a caller that speaks the protocol itself.
     ///
     /// # Errors
     /// [`AskError`]
