@@ -201,7 +201,7 @@ fn run_all(is_stormy: bool) {
         "{} of {} bystanders were judged, and most of them in {thorough} of {worlds} worlds",
         bystanders.0, bystanders.1
     );
-    assert!(worlds < SEEDS || thorough * 2 > worlds, "too many bystanders are excused");
+    assert!(seeds.are_few(SEEDS) || thorough * 2 > worlds, "too many bystanders are excused");
 }
 
 fn strained(seed: u64) -> WorldOptions {

@@ -51,11 +51,11 @@ fn no_value_ever_comes_back_and_regions_agree_at_rest() {
         winners += summary.winners;
         misses += summary.misses;
     }
-    let Seeds { first, count, .. } = seeds;
+    let first = seeds.first;
     println!(
         "{worlds} worlds, new ones from seed {first}: {pristine} pristine, {lossy} lossy, {misses} misses of {winners}"
     );
-    assert!(count < SEEDS || pristine > 0 && lossy > 0, "the worlds do not exercise every check");
+    assert!(seeds.are_few(SEEDS) || pristine > 0 && lossy > 0, "the worlds do not exercise every check");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn thousands_of_incarnations_are_forgotten_and_their_numbers_used_again() {
     }
     println!("{worlds} worlds that restart, new ones from seed {}: {incarnations} incarnations", seeds.first);
     assert!(
-        seeds.count < SEEDS_THAT_RESTART || incarnations > 10 * worlds,
+        seeds.are_few(SEEDS_THAT_RESTART) || incarnations > 10 * worlds,
         "regions rarely started another incarnation"
     );
 }
@@ -120,12 +120,12 @@ fn a_region_comes_back_from_the_future_and_takes_nothing_with_it() {
         lossy += u64::from(summary.lossy);
         restamped += summary.restamped;
     }
-    let Seeds { first, count, .. } = seeds;
+    let first = seeds.first;
     println!(
         "{worlds} worlds that drift, new ones from seed {first}: {pristine} pristine, {lossy} lossy, {restamped} \
          records restamped"
     );
-    assert!(count < SEEDS_THAT_DRIFT || restamped > 0, "no record was ever stamped in the future");
+    assert!(seeds.are_few(SEEDS_THAT_DRIFT) || restamped > 0, "no record was ever stamped in the future");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn regions_serve_the_latest_life_with_its_latest_expiry_or_nothing() {
     let seeds = Seeds::choose(ONCE_FAILED_EXPIRIES, SEEDS_WITH_EXPIRIES);
     let summaries = seeds.all().map(|seed| judge(World::with_expiries, seed, "the_latest_life"));
     let served: usize = summaries.map(|summary| summary.winners - summary.misses).sum();
-    assert!(seeds.count < SEEDS_WITH_EXPIRIES || served as u64 > seeds.count, "only {served} keys are served at rest");
+    assert!(seeds.are_few(SEEDS_WITH_EXPIRIES) || served as u64 > seeds.count, "only {served} keys are served at rest");
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn judge_members(once_failed: &str, world: fn(u64, Option<Broken>) -> World, tes
     let sum = |of: fn(&Summary) -> usize| summaries.iter().map(of).sum::<usize>();
     let (pristine, winners, misses) = (sum(|it| it.pristine.into()), sum(|it| it.winners), sum(|it| it.misses));
     println!("{} worlds from seed {}: {pristine} pristine, {misses} misses of {winners}", summaries.len(), seeds.first);
-    assert!(seeds.count < SEEDS_WITH_COLLECTIONS || pristine > 0 && misses < winners / 2);
+    assert!(seeds.are_few(SEEDS_WITH_COLLECTIONS) || pristine > 0 && misses < winners / 2);
 }
 
 /// Runs a world with all rules intact. `test` selects the test that replays it.

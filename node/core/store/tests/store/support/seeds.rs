@@ -73,6 +73,11 @@ impl Seeds {
         sample
     }
 
+    /// Returns whether the run has too few of `all` seeds to say what the worlds exercise. The quarter of CI is enough.
+    pub(crate) const fn are_few(&self, all: u64) -> bool {
+        self.count < all.div_ceil(4)
+    }
+
     /// Returns all seeds of the run.
     pub(crate) fn all(&self) -> impl Iterator<Item = u64> {
         self.kept.iter().copied().chain(self.first..self.first + self.count)
