@@ -26,6 +26,7 @@ mod fills;
 pub(super) mod flush;
 mod forget;
 mod incarnations;
+mod knowledge;
 pub(super) mod lacks;
 mod large;
 mod lookup;
@@ -60,8 +61,8 @@ pub use self::{
 pub(super) use self::{
     events::Glance,
     expire::LATE_EXTENSION_MAX,
+    knowledge::Sender,
     lacks::LackKey,
-    pieces::Sender,
     restamp::horizon,
     walk::{News, Stretch},
     whole::{Kept, Source, Whole, WholeEnd},

@@ -1,0 +1,222 @@
+//! What a stripe knows about a slot and about the sender of a piece: the answers to the questions of a merge.
+
+use clock::{Incarnation, Origin, RegionId, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::{Source, Stripe};
+use crate::{
+    collection::{Head, Verdict, Witness},
+    progress::{Seen, all_of},
+    records::{Sabotage, bit},
+};
+
+/// Where a piece comes from.
+#[derive(Clone, Copy)]
+pub(crate) struct Sender<'a> {
+    pub(crate) source: Source,
+    /// Its region, if that is another one.
+    pub(crate) region: Option<RegionId>,
+    /// What it has seen of the slot, if it has said so.
+    pub(crate) seen: Option<&'a Seen>,
+    /// The [birth](Stripe::overlapped_birth) of an origin that it only seems to have seen.
+    pub(crate) overlapped_birth: Option<Time>,
+    /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
+    pub(crate) row: &'a Seen,
+}
+
+/// What a stripe knows about a slot, and about the sender of a piece.
+#[derive(Clone, Copy)]
+pub(super) struct Knowledge<'a> {
+    pub(super) stripe: &'a Stripe,
+    pub(super) slot: Slot,
+    pub(super) sender: Sender<'a>,
+    /// The time up to which the sender has seen all regions.
+    pub(super) arrived: Time,
+    /// The peers that the sender did not know then, with one bit for each id.
+    pub(super) unknown: u64,
+    /// Whether the sender's region has forgotten nothing in the slot itself.
+    pub(super) only_inherits: bool,
+    /// Whether what it has forgotten there may have ended writes of this region.
+    pub(super) is_concerned: bool,
+    /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
+    pub(super) is_absent: bool,
+}
+
+impl Knowledge<'_> {
+    fn is_real(origin: Origin) -> bool {
+        origin.incarnation() != Incarnation::UNBORN
+    }
+
+    /// Returns whether the source has passed a stamp only by the last watermark of its origin's predecessor. The first
+    /// stamps of an origin may lie under that.
+    fn is_overlapped(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let passes = |seen: &Seen| seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to);
+        self.sender.seen.is_some_and(|seen| !Self::has_had(seen, stamp) && passes(seen))
+            && !Self::has_passed_successor(&self.stripe.seen.of(self.slot), stamp)
+    }
+
+    /// As [`is_overlapped`](Self::is_overlapped), for the receiver and a write of another region.
+    fn has_missed(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let here = self.stripe.seen.of(self.slot);
+        // The stamp of an expiry may lie after the last write of its origin, which the origin's own region knows.
+        let is_after_last = |seen: &Seen| {
+            self.sender.region == Some(origin.region()) && seen.listed(origin).is_some_and(|last| last < time)
+        };
+        origin.region() != self.stripe.hlc.origin().region()
+            && !self.sender.seen.is_some_and(is_after_last)
+            && !Self::has_had(&here, stamp)
+            && here.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to)
+    }
+
+    /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
+    /// the successor has passed it before it was returned.
+    fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && to < time);
+        let lacks = |seen: &Seen| ends_before(seen) && Self::has_passed_successor(seen, stamp);
+        self.sender.source == Source::Region
+            && self.sender.seen.is_some_and(lacks)
+            && self.stripe.has_seen_by_name(self.slot, stamp)
+    }
+
+    /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
+    fn has_had(seen: &Seen, stamp: Stamp) -> bool {
+        stamp.time <= seen.at(stamp.origin) || Self::has_passed_successor(seen, stamp)
+    }
+
+    fn has_passed_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
+        let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
+        seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && is_later(other) && time <= to)
+    }
+
+    fn are_siblings(other: Origin, origin: Origin) -> bool {
+        other.region() == origin.region() && Self::is_real(other)
+    }
+}
+
+impl Witness for Knowledge<'_> {
+    fn breaks(&self, rule: Sabotage) -> bool {
+        self.stripe.settings.is_sabotaged(rule)
+    }
+
+    fn is_copy(&self) -> bool {
+        self.sender.source == Source::Original
+    }
+
+    fn is_settled(&self, stamp: Stamp) -> bool {
+        stamp.time <= self.stripe.settings.frontier()
+    }
+
+    fn has_seen(&self, stamp: Stamp) -> bool {
+        // A slot that moves back here has been dropped, with the writes of this origin.
+        if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
+    }
+
+    fn has_seen_by_name(&self, stamp: Stamp) -> bool {
+        stamp.origin == self.stripe.hlc.origin() || self.stripe.has_seen_by_name(self.slot, stamp)
+    }
+
+    fn is_only_at_source(&self, stamp: Stamp) -> bool {
+        let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
+        is_only_peer && stamp.origin.region() == self.stripe.hlc.origin().region()
+    }
+
+    fn has_passed(&self, Stamp { time, origin }: Stamp) -> bool {
+        let (stripe, region) = (self.stripe, origin.region());
+        let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;
+        is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
+    }
+
+    fn has_all_until(&self, time: Time) -> bool {
+        time <= self.stripe.arrived(self.slot)
+    }
+
+    fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
+        let has_arrived = time <= self.arrived && self.unknown & bit(origin.region()) == 0;
+        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp) && !self.is_returned(stamp)
+    }
+
+    fn source_knows(&self, last @ Stamp { time: until, .. }: Stamp) -> bool {
+        let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
+        if self.sender.source == Source::Replica && until > stripe.birth {
+            // A former primary's watermark says nothing about the deletes of its successor.
+            return false;
+        }
+        if self.is_overlapped(last) || self.sender.overlapped_birth.is_some_and(|birth| birth < until) {
+            return false;
+        }
+        let reached = |origin| {
+            let of_others = stripe.seen.at(slot, origin).max(stripe.heard.at(slot, origin));
+            Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
+        };
+        let origins = stripe.seen.origins().chain(stripe.heard.origins()).chain([own]);
+        // The slot has forgotten nothing of a region that has joined since.
+        let is_stranger = |origin| {
+            until == stripe.floor(slot).time && stripe.floor_for(slot, Stamp { time: until, origin }) == Stamp::ZERO
+        };
+        // The first stamps of an origin may lie under the last watermark of its predecessor. So for what was
+        // forgotten early, it is not enough that the source has seen a whole region.
+        let is_early = |time| stripe.floor_counts_for_all(slot) && time > stripe.settings.frontier();
+        let is_known = |stamp: Stamp| {
+            self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
+                || !is_early(stamp.time) && self.source_has_seen(stamp)
+        };
+        let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
+        until <= self.arrived && !is_early(until)
+            || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
+            || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
+    }
+
+    fn is_behind(&self, until: Time) -> bool {
+        let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
+        let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
+        // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
+        let is_ahead = |(origin, time): (Origin, Time)| {
+            let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
+            let reached = reached.fold(here.at(origin), Time::max);
+            // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
+            let is_sender = Some(origin.region()) == self.sender.region;
+            let may_be_forgotten = if is_sender { !self.only_inherits } else { reached > Time::ZERO || !has_met };
+            origin.region() != own && reached < time.min(until) && may_be_forgotten
+        };
+        match self.sender.seen {
+            Some(seen) => seen.iter().any(is_ahead),
+            None => self.is_copy() && self.stripe.arrived(self.slot) < until,
+        }
+    }
+
+    fn doubts(&self, gone: Stamp) -> bool {
+        let own = self.stripe.hlc.origin().region();
+        // What a stranger has forgotten says nothing about the writes of this region.
+        let knows_region = |seen: &Seen| {
+            seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
+        };
+        let is_behind = || self.is_behind(gone.time) || !self.only_inherits && self.has_missed(gone);
+        // It has seen this region by now, but may have forgotten a stamp from the future before that.
+        let was_stranger = !self.is_concerned && self.sender.region == Some(gone.origin.region());
+        self.sender.seen.map_or(self.is_copy(), |seen| is_behind() && knows_region(seen) && !was_stranger)
+    }
+
+    fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
+        self.stripe.are_concurrent(self.slot, held, sent, self.sender.row)
+    }
+
+    fn floor_if_repeated(&self, sent: &Head) -> Stamp {
+        let Self { stripe, slot, sender, .. } = *self;
+        let is_repeated = sender.source == Source::Region
+            && sender.seen.is_none()
+            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_seen_by_name(slot, stamp));
+        if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
+    }
+
+    fn judge_old(&self, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
+        let is_stranger = !self.stripe.floor_counts_for(self.slot, stamp.origin.region());
+        if is_stranger || can_vouch && self.source_knows(floor) {
+            Verdict::Accepted
+        } else if self.sender.source == Source::Replica {
+            Verdict::Lost
+        } else {
+            Verdict::Unknown
+        }
+    }
+}
