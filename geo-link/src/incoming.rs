@@ -272,6 +272,7 @@ impl Link<'_> {
         let is_cloning = || self.region.links(|links| links.is_cloning(link.id));
         let state = match wish {
             _ if receiver.is_held() => InState::Held,
+            _ if self.stream.is_full() => InState::Full,
             Wish::Later => InState::Waiting,
             Wish::Clone | Wish::Again if is_cloning() => InState::Cloning,
             Wish::Clone | Wish::Again | Wish::Resume => InState::Streaming,
@@ -283,6 +284,12 @@ impl Link<'_> {
         let before = self.shown.replace((state, clone, differ));
         if before != self.shown {
             link.peer.show(link.id, state, clone, differ);
+        }
+        if (state == InState::Full) != before.is_some_and(|(was, ..)| was == InState::Full) {
+            link.span.in_scope(|| match state {
+                InState::Full => tracing::warn!("memory is full: the peer's additions wait until there is room"),
+                _ => tracing::info!("the peer's additions arrive again"),
+            });
         }
         if differ && before.is_none_or(|(.., differed)| !differed) {
             link.span.in_scope(|| tracing::warn!("the peer has other rules for key prefixes: the narrower ones apply"));

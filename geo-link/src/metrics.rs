@@ -72,6 +72,7 @@ pub(crate) fn publish(own: &str, links: &LinksStatus) {
         pause(&link.from, own, &link.paused);
         set(names::LINK_UP, is(link.up));
         set(names::LINK_HELD, is(link.state == InState::Held));
+        set(names::LINK_FULL, is(link.state == InState::Full));
         set(names::REPLICATION_LAG_SECONDS, link.lag_seconds);
         set(names::PREFIXES_DIFFER, is(link.prefixes_differ));
         set(names::SLOTS_DIFFERING, link.slots_differing as f64);

@@ -23,6 +23,8 @@ pub const LINK_CONNECTS_TOTAL: &str = "meridian_link_connects_total";
 pub const LINK_PAUSED_TIMESTAMP_SECONDS: &str = "meridian_link_paused_timestamp_seconds";
 /// Gauge, at the receiver: 1 while a batch is held because it lies too far ahead of the local clock.
 pub const LINK_HELD: &str = "meridian_link_held";
+/// Gauge, at the receiver: 1 while additions wait because its memory is full.
+pub const LINK_FULL: &str = "meridian_link_full";
 /// Gauge, at the receiver: slots whose data differs from that of the region `from`, and already did one interval
 /// before, while neither side has changed.
 pub const SLOTS_DIFFERING: &str = "meridian_slots_differing";

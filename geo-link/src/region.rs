@@ -486,10 +486,11 @@ impl PeerState {
         let clone = clones.reduce(|one, other| CloneProgress { slots: one.slots + other.slots, of: one.of + other.of });
         let rank = |state: &InState| match state {
             InState::Held => 0,
-            InState::Cloning => 1,
-            InState::Waiting => 2,
-            InState::Streaming => 3,
-            InState::Down | InState::Paused => 4,
+            InState::Full => 1,
+            InState::Cloning => 2,
+            InState::Waiting => 3,
+            InState::Streaming => 4,
+            InState::Down | InState::Paused => 5,
         };
         let state = states().min_by_key(rank).unwrap_or_default();
         self.update_in(|status| {

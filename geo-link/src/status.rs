@@ -131,6 +131,8 @@ pub enum InState {
     Streaming,
     /// A batch lies too far ahead of the local clock.
     Held,
+    /// Memory is full, so the peer's additions wait. Its removals arrive.
+    Full,
     /// An operator has paused the link.
     Paused,
 }

@@ -9,7 +9,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use node_protocol::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 /// The latest version of the protocol that this build speaks.
-pub const PROTOCOL_VERSION: u16 = 5;
+pub const PROTOCOL_VERSION: u16 = 6;
 
 /// The oldest version that this build speaks: that of the first release. Peers that speak an older one are refused.
 pub const PROTOCOL_VERSION_MIN: u16 = 3;
@@ -26,6 +26,13 @@ pub const MESSAGES_SINCE: u16 = 5;
 
 /// The first version whose batches carry fragments.
 pub const FRAGMENTS_SINCE: u16 = 5;
+
+/// The first version with the traces of what was forgotten early, and with remainders of collections.
+pub const TRACES_SINCE: u16 = 6;
+
+/// How long a full node waits at least before it asks again for the additions that it has passed over. The sender then
+/// sends all of them, although only some may fit.
+pub const ADDITIONS_RETRY: Duration = Duration::from_secs(1);
 
 /// On a link, small records overtake a value of this many bytes or more. A shorter one takes 50 ms at 10 Mbit/s.
 pub const LARGE_ITEM_BYTES: usize = 64 * 1024;

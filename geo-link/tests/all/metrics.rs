@@ -27,6 +27,7 @@ fn links_are_measured_at_both_ends() {
         "meridian_link_bytes_total{from=\"north\",to=\"south\",kind=\"wire\"} ",
         "meridian_link_records_total{from=\"north\",to=\"south\",outcome=\"applied\"} 2",
         "meridian_link_connects_total{from=\"north\",to=\"south\"} 1",
+        "meridian_link_full{from=\"north\",to=\"south\"} 0",
         "meridian_link_held{from=\"north\",to=\"south\"} 0",
         "meridian_clock_offset_seconds{peer=\"south\"} ",
     ];

@@ -18,7 +18,7 @@
 
 use std::{fmt, io};
 
-use geo_link_core::limits::{PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use geo_link_core::limits::{DATABASES_SINCE, PARTS_SINCE, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Channel;
@@ -48,8 +48,10 @@ impl Version {
     pub(super) const INSPECT: Self = Self(7);
     /// Knows [`Request::Users`](node_cluster::control::Request::Users).
     pub(super) const USERS: Self = Self(7);
+    /// Reads feeds with traces.
+    const TRACES: Self = Self(8);
     /// The version of this build.
-    pub const OWN: Self = Self::INSPECT;
+    pub const OWN: Self = Self::TRACES;
 
     /// Returns the latest version of the protocol between regions that such a node can read; feeds use this protocol,
     /// too. A receiver does not refuse a later version: it accepts the greeting, and ends the connection at the first
@@ -58,6 +60,7 @@ impl Version {
         match self {
             Self::FIRST => PROTOCOL_VERSION_MIN,
             _ if self.0 < Self::DATABASES.0 => PARTS_SINCE,
+            _ if self.0 < Self::TRACES.0 => DATABASES_SINCE,
             _ => PROTOCOL_VERSION,
         }
     }

@@ -7,7 +7,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 pub const PARTS: usize = 8;
 
 pub(crate) const MAGIC: &[u8; 17] = b"MERIDIAN-SNAPSHOT";
-pub(crate) const VERSION: u16 = 1;
+/// The version that is written. Version 1 is read, too: its batches only lack some kinds of items.
+pub(crate) const VERSION: u16 = 2;
 
 /// The kinds of blocks that belong to no part.
 pub(crate) const HEADER: u8 = 0xfe;

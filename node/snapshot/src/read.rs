@@ -28,7 +28,7 @@ pub enum ReadError {
     #[error("it is not a snapshot of Meridian")]
     NotASnapshot,
     /// A later version has written it.
-    #[error("it has version {0}, and this build reads version {VERSION}")]
+    #[error("it has version {0}, and this build reads the versions up to {VERSION}")]
     Version(u16),
     /// The file is shorter than its blocks.
     #[error("it is cut short in the block at byte {0}")]
@@ -87,7 +87,7 @@ impl<R: Read> Reader<R> {
             return Err(ReadError::NotASnapshot);
         }
         let version = u16::from_le_bytes(reader.take(0)?);
-        if version != VERSION {
+        if !(1..=VERSION).contains(&version) {
             return Err(ReadError::Version(version));
         }
         let block = reader.take_block(HEADER_BYTES_MAX)?;
@@ -197,6 +197,7 @@ impl Loader {
         }
         changes.end(store, take)?;
         drop(changes);
+        self.intake.end_batch(store, now).map_err(|HeapFull| ReadError::HeapFull)?;
         self.unpacker.recycle(batch);
         Ok(())
     }

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The version of the link protocol whose batches a file has. Another one needs another version of the file.
-const BATCH_VERSION: u16 = 5;
+const BATCH_VERSION: u16 = 6;
 
 /// The size of a frame's length and kind, which a block does not need.
 const FRAME_HEAD_BYTES: usize = 5;

@@ -80,7 +80,7 @@ pub(super) fn doctor(call: Context<'_, '_, '_>) -> Done {
     } else if resident > FRAGMENTATION_NOTED_FROM && resident > total / 100 * (100 + FRAGMENTATION_NOTED_PERCENT) {
         "The process holds much more memory than it uses, as happens after many deletes or a change of value sizes. \
          It is given back step by step; MEMORY PURGE gives it back at once.\n"
-    } else if settings.tombstone_bytes() > settings.tombstone_budget() / 10 * 9 {
+    } else if settings.tombstone_bytes() > settings.tombstone_bytes_max() / 10 * 9 {
         "The budget for tombstones is nearly used up: a region has been disconnected for long, or lags. Soon the \
          oldest will be forgotten early, which can cause misses but never wrong answers.\n"
     } else {

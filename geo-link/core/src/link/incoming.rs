@@ -9,6 +9,10 @@
 //! slots have moved ([`owned_slots_changed`](Incoming::owned_slots_changed)), nothing more is applied; the stream ends,
 //! and a new one begins. The gateway may not know of the move yet, so the welcome leaves out the slots that it sends
 //! here in vain.
+//!
+//! # A full store
+//! A store that may evict nothing [passes over additions](Intake::is_behind). Once it has room, and the sender has sent
+//! everything else, it welcomes the sender again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,6 +22,7 @@ use node_store::{Asker, Claim, FeedItem, HeapFull, Intake, Matrix, OutcomeCounts
 use serde::Serialize;
 
 use crate::{
+    limits::ADDITIONS_RETRY,
     link::{LinkId, Links, Wish, check_own, entitlement::of_known_regions},
     stream::{Applied, Lack, Malformed, Receiver, ReceiverEvent},
 };
@@ -33,6 +38,10 @@ pub struct Incoming {
     /// Asks for lacking values, once the sender has sent everything else since the last welcome.
     asker: Option<Asker>,
     has_caught_up: bool,
+    /// When the sender was last welcomed, in monotonic time.
+    welcomed: Duration,
+    /// Whether additions were passed over before that, and have not all arrived since.
+    was_behind: bool,
     /// The outcomes that [`take_tally`](Self::take_tally) has returned since the last welcome.
     counted: OutcomeCounts,
     /// The admitted stream.
@@ -83,6 +92,11 @@ impl Incoming {
     /// Returns whether the sender has other rules about what leaves a region than this node.
     pub fn prefixes_differ(&self, store: &Store) -> bool {
         self.intake.prefixes_differ(store)
+    }
+
+    /// Returns whether additions of the sender wait because the store is full.
+    pub fn is_full(&self) -> bool {
+        self.was_behind || self.intake.is_behind()
     }
 
     /// Returns the progress since the last welcome.
@@ -173,6 +187,7 @@ impl Incoming {
         }
         let Some(admitted) = &self.admitted else { return };
         (self.owned, self.asker, self.has_caught_up) = (store.owned(), None, false);
+        (self.welcomed, self.was_behind) = (now.monotonic, self.is_full());
         let about = self.about();
         let speaks = &admitted.slots;
         let of = about.as_ref().map_or(speaks.len(), |about| about.intersection(speaks).len());
@@ -256,13 +271,13 @@ impl Incoming {
     /// Notes that all items of a batch were applied.
     pub fn applied<E>(&mut self, applied: Applied, store: &Store, links: &mut Links<E>) {
         if let Some(id) = self.id().filter(|_| applied.has_watermark) {
-            self.has_caught_up = true;
+            (self.has_caught_up, self.was_behind) = (true, false);
             links.watermark(store, id);
         }
     }
 
     /// At each heartbeat, tells the sender what was seen here, which regions are not heard and which values are
-    /// lacking, and records when the sender was last heard.
+    /// lacking, and records when the sender was last heard. Asks for the additions that wait, if there is room.
     pub fn tell_row<E>(&mut self, receiver: &mut Receiver, store: &Store, links: &mut Links<E>, now: Now) {
         let Some(id) = self.id().filter(|_| self.rowed.is_none_or(|at| now.monotonic >= at + links.heartbeat())) else {
             return;
@@ -271,6 +286,10 @@ impl Incoming {
         receiver.set_row(links.row(store, now).seen);
         links.hear(id.region(), receiver.heard(now));
         receiver.set_deaf(links.deaf(now));
+        let may_retry = self.has_caught_up && now.monotonic >= self.welcomed + ADDITIONS_RETRY;
+        if self.intake.is_behind() && may_retry && store.has_room_for_additions() {
+            self.welcome(receiver, store, now);
+        }
         if let Some(slots) =
             store.matrix().spoken_for(id.origin).filter(|_| self.has_caught_up && receiver.takes_lacks())
         {

@@ -20,6 +20,7 @@ use crate::{
 #[derive(Clone, Debug)]
 enum Owned {
     Record { key: Vec<u8>, stamp: Stamp, state: OwnedState },
+    Traces(Slot, Vec<u8>),
     Other(FeedItem<'static>),
 }
 
@@ -41,6 +42,7 @@ impl Owned {
                 };
                 FeedItem::Record { slot: Slot::of(key), record: Record { key, stamp: *stamp, state } }
             }
+            Self::Traces(slot, bytes) => FeedItem::SlotTraces { slot: *slot, bytes },
             Self::Other(item) => item.clone(),
         }
     }
@@ -120,7 +122,9 @@ fn items() -> impl Strategy<Value = Owned> {
             }
         ),
     ];
-    prop_oneof![3 => record, 1 => other.prop_map(Owned::Other)]
+    let traces = (slots(), stamps(), proptest::collection::vec(1..128_u8, 1..40))
+        .prop_map(|(slot, untraced, numbers)| Owned::Traces(slot, [&[0][..], &untraced.to_bytes(), &numbers].concat()));
+    prop_oneof![30 => record, 10 => other.prop_map(Owned::Other), 1 => traces]
 }
 
 fn envelope() -> Envelope {
@@ -181,7 +185,7 @@ proptest! {
                 seen.iter().map(|(_, time)| time).collect()
             }
             FeedItem::Watermark { time, .. } => vec![time],
-            FeedItem::SlotBegin { .. } | FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Owed { .. } => Vec::new(),
+            FeedItem::SlotBegin { .. } | FeedItem::SlotTraces { .. } | FeedItem::Speaks { .. } | FeedItem::Prefixes { .. } | FeedItem::Owed { .. } => Vec::new(),
         }).collect();
         if let (Some(first), Some(last)) = (times.iter().min(), times.iter().max()) {
             prop_assert_eq!(range, TimeRange { first: *first, last: *last });

@@ -428,6 +428,7 @@ impl Receiver {
             FeedItem::Flush { .. }
             | FeedItem::SlotSeen { .. }
             | FeedItem::SlotForgotten { .. }
+            | FeedItem::SlotTraces { .. }
             | FeedItem::Speaks { .. } => {}
         }
         Ok(())

@@ -48,7 +48,7 @@ use node_store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 use crate::{
     limits::{
         BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT,
-        MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, WAITING_SHARE,
+        MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, TRACES_SINCE, WAITING_SHARE,
     },
     stream::{
         Ack, Audit, BodyWriter, Echo, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel,
@@ -401,7 +401,8 @@ impl Sender {
         feed.set_vocabulary(match self.version {
             ..PARTS_SINCE => Vocabulary::Records,
             PARTS_SINCE..DATABASES_SINCE => Vocabulary::Parts,
-            DATABASES_SINCE.. => Vocabulary::All,
+            DATABASES_SINCE..TRACES_SINCE => Vocabulary::Collections,
+            TRACES_SINCE.. => Vocabulary::All,
         });
         if now.monotonic >= self.orphans_queued + ORPHANS_INTERVAL {
             self.orphans_queued = now.monotonic;

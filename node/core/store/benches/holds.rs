@@ -182,7 +182,9 @@ impl Run {
                 feed.poll(&self.store, now, FEED_BYTES_PER_HOLD, |item| batch.push_mut(Parcel::of(item)).bytes());
             // Other batches take a hold for each slot.
             if batch.len() > 1
-                && batch.iter().all(|parcel| matches!(parcel, Parcel::Piece { .. } | Parcel::SlotSeen { .. }))
+                && batch
+                    .iter()
+                    .all(|parcel| matches!(parcel.item(), FeedItem::Piece { .. } | FeedItem::SlotSeen { .. }))
             {
                 self.holds.entry("send").or_default().push(began.elapsed());
             }

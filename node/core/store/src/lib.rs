@@ -71,14 +71,14 @@ pub use self::{
     events::{Class, Classes, Event, Events, UnknownClass},
     eviction::{Access, Eviction, PastUse},
     feed::{
-        Feed, FeedItem, Polled, Scope, Vocabulary,
+        Feed, FeedItem, OwnedItem, Polled, Scope, Vocabulary,
         asker::Asker,
         changes::Changes,
         intake::{Intake, OutcomeCounts},
     },
     memory::{BufferedValue, Census, Counters, HeapFull, LogPosition, Share},
     node::{OutOfMemory, ParseTokenError, Reached, Store, StoreOptions, StripeGuard, Token, Wait},
-    progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable},
+    progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable, are_traces},
     records::{
         Address, Change, Clash, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,
         Prefixes, Reach, Record, Rule, Sabotage, State, Terms, Version, merge, merge_part, merge_where_partial,

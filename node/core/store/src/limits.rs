@@ -228,8 +228,28 @@ pub const SHARES_MAX: usize = 256;
 /// The most origins whose latest writes a collection names. Policy: the key's floor stands for the oldest.
 pub const COLLECTION_ORIGINS_MAX: usize = 96;
 
-/// What a removed member counts for in the budget of tombstones, in bytes.
-pub const REMOVED_MEMBER_BYTES: usize = 32;
+/// What a removed member of a large collection counts for in the budget of tombstones, in bytes, beside its name.
+pub const REMOVED_MEMBER_BYTES: usize = 16;
+
+/// When the budget of tombstones is full, tombstones may still take one part in this many, and removed members as much.
+/// The rest is for traces. Policy: the oldest shrink to traces, and the largest traces get less exact.
+pub const BUDGET_SHARES: usize = 8;
+
+/// Traces may take this many bytes under any budget, unless that is more than a quarter of the memory limit. It is
+/// enough for a few in each slot.
+pub const TRACE_BYTES_MIN: usize = 1024 * 1024;
+
+/// Removals of this age or less may still be on their way. They are forgotten early only if they fill the whole budget.
+pub const REMOVAL_SPARED: Duration = Duration::from_secs(5);
+
+/// Traces of up to this many bytes are sent again with each step of a scan in which they have changed. Policy: larger
+/// ones are sent again at its end. Until the sender's region has heard of a member that it had removed meanwhile, the
+/// receiver keeps that member.
+pub const RETOLD_TRACE_BYTES_MAX: usize = 16 * 1024;
+
+/// The most bytes of items that wait for the rest of a replacement. Policy: from [`RUN_BYTES_MAX`] on, other keys do not
+/// wait. Beyond this limit the replaced key is a miss until it is complete.
+pub const STAGED_ITEM_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The longest value that an expired field keeps until it is forgotten, in bytes. Another region may still add to it.
 ///
@@ -254,5 +274,6 @@ pub const OLDER_NODE_MEMORY: Duration = Duration::from_secs(10);
 /// How long the pieces of a copy are kept for the next one. Policy: they are dropped, and the copy begins again.
 pub const COPY_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// A node asks for a collection that it has dropped only if one part in this many of its memory is free.
-pub const REGAINING_SHARE: usize = 10;
+/// A node that may evict nothing takes additions of other regions until it exceeds its limit by one part in this many.
+/// Policy: they wait in their region until half of that margin is free again.
+pub const FULL_MARGIN_SHARE: usize = 16;

@@ -17,7 +17,7 @@ use super::{
     memory::News,
     records::{Sabotage, bit},
 };
-use crate::limits::{OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES};
+use crate::limits::{BUDGET_SHARES, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN};
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,6 +115,9 @@ pub struct Settings {
     exchanged: AtomicU64,
     pub(super) used_bytes: AtomicUsize,
     pub(super) tombstone_bytes: AtomicUsize,
+    /// The parts of that which removed members and traces take.
+    pub(super) removal_bytes: AtomicUsize,
+    pub(super) trace_bytes: AtomicUsize,
     /// How many slots may hold values that a flush has ended.
     pub(super) sweeping: AtomicUsize,
     /// How many keys are noted whose values this node lacks.
@@ -123,10 +126,9 @@ pub struct Settings {
     is_leaving: AtomicBool,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
-    /// The regions that cannot hold collections, with one bit for each id.
-    older_regions: AtomicU64,
-    /// Until when a node of this region counts that cannot hold them.
-    older_node_until: AtomicU64,
+    /// The consumers that cannot hold collections, and those that know no remainders.
+    pub(super) without_collections: Older,
+    pub(super) without_remainders: Older,
     /// The other regions, with one bit for each id.
     peers: AtomicU64,
     /// Whether there are other regions, or ever were. One that was removed may return with what it has.
@@ -162,12 +164,14 @@ impl Default for Settings {
             exchanged: AtomicU64::new(0),
             used_bytes: AtomicUsize::new(0),
             tombstone_bytes: AtomicUsize::new(0),
+            removal_bytes: AtomicUsize::new(0),
+            trace_bytes: AtomicUsize::new(0),
             sweeping: AtomicUsize::new(0),
             lacking: AtomicUsize::new(0),
             is_leaving: AtomicBool::new(false),
             keeps_expired: AtomicBool::new(false),
-            older_regions: AtomicU64::new(0),
-            older_node_until: AtomicU64::new(0),
+            without_collections: Older::default(),
+            without_remainders: Older::default(),
             peers: AtomicU64::new(0),
             has_known_peers: AtomicBool::new(false),
             former_peers: AtomicU64::new(0),
@@ -180,25 +184,45 @@ impl Default for Settings {
     }
 }
 
+/// The consumers of feeds that are too old for something.
+#[derive(Debug, Default)]
+pub(super) struct Older {
+    /// Other regions, with one bit for each id.
+    regions: AtomicU64,
+    /// Until when a node of this region counts.
+    node_until: AtomicU64,
+}
+
+impl Older {
+    /// Notes whether the consumer of a feed is too old. It is another region, or else a node of this one.
+    pub(super) fn note(&self, region: Option<RegionId>, is_older: bool, now: Time) {
+        match region.map(bit) {
+            Some(bit) if is_older != (self.regions.load(Relaxed) & bit != 0) => {
+                _ = self
+                    .regions
+                    .fetch_update(Relaxed, Relaxed, |all| Some(if is_older { all | bit } else { all & !bit }));
+            }
+            None if is_older => self.node_until.store(now.after(OLDER_NODE_MEMORY).ntp64(), Relaxed),
+            _ => {}
+        }
+    }
+
+    fn are_gone(&self, peers: u64, now: Time) -> bool {
+        self.regions.load(Relaxed) & peers == 0 && self.node_until.load(Relaxed) <= now.ntp64()
+    }
+}
+
 impl Settings {
     /// Returns whether clients may create collections. They may not while an older node could get one: it could not
     /// hold it, and would still count it as seen.
     pub(super) fn takes_collections(&self, now: Time) -> bool {
-        self.older_regions.load(Relaxed) & self.peers() == 0 && self.older_node_until.load(Relaxed) <= now.ntp64()
+        self.without_collections.are_gone(self.peers(), now)
     }
 
-    /// Notes whether the consumer of a feed is too old for collections. It is another region, or else a node of this
-    /// one.
-    pub(super) fn note_consumer(&self, region: Option<RegionId>, is_older: bool, now: Time) {
-        match region.map(bit) {
-            Some(bit) if is_older != (self.older_regions.load(Relaxed) & bit != 0) => {
-                _ = self
-                    .older_regions
-                    .fetch_update(Relaxed, Relaxed, |all| Some(if is_older { all | bit } else { all & !bit }));
-            }
-            None if is_older => self.older_node_until.store(now.after(OLDER_NODE_MEMORY).ntp64(), Relaxed),
-            _ => {}
-        }
+    /// Returns whether a write to a collection that was dropped here may leave its older members to other regions. An
+    /// older node would end them.
+    pub(super) fn takes_remainders(&self, now: Time) -> bool {
+        self.without_remainders.are_gone(self.peers(), now) && !self.is_sabotaged(Sabotage::EndsDropped)
     }
 
     /// Returns the memory limit in bytes; zero means no limit.
@@ -331,6 +355,30 @@ impl Settings {
         self.tombstone_budget.load(Relaxed)
     }
 
+    /// Returns the budget that applies: at most half of the memory limit.
+    pub fn tombstone_bytes_max(&self) -> usize {
+        self.tombstone_budget().min(self.max_memory().wrapping_sub(1) / 2)
+    }
+
+    /// Returns whether the oldest tombstones and markers have to be forgotten early.
+    pub(super) fn has_too_many_graves(&self) -> bool {
+        let (all, most) = (self.tombstone_bytes(), self.tombstone_bytes_max());
+        let others = || self.removal_bytes.load(Relaxed) + self.trace_bytes.load(Relaxed);
+        all > most && all.saturating_sub(others()) > most / BUDGET_SHARES
+    }
+
+    /// Returns whether the oldest removed members have to be forgotten early, and whether even recent ones have to.
+    pub(super) fn has_too_many_removals(&self) -> (bool, bool) {
+        let (removals, most) = (self.removal_bytes.load(Relaxed), self.tombstone_bytes_max());
+        (self.tombstone_bytes() > most && removals > most / BUDGET_SHARES, removals > most)
+    }
+
+    /// Returns how many bytes traces may use.
+    pub(super) fn trace_bytes_max(&self) -> usize {
+        let least = TRACE_BYTES_MIN.min(self.max_memory().wrapping_sub(1) / 4);
+        (self.tombstone_bytes_max() / BUDGET_SHARES * (BUDGET_SHARES - 2)).max(least)
+    }
+
     /// Sets the budget for tombstones and markers, in bytes.
     pub fn set_tombstone_budget(&self, bytes: usize) {
         self.tombstone_budget.store(bytes, Relaxed);
@@ -449,7 +497,7 @@ impl Settings {
         self.used_bytes.load(Relaxed)
     }
 
-    /// Returns the bytes that tombstones and markers use.
+    /// Returns the bytes that tombstones, markers, removed members and traces use.
     pub fn tombstone_bytes(&self) -> usize {
         self.tombstone_bytes.load(Relaxed)
     }

@@ -112,6 +112,8 @@ impl Sink for Feeding<'_> {
     }
 
     fn applied(&mut self, applied: Applied) {
+        // A delete makes room, so the heap takes it.
+        _ = self.inflow.intake.end_batch(&self.shared.store, self.shared.now());
         let copy = applied.has_watermark.then(|| self.inflow.handle_watermark(&self.shared.store, self.shared));
         if let Some((primary, until)) = self.primary.filter(|_| applied.has_watermark) {
             self.shared.progress.lock().record_watermark(primary.incarnation(), until);

@@ -292,12 +292,13 @@ impl Region {
             inflow.intake.take_change(&process.store, change, saw, now).map(|()| process.view_after(change, now))
         };
         for parcel in parcels {
-            if !(loses && matches!(parcel, Parcel::Record { .. }) && self.random.random_ratio(1, 10)) {
+            if !(loses && matches!(parcel.item(), FeedItem::Record { .. }) && self.random.random_ratio(1, 10)) {
                 changes.add(&process.store, parcel.item(), &mut take).expect("the heap has room");
             }
         }
         changes.end(&process.store, take).expect("the heap has room");
-        if parcels.iter().any(|parcel| matches!(parcel, Parcel::Watermark { .. })) {
+        inflow.intake.end_batch(&process.store, now).expect("the heap has room");
+        if parcels.iter().any(|parcel| matches!(parcel.item(), FeedItem::Watermark { .. })) {
             inflow.handle_watermark(&process.store, host!(process));
         }
         process.sinks.insert(connection, Sink { from, inflow });

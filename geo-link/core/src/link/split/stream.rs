@@ -429,6 +429,7 @@ impl Split {
                 | FeedItem::SlotBegin { slot, .. }
                 | FeedItem::SlotSeen { slot, .. }
                 | FeedItem::SlotForgotten { slot, .. }
+                | FeedItem::SlotTraces { slot, .. }
                 | FeedItem::SlotEnd { slot, .. } => {
                     if let Some(place) = self.arranged.index_of(*slot) {
                         self.branches[place].push(&item);

@@ -25,7 +25,8 @@
 //!
 //! A fill and a piece of a collection use the columns of a value, a bid those of a tombstone. Parts, fills, bids and
 //! checksums of prefixes are items of version 4 of the protocol; pieces, flushes of one database, and what a sender has
-//! seen or forgotten, are items of version 5. A feed creates none that its peer does not know.
+//! seen or forgotten, are items of version 5. The traces of a slot are of version 6, and take the place of a value. A feed
+//! creates no item that its peer does not know.
 //!
 //! A record's slot is not sent: it is computed from the key, so no sender can put a key into the wrong slot.
 //!
@@ -69,6 +70,9 @@ pub enum BodyError {
     /// A piece of a collection that is malformed.
     #[error("malformed piece of a collection")]
     Piece,
+    /// The traces of a slot are malformed.
+    #[error("malformed traces")]
+    Traces,
     /// The stamps do not match the range in the envelope.
     #[error("stamps outside the range of the envelope")]
     Range,
@@ -118,12 +122,13 @@ mod kind {
     pub(super) const OWED: u8 = 19;
     pub(super) const PIECE: u8 = 20;
     pub(super) const LACK: u8 = 21;
-    pub(super) const LAST: u8 = LACK;
+    pub(super) const TRACES: u8 = 22;
+    pub(super) const LAST: u8 = TRACES;
     /// Set if the item's origin differs from that of the stamp before.
     pub(super) const NEW_ORIGIN: u8 = 0x80;
 
     pub(super) const fn has_stamp(kind: u8) -> bool {
-        !matches!(kind, BEGIN | BEGIN_WHOLE | END | SPEAKS | PREFIXES | SEEN | FORGOTTEN | OWED)
+        !matches!(kind, BEGIN | BEGIN_WHOLE | END | SPEAKS | PREFIXES | SEEN | FORGOTTEN | OWED | TRACES)
     }
 }
 

@@ -8,7 +8,9 @@ use node_protocol::{
     database::Database,
     slot::{Slot, SlotRange, SlotSet},
 };
-use node_store::{Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Piece, Record, Seen, State, Terms};
+use node_store::{
+    Change, Expiry, FeedItem, Fill, Flush, Forgotten, Part, Piece, Record, Seen, State, Terms, are_traces,
+};
 
 use super::{BodyError, COLUMNS, FILL_EXPIRES, FILL_HAS_TERMS, Last, TimeRange, kind};
 use crate::stream::row::{BASE, ORIGINS_READ_MAX, sent_base};
@@ -139,6 +141,10 @@ impl<'a> Items<'a> {
             }
             kind::SEEN => Ok(FeedItem::SlotSeen { slot: self.take_slot()?, seen: self.take_seen()? }),
             kind::FORGOTTEN => self.take_forgotten(),
+            kind::TRACES => {
+                let (slot, bytes) = (self.take_slot()?, self.take_value()?);
+                are_traces(bytes).then_some(FeedItem::SlotTraces { slot, bytes }).ok_or(BodyError::Traces)
+            }
             kind::SPEAKS => self.take_claim(),
             kind::OWED => Ok(FeedItem::Owed { slots: self.take_runs()? }),
             kind::FILL => self.take_fill(byte),

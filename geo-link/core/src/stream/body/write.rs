@@ -99,6 +99,11 @@ impl BodyWriter {
                 put_varint(&mut self.seens, forgotten.regions);
                 put_varint(&mut self.seens, forgotten.lost.ntp64());
             }
+            FeedItem::SlotTraces { slot, bytes } => {
+                self.kinds.push(kind::TRACES);
+                self.put_slot(*slot);
+                self.put_value(bytes);
+            }
             FeedItem::SlotEnd { slot, floor, seen } => {
                 match floor {
                     Some(floor) => self.put_stamped(kind::END_WHOLE, *floor),

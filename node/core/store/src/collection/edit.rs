@@ -41,6 +41,8 @@ pub struct Edit<'e> {
     /// See [`born_at`](Self::born_at).
     birth: Time,
     sharing: Sharing,
+    /// See [`fetching`](Self::fetching).
+    fetches: bool,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
     is_served: bool,
     has_written: bool,
@@ -55,7 +57,13 @@ impl<'e> Edit<'e> {
         sharing: Sharing,
         is_served: bool,
     ) -> Self {
-        Self { collection, shape, stamp, now, settled, birth: Time::ZERO, sharing, is_served, has_written: false }
+        let (birth, fetches) = (Time::ZERO, false);
+        Self { collection, shape, stamp, now, settled, birth, sharing, fetches, is_served, has_written: false }
+    }
+
+    /// Sets whether other regions bring back what was dropped here. If not, a write ends it.
+    pub(crate) const fn fetching(self, fetches: bool) -> Self {
+        Self { fetches, ..self }
     }
 
     /// Sets when the origin of the write has begun.
@@ -131,7 +139,8 @@ impl<'e> Edit<'e> {
         let Collection { head, members } = self.collection;
         let mut tally = Tally::of(members.view().member(name));
         tally.end_expired(self.now, self.stamp);
-        tally.set_expiry(expiry, self.stamp, head.gone);
+        // What is missing in a remainder has not ended.
+        tally.set_expiry(expiry, self.stamp, if head.dropped > Time::ZERO { Stamp::ZERO } else { head.gone });
         tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
     }
 
@@ -148,11 +157,11 @@ impl<'e> Edit<'e> {
     /// differently, or if increments have arrived that readers did not see yet. A field keeps its expiry.
     pub fn add(&mut self, name: &[u8], amount: &[u8], sum: &[u8]) -> Amount {
         self.begin_put();
-        let members = &mut self.collection.members;
+        let Collection { head, members } = self.collection;
         let counted = || {
             let mut tally = Tally::of(members.view().member(name));
             tally.end_expired(self.now, self.stamp);
-            tally.add(self.shape, amount, self.stamp, self.settled)?.write(self.shape)
+            tally.add(self.shape, amount, self.stamp, [self.settled, head.dropped])?.write(self.shape)
         };
         let written = (self.sharing == Sharing::Regions).then(counted).flatten();
         let kept = Ending::of_write(members.has_endings.then(|| members.view_at(self.now).field(name)?.1).flatten());
@@ -254,7 +263,8 @@ impl<'e> Edit<'e> {
     pub(crate) fn finish(mut self) -> bool {
         if self.has_written && self.is_served && self.collection.head.expiry.is_some() {
             let (is_emptied, head) = (self.view().is_empty(), &mut self.collection.head);
-            if is_emptied {
+            // An older expiry of a remainder also belongs to the members that are missing.
+            if is_emptied && head.expiry_stamp.time > head.dropped {
                 self.set_expiry(None);
             } else if head.end().is_some_and(|end| end < self.stamp) {
                 // Stamps are ahead of the clock. The expiry has to end this write all the same.
@@ -268,8 +278,9 @@ impl<'e> Edit<'e> {
     #[inline]
     fn begin_put(&mut self) -> bool {
         let was_served = self.is_served;
-        self.begin_write();
-        if !was_served {
+        if was_served {
+            self.begin_write();
+        } else {
             self.create();
         }
         was_served
@@ -294,12 +305,17 @@ impl<'e> Edit<'e> {
     /// Begins a collection that no reader has seen.
     #[cold]
     fn create(&mut self) {
+        let begins_remainder = self.fetches && self.collection.head.is_lacking();
+        if begins_remainder {
+            self.collection.begin_remainder(self.stamp);
+        }
+        self.begin_write();
         let (collection, under) = (&mut *self.collection, just_under(self.stamp));
         if collection.head.is_lacking() {
             // Later writes are here or on their way, and stay.
             let dropped = collection.head.lacks.greatest().max(last_at(collection.head.lost));
             collection.clear(dropped.min(under));
-            (collection.head.lacks, collection.head.lost, collection.head.copied) = Default::default();
+            collection.head.serve_after(Time::ZERO);
             collection.head.is_anew = true;
         }
         let has_expired = collection.head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
@@ -307,7 +323,9 @@ impl<'e> Edit<'e> {
             collection.clear(end.min(under));
             collection.head.is_anew = true;
         }
-        if collection.head.expiry.is_some() && (has_expired || collection.members.view_at(self.now).is_empty()) {
+        let is_known = !begins_remainder && collection.head.expiry_stamp.time > collection.head.dropped;
+        let is_empty = || is_known && collection.members.view_at(self.now).is_empty();
+        if collection.head.expiry.is_some() && (has_expired || is_empty()) {
             (collection.head.expiry_stamp, collection.head.expiry) = (self.stamp, None);
         }
         (collection.head.born, collection.head.named, self.is_served) = (self.stamp, self.stamp, true);

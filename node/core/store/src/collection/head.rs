@@ -30,7 +30,7 @@ pub(crate) struct Head {
     /// A node that has not seen this stamp gets a whole copy: it may hold members that have ended here.
     pub(crate) resent: Stamp,
     pub(crate) expiry: Option<Expiry>,
-    /// Whether it was a write after an eviction or an expiry that has last cleared the key.
+    /// Whether a write has last cleared the key because it had expired, or was dropped and could not be fetched.
     pub(crate) is_anew: bool,
     /// The latest write of each origin.
     pub(crate) latest: Stamps,
@@ -38,6 +38,8 @@ pub(crate) struct Head {
     pub(crate) lacks: Stamps,
     /// Writes of any origin up to this time may have been dropped here.
     pub(crate) lost: Time,
+    /// Readers are served without what is missing up to this time: see [`remainder`](super::remainder).
+    pub(crate) dropped: Time,
     /// Up to where a copy has arrived that will end the lack. This field and the next ones are never sent.
     pub(crate) copied: Option<Place>,
     /// The number of changes that have left the greatest stamp as it was.
@@ -84,6 +86,7 @@ const LOST: u64 = 1 << 11;
 const COPIED: u64 = 1 << 12;
 const LATE: u64 = 1 << 13;
 const QUEUED: u64 = 1 << 14;
+const DROPPED: u64 = 1 << 15;
 
 impl Head {
     /// The head of a key of which nothing is known.
@@ -101,6 +104,7 @@ impl Head {
         latest: Stamps(SmallVec::new_const()),
         lacks: Stamps(SmallVec::new_const()),
         lost: Time::ZERO,
+        dropped: Time::ZERO,
         copied: None,
         late: 0,
         is_queued: false,
@@ -126,12 +130,13 @@ impl Head {
         self.top.max(self.latest.greatest())
     }
 
-    /// Returns whether something is missing here that has not ended.
+    /// Returns whether something is missing here that has not ended, and without which readers are not served.
     #[inline]
     pub(crate) fn is_lacking(&self) -> bool {
         // A write that replaces its key has the same time as what it clears.
         let is_replacement_lost = self.lost == self.named.time && self.named > self.cleared;
-        !self.lacks.0.is_empty() || self.lost > self.cleared.time || is_replacement_lost
+        self.lacks.iter().any(|lacked| lacked.time > self.dropped)
+            || self.lost > self.dropped && (self.lost > self.cleared.time || is_replacement_lost)
     }
 
     /// Returns the time before which a node cannot do with changes alone; zero if there is none.
@@ -196,6 +201,7 @@ impl Head {
             self.copied.is_some(),
             self.late > 0,
             self.is_queued,
+            self.dropped > Time::ZERO,
         ];
         let push = |fields: u64, is_present: bool| fields << 1 | u64::from(is_present);
         let fields = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).rfold(others.into_iter().rfold(0, push), push);
@@ -209,7 +215,10 @@ impl Head {
             list.iter().for_each(|stamp| put_stamp(out, stamp, greatest));
         }
         let expiry = self.expiry.map_or(0, Expiry::unix_ms).wrapping_sub(self.expiry_stamp.time.unix_ms());
-        for (field, number) in [(EXPIRY, expiry), (LOST, self.lost.ntp64()), (LATE, self.late.into())] {
+        let dropped = self.dropped.ntp64() ^ self.lost.ntp64();
+        for (field, number) in
+            [(EXPIRY, expiry), (LOST, self.lost.ntp64()), (LATE, self.late.into()), (DROPPED, dropped)]
+        {
             if fields & field != 0 {
                 put_number(out, number);
             }
@@ -233,6 +242,7 @@ impl Head {
         }
         let mut number = |field| if fields & field == 0 { Some(0) } else { bytes.number() };
         let (expiry, lost, late) = (number(EXPIRY)?, Time::from_ntp64(number(LOST)?), number(LATE)? as u16);
+        let dropped = Time::from_ntp64(if fields & DROPPED == 0 { 0 } else { bytes.number()? ^ lost.ntp64() });
         let expiry =
             (fields & EXPIRY != 0).then(|| Expiry::at_unix_ms(expiry.wrapping_add(expiry_stamp.time.unix_ms())));
         let copied = if fields & COPIED == 0 { None } else { Some(read_place(bytes)?) };
@@ -251,6 +261,7 @@ impl Head {
             latest,
             lacks,
             lost,
+            dropped,
             copied,
             late,
             is_queued,
@@ -259,8 +270,8 @@ impl Head {
 
     /// As [`read`](Self::read), for a head that a peer has sent.
     pub(super) fn read_sent(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let is_shared = { *bytes }.number()? < COPIED;
-        let head = Self::read(bytes, greatest).filter(|_| is_shared)?;
+        let is_shared = { *bytes }.number()? & !DROPPED < COPIED;
+        let head = Self::read(bytes, greatest).filter(|head| is_shared && head.dropped <= greatest.time)?;
         (head.stamps().into_iter().chain([head.greatest()]).all(|stamp| stamp <= greatest)).then_some(head)
     }
 }
@@ -279,8 +290,13 @@ pub(super) fn read_place(bytes: &mut Reader<'_>) -> Option<Place> {
 pub(super) fn just_under(stamp: Stamp) -> Stamp {
     match Origin::from_bits(stamp.origin.bits() - 1) {
         Ok(origin) => Stamp { origin, ..stamp },
-        Err(_) => last_at(Time::from_ntp64(stamp.time.ntp64().saturating_sub(1))),
+        Err(_) => last_at(just_before(stamp.time)),
     }
+}
+
+/// Returns the time that comes just before this one.
+pub(super) const fn just_before(time: Time) -> Time {
+    Time::from_ntp64(time.ntp64().saturating_sub(1))
 }
 
 /// Returns the greatest stamp with this time.

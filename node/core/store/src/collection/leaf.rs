@@ -22,7 +22,7 @@ use super::{
     order::{Order, Shape, number_of},
     tally::Tally,
 };
-use crate::{cpu::same_key, records::Expiry};
+use crate::{cpu::same_key, limits::REMOVED_MEMBER_BYTES, records::Expiry};
 
 const CLASS_SHIFT: u32 = 5;
 const REMOVED: u8 = 1 << 4;
@@ -52,7 +52,7 @@ impl<'a> Member<'a> {
 
     /// Returns whether one of the writes that make up the member meets a condition.
     #[inline]
-    pub(super) fn has_write(self, condition: impl Fn(Stamp) -> bool) -> bool {
+    pub(super) fn has_write(self, mut condition: impl FnMut(Stamp) -> bool) -> bool {
         condition(self.stamp) || !self.tally.is_empty() && Tally::of(Some(self)).writes().any(condition)
     }
 
@@ -78,6 +78,12 @@ impl<'a> Member<'a> {
     #[inline]
     pub(super) fn removed_at(self) -> Time {
         ending::lapse_in(self.tally).map_or(self.stamp.time, |lapse| lapse.max(self.stamp.time))
+    }
+
+    /// Returns what the member counts for once it is removed, in bytes.
+    #[inline]
+    pub(super) const fn removed_bytes(name: &[u8]) -> usize {
+        name.len() + REMOVED_MEMBER_BYTES
     }
 
     /// Returns the least stamp that the member keeps.

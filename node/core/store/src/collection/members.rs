@@ -51,6 +51,8 @@ pub(super) struct Large {
     pub(super) digest: u64,
     /// No member is earlier.
     oldest: Time,
+    /// What the removed members count for, in bytes.
+    removed_bytes: usize,
     /// The stamp of the write that has moved the members here from another key. None of them counts as earlier.
     pub(super) lifted: Option<Stamp>,
     sifted: Option<Sifted>,
@@ -204,8 +206,15 @@ impl Members {
     /// Returns the number of removed members.
     #[inline]
     pub(crate) fn removed(&self) -> usize {
-        let summary = self.large.as_ref().map_or(&self.packed.1, |large| &large.named.summary);
-        (summary.all - summary.live) as usize
+        self.large.as_ref().map_or(&self.packed.1, |large| &large.named.summary).removed()
+    }
+
+    /// Returns what the removed members count for in the budget of tombstones, in bytes.
+    #[inline]
+    pub(crate) fn removed_bytes(&self) -> usize {
+        let (page, summary) = &self.packed;
+        let in_leaf = || removed_bytes_in(Leaf(&page.bytes), self.removed(), summary.all as usize);
+        self.large.as_ref().map_or_else(in_leaf, |large| large.removed_bytes)
     }
 
     /// Returns the memory of the trees, in bytes.
@@ -222,6 +231,25 @@ impl Members {
             Some(large) => large.oldest <= time,
             None => Leaf(&self.packed.0.bytes).members().any(|member| member.oldest().time <= time),
         }
+    }
+
+    /// Returns whether there may be a member whose latest change is no later than a time.
+    pub(super) fn has_unchanged_since(&self, time: Time) -> bool {
+        self.large.is_some() || Leaf(&self.packed.0.bytes).members().any(|member| member.stamp.time <= time)
+    }
+
+    /// Keeps only the members that were changed after a time, if they fit into an entry. Returns whether they do.
+    pub(super) fn keep_few_after(&mut self, time: Time) -> bool {
+        let mut kept = Self::new(self.shape);
+        self.view().changes(&Place::default(), (time, 0), |members| {
+            members.filter(|member| member.stamp.time > time).for_each(|member| _ = kept.set(member));
+            kept.large.is_none()
+        });
+        let fits = kept.large.is_none();
+        if fits {
+            self.become_these(kept);
+        }
+        fits
     }
 
     /// Replaces what is known of a member. Returns whether it was live.
@@ -301,10 +329,13 @@ impl Members {
             };
             (number, seeded_digest(seed, value, expiry))
         };
+        let removed = large.named.summary.removed();
         let before = large.named.change(order, spot, |page, summary, _| {
             summary.touched = touched;
             replace_in((page, summary), order, (name, spot.number), member, look)
         });
+        let more_removed = large.named.summary.removed().wrapping_sub(removed);
+        large.removed_bytes = large.removed_bytes.wrapping_add(more_removed.wrapping_mul(Member::removed_bytes(name)));
         let value = member.and_then(|member| member.value);
         let after = member.zip(value).map(|(member, value)| look(value, member.tally));
         let digest = |it: Option<(_, u64)>| it.map_or(0, |(_, digest)| digest);
@@ -353,6 +384,7 @@ impl Members {
             ranked,
             digest: 0,
             oldest: Time::MAX,
+            removed_bytes: 0,
             lifted: None,
             sifted: None,
         }));
@@ -421,27 +453,48 @@ impl Members {
         self.become_these(kept);
     }
 
-    fn become_these(&mut self, other: Self) {
+    pub(super) fn become_these(&mut self, other: Self) {
         self.reset(self.shape);
         (self.has_endings, self.packed, self.large) = (other.has_endings, other.packed, other.large);
     }
 
-    /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
-    /// are due.
-    pub(super) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {
+    /// Forgets members that were removed up to a time, in some leaves, after showing their names to `look`. Returns
+    /// their greatest stamp, and whether more are due.
+    pub(super) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(&[u8])) -> (Stamp, bool) {
         let (order, mut greatest) = (self.shape.order(), Stamp::ZERO);
-        let Some(Large { named, .. }) = self.large.as_deref_mut() else {
-            return (purge_page(&mut self.packed.0, &mut self.packed.1, until), false);
+        let mut note = |member: Member<'_>| {
+            greatest = greatest.max(member.stamp);
+            look(&member.name);
         };
-        let is_due = |root: &Node| root.summary.oldest_removed <= until && root.summary.all > root.summary.live;
+        let Some(Large { named, removed_bytes, .. }) = self.large.as_deref_mut() else {
+            purge_page(&mut self.packed.0, &mut self.packed.1, until, &mut note);
+            return (greatest, false);
+        };
+        let is_due = |root: &Node| root.summary.oldest_removed <= until && root.summary.removed() > 0;
         for _ in 0..leaves_max {
             if is_due(named) {
-                greatest = greatest.max(named.purge(order, until));
+                named.purge(order, until, &mut |member| {
+                    *removed_bytes -= Member::removed_bytes(&member.name);
+                    note(member);
+                });
             }
         }
         (greatest, is_due(named))
     }
 }
+
+/// Returns what the `removed` members among `all` of a leaf count for, in bytes. Short ones count as average ones.
+#[inline]
+pub(super) fn removed_bytes_in(leaf: Leaf<'_>, removed: usize, all: usize) -> usize {
+    match removed {
+        0 => 0,
+        _ if leaf.0.len() <= all * SHORT_MEMBER_BYTES => leaf.0.len() * removed / all,
+        _ => leaf.packed().filter(|packed| packed.value.is_none()).map(|packed| packed.span.len()).sum(),
+    }
+}
+
+/// It would take longer to measure members of this size than to change one.
+const SHORT_MEMBER_BYTES: usize = 64;
 
 /// Puts a member, or nothing, in the place of the one with this name and this number of its spot. Returns what `look`
 /// makes of its value and its tally.

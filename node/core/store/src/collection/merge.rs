@@ -9,6 +9,7 @@ use super::{
     leaf::{Member, Unpacking},
     order::{Place, Shape},
     piece::{Content, Extent},
+    staged::Staged,
     tally::Tally,
 };
 use crate::records::{Clash, Sabotage};
@@ -43,9 +44,11 @@ pub(crate) trait Witness {
     /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a stranger
     /// has created does not have that floor itself.
     fn floor_if_repeated(&self, sent: &Head) -> Stamp;
-    /// Returns what becomes of a write that is news, but lies under the key's floor. Only a source
-    /// that has all of the collection `can_vouch` for it.
-    fn judge_old(&self, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
+    /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
+    /// all of the collection `can_vouch` for it.
+    fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
+    /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there.
+    fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict;
     /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool;
 }
@@ -57,6 +60,8 @@ pub(crate) enum Verdict {
     Accepted,
     /// It is lost, as one of the last writes of a failed primary.
     Lost,
+    /// A removal of this very member was forgotten, and may be the later change. The member is removed.
+    Removed,
     /// That is unknown, so the collection is incomplete.
     Unknown,
 }
@@ -90,8 +95,29 @@ pub(crate) struct Merged {
     pub(crate) is_missed: bool,
     /// Whether the source has dropped writes that are missing here, and were not known to be.
     pub(crate) has_new_lack: bool,
+    /// Whether a whole copy has brought back what was dropped here.
+    pub(crate) has_adopted: bool,
+    /// Whether another region may have more of a [remainder](super::remainder).
+    pub(crate) wants_copy: bool,
+    /// The members that have to be [rewritten](Collection::rewrite), since other regions may have merged them otherwise.
+    pub(crate) unsettled: Vec<Box<[u8]>>,
     /// The first conflict, with the stamp that was held and the one that was sent.
     pub(crate) conflict: Option<(Clash, Stamp, Stamp)>,
+}
+
+/// What holds for all members of a piece.
+#[derive(Clone, Copy)]
+struct Terms {
+    /// A removal up to here may be forgotten.
+    gone: Stamp,
+    /// What is missing here up to this time may only have been dropped.
+    dropped: Time,
+    /// See [`Content::can_vouch`].
+    can_vouch: bool,
+    /// See [`Content::is_resent`].
+    is_resent: bool,
+    /// Whether the collection had no member before the piece.
+    is_new: bool,
 }
 
 impl Merged {
@@ -117,7 +143,18 @@ impl Merged {
         }
     }
 
-    fn note(&mut self, stamp: Stamp) {
+    /// Notes a member of which a write was taken as [removed](Verdict::Removed).
+    fn note_removed(&mut self, name: &[u8], is_left: bool) {
+        self.has_refused = true;
+        if is_left {
+            // Its tally keeps the removal.
+            self.is_missed = true;
+        } else {
+            self.unsettled.push(name.into());
+        }
+    }
+
+    pub(super) fn note(&mut self, stamp: Stamp) {
         match self.stamps.iter_mut().find(|[least, _]| least.origin == stamp.origin) {
             Some([least, greatest]) => (*least, *greatest) = (stamp.min(*least), stamp.max(*greatest)),
             None => self.stamps.push([stamp; 2]),
@@ -128,6 +165,11 @@ impl Merged {
 impl Collection {
     /// Merges the content of a piece.
     pub(crate) fn merge(&mut self, piece: &Content<'_>, witness: &impl Witness) -> Merged {
+        self.merge_with(piece, None, witness)
+    }
+
+    /// Merges a piece, and the members that are `staged` with it.
+    pub(super) fn merge_with(&mut self, piece: &Content<'_>, staged: Option<Staged>, witness: &impl Witness) -> Merged {
         let (sent, before) = (&piece.head, self.head.clone());
         let mut merged = Merged { shows_use: sent.expiry.is_some(), ..Merged::default() };
         if sent.cleared > before.cleared && self.members.shape == Shape::Counter {
@@ -147,7 +189,13 @@ impl Collection {
         self.merge_expiry(piece, witness, &mut merged);
         self.find_gap(piece, witness);
         self.await_creation(piece, witness);
-        let (adopts, lacks) = (self.adopts(piece, witness), self.head.lacks.clone());
+        let (dropped, known_lacks) = (self.head.dropped_by(sent), self.head.lacks.clone());
+        if dropped > Time::ZERO {
+            self.take_lacks(sent, &before, witness);
+            self.take_lost(sent.lost, witness, &mut merged);
+            self.meet_remainder(piece, dropped, witness);
+        }
+        let (adopts, lacks) = (self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
         match &piece.extent {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
             // The source has an older shape, and so none of the members here.
@@ -158,16 +206,16 @@ impl Collection {
             _ => {}
         }
         if is_ours {
-            self.merge_members(piece, adopts, witness, &mut merged);
+            self.merge_members(piece, staged, adopts, witness, &mut merged);
         }
         let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == sent.expiry_stamp);
         if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
             merged.note_if_concurrent(Clash::Expiry, before.top, sent.expiry_stamp, witness);
         }
         self.take_lacks(sent, &before, witness);
-        merged.has_new_lack = self.head.lacks != lacks;
+        merged.has_new_lack = self.head.lacks != known_lacks;
         // Copies of this node have to learn of a lack before they count its write as seen.
-        self.head.lacks.iter().filter(|stamp| !lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
+        self.head.lacks.iter().filter(|stamp| !known_lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
         self.take_lost(sent.lost, witness, &mut merged);
         sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
         if self.head.resent > before.resent {
@@ -181,7 +229,7 @@ impl Collection {
         if sent.born > self.head.born {
             if witness.is_copy() && piece.extent == Extent::Changes {
                 // A creation has all members of the original, whatever was lost here.
-                (self.head.lacks, self.head.lost, self.head.copied) = Default::default();
+                self.head.serve_after(Time::ZERO);
             }
             self.head.born = sent.born;
             merged.note(sent.born);
@@ -190,15 +238,27 @@ impl Collection {
         merged.is_regained |= merged.stamps.is_empty() && self.head.cleared > before.cleared;
         merged.has_ended_again &= !before.is_lacking() && !self.head.is_lacking();
         merged.is_missed |= self.is_missed_by(piece, witness);
-        merged.has_changed = merged.is_regained || !merged.stamps.is_empty() || self.head != before;
+        merged.is_missed |= self.outlasts_remainder(piece, &before, witness);
+        if dropped.max(before.dropped) > Time::ZERO {
+            self.compare_remainders(piece, &before, witness, &mut merged);
+        }
+        merged.has_changed =
+            merged.is_regained || !merged.unsettled.is_empty() || !merged.stamps.is_empty() || self.head != before;
         merged
     }
 
-    /// Ends what was written up to a time, because it is `lost`: as after any eviction, the later writes have begun the
-    /// key anew. The `stamp` makes feeds tell all regions.
-    pub(crate) fn begin_anew(&mut self, lost: Time, stamp: Stamp) {
-        self.clear(last_at(lost));
-        self.head.latest.note(stamp);
+    /// Goes on without what was written up to a time, because it may be `lost`. If this node `fetches`, the later writes
+    /// are a [remainder](super::remainder). Otherwise they have begun the key anew. The `stamp` makes feeds tell all
+    /// regions.
+    pub(crate) fn begin_anew(&mut self, lost: Time, stamp: Stamp, fetches: bool) {
+        if fetches && !self.members.has_any_until(lost) {
+            self.head.lost = self.head.lost.max(lost);
+            self.head.serve_after(self.head.dropped.max(lost));
+            self.resend(stamp);
+        } else {
+            self.clear(last_at(lost));
+            self.head.latest.note(stamp);
+        }
     }
 
     /// Makes feeds send a whole copy to every node that has not seen `stamp`, even after a failover or a slot move.
@@ -217,7 +277,8 @@ impl Collection {
     fn is_missed_by(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
         let (head, sent) = (&self.head, &piece.head);
         let is_missed = |write: Stamp| {
-            write > head.cleared.max(sent.gone) && !sent.latest.covers(write) && witness.source_has_seen(write)
+            let is_named = write.time <= sent.dropped || sent.latest.covers(write);
+            write > head.cleared.max(sent.gone) && !is_named && witness.source_has_seen(write)
         };
         matches!(piece.extent, Extent::Whole { to: None, .. })
             && !head.is_lacking()
@@ -263,19 +324,21 @@ impl Collection {
 
     /// Merges the expiry. Like a member, it may have ended with a key that one end has forgotten since.
     fn merge_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
-        let (sent, head) = (&piece.head, &mut self.head);
+        let (sent, head, is_empty) = (&piece.head, &mut self.head, self.members.view().is_empty());
         let [ours, theirs] = [&*head, sent].map(|it| it.expiry_stamp.max(it.extended));
         if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
             let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
             let is_creation = piece.is_small_creation() && sent.born > head.born;
             let is_known = || is_creation || is_last && (witness.is_copy() || witness.source_has_seen(ours));
-            if theirs == Stamp::ZERO && ours <= sent.gone && is_known() {
+            let is_dropped = ours.time <= sent.dropped && !is_empty && !witness.is_copy();
+            if theirs == Stamp::ZERO && ours <= sent.gone && !is_dropped && is_known() {
                 (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
                 merged.is_regained |= ours > Stamp::ZERO;
             }
             return;
         }
-        let is_old = theirs <= head.gone && !witness.is_copy() && !head.is_lacking() && witness.has_seen(theirs);
+        let is_dropped = head.is_lacking() || theirs.time <= head.dropped;
+        let is_old = theirs <= head.gone && !witness.is_copy() && !is_dropped && witness.has_seen(theirs);
         if sent.expiry_stamp <= head.cleared || is_old && !(piece.can_vouch() && witness.source_knows(head.gone)) {
             return;
         }
@@ -357,17 +420,19 @@ impl Collection {
     }
 
     /// Returns whether a piece belongs to a whole copy that brings back what was dropped here.
-    fn adopts(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+    fn adopts(&self, piece: &Content<'_>, staged: Option<&Staged>, witness: &impl Witness) -> bool {
         let (Extent::Whole { from, .. }, head) = (&piece.extent, &self.head) else { return false };
         let has_all = || {
             // The removal of such a member may be forgotten here.
-            let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone);
+            let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone)
+                || staged.is_some_and(|staged| staged.has_any_until(head.gone));
             let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
             let until = if needs_floor { head.gone } else { last_at(head.lost) };
             head.lacks.iter().all(|stamp| witness.source_has_seen(stamp)) && witness.source_knows(until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
-        head.is_lacking() && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || has_all())
+        let has_more = head.is_lacking() || piece.head.dropped < head.dropped;
+        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || has_all())
     }
 
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.
@@ -402,11 +467,21 @@ impl Collection {
                 let terms = tally.terms_in_doubt(&Tally::of(there), gone);
                 // The field may have lapsed at a source that has not seen its extension.
                 let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
-                let is_known = |term: &Stamp| witness.is_copy() || knows_expiry && witness.source_has_seen(*term);
-                let removed = terms.iter().copied().filter(is_known).max();
-                merged.has_doubted |= terms.iter().any(|term| Some(*term) > removed) && witness.doubts(gone);
+                let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
+                let known = terms.iter().copied().filter(|it| witness.is_copy() || knows_expiry && was_held(it)).max();
+                let mut removed = known;
+                for term in terms.into_iter().filter(|term| Some(*term) > known) {
+                    match witness.judge_unsent(&member.name, term, gone) {
+                        Verdict::Accepted => {}
+                        Verdict::Removed => removed = removed.max(Some(term)),
+                        Verdict::Lost | Verdict::Unknown => merged.has_doubted = true,
+                    }
+                }
                 if let Some(removed) = removed {
                     tally.remove_until(removed);
+                    if Some(removed) > known {
+                        merged.note_removed(&member.name, tally.terms().next().is_some());
+                    }
                     let is_left = member.stamp > gone || tally.terms().next().is_some();
                     ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
                 }
@@ -435,94 +510,133 @@ impl Collection {
         }
     }
 
-    fn merge_members(&mut self, piece: &Content<'_>, adopts: bool, witness: &impl Witness, merged: &mut Merged) {
-        let (cleared, can_vouch) = (self.head.cleared, piece.can_vouch());
-        let is_resent = piece.head.resent > Stamp::ZERO && !witness.has_seen(piece.head.resent);
+    fn merge_members(
+        &mut self,
+        piece: &Content<'_>,
+        staged: Option<Staged>,
+        adopts: bool,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let can_vouch = piece.can_vouch();
         // An original that has dropped its removals may have taken the removed members again.
-        let is_copied = witness.is_copy() && can_vouch;
-        let gone = match self.head.gone {
-            _ if adopts || is_copied => Stamp::ZERO,
-            gone if self.head.is_lacking() => gone,
-            gone => gone.max(witness.floor_if_repeated(&piece.head)),
+        let takes_all = adopts || witness.is_copy() && can_vouch;
+        let (gone, dropped) = match self.head.gone {
+            _ if takes_all => (Stamp::ZERO, Time::ZERO),
+            gone if self.head.is_lacking() => (gone, self.head.dropped),
+            gone => (gone.max(witness.floor_if_repeated(&piece.head)), self.head.dropped),
         };
-        if let Some(stamps) = self.members.adopt(piece.leaf, cleared.max(gone)) {
+        let floor = self.head.cleared.max(gone).max(if dropped > Time::ZERO { last_at(dropped) } else { Stamp::ZERO });
+        if staged.is_none()
+            && let Some(stamps) = self.members.adopt(piece.leaf, floor)
+        {
             merged.shows_use = true;
             self.head.note(stamps[1]);
             return stamps.into_iter().for_each(|stamp| merged.note(stamp));
         }
         let is_new = self.members.view().ranks() + self.members.removed() == 0;
-        for member in piece.leaf.members() {
-            if member.stamp <= cleared {
-                merged.note_if_ended(cleared, member, witness);
-                continue;
+        let terms = Terms { gone, dropped, can_vouch, is_resent: piece.is_resent(witness), is_new };
+        match staged {
+            Some(staged) if staged.has_any_until(floor) => {
+                staged.visit(|member| self.merge_member(piece, member, terms, witness, merged));
             }
-            merged.shows_use |= member.value.is_some();
-            // The original has forgotten the removal, and then accepted a stranger's older member.
-            let is_undone = |held: Member<'_>| {
-                let is_old =
-                    held.stamp <= piece.head.gone || member.stamp < held.stamp && witness.is_settled(held.stamp);
-                is_copied && held.value.is_none() && member.value.is_some() && is_old
-            };
-            // A later removal may be forgotten, although this one is not.
-            let says_nothing = |held: &Member<'_>| {
-                let are_plain = held.tally.is_empty() && member.tally.is_empty();
-                are_plain
-                    && held.value.is_none()
-                    && member.value.is_some()
-                    && held.stamp < member.stamp
-                    && member.stamp <= gone
-            };
-            let held = if is_new { None } else { self.members.view().member(&member.name) };
-            let is_accepted = match held.filter(|held| !says_nothing(held)) {
-                held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
-                    if let Some(held) = held {
-                        merged.note_field(held, member, witness);
-                        if is_undone(held) {
-                            self.members.forget(&member.name);
-                        }
-                    }
-                    let is_kept = is_resent && member.value.is_none();
-                    self.merge_tally(member, (gone, can_vouch, is_kept), witness, merged);
-                    false
-                }
-                held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
-                    self.merge_tally(member, (gone, can_vouch, false), witness, merged);
-                    false
-                }
-                Some(held) => {
-                    if held.value.is_none() {
-                        merged.note_if_ended(held.stamp, member, witness);
-                    }
-                    let is_removed = held.value.is_some() && member.value.is_none() && member.stamp > held.stamp;
-                    merged.has_ended_again |= is_removed && witness.has_seen(member.stamp);
-                    // The source counts the removal as seen, and has never got it.
-                    let outlives = held.value.is_none() && member.value.is_some() && member.stamp < held.stamp;
-                    merged.has_ended_again |= outlives && can_vouch && witness.source_has_seen(held.stamp);
-                    let are_removals = held.value.is_none() && member.value.is_none();
-                    let clash = if are_removals { Clash::Removal } else { Clash::Member };
-                    merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
-                    // A stranger's older member has taken the place of this one, whose removal is forgotten.
-                    let is_outlived = || {
-                        let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
-                        is_old
-                            && held.stamp.origin.region() != member.stamp.origin.region()
-                            && witness.has_seen_by_name(member.stamp)
-                            && !(can_vouch && witness.source_knows(gone))
-                    };
-                    let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
-                    is_undone(held) || is_later && !is_outlived()
-                }
-                None if member.stamp > gone => true,
-                // A stranger's older member may still be on its way.
-                None if member.value.is_none() && is_resent => true,
-                None if member.value.is_none() || witness.has_seen(member.stamp) => false,
-                None => judge_old(&mut self.head, member.stamp, can_vouch, witness, merged) == Verdict::Accepted,
-            };
-            if is_accepted {
-                self.members.set(member);
-                self.head.note(member.stamp);
-                merged.note(member.stamp);
+            staged => {
+                piece.leaf.members().for_each(|member| self.merge_member(piece, member, terms, witness, merged));
+                staged.into_iter().for_each(|staged| self.graft(staged, piece.leaf, merged));
             }
+        }
+    }
+
+    #[inline]
+    fn merge_member(
+        &mut self,
+        piece: &Content<'_>,
+        member: Member<'_>,
+        terms @ Terms { gone, dropped, can_vouch, is_resent, is_new }: Terms,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        if member.stamp <= self.head.cleared {
+            return merged.note_if_ended(self.head.cleared, member, witness);
+        }
+        if member.stamp.time <= dropped {
+            // A write that was dropped here may have removed it. A whole copy will tell.
+            if !witness.has_seen(member.stamp) {
+                self.head.lack(member.stamp);
+            }
+            return;
+        }
+        let is_copied = witness.is_copy() && can_vouch;
+        merged.shows_use |= member.value.is_some();
+        // The original has forgotten the removal, and then accepted a stranger's older member.
+        let is_undone = |held: Member<'_>| {
+            let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && witness.is_settled(held.stamp);
+            is_copied && held.value.is_none() && member.value.is_some() && is_old
+        };
+        // A later removal may be forgotten, although this one is not.
+        let says_nothing = |held: &Member<'_>| {
+            let are_plain = held.tally.is_empty() && member.tally.is_empty();
+            are_plain
+                && held.value.is_none()
+                && member.value.is_some()
+                && held.stamp < member.stamp
+                && member.stamp <= gone
+        };
+        let held = if is_new { None } else { self.members.view().member(&member.name) };
+        let is_accepted = match held.filter(|held| !says_nothing(held)) {
+            held if ending::is_in(member.tally) || held.is_some_and(|held| ending::is_in(held.tally)) => {
+                if let Some(held) = held {
+                    merged.note_field(held, member, witness);
+                    if is_undone(held) {
+                        self.members.forget(&member.name);
+                    }
+                }
+                self.merge_tally(member, terms, is_resent && member.value.is_none(), witness, merged);
+                false
+            }
+            held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
+                self.merge_tally(member, terms, false, witness, merged);
+                false
+            }
+            Some(held) => {
+                if held.value.is_none() {
+                    merged.note_if_ended(held.stamp, member, witness);
+                }
+                let is_removed = held.value.is_some() && member.value.is_none() && member.stamp > held.stamp;
+                merged.has_ended_again |= is_removed && witness.has_seen(member.stamp);
+                // The source counts the removal as seen, and has never got it.
+                let outlives = held.value.is_none() && member.value.is_some() && member.stamp < held.stamp;
+                merged.has_ended_again |= outlives && can_vouch && witness.source_has_seen(held.stamp);
+                let are_removals = held.value.is_none() && member.value.is_none();
+                let clash = if are_removals { Clash::Removal } else { Clash::Member };
+                merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
+                // A stranger's older member has taken the place of this one, whose removal is forgotten.
+                let is_outlived = || {
+                    let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
+                    is_old
+                        && held.stamp.origin.region() != member.stamp.origin.region()
+                        && witness.has_seen_by_name(member.stamp)
+                        && !(can_vouch && witness.source_knows(gone))
+                };
+                let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
+                is_undone(held) || is_later && !is_outlived()
+            }
+            None if member.stamp > gone => true,
+            // An older member may still be on its way.
+            None if member.value.is_none() => is_resent || !witness.has_seen(member.stamp),
+            None if witness.has_seen(member.stamp) => false,
+            None => {
+                let verdict = judge_old(&mut self.head, &member.name, member.stamp, can_vouch, witness, merged);
+                if verdict == Verdict::Removed {
+                    merged.note_removed(&member.name, false);
+                }
+                verdict == Verdict::Accepted
+            }
+        };
+        if is_accepted {
+            self.members.set(member);
+            self.head.note(member.stamp);
+            merged.note(member.stamp);
         }
     }
 
@@ -531,7 +645,8 @@ impl Collection {
     fn merge_tally(
         &mut self,
         member: Member<'_>,
-        (gone, can_vouch, is_kept): (Stamp, bool, bool),
+        Terms { gone, dropped, can_vouch, .. }: Terms,
+        is_kept: bool,
         witness: &impl Witness,
         merged: &mut Merged,
     ) {
@@ -540,14 +655,26 @@ impl Collection {
         let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
+        let mut is_removed = false;
+        let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
+        if dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty() {
+            // A write that was dropped here may have ended a part of the sum. A whole copy will tell.
+            merged.wants_copy = true;
+            return;
+        }
         for term in sent.terms_in_doubt(&held, gone) {
             let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
             if is_lacking {
                 // It may only have been dropped. A whole copy will tell.
                 head.lack(term);
             } else if let Some(news) = news {
-                if judge_old(head, news, can_vouch, witness, merged) == Verdict::Lost {
-                    return;
+                match judge_old(head, &member.name, news, can_vouch, witness, merged) {
+                    Verdict::Lost => return,
+                    Verdict::Removed => {
+                        sent.remove_until(term);
+                        is_removed = true;
+                    }
+                    Verdict::Accepted | Verdict::Unknown => {}
                 }
             } else {
                 sent.remove_until(term);
@@ -560,7 +687,13 @@ impl Collection {
         }
         let mut joined = held.clone();
         joined.join(sent);
-        let is_old = joined.writes().all(|write| write <= gone) && joined.terms().next().is_none();
+        let is_left = joined.terms().next().is_some();
+        if is_removed {
+            merged.note_removed(&member.name, is_left);
+        } else if joined.is_overfull() && !is_lacking && head.dropped == Time::ZERO && !witness.is_copy() {
+            merged.unsettled.push((*member.name).into());
+        }
+        let is_old = !is_left && joined.writes().all(|write| write <= gone && witness.has_seen(write));
         if joined == held || held == Tally::default() && is_old && !is_kept {
             return;
         }
@@ -587,15 +720,24 @@ impl Collection {
             head.copied = head.copied.take().max(to.cloned());
         } else if adopts {
             // A key that only may have been dropped is new to the copies of this node as well.
-            merged.is_regained |= !head.lacks.0.is_empty();
-            (head.lacks, head.lost, head.copied) = Default::default();
+            merged.is_regained |= !head.lacks.0.is_empty() || head.dropped > Time::ZERO;
+            head.lost = head.lost.max(piece.head.lost);
+            head.serve_after(head.dropped_by(&piece.head));
+            merged.has_adopted = true;
         }
     }
 }
 
 /// Returns what becomes of a write that is news, but lies under the key's floor. Notes a lack if that is unknown.
-fn judge_old(head: &mut Head, stamp: Stamp, can_vouch: bool, witness: &impl Witness, merged: &mut Merged) -> Verdict {
-    let verdict = witness.judge_old(stamp, head.gone, can_vouch);
+fn judge_old(
+    head: &mut Head,
+    name: &[u8],
+    stamp: Stamp,
+    can_vouch: bool,
+    witness: &impl Witness,
+    merged: &mut Merged,
+) -> Verdict {
+    let verdict = witness.judge_old(name, stamp, head.gone, can_vouch);
     if verdict == Verdict::Unknown {
         head.lack(stamp);
     }

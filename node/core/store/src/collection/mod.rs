@@ -8,7 +8,7 @@
 //! - **Forgetting.** A removed member is forgotten when every region has seen the removal. That raises `gone`, the
 //!   key's own floor. A node that is behind it gets a whole copy, and drops the older members that are missing there.
 //! - **Lacking.** A node that has dropped any of a collection has a miss until a whole copy arrives from a source that
-//!   has seen all that was dropped. A write to such a key clears what was dropped, as on one server after an eviction.
+//!   has seen all that was dropped. A write to such a key ends nothing. Readers see its `remainder` until then.
 //! - **Beginning.** Each change names the latest creation that its writer knew. Changes that arrive before it are kept,
 //!   but not served.
 //!
@@ -30,6 +30,9 @@
 //! edit      a client's write
 //! piece     what a feed sends
 //! merge     what the receiver makes of it
+//! remainder writes to a collection that was dropped here
+//! staged    a copy that readers get at once
+//! removals  what a full node takes of a piece
 //! ```
 
 mod adopt;
@@ -44,6 +47,9 @@ mod name;
 mod order;
 mod page;
 mod piece;
+mod remainder;
+mod removals;
+mod staged;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -71,11 +77,12 @@ pub use self::{
 pub(crate) use self::{
     edit::Sharing,
     ending::Expiries,
-    head::Head,
+    head::{Head, last_at},
     members::{Garbage, Members},
     merge::{Merged, Verdict, Witness},
     order::Place,
     piece::{Content, Cut, Wanted},
+    staged::{Fit, Staged},
 };
 use super::records::{Expiry, Record, State};
 
@@ -150,6 +157,9 @@ impl Collection {
         }
         (head.cleared, head.is_anew) = (stamp, false);
         head.lacks.0.retain(|lacked| *lacked > stamp);
+        if head.dropped > Time::ZERO && last_at(head.dropped) <= stamp {
+            head.dropped = Time::ZERO;
+        }
         if head.expiry_stamp <= stamp {
             (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
         }
@@ -171,10 +181,10 @@ impl Collection {
         }
     }
 
-    /// Drops the members for a reason of this node alone.
+    /// Drops all members, and notes that they are missing.
     pub(crate) fn drop_members(&mut self) {
         self.head.latest.clone().iter().for_each(|stamp| self.head.lack(stamp));
-        self.head.copied = None;
+        (self.head.dropped, self.head.copied) = (Time::ZERO, None);
         self.members.reset(self.members.shape);
     }
 
@@ -185,12 +195,24 @@ impl Collection {
         self.head.gone = self.head.gone.max(gone);
     }
 
-    /// Forgets members that were removed up to a time, in some leaves. Returns their greatest stamp, and whether more
-    /// are due.
-    pub(crate) fn purge(&mut self, until: Time, leaves_max: usize) -> (Stamp, bool) {
-        let (greatest, is_more_due) = self.members.purge(until, leaves_max);
+    /// Forgets members that were removed up to a time, in some leaves, after showing their names to `look`. Returns
+    /// their greatest stamp, and whether more are due.
+    pub(crate) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(&[u8])) -> (Stamp, bool) {
+        let (greatest, is_more_due) = self.members.purge(until, leaves_max, look);
         self.head.gone = self.head.gone.max(greatest);
         (greatest, is_more_due)
+    }
+
+    /// Makes some members plain writes with a new stamp, so that all regions take them as they are here.
+    pub(crate) fn rewrite(&mut self, names: &[Box<[u8]>], stamp: Stamp) {
+        for name in names {
+            let mut leaf = Vec::new();
+            let held = self.members.view().member(name).unwrap_or(Member::plain(&**name, None, stamp));
+            leaf::append(&mut leaf, &held.rewritten(stamp));
+            Leaf(&leaf).members().for_each(|member| _ = self.members.set(member));
+        }
+        self.head.top = stamp;
+        self.head.note(stamp);
     }
 
     /// Lets some of the fields lapse that have expired, and returns their number. A node that `is_alone` forgets them.
@@ -226,7 +248,9 @@ impl Collection {
             kept.set(written.as_ref().map_or(plain, |written| Member { name, ..written.member(&[]) }));
         });
         let (head, under) = (&mut self.head, head::just_under(stamp));
-        head.lost = if head.is_lacking() { head.lost.min(stamp.time) } else { Time::ZERO };
+        let is_partial = head.is_lacking() || head.dropped > Time::ZERO;
+        head.lost = if is_partial { head.lost.min(stamp.time) } else { Time::ZERO };
+        head.dropped = head.dropped.min(head::just_before(stamp.time));
         (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
         head.resent = lowered(head.resent, stamp);
         if head.extended.time > horizon {
@@ -300,6 +324,13 @@ impl<'a> Stored<'a> {
     #[inline]
     pub(crate) fn removed(&self) -> usize {
         self.large.map_or_else(|| usize::from(self.value[2] - self.value[1]), |large| large.members.removed())
+    }
+
+    /// Returns what the removed members count for in the budget of tombstones, in bytes.
+    #[inline]
+    pub(crate) fn removed_bytes(&self) -> usize {
+        let in_leaf = || members::removed_bytes_in(self.split().1, self.removed(), self.value[2].into());
+        self.large.map_or_else(in_leaf, |large| large.members.removed_bytes())
     }
 
     /// Returns whether there may be a member that was changed up to a time.

@@ -17,8 +17,9 @@ use clock::{Stamp, Time};
 use super::{
     Stored,
     coding::{Reader, put_number},
-    head::{Head, Stamps, last_at, read_place, write_place},
+    head::{Head, Stamps, just_under, last_at, read_place, write_place},
     leaf::{self, Leaf, Member, Unpacking},
+    merge::Witness,
     order::{Place, Shape},
 };
 use crate::{
@@ -56,7 +57,7 @@ pub(crate) struct Content<'a> {
 }
 
 /// Which members a piece has.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
     /// Some that have changed.
     Changes,
@@ -87,6 +88,12 @@ impl<'a> Piece<'a> {
     /// Returns the stamp up to which the piece ends a collection of this shape with later writes.
     pub(crate) fn end_of(&self, shape: Shape) -> Stamp {
         self.content().map_or(Stamp::ZERO, |sent| if sent.shape == shape { sent.head.cleared } else { sent.head.top })
+    }
+
+    /// Returns whether the piece belongs to a whole copy that has more pieces.
+    #[inline]
+    pub(crate) fn is_continued(&self) -> bool {
+        self.bytes.get(1).is_some_and(|extent| extent & !(ONLY_INHERITS | UNCONCERNED) == 2)
     }
 
     pub(crate) fn content(&self) -> Option<Content<'a>> {
@@ -160,6 +167,29 @@ impl<'a> Content<'a> {
         self.extent == Extent::Changes && self.head.born > Stamp::ZERO
     }
 
+    /// Returns whether the piece is the first of a whole copy.
+    pub(crate) fn begins_copy(&self) -> bool {
+        matches!(&self.extent, Extent::Whole { from, .. } if *from == Place::default())
+    }
+
+    /// Returns whether the piece belongs to a copy that its source [sends](super::Collection::resend) to all nodes.
+    pub(super) fn is_resent(&self, witness: &impl Witness) -> bool {
+        self.head.resent > Stamp::ZERO && !witness.has_seen(self.head.resent)
+    }
+
+    /// Returns the replacement of the key that the piece names, if it only has later changes.
+    pub(crate) fn replacement(&self) -> Option<Stamp> {
+        let Head { named, cleared, born, .. } = self.head;
+        let is_later = self.extent == Extent::Changes && born == Stamp::ZERO && named > Stamp::ZERO;
+        (is_later && cleared == just_under(named)).then_some(named)
+    }
+
+    /// Returns the changes without the [replacement](Self::replacement) that they follow.
+    pub(crate) fn before_replacement(&self) -> Self {
+        let head = Head { cleared: Stamp::ZERO, named: Stamp::ZERO, ..self.head.clone() };
+        Self { extent: Extent::Changes, head, ..*self }
+    }
+
     /// Returns whether the piece belongs to a whole copy.
     pub(crate) const fn is_whole(&self) -> bool {
         matches!(self.extent, Extent::Whole { .. })
@@ -231,6 +261,8 @@ pub(crate) struct Cut<'a> {
     pub(crate) is_lost: &'a dyn Fn(Stamp) -> bool,
     /// Whether the collection has lost nothing but what its slot has forgotten, and the consumer has seen all of that.
     pub(crate) knows_forgotten: bool,
+    /// Whether the consumer knows [remainders](super::remainder).
+    pub(crate) knows_remainders: bool,
     /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
     pub(crate) settled: Time,
     /// Returns the time up to which this node has seen all regions.
@@ -259,7 +291,8 @@ impl Cut<'_> {
         let wanted = if view.shape() == Shape::Counter && self.is_whole { &Wanted::Whole } else { self.wanted };
         let (mut taken, mut is_all) = (self.take(stored, &head, wanted), *wanted == Wanted::Whole);
         // A creation needs all live members. Members that were removed before it may be many, and are left out.
-        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some()) {
+        let is_remainder = self.is_whole && head.dropped > Time::ZERO;
+        if is_creation && !is_all && (taken.live < view.len() || taken.next.is_some() || is_remainder) {
             (taken, is_all) = (self.take(stored, &head, &Wanted::Whole), true);
         }
         is_all |= is_creation && taken.all == view.len() + stored.removed();
@@ -292,8 +325,10 @@ impl Cut<'_> {
             false if is_creation && self.is_concerned => head.gone.min(last_at(self.settled)),
             _ => Stamp::ZERO,
         };
+        // The writes that a remainder leaves out still have to reach the consumer.
+        let is_passed_on = |it: Stamp| (is_copy || !is_recent && self.is_whole) && it.time > head.dropped;
         let lost = if self.knows_forgotten { Time::ZERO } else { head.lost };
-        let sent = Head {
+        let mut sent = Head {
             top: head.top,
             cleared: head.cleared,
             gone,
@@ -304,11 +339,19 @@ impl Cut<'_> {
             resent: if is_copy { head.resent } else { Stamp::ZERO },
             expiry: head.expiry,
             is_anew: head.is_anew,
-            latest: only(&head.latest, &|it| is_copy || (self.speaks_for)(it) || !is_recent && self.is_whole),
+            latest: only(&head.latest, &|it| (self.speaks_for)(it) || is_passed_on(it)),
             lacks: only(&head.lacks, self.speaks_for),
-            lost: if self.is_whole { Time::ZERO } else { untold.fold(lost, Time::max).min(self.settled) },
             ..Head::EMPTY
         };
+        if is_remainder || !self.is_whole {
+            sent.lost = untold.fold(lost, Time::max).min(self.settled);
+        }
+        if is_remainder {
+            sent.dropped = head.dropped;
+        }
+        if !self.knows_remainders {
+            sent.end_dropped();
+        }
         sent.write(out, stored.greatest);
         out.extend_from_slice(&taken.leaf);
         taken.next.map(|next| (next, is_all))

@@ -176,6 +176,11 @@ impl<'a> Tally<'a> {
         !self.shares.is_empty()
     }
 
+    /// Returns whether merging has brought more shares together than a tally may have.
+    pub(super) const fn is_overfull(&self) -> bool {
+        self.shares.len() > SHARES_MAX
+    }
+
     fn cells(&self) -> impl Iterator<Item = &Cell> {
         self.shares.iter().flat_map(|share| &share.cells)
     }
@@ -249,13 +254,20 @@ impl<'a> Tally<'a> {
         self.base.map(|base| base.stamp)
     }
 
-    /// Counts a client's increment. Every region has seen all writes up to `settled`. Returns `None` if the tally
-    /// cannot take it; the sum then has to be a plain write.
-    pub(super) fn add(mut self, shape: Shape, amount: &[u8], stamp: Stamp, settled: Time) -> Option<Self> {
+    /// Counts a client's increment. Every region has seen all writes up to `settled`. This node may have dropped a
+    /// later state of the shares that began up to `dropped`. Returns `None` if the tally cannot take the increment; the
+    /// sum then has to be a plain write.
+    pub(super) fn add(
+        mut self,
+        shape: Shape,
+        amount: &[u8],
+        stamp: Stamp,
+        [settled, dropped]: [Time; 2],
+    ) -> Option<Self> {
         if self.reset() == Some(stamp) {
             return None;
         }
-        let share = self.share_of(stamp)?;
+        let share = self.share_of(stamp, dropped)?;
         share.last = stamp;
         share.cells.push(Cell { first: stamp, amount: amount.into() });
         while let Some(index) = share.cell_to_unite(settled) {
@@ -299,8 +311,10 @@ impl<'a> Tally<'a> {
     ///
     /// A new primary does not continue the share of its predecessor, since another region may have a later state of it.
     /// It begins a share, or takes over the one of its region that has rested longest.
-    fn share_of(&mut self, stamp: Stamp) -> Option<&mut Share> {
-        let of_region = || self.shares.iter().filter(|share| share.last.origin.region() == stamp.origin.region());
+    fn share_of(&mut self, stamp: Stamp, dropped: Time) -> Option<&mut Share> {
+        let is_known =
+            |share: &&Share| share.last.origin.region() == stamp.origin.region() && share.first.time > dropped;
+        let of_region = || self.shares.iter().filter(is_known);
         let own = of_region().find(|share| share.last.origin == stamp.origin);
         let resting =
             || of_region().min_by_key(|share| share.last).filter(|_| of_region().count() >= SHARES_PER_REGION);

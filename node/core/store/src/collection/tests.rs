@@ -48,6 +48,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             regions: u64::MAX,
             is_lost: &|_| true,
             knows_forgotten: false,
+            knows_remainders: true,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,
         };
@@ -90,8 +91,8 @@ proptest! {
                 map.extend(value.map(|value| (name, value)));
             }
             if what == 5 {
-                while members.purge(Time::MAX, 3).1 {}
-                prop_assert_eq!(members.removed(), 0);
+                while members.purge(Time::MAX, 3, &mut |_| {}).1 {}
+                prop_assert_eq!((members.removed(), members.removed_bytes()), (0, 0));
             }
         }
         let view = members.view();
@@ -293,7 +294,7 @@ fn states_of_a_field() -> impl Strategy<Value = Vec<Bytes>> {
             regions[region] = match what {
                 0 => (None, stamp, Vec::new()),
                 1 => (Some(text), stamp, Ending::of_write(expiry.filter(|_| other > 0)).to_vec()),
-                2 | 3 => bytes_of(&tally.add(Shape::Hash, &text, stamp, Time::ZERO).unwrap()),
+                2 | 3 => bytes_of(&tally.add(Shape::Hash, &text, stamp, [Time::ZERO, Time::ZERO]).unwrap()),
                 4..7 if tally.terms().next().is_some() => {
                     tally.set_expiry(expiry.filter(|_| other > 0), stamp, Stamp::ZERO);
                     bytes_of(&tally)

@@ -5,7 +5,7 @@
 
 use std::mem;
 
-use clock::{Stamp, Time};
+use clock::Time;
 
 use super::{
     leaf::{Leaf, Member},
@@ -66,6 +66,12 @@ impl Default for Summary {
 }
 
 impl Summary {
+    /// Returns the number of removed members.
+    #[inline]
+    pub(super) const fn removed(&self) -> usize {
+        (self.all - self.live) as usize
+    }
+
     /// Counts a member.
     #[inline]
     pub(super) fn add(&mut self, member: &Member<'_>) {
@@ -190,27 +196,24 @@ impl Node {
         is_changed
     }
 
-    /// Forgets the members of one leaf below this root that were removed up to a time. Returns their greatest stamp.
-    pub(super) fn purge(&mut self, order: Order, until: Time) -> Stamp {
-        let greatest = self.purge_below(order, until);
+    /// Forgets the members of one leaf below this root that were removed up to a time, after showing them to `look`.
+    pub(super) fn purge(&mut self, order: Order, until: Time, look: &mut dyn FnMut(Member<'_>)) {
+        self.purge_below(order, until, look);
         self.balance_root(order);
-        greatest
     }
 
-    fn purge_below(&mut self, order: Order, until: Time) -> Stamp {
-        let mut greatest = Stamp::ZERO;
+    fn purge_below(&mut self, order: Order, until: Time, look: &mut dyn FnMut(Member<'_>)) {
         match &mut self.body {
-            Body::Leaf(page) => greatest = purge_page(page, &mut self.summary, until),
+            Body::Leaf(page) => purge_page(page, &mut self.summary, until, look),
             Body::Branch(children) => {
                 let is_due = |oldest: Time| oldest <= until && oldest < Time::MAX;
                 if let Some(index) = children.iter().position(|child| is_due(child.summary.oldest_removed)) {
-                    greatest = children[index].purge_below(order, until);
+                    children[index].purge_below(order, until, look);
                     balance(children, index, order);
                 }
                 self.summary = sum(children);
             }
         }
-        greatest
     }
 
     /// Frees this node, and adds its children to `rest`.
@@ -295,23 +298,21 @@ fn load_of(page: &Page, summary: &Summary) -> usize {
     (summary.all as usize * (LOAD_MAX / PAGE_MEMBERS_MAX)).max(page.bytes.len() * BYTE_LOAD)
 }
 
-/// Forgets the members of a page that were removed up to a time. Returns their greatest stamp.
-pub(super) fn purge_page(page: &mut Page, summary: &mut Summary, until: Time) -> Stamp {
-    let mut greatest = Stamp::ZERO;
+/// Forgets the members of a page that were removed up to a time. It shows them to `look` first.
+pub(super) fn purge_page(page: &mut Page, summary: &mut Summary, until: Time, look: &mut dyn FnMut(Member<'_>)) {
     *summary = Summary { touched: summary.touched, ..Summary::default() };
     let mut members = Leaf(&page.bytes).members();
     (*page, _) = page.select(|_| {
         let member = members.next().expect("a stored leaf is valid");
         let is_due = member.value.is_none() && member.removed_at() <= until;
         if is_due {
-            greatest = greatest.max(member.stamp)
+            look(member)
         } else {
             summary.add(&member)
         }
         !is_due
     });
     summary.bytes = page.size() + size_of::<Node>();
-    greatest
 }
 
 fn sum(children: &[Node]) -> Summary {

@@ -65,7 +65,7 @@ impl Context<'_> {
     /// older consumer gets no flush of one database, and others only if they are news.
     pub(super) fn takes_flush(&self, slots: &SlotRange, Flush { database, stamp }: Flush, seen: &SeenTable) -> bool {
         let is_news = || seen.runs_in(slots, stamp.origin).any(|(_, seen)| seen < stamp.time);
-        self.vocabulary == Vocabulary::All
+        self.vocabulary >= Vocabulary::Collections
             || database.is_none() && slots.iter().any(|slot| self.carries(stamp.origin, Some(slot))) && is_news()
     }
 

@@ -132,8 +132,9 @@ impl Context<'_> {
             entry.expiry().map(|expiry| Duration::from_millis(expiry.unix_ms().saturating_sub(changed.unix_ms())));
         let may_have_expired = self.scope == Scope::Everything || ttl.is_none_or(|ttl| ttl <= 2 * overdue);
         let can_ask = self.scope != Scope::Everything;
-        let is_of_use =
-            self.vocabulary == Vocabulary::All && entry.is_readable(now.unix_ms()) && !(can_ask && seen == Time::ZERO);
+        let is_of_use = self.vocabulary >= Vocabulary::Collections
+            && entry.is_readable(now.unix_ms())
+            && !(can_ask && seen == Time::ZERO);
         if !(may_have_expired && is_of_use) {
             return 0;
         }
@@ -147,7 +148,7 @@ impl Context<'_> {
         slot: Slot,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        if self.vocabulary < Vocabulary::All {
+        if self.vocabulary < Vocabulary::Collections {
             return 0;
         }
         if self.scope == Scope::Everything && self.other_region().is_none() {

@@ -46,11 +46,13 @@ mod context;
 pub(super) mod intake;
 mod items;
 mod lane;
+mod owned;
 mod pieces;
 mod poll;
 mod rounds;
 mod scan;
 mod spans;
+mod stage;
 mod start;
 mod tail;
 mod vocabulary;
@@ -67,6 +69,7 @@ use node_protocol::slot::SlotSet;
 
 use self::{lane::Lane, spans::Spans, watermarks::Cover};
 pub use self::{
+    owned::OwnedItem,
     poll::Polled,
     vocabulary::{FeedItem, Vocabulary},
 };

@@ -12,7 +12,7 @@ use node_protocol::slot::{Slot, SlotSet};
 use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     collection::{Cut, Piece, Place, Stored, Wanted},
-    limits::PIECE_MEMBERS,
+    limits::{PIECE_MEMBERS, RETOLD_TRACE_BYTES_MAX},
     memory::Entry,
     progress::{Seen, all_of},
     records::{Kind, Reach, Record, Sabotage, State, bit},
@@ -50,6 +50,7 @@ pub(super) enum Standing {
 struct Epoch {
     born: Stamp,
     gone: Stamp,
+    dropped: Time,
     is_whole: bool,
 }
 
@@ -86,7 +87,7 @@ impl Epoch {
     fn of(stripe: &Stripe, slot: Slot, stored: Stored<'_>) -> Self {
         let head = stored.head();
         let is_whole = !head.is_lacking() && head.has_begun(|named| stripe.has_seen(slot, named));
-        Self { born: head.born, gone: head.gone, is_whole }
+        Self { born: head.born, gone: head.gone, dropped: head.dropped, is_whole }
     }
 }
 
@@ -106,7 +107,7 @@ impl Context<'_> {
             return 0;
         }
         let is_withheld = rule.is_some_and(|(rule, region)| !rule.shares_values_with(region));
-        if is_withheld || self.vocabulary < Vocabulary::All {
+        if is_withheld || self.vocabulary < Vocabulary::Collections {
             let marker = || Record { key, stamp: stored.head().written(), state: State::Evicted };
             let record = stripe.counter_as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
             return emit(&FeedItem::Record { slot, record });
@@ -200,6 +201,7 @@ impl Context<'_> {
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
             knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).lost,
+            knows_remainders: self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),
         };
@@ -237,8 +239,11 @@ impl Lane {
             return 1;
         };
         let has_forgotten = now.gone > job.began.gone && job.wanted != Wanted::Whole && job.wanted.has(now.gone);
-        if now.born != job.began.born || now.is_whole != job.began.is_whole || has_forgotten {
+        if (Epoch { gone: job.began.gone, ..now }) != job.began || has_forgotten {
             job = Job { wanted: Wanted::Whole, next: Place::default(), began: now, again: None, ..job };
+        }
+        if let Some(scan) = self.scan.as_mut().filter(|scan| scan.slot == slot) {
+            scan.tell_traces(stripe, context, RETOLD_TRACE_BYTES_MAX, emit);
         }
         context.emit_seen(stripe, slot, emit);
         let (_, rest) = context.emit_piece(stripe, slot, held, job, emit);

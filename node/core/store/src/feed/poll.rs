@@ -138,7 +138,8 @@ impl Feed {
             self.prefixes = checksum;
             emit(&FeedItem::Prefixes { checksum });
         }
-        let owed = (self.scope == Scope::Everything && self.vocabulary == Vocabulary::All).then(|| store.owed());
+        let owed =
+            (self.scope == Scope::Everything && self.vocabulary >= Vocabulary::Collections).then(|| store.owed());
         if let Some(owed) = owed.as_ref().filter(|owed| !self.owed.has_all(owed)) {
             Arc::make_mut(&mut self.owed).add(owed);
             emit(&FeedItem::Owed { slots: self.owed.clone() });
@@ -156,7 +157,9 @@ impl Feed {
             now,
             begun: RefCell::default(),
         };
-        store.settings().note_consumer(context.other_region(), self.vocabulary < Vocabulary::All, now.wall);
+        let (settings, region) = (store.settings(), context.other_region());
+        settings.without_collections.note(region, self.vocabulary < Vocabulary::Collections, now.wall);
+        settings.without_remainders.note(region, self.vocabulary < Vocabulary::All, now.wall);
         let visited =
             context.slots.filter(|_| walk == Walk::Records).map_or(u64::MAX, |slots| store.stripes_with(slots));
         if walk == Walk::Records {

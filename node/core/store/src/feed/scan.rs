@@ -17,6 +17,8 @@
 //! consumer has seen. Only the source knows why that was necessary; the reason may concern regions that this node has
 //! not heard of.
 //!
+//! A scan also sends the slot's traces: before the records, and again if they have changed meanwhile.
+//!
 //! # One run
 //! A scan is sent during one hold of the stripe's lock, and the consumer applies it at once. So the consumer goes from
 //! one state of the slot to another. A slot that is too large to walk in one hold is first *surveyed*, in several
@@ -30,9 +32,9 @@ use node_protocol::slot::Slot;
 
 use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
-    limits::{FEED_BYTES_PER_HOLD, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
+    limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
-    progress::{Seen, SeenTable},
+    progress::{Seen, SeenTable, Traces},
     records::{Address, Sabotage},
     stripe::{ScanPosition, Stretch, Stripe},
 };
@@ -54,6 +56,8 @@ pub(super) struct Scan {
     low: Time,
     /// What this node had seen when the scan began.
     seen: Seen,
+    /// The version of the traces that the consumer was told, and their untraced stamp.
+    told: Option<(u64, Stamp)>,
 }
 
 #[derive(Debug)]
@@ -104,8 +108,11 @@ impl Lane {
         let is_sent = scan.step(stripe, context, self.caught_up, &mut looks, emit);
         self.jobs.take_over(context);
         let has_forgotten =
-            scan.whole && context.vocabulary == Vocabulary::All && stripe.floor(scan.slot) > Stamp::ZERO;
+            scan.whole && context.vocabulary >= Vocabulary::Collections && stripe.floor(scan.slot) > Stamp::ZERO;
         let has_just_sent = is_sent && !matches!(std::mem::replace(&mut scan.stage, Stage::Ending), Stage::Ending);
+        if is_sent && (has_just_sent || self.jobs.is_empty()) {
+            scan.tell_traces(stripe, context, usize::MAX, emit);
+        }
         if has_just_sent && has_forgotten && !self.jobs.is_empty() {
             // All keys were named, so the forgotten ones end in this run, and not after the large collections.
             emit(&FeedItem::SlotForgotten { slot: scan.slot, forgotten: stripe.forgotten(scan.slot) });
@@ -116,7 +123,7 @@ impl Lane {
         }
         let Scan { slot, whole, seen: claimed, .. } = scan;
         self.reset.remove(&slot);
-        if context.vocabulary == Vocabulary::All && context.scope == Scope::Everything {
+        if context.vocabulary >= Vocabulary::Collections && context.scope == Scope::Everything {
             // A node that may take the slot over has to ask for the same keys. Those with a marker were sent already.
             for part in stripe.lacking_parts(slot) {
                 // A marker would admit the value under the floor, even from a region that has missed its delete.
@@ -178,7 +185,7 @@ impl Scan {
             Stage::Surveying(Survey { began: stripe.log.end(), keys: BTreeSet::new(), bytes: 0 })
         };
         let position = stripe.scan_start(slot);
-        let mut scan = Self { slot, stage, position, whole: false, since: sent_since, low, seen };
+        let mut scan = Self { slot, stage, position, whole: false, since: sent_since, low, seen, told: None };
         scan.whole = scan.must_be_whole(stripe, context, is_reset);
         scan
     }
@@ -196,6 +203,17 @@ impl Scan {
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
         (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
             && !stripe.settings.is_sabotaged(Sabotage::NoReset)
+    }
+
+    /// Emits the traces of the slot if they are news, and take no more than `bytes_max`.
+    pub(super) fn tell_traces(
+        &mut self,
+        stripe: &Stripe,
+        context: &Context<'_>,
+        bytes_max: usize,
+        emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+    ) {
+        tell_traces(&mut self.told, (stripe, self.slot), context, bytes_max, emit);
     }
 
     /// Does what fits into one hold of the lock. Returns whether all records are sent.
@@ -244,6 +262,7 @@ impl Scan {
                 }
                 if stopped.is_none() {
                     emit(&FeedItem::SlotBegin { slot, whole });
+                    tell_traces(&mut self.told, (stripe, slot), context, usize::MAX, emit);
                     for entry in survey.keys.iter().flat_map(|at| stripe.entries_at(*at)) {
                         *looks += 1;
                         send(entry, emit);
@@ -253,9 +272,13 @@ impl Scan {
             }
             Stage::Beginning { is_run } => {
                 emit(&FeedItem::SlotBegin { slot, whole });
+                tell_traces(&mut self.told, (stripe, slot), context, usize::MAX, emit);
                 if *is_run { RUN } else { PIECE }
             }
-            Stage::Sending => PIECE,
+            Stage::Sending => {
+                tell_traces(&mut self.told, (stripe, slot), context, RETOLD_TRACE_BYTES_MAX, emit);
+                PIECE
+            }
             Stage::Ending => return true,
         };
         let stopped = stripe.scan_slot(slot, self.position, limits, |entry| {
@@ -264,6 +287,22 @@ impl Scan {
         });
         (self.stage, self.position) = (Stage::Sending, stopped.unwrap_or_default());
         stopped.is_none()
+    }
+}
+
+fn tell_traces(
+    told: &mut Option<(u64, Stamp)>,
+    (stripe, slot): (&Stripe, Slot),
+    context: &Context<'_>,
+    bytes_max: usize,
+    emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
+) {
+    // Traces that were given up since are replaced by none.
+    let none = Traces::default();
+    let Some(traces) = stripe.traces(slot).or(told.map(|_| &none)) else { return };
+    let state @ (_, untraced) = (traces.version, stripe.table(slot).untraced);
+    if context.vocabulary == Vocabulary::All && traces.bytes() <= bytes_max && told.replace(state) != Some(state) {
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced) });
     }
 }
 

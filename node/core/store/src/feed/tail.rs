@@ -173,6 +173,9 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         self.stripe.visit_changed(at, stamp, |entry| {
             let life = entry.stamp() == stamp;
             if entry.is_collection() {
+                if self.stripe.is_traced(item) {
+                    return;
+                }
                 self.send_recent(at.slot, entry, self.earliest(at.slot, item, position), position);
             } else {
                 self.send_entry(at.slot, entry, News { life, part: !life });
@@ -215,7 +218,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                     stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD
                         && records.any(|entry| self.is_foreign(slot, entry.newest()))
                 };
-                (!is_current || is_news) && stripe.is_forgotten(item) || !is_current && is_news && is_overwritten()
+                let is_forgotten = || stripe.is_forgotten(item) || is_news && stripe.is_traced(item);
+                (!is_current || is_news) && is_forgotten() || !is_current && is_news && is_overwritten()
             }
             Subject::Fill(at) => is_news && context.has_lost_fill(stripe, at, item.stamp()),
             Subject::Reset(_) => context.reports_others(),

@@ -99,6 +99,13 @@ pub enum FeedItem<'a> {
         /// Upper bounds of the forgotten records.
         forgotten: Forgotten,
     },
+    /// The keys and members that the sender has forgotten early in a slot that it scans. It replaces earlier ones.
+    SlotTraces {
+        /// The slot.
+        slot: Slot,
+        /// The traces, as they are sent. [`are_traces`](crate::are_traces) checks them.
+        bytes: &'a [u8],
+    },
     /// A scan of a slot is complete.
     SlotEnd {
         /// The slot.
@@ -127,7 +134,7 @@ pub enum FeedItem<'a> {
     },
 }
 
-impl FeedItem<'_> {
+impl<'a> FeedItem<'a> {
     /// Returns the stamp of a record, a part, a piece or a fill.
     pub const fn stamp(&self) -> Option<Stamp> {
         match self {
@@ -135,6 +142,17 @@ impl FeedItem<'_> {
             Self::Part { part, .. } => Some(part.stamp),
             Self::Piece { piece, .. } => Some(piece.stamp),
             Self::Fill { fill, .. } => Some(fill.stamp),
+            _ => None,
+        }
+    }
+
+    /// Returns the key of a record, a part, a piece or a fill.
+    pub const fn key(&self) -> Option<&'a [u8]> {
+        match self {
+            Self::Record { record, .. } => Some(record.key),
+            Self::Part { part, .. } => Some(part.key),
+            Self::Piece { piece, .. } => Some(piece.key),
+            Self::Fill { fill, .. } => Some(fill.key),
             _ => None,
         }
     }
@@ -151,6 +169,7 @@ impl FeedItem<'_> {
             | Self::SlotBegin { slot, .. }
             | Self::SlotSeen { slot, .. }
             | Self::SlotForgotten { slot, .. }
+            | Self::SlotTraces { slot, .. }
             | Self::SlotEnd { slot, .. } => Some(*slot),
             Self::Flush { .. }
             | Self::Prefixes { .. }
@@ -169,6 +188,8 @@ pub enum Vocabulary {
     Records,
     /// Also parts, fills, bids and the checksum of prefixes.
     Parts,
-    /// Every item.
+    /// Also collections, flushes of one database, and what the sender has seen or forgotten in a slot.
+    Collections,
+    /// Also traces, and remainders of collections.
     All,
 }

@@ -7,7 +7,7 @@ use clock::Time;
 use super::Store;
 use crate::{
     eviction::Eviction,
-    limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX},
+    limits::{ENTRY_BYTES_MIN, EVICTION_STEPS_MAX, FULL_MARGIN_SHARE},
     settings::Usage,
 };
 
@@ -21,6 +21,18 @@ impl Store {
     pub fn is_full(&self) -> bool {
         let limit = self.settings.entries_max();
         limit != 0 && self.is_over(limit)
+    }
+
+    /// Returns whether entries exceed their limit so far that the additions of other regions have to wait.
+    pub(crate) fn is_over_margin(&self) -> bool {
+        let limit = self.settings.entries_max();
+        limit != 0 && self.settings.used_bytes() > limit + limit / FULL_MARGIN_SHARE
+    }
+
+    /// Returns whether it is worth asking for the additions that have had to wait.
+    pub fn has_room_for_additions(&self) -> bool {
+        let limit = self.settings.entries_max();
+        limit == 0 || self.settings.used_bytes() <= limit + limit / FULL_MARGIN_SHARE / 2
     }
 
     /// Returns whether entries exceed a limit, or not even one would fit.

@@ -1,8 +1,9 @@
 //! Doubt: what one node has forgotten that another may not have seen.
 //!
 //! A floor says that something was forgotten, but not whether that matters. It matters only between two nodes of which
-//! one has forgotten a record that the other has not seen. Then the other may hold an older value of that key, and it
-//! is unknown which key that is. Values up to the time of such a record are *in doubt*; later ones are not.
+//! one has forgotten a record that the other has not seen. Then the other may hold an older value of that key.
+//! Values up to the time of such a record are *in doubt*; later ones are not. A record that is forgotten early leaves a
+//! [trace](super::traces) of its key, and only keys with a trace are in doubt because of it.
 //!
 //! Both ends of a feed ask this question:
 //! - A slot arrives whole. The receiver drops the values in doubt that the source did not send (`whole`).
@@ -70,6 +71,12 @@ impl Forgotten {
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.
     pub(crate) fn doubt(&self, seen: &Seen) -> Time {
         self.doubt_under(|_| Time::MAX, seen)
+    }
+
+    /// Returns what was forgotten up to a time.
+    pub(crate) fn until(&self, limit: Time) -> Self {
+        let latest = self.latest.with(|_, time| Some(time.min(limit)));
+        Self { latest, lost: self.lost.min(limit), ..*self }
     }
 
     /// As [`doubt`](Self::doubt), for keys whose values do not reach all regions.

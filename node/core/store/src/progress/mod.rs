@@ -6,11 +6,16 @@ mod frontier;
 pub(super) mod incarnations;
 mod relayed;
 mod seen;
+mod traces;
 
-pub(super) use self::doubt::all_of;
 pub use self::{
     doubt::Forgotten,
     frontier::{Claim, Matrix},
     incarnations::Forgetting,
     seen::{Seen, SeenTable},
+    traces::are_traces,
+};
+pub(super) use self::{
+    doubt::all_of,
+    traces::{Told, Trace, Traces},
 };

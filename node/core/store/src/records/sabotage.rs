@@ -36,8 +36,18 @@ pub enum Sabotage {
     OneCreationWins,
     /// Removing the last member deletes the key.
     EmptyDeletes,
-    /// A write to a collection that was dropped here does not clear what was dropped.
-    NoClear,
+    /// A write to a collection that was dropped here takes it for a new one.
+    IgnoresDrop,
+    /// Such a write ends what was dropped, in all regions.
+    EndsDropped,
+    /// What is forgotten early leaves no trace, and puts its whole slot in doubt.
+    DoubtsSlot,
+    /// It leaves the trace of another name.
+    WrongTraces,
+    /// A full node drops the additions of other regions, and counts them as seen.
+    SkipsAdditions,
+    /// The pieces of a replacement are merged as they come.
+    NoStaging,
     /// An absent key is taken to lack nothing.
     NoLost,
     /// A whole copy is trusted, whatever its source has seen.

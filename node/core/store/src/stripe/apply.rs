@@ -13,7 +13,7 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use super::Stripe;
 use crate::{
     memory::{End, Entry, Handle, HeapFull, Item, entry},
-    progress::Seen,
+    progress::{Seen, Trace},
     records::{
         Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, Sabotage, State, merge, merge_part,
         merge_where_partial,
@@ -70,7 +70,7 @@ impl Stripe {
         }
         let held = entry.map(Entry::version);
         let sabotaged = self.settings.is_sabotaged(Sabotage::NoFloor);
-        let floor = if sabotaged { Stamp::ZERO } else { self.floor_for(at.slot, record.stamp) };
+        let floor = if sabotaged { Stamp::ZERO } else { self.floor_over(at.slot, record.key, record.stamp) };
         let is_repeated = |held| record.state.kind() == Kind::Value && self.has_outlived(at.slot, held, record.stamp);
         let outcome = match found.map(|handle| Entry::at(&self.heap, handle)) {
             Some(_) if record.stamp <= floor && found.is_some_and(is_repeated) => Outcome::Refused,
@@ -133,7 +133,7 @@ impl Stripe {
             found = Some(self.adopt_name(at, handle, part, now)?);
         }
         let held = found.map(|handle| Entry::at(&self.heap, handle).life());
-        let merged = merge_part(held, self.floor_for(at.slot, part.stamp), part.life, part.stamp);
+        let merged = merge_part(held, self.floor_over(at.slot, part.key, part.stamp), part.life, part.stamp);
         let joins = matches!(merged, PartOutcome::Joins | PartOutcome::Waits);
         self.disturb_fill(at, part.key, part.stamp, if joins { Outcome::Applied } else { Outcome::Stale });
         match (merged, found) {
@@ -142,8 +142,9 @@ impl Stripe {
                 let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|at| at.has_passed(now.unix_ms()));
                 let held = Entry::at(&self.heap, handle);
                 let revives = held.kind() == Kind::Value && has_passed(held.expiry()) && !has_passed(expiry);
+                let is_kept = held.kind() == Kind::Value && held.expiry().is_some() && self.protects(expiry);
                 self.set_end(at, handle, End { expiry, stamp: part.stamp })?;
-                if revives {
+                if revives || is_kept {
                     // A replica may have dropped the value meanwhile, and cannot ask for it.
                     self.note_regained(at, now);
                 }
@@ -219,6 +220,7 @@ impl Stripe {
         if is_news {
             self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
             self.note_lost(slot, stamp.time);
+            self.add_traces(slot, &[Trace::of_key(key)], stamp);
         }
         if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
             self.log_reset(slot);
@@ -231,23 +233,6 @@ impl Stripe {
         self.publish();
     }
 
-    /// As [`apply_vouched`](Self::apply_vouched), but without the value: there is no memory for it, so it is evicted on
-    /// arrival.
-    pub(crate) fn apply_without_value(
-        &mut self,
-        at: Address,
-        record: &Record<'_>,
-        sender_seen: &Seen,
-        now: Time,
-        is_vouched: impl FnOnce(&Self) -> bool,
-    ) -> Result<Outcome, HeapFull> {
-        let is_value = matches!(record.state, State::Value { .. });
-        let state = if is_value { State::Evicted } else { record.state };
-        let outcome = self.apply_vouched(at, &Record { state, ..*record }, sender_seen, now, is_vouched)?;
-        self.counters.evicted += u64::from(is_value && outcome == Outcome::Applied);
-        Ok(outcome)
-    }
-
     /// Drops a slot with everything that is known about it, as if it had never been here: it has moved to another
     /// shard, or is about to arrive again. Nothing is stamped and nothing is logged; replicas of this stripe learn of
     /// it from the map.
@@ -256,8 +241,10 @@ impl Stripe {
         self.clear_flushes(slot);
         self.clear_lacks(slot);
         self.resends.clear(slot);
+        self.drop_traces(slot);
         let table = self.table_mut(slot);
-        (table.floor, table.newest, table.fills_dropped) = (Stamp::ZERO, Time::ZERO, Time::ZERO);
+        (table.floor, table.untraced) = (Stamp::ZERO, Stamp::ZERO);
+        (table.newest, table.fills_dropped) = (Time::ZERO, Time::ZERO);
         (table.withheld_floors, table.floor_regions, table.lost) = ([Time::ZERO; 2], 0, Time::ZERO);
         self.graveyard.forgotten.clear(slot);
         self.fills.tokens.void_slot(slot);
@@ -360,19 +347,6 @@ mod tests {
     fn apply(store: &Store, key: &[u8], stamp: Stamp, state: State<'_>) -> Outcome {
         let record = Record { key, stamp, state };
         store.lock(0).apply(store.address(key), &record, &Seen::new(), Time::ZERO).unwrap()
-    }
-
-    #[test]
-    fn value_without_memory_leaves_a_marker_and_counts_once() {
-        let store = store();
-        let record = Record { key: b"key", stamp: stamp(5, 2), state: VALUE };
-        let mut stripe = store.lock(0);
-        for outcome in [Outcome::Applied, Outcome::Stale] {
-            let at = store.address(b"key");
-            assert_eq!(stripe.apply_without_value(at, &record, &Seen::new(), Time::ZERO, |_| false), Ok(outcome));
-            assert_eq!(stripe.counters().evicted, 1);
-        }
-        assert_eq!(stripe.census().tombstones, 1);
     }
 
     #[test]

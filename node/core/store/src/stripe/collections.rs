@@ -24,8 +24,8 @@ pub(super) struct Open {
     pub(super) found: Option<Handle>,
     /// Its number, if it was large.
     number: Option<u32>,
-    /// The number of removed members that it had.
-    removed: usize,
+    /// What its removed members counted for, in bytes.
+    removed_bytes: usize,
 }
 
 /// Why a collection was not changed.
@@ -90,7 +90,10 @@ impl Stripe {
             _ => self.settings.frontier(),
         };
         let times = (stamp, now, settled);
-        let mut edit = Edit::new(&mut open.collection, shape, times, self.sharing(key), is_served).born_at(self.birth);
+        let sharing = self.sharing(key);
+        let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
+        let mut edit =
+            Edit::new(&mut open.collection, shape, times, sharing, is_served).born_at(self.birth).fetching(fetches);
         if replaces {
             edit.clear();
         }
@@ -123,7 +126,7 @@ impl Stripe {
         if shape == Shape::Counter {
             self.begin_counter(&mut open);
         }
-        if self.settings.is_sabotaged(Sabotage::NoClear) {
+        if self.settings.is_sabotaged(Sabotage::IgnoresDrop) {
             (open.collection.head.lacks, open.collection.head.lost) = Default::default();
         }
         Ok((open, stamp, is_served))
@@ -182,6 +185,12 @@ impl Stripe {
         self.collections.due.are_expected
     }
 
+    /// Returns whether a key has a collection that lies beside the heap.
+    pub(crate) fn holds_large(&self, slot: Slot, key: &[u8]) -> bool {
+        let found = || self.find(self.address(slot, key), key);
+        self.collections.bytes > 0 && found().is_some_and(|handle| number_in(Entry::at(&self.heap, handle)).is_some())
+    }
+
     /// Returns whether the entry of a key has a collection, if there is an entry.
     pub fn holds_collection(&self, at: Address, key: &[u8]) -> Option<bool> {
         self.find(at, key).map(|handle| Entry::at(&self.heap, handle).is_collection())
@@ -198,7 +207,8 @@ impl Stripe {
     #[inline(always)]
     pub(super) fn account(&self, handle: Handle) -> Option<Account> {
         let entry = Entry::at(&self.heap, handle);
-        self.stored(entry).map(|stored| Account { number: Stored::number_in(entry.value()), removed: stored.removed() })
+        self.stored(entry)
+            .map(|stored| Account { number: Stored::number_in(entry.value()), removed_bytes: stored.removed_bytes() })
     }
 
     /// Opens the collection of a key, whose entry is `found`. If that is none, it begins with what the entry, or else
@@ -212,33 +222,35 @@ impl Stripe {
     fn open_numbered(&mut self, slot: Slot, key: &[u8], found: Option<Handle>, number: Option<u32>) -> Open {
         let mut collection = match number {
             Some(number) => self.collections.take(number),
-            None => self.load_small(slot, found),
+            None => self.load_small(slot, key, found),
         };
-        let removed = collection.members.removed();
+        let removed_bytes = collection.members.removed_bytes();
         collection.members.touched = self.log_end();
         if self.table(slot).flushed > Time::ZERO {
             collection.clear(self.flush_stamp(slot, key));
         }
-        Open { collection, found, number, removed }
+        Open { collection, found, number, removed_bytes }
     }
 
-    fn load_small(&mut self, slot: Slot, found: Option<Handle>) -> Box<Collection> {
+    fn load_small(&mut self, slot: Slot, key: &[u8], found: Option<Handle>) -> Box<Collection> {
         let mut collection = self.collections.spare.take().unwrap_or_else(|| Box::new(Collection::new()));
         let held = found.map(|handle| Entry::at(&self.heap, handle));
         match held.and_then(|held| self.stored(held)) {
             Some(stored) => collection.load(stored),
-            None => collection.head = self.first_head(slot, held),
+            None => collection.head = self.first_head(slot, key, held),
         }
         collection
     }
 
-    fn first_head(&self, slot: Slot, held: Option<Entry<'_>>) -> Head {
+    fn first_head(&self, slot: Slot, key: &[u8], held: Option<Entry<'_>>) -> Head {
         let (table, mut head) = (self.table(slot), Head::EMPTY);
+        let floor = self.floor_of(slot, key, table.floor);
+        let lost = if floor < table.floor { table.lost.min(floor.time) } else { table.lost };
         match held.map(Entry::version) {
-            None => (head.gone, head.lost) = (table.floor, table.lost),
+            None => (head.gone, head.lost) = (floor, lost),
             // The marker may stand for a collection.
             Some(marker) if marker.kind == Kind::Evicted => {
-                (head.gone, head.lost) = (table.floor, marker.stamp.time.max(table.lost));
+                (head.gone, head.lost) = (floor, marker.stamp.time.max(lost));
                 head.latest.note(marker.stamp);
                 head.lack(marker.stamp);
             }
@@ -251,11 +263,12 @@ impl Stripe {
     }
 
     /// Leaves a collection as it was stored.
-    pub(super) fn leave_open(&mut self, Open { collection, number, removed, .. }: Open) {
+    pub(super) fn leave_open(&mut self, Open { collection, number, removed_bytes, .. }: Open) {
         match number {
             // A flush may have cleared it. The sweep will store that.
             Some(number) => {
-                self.collections.removed = self.collections.removed + collection.members.removed() - removed;
+                self.collections.removed_bytes =
+                    self.collections.removed_bytes + collection.members.removed_bytes() - removed_bytes;
                 self.collections.put(number, collection);
             }
             None => self.collections.recycle(collection),
@@ -293,8 +306,9 @@ impl Stripe {
             self.leave_open(open);
             return Err(HeapFull);
         };
-        let Open { mut collection, removed, .. } = open;
-        self.collections.removed = self.collections.removed + collection.members.removed() - removed;
+        let Open { mut collection, removed_bytes, .. } = open;
+        self.collections.removed_bytes =
+            self.collections.removed_bytes + collection.members.removed_bytes() - removed_bytes;
         self.collections.free_number(open.number.filter(|_| number.is_none()));
         self.collections.garbage.take_over(&mut collection.members.garbage);
         match number {

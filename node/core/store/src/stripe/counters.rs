@@ -6,7 +6,7 @@
 
 use clock::{Stamp, Time};
 
-use super::{EditError, Sender, Source, Stripe, collections::Open};
+use super::{EditError, Sender, Stripe, collections::Open};
 use crate::{
     collection::{Content, Shape, Sharing},
     memory::{Entry, HeapFull},
@@ -67,8 +67,8 @@ impl Stripe {
         row: &Seen,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let sender = Sender { source: Source::Region, region: None, seen: None, overlapped_birth: None, row };
-        self.apply_content(at, record.key, &Content::of_string(record, &mut Vec::new()), sender, true, now)
+        let sender = Sender::of_string(row);
+        self.apply_content(at, record.key, &Content::of_string(record, &mut Vec::new()), None, sender, now)
     }
 
     /// Merges a part of a string into a counter with later changes.
@@ -78,8 +78,8 @@ impl Stripe {
         part: &Part<'_>,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let sender =
-            Sender { source: Source::Region, region: None, seen: None, overlapped_birth: None, row: &Seen::new() };
-        self.apply_content(at, part.key, &Content::of_part(part), sender, true, now)
+        let row = &Seen::new();
+        let sender = Sender::of_string(row);
+        self.apply_content(at, part.key, &Content::of_part(part), None, sender, now)
     }
 }

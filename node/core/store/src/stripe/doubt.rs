@@ -47,6 +47,13 @@ impl Stripe {
         if table.floor_regions & bit(stamp.origin.region()) == 0 { Stamp::ZERO } else { table.floor }
     }
 
+    /// As [`floor_for`](Self::floor_for), without what was forgotten of other keys, if that decides about the record.
+    #[inline]
+    pub(crate) fn floor_over(&self, slot: Slot, key: &[u8], stamp: Stamp) -> Stamp {
+        let floor = self.floor_for(slot, stamp);
+        if stamp <= floor { self.floor_of(slot, key, floor) } else { floor }
+    }
+
     /// Returns all that a slot is known to have seen, of each origin and of each region.
     pub(crate) fn seen_in_full(&self, slot: Slot, matrix: &Matrix) -> Seen {
         let (listed, own) = (self.seen.of(slot), self.hlc.origin());

@@ -7,7 +7,7 @@ use crate::{
     events::Class,
     eviction::{Eviction, Evictor, Values},
     memory::Handle,
-    records::Address,
+    records::{Address, Expiry},
 };
 
 impl Stripe {
@@ -20,13 +20,23 @@ impl Stripe {
     pub(crate) fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
         let choice = self.with_evictor(|evictor, values| evictor.choose(values, now, insists));
         if let Ok((at, handle)) = choice {
-            self.counters.evicted += 1;
-            self.table_mut(at.slot).has_early_drops = true;
-            self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));
-            self.drop_value(at, handle);
+            self.evict(at, handle);
         }
         self.publish();
         choice.err().unwrap_or(Eviction::Dropped)
+    }
+
+    /// Drops the value of a key as if the policy had chosen it. Returns whether there was one.
+    #[cfg(feature = "sabotage")]
+    pub fn evict_key(&mut self, at: Address, key: &[u8], now: Time) -> bool {
+        self.find_value(at, key, now).map(|handle| self.evict(at, handle)).is_some()
+    }
+
+    fn evict(&mut self, at: Address, handle: Handle) {
+        self.counters.evicted += 1;
+        self.table_mut(at.slot).has_early_drops = true;
+        self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));
+        self.drop_value(at, handle);
     }
 
     /// Does a bounded part of the upkeep of the queues. Returns whether there is more.
@@ -40,6 +50,11 @@ impl Stripe {
     #[inline]
     pub(super) fn note_new_value(&mut self, at: Address, handle: Handle) {
         self.with_evictor(|evictor, values| evictor.note_new_value(values, at, handle));
+    }
+
+    /// Returns whether the policy may evict a value before it gets this expiry, and not afterwards.
+    pub(super) fn protects(&self, expiry: Option<Expiry>) -> bool {
+        expiry.is_none() && self.settings.policy().is_volatile() && self.settings.max_memory() != 0
     }
 
     /// Forgets which values may be evicted.

@@ -96,24 +96,13 @@ impl Stripe {
     }
 
     /// Applies a fill of the node that this one copies. Without room it only ends the fill before it.
-    pub(crate) fn copy_fill(
-        &mut self,
-        at: Address,
-        fill: &Fill<'_>,
-        has_room: bool,
-        now: Time,
-    ) -> Result<(), HeapFull> {
+    pub(crate) fn copy_fill(&mut self, at: Address, fill: &Fill<'_>, now: Time) -> Result<(), HeapFull> {
         self.drop_flushed(at);
         // The source has evicted the value.
         if let Some(value) = self.find(at, fill.key).filter(|_| self.has_written_value(at, fill.key, now)) {
             self.drop_value(at, value);
         }
-        self.install_fill(at, fill, now)?;
-        if let Some(handle) = self.held_fill(at, fill.key).filter(|_| !has_room) {
-            self.counters.evicted += 1;
-            self.drop_fill(at, handle);
-        }
-        Ok(())
+        self.install_fill(at, fill, now).map(drop)
     }
 
     /// Applies a fill of another region, as if a reader here had missed when that one did.

@@ -7,9 +7,10 @@ use node_protocol::slot::{Slot, SlotSet};
 
 use super::Stripe;
 use crate::{
-    collection::Collection,
+    collection::Sharing,
     graveyard::Grave,
     memory::{Entry, Handle},
+    progress::Trace,
     records::{Address, Kind, Record, Sabotage, State},
 };
 
@@ -18,6 +19,7 @@ impl Stripe {
     /// while the budget is exceeded. Examines at most `items_max` entries for each. Returns whether there may be more
     /// to do.
     pub fn collect(&mut self, items_max: usize) -> bool {
+        self.tend_traces();
         self.sweep_flushed(items_max) | self.tidy(items_max) | self.collect_buried(items_max)
     }
 
@@ -27,7 +29,7 @@ impl Stripe {
             let buried = self.buried(grave);
             let time = buried.map(|handle| Entry::at(&self.heap, handle).newest().time);
             let waits = time.is_some_and(|time| !self.is_forgettable(grave.slot, time));
-            if waits && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
+            if waits && !self.settings.has_too_many_graves() {
                 self.graveyard.shrink();
                 return false;
             }
@@ -54,7 +56,7 @@ impl Stripe {
         }
         self.graveyard.take_in(at, stamp);
         self.publish();
-        while self.settings.tombstone_bytes() > self.settings.tombstone_budget() && self.graveyard.oldest().is_some() {
+        while self.settings.has_too_many_graves() && self.graveyard.oldest().is_some() {
             self.forget_oldest();
             self.publish();
         }
@@ -74,7 +76,9 @@ impl Stripe {
         }
         let key = held.key().to_vec();
         if held.is_collection() {
-            return self.change_collection(at, &key, Collection::drop_members);
+            let is_shared = self.sharing(&key) == Sharing::Regions;
+            let settled = if is_shared { self.settings.frontier().min(self.arrived(at.slot)) } else { Time::ZERO };
+            return self.change_collection(at, &key, |collection| collection.evict(settled));
         }
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
         self.become_marker(at, handle, &marker);
@@ -98,7 +102,8 @@ impl Stripe {
         let has_expired = || held.expiry().is_some_and(|expiry| expiry.has_passed(self.settings.frontier().unix_ms()));
         let may_live_on = held.is_collection() || is_shared && self.settings.has_known_peers() && !has_expired();
         let is_lost = may_live_on && (early || held.kind() != Kind::Tombstone);
-        let (writes, hash) = (self.writes_of(held), self.hash_of(handle));
+        let (writes, hash, trace) =
+            (self.writes_of(held), self.hash_of(handle), early.then(|| Trace::of_key(held.key())));
         self.remove(slot, hash, handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
@@ -114,6 +119,10 @@ impl Stripe {
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.raise_floor(slot, stamp);
+            match trace {
+                Some(trace) => self.add_traces(slot, &[trace], stamp),
+                None => self.note_untraced(slot, stamp),
+            }
         }
         writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, early));
     }
@@ -173,6 +182,7 @@ impl Stripe {
         self.owned = owned;
     }
 
+    /// The caller adds traces of what was forgotten, or [notes that there are none](Self::note_untraced).
     pub(super) fn raise_floor(&mut self, slot: Slot, stamp: Stamp) {
         let table = self.table_mut(slot);
         table.floor = table.floor.max(stamp);

@@ -5,8 +5,8 @@ use node_protocol::slot::Slot;
 
 use super::{Source, Stripe};
 use crate::{
-    collection::{Head, Verdict, Witness},
-    progress::{Seen, all_of},
+    collection::{Head, Verdict, Witness, last_at},
+    progress::{Seen, Told, Trace, all_of},
     records::{Sabotage, bit},
 };
 
@@ -22,6 +22,18 @@ pub(crate) struct Sender<'a> {
     pub(crate) overlapped_birth: Option<Time>,
     /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
     pub(crate) row: &'a Seen,
+    /// Whether the piece belongs to a scan of its slot.
+    pub(crate) is_scanning: bool,
+    /// The names that it has forgotten early in the slot, if it has said so.
+    pub(crate) told: Option<&'a Told>,
+}
+
+impl<'a> Sender<'a> {
+    /// Returns the sender of a string that is merged into a counter.
+    pub(super) const fn of_string(row: &'a Seen) -> Self {
+        let source = Source::Region;
+        Self { source, region: None, seen: None, overlapped_birth: None, row, is_scanning: false, told: None }
+    }
 }
 
 /// What a stripe knows about a slot, and about the sender of a piece.
@@ -29,6 +41,7 @@ pub(crate) struct Sender<'a> {
 pub(super) struct Knowledge<'a> {
     pub(super) stripe: &'a Stripe,
     pub(super) slot: Slot,
+    pub(super) key: &'a [u8],
     pub(super) sender: Sender<'a>,
     /// The time up to which the sender has seen all regions.
     pub(super) arrived: Time,
@@ -209,14 +222,36 @@ impl Witness for Knowledge<'_> {
         if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
     }
 
-    fn judge_old(&self, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
-        let is_stranger = !self.stripe.floor_counts_for(self.slot, stamp.origin.region());
-        if is_stranger || can_vouch && self.source_knows(floor) {
-            Verdict::Accepted
-        } else if self.sender.source == Source::Replica {
-            Verdict::Lost
+    fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
+        let Self { stripe, slot, key, .. } = *self;
+        let is_vouched = |floor| can_vouch && self.source_knows(floor);
+        if !stripe.floor_counts_for(slot, stamp.origin.region()) || is_vouched(floor) {
+            return Verdict::Accepted;
+        }
+        let settled = last_at(stripe.settings.frontier()).min(floor);
+        let of_key = stripe.floor_of(slot, key, floor).max(settled);
+        if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
+            if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }
+        } else if stripe.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+            Verdict::Removed
         } else {
+            Verdict::Accepted
+        }
+    }
+
+    fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
+        if !self.doubts(gone) {
+            return Verdict::Accepted;
+        }
+        let Some(told) = self.sender.told else { return Verdict::Unknown };
+        let key = Trace::of_key(self.key);
+        let of_key = told.floor_of(key, gone);
+        if stamp <= of_key && self.doubts(of_key) {
             Verdict::Unknown
+        } else if told.traces.has(key.of_member(name)) {
+            Verdict::Removed
+        } else {
+            Verdict::Accepted
         }
     }
 }

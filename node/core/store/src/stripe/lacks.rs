@@ -117,19 +117,20 @@ impl Stripe {
         // A life under another name has to learn even of an expiry that has passed.
         let is_due = held.is_some_and(|held| held.stamp() > part.life) || !has_expired;
         let is_wanted = || self.prefixes.rule(part.key).shares_values_with(self.hlc.origin().region());
-        if is_due && is_lacking(held, part.life, part.stamp) && is_wanted() {
+        if is_due && self.is_lacking(held, part.life, part.stamp) && is_wanted() {
             self.add_lack(at.slot, part, now);
         }
     }
 
     /// Notes the key of a marker that has arrived, if it may stand for a value that the sender was not allowed to have,
-    /// or for one that was evicted on its way. `sender` is the region that it comes from. A piece that names a lack
-    /// counts as a marker.
+    /// or for one that the sender has evicted and a third region holds. `sender` is the region that it comes from. A
+    /// piece that names a lack counts as a marker.
     pub(crate) fn note_marker(&mut self, slot: Slot, key: &[u8], stamp: Stamp, sender: RegionId, now: Time) {
         let (rule, own) = (self.prefixes.rule(key), self.hlc.origin().region());
         // Inside a region that evicts, most markers are of its own evictions.
         let passing_on = sender != stamp.origin.region() && (sender != own || self.counters.evicted == 0);
-        if rule.lists(own) || passing_on && rule.shares_values_with(own) {
+        let has_third = sender != own && self.settings.peers() & !bit(sender) != 0;
+        if rule.lists(own) || (passing_on || has_third) && rule.shares_values_with(own) {
             self.ask_for(slot, key, stamp, now);
         }
     }
@@ -143,7 +144,7 @@ impl Stripe {
     /// collection is missing here.
     pub fn ask_for_collection(&mut self, at: Address, key: &[u8], stamp: Stamp, holder: RegionId, now: Time) -> bool {
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
-        let is_missing = is_lacking(held, stamp, stamp) && !self.has_flushed(at.slot, key, stamp);
+        let is_missing = self.is_lacking(held, stamp, stamp) && !self.has_flushed(at.slot, key, stamp);
         if is_missing {
             let of_holder = Stamp { origin: Origin::new(holder, Incarnation::FIRST), ..stamp };
             self.add_lack(at.slot, &Part { key, life: stamp, stamp: of_holder, change: Change::Expiry(None) }, now);
@@ -215,7 +216,7 @@ impl Stripe {
         // The region that has written the key is asked in any case, however long it is cut off.
         let awaited = unasked & self.settings.peers();
         let is_spent = attempts >= LACK_ATTEMPTS_MAX;
-        if is_spent && awaited == 0 || !is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
+        if is_spent && awaited == 0 || !self.is_lacking(held, life, part) || self.has_flushed(*slot, name, life) {
             self.end_lack(*slot, name);
             return false;
         }
@@ -263,12 +264,14 @@ impl Stripe {
         self.replace_fill(at, part.key);
         self.set_end(at, handle, End { expiry, stamp: part.stamp }).map(|()| true)
     }
-}
 
-/// Returns whether a node that holds this of a key has a use for the life that a part names.
-fn is_lacking(held: Option<Entry<'_>>, life: Stamp, part: Stamp) -> bool {
-    let is_missing = |held: Entry<'_>| held.kind() == Kind::Evicted && (held.stamp() == life || held.is_collection());
-    held.is_none_or(|held| is_missing(held) || may_be_renamed(held, life, part))
+    /// Returns whether a node that holds this of a key has a use for the life that a part names.
+    fn is_lacking(&self, held: Option<Entry<'_>>, life: Stamp, part: Stamp) -> bool {
+        let is_missing =
+            |held: Entry<'_>| held.kind() == Kind::Evicted && (held.stamp() == life || held.is_collection());
+        let is_remainder = |held| self.stored(held).is_some_and(|stored| stored.head().dropped > Time::ZERO);
+        held.is_none_or(|held| is_missing(held) || is_remainder(held) || may_be_renamed(held, life, part))
+    }
 }
 
 /// Returns whether an entry may be the life that a part names, under the stamp of an earlier part.

@@ -35,6 +35,7 @@ mod resend;
 mod restamp;
 mod shelf;
 mod tidy;
+mod traces;
 mod tracking;
 mod values;
 mod walk;
@@ -67,7 +68,7 @@ pub(super) use self::{
     walk::{News, Stretch},
     whole::{Kept, Source, Whole, WholeEnd},
 };
-use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf};
+use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf, traces::SlotTraces};
 use super::{
     events::Events,
     eviction::{Access, Evictor, Order, PastUse, access},
@@ -144,6 +145,7 @@ pub struct Stripe {
     /// The slots that the node owned when the frontier was last computed; `None` means all.
     owned: Option<Arc<SlotSet>>,
     graveyard: Graveyard,
+    traces: SlotTraces,
     evictor: Evictor,
     /// The last compressed entry that was read while this lock is held, without its compression.
     pub(super) unpacked: Vec<u8>,
@@ -169,6 +171,7 @@ pub struct Stripe {
     table_bytes: usize,
     published_bytes: usize,
     published_tombstone_bytes: usize,
+    published_removal_bytes: usize,
 }
 
 impl Stripe {
@@ -188,6 +191,7 @@ impl Stripe {
             welcomes_until: None,
             owned: None,
             graveyard: Graveyard::new(slots.clone()),
+            traces: SlotTraces::default(),
             evictor: Evictor::new(&slots, order),
             unpacked: Vec::new(),
             census: Census::default(),
@@ -215,6 +219,7 @@ impl Stripe {
             table_bytes: 0,
             published_bytes: 0,
             published_tombstone_bytes: 0,
+            published_removal_bytes: 0,
             slots,
         }
     }
@@ -598,6 +603,7 @@ impl Stripe {
             + self.collections.bytes
             + self.table_bytes
             + self.graveyard.queue_bytes()
+            + self.traces.bytes
             + self.fills.tokens.bytes()
             + self.evictor.bytes()
     }
@@ -624,7 +630,8 @@ impl Stripe {
 
     /// Publishes the memory use of this stripe to the shared totals.
     pub(super) fn publish(&mut self) {
-        let (used, tombstones) = (self.used_bytes(), self.graveyard.bytes() + self.collections.removed_bytes());
+        let (used, removals) = (self.used_bytes(), self.collections.removed_bytes);
+        let tombstones = self.graveyard.bytes() + removals + self.traces.bytes;
         if used != self.published_bytes {
             self.settings.used_bytes.fetch_add(used.wrapping_sub(self.published_bytes), Relaxed);
             self.published_bytes = used;
@@ -633,6 +640,10 @@ impl Stripe {
             let change = tombstones.wrapping_sub(self.published_tombstone_bytes);
             self.settings.tombstone_bytes.fetch_add(change, Relaxed);
             self.published_tombstone_bytes = tombstones;
+            if removals != self.published_removal_bytes {
+                self.settings.removal_bytes.fetch_add(removals.wrapping_sub(self.published_removal_bytes), Relaxed);
+                self.published_removal_bytes = removals;
+            }
         }
     }
 }

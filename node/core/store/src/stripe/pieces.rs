@@ -5,28 +5,54 @@ use node_protocol::slot::Slot;
 
 use super::{Sender, Source, Stripe, WholeEnd, collections::shape_of, knowledge::Knowledge};
 use crate::{
-    collection::{Collection, Content, Head, Merged, Piece, Shape, Stored},
-    limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX, REGAINING_SHARE},
+    collection::{Collection, Content, Head, Merged, Shape, Staged, Stored, Witness},
+    limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX},
     memory::{Entry, HeapFull, Item},
     progress::Seen,
-    records::{Address, Clash, Expiry, Kind, Outcome, Record, State},
+    records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State},
 };
 
 impl Stripe {
-    /// Merges a piece into the collection of its key. If there is no room, the collection is evicted.
+    /// Merges a piece into the collection of its key, with the members that are `staged` for it.
     ///
     /// # Errors
     /// [`HeapFull`]; `seen` must not claim the piece.
     pub(crate) fn apply_piece(
         &mut self,
         at: Address,
-        piece: &Piece<'_>,
+        key: &[u8],
+        content: &Content<'_>,
+        staged: Option<Staged>,
         sender: Sender<'_>,
-        has_room: bool,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
-        let Some(content) = piece.content() else { return Ok(Outcome::Refused) };
-        self.apply_content(at, piece.key, &content, sender, has_room, now)
+        if self.precedes_replacement(at, key, content, sender) {
+            return self.apply_content(at, key, &content.before_replacement(), None, sender, now);
+        }
+        self.apply_content(at, key, content, staged, sender, now)
+    }
+
+    /// Returns whether a piece has overtaken the replacement of its key, which a third region is still sending. Readers
+    /// keep the former collection until then.
+    fn precedes_replacement(&self, at: Address, key: &[u8], content: &Content<'_>, sender: Sender<'_>) -> bool {
+        let is_on_its_way = |stamp: &Stamp| {
+            sender.region.is_some_and(|region| region != stamp.origin.region()) && !self.has_seen(at.slot, *stamp)
+        };
+        let Some(replacement) = content.replacement().filter(is_on_its_way) else { return false };
+        let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+        let stored = held.filter(|held| held.kind() == Kind::Value).and_then(|held| self.stored(held));
+        stored.is_some_and(|stored| stored.shape() == content.shape && stored.head().named < replacement)
+            && !content.head.latest.iter().any(|it| it.origin == replacement.origin)
+    }
+
+    /// Returns whether the first piece of a copy would hide its key, or show a mixture, until the last has arrived.
+    pub(crate) fn needs_staging(&self, slot: Slot, key: &[u8], first: &Content<'_>) -> bool {
+        let held = self.find(self.address(slot, key), key).map(|handle| Entry::at(&self.heap, handle));
+        let is_replaced = match held.and_then(|held| self.stored(held)).map(|stored| stored.head()) {
+            Some(head) => first.head.cleared > head.cleared || first.head.dropped != head.dropped,
+            None => first.head.cleared > Stamp::ZERO || held.is_some(),
+        };
+        is_replaced && first.begins_copy() && !self.settings.is_sabotaged(Sabotage::NoStaging)
     }
 
     pub(super) fn apply_content(
@@ -34,8 +60,8 @@ impl Stripe {
         at: Address,
         key: &[u8],
         content: &Content<'_>,
+        staged: Option<Staged>,
         sender: Sender<'_>,
-        has_room: bool,
         now: Time,
     ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
@@ -71,11 +97,28 @@ impl Stripe {
         let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
         let (&Content { arrived, only_inherits, is_concerned, .. }, is_absent) = (content, found.is_none());
         let unknown = self.settings.peers() & !content.regions;
-        let knowledge =
-            Knowledge { stripe: self, slot: at.slot, sender, arrived, unknown, only_inherits, is_concerned, is_absent };
+        let knowledge = Knowledge {
+            stripe: self,
+            slot: at.slot,
+            key,
+            sender,
+            arrived,
+            unknown,
+            only_inherits,
+            is_concerned,
+            is_absent,
+        };
         let was_lacking = found.is_some() && collection.head.is_lacking();
         let gone = collection.head.gone;
-        let mut merged = collection.merge(content, &knowledge);
+        let mut merged = match staged {
+            Some(staged) => collection.merge_staged(content, staged, &knowledge),
+            None => collection.merge(content, &knowledge),
+        };
+        // The source has forgotten removals that have not come here, and has not said of which members.
+        let is_told = sender.told.is_some() || sender.source == Source::Original && !sender.is_scanning;
+        if collection.head.gone > gone && !is_told && knowledge.is_behind(collection.head.gone.time) {
+            self.note_untraced(at.slot, collection.head.gone);
+        }
         // The source has forgotten a removal, and older writes may still come: a third region adds a member, the source
         // removes it and forgets that, and the member arrives here. So the floor has to count for that region.
         // Until all regions were heard, one of them may be a stranger.
@@ -88,6 +131,7 @@ impl Stripe {
         // They may also have dropped it at its former expiry, and cannot ask for it.
         let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
         merged.is_regained |= was_value && has_passed(expiry) && !has_passed(collection.head.expiry);
+        merged.is_regained |= was_value && expiry.is_some() && self.protects(collection.head.expiry);
         merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
         let is_old = |(held, sent): (Stamp, Stamp)| {
             held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
@@ -101,14 +145,21 @@ impl Stripe {
             self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             merged.has_changed = true;
         }
-        if merged.has_lost && was_value && self.has_begun_anew(at.slot, collection) {
+        if !merged.unsettled.is_empty() && !collection.head.is_lacking() && self.may_stamp(at.slot) {
             let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
-            collection.begin_anew(collection.head.lost, stamp);
+            collection.rewrite(&merged.unsettled, stamp);
+            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+        }
+        if merged.has_lost && was_value && collection.head.is_lacking() && self.has_begun_anew(at.slot, collection) {
+            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
+            collection.begin_anew(collection.head.lost, stamp, self.settings.takes_remainders(now));
             self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
             merged.has_lost = false;
         }
-        let is_wanted = has_room && (!collection.head.is_lacking() || self.has_room_to_regain());
-        if merged.is_copying && is_wanted {
+        if merged.wants_copy {
+            self.ask_for(at.slot, key, collection.head.top, now);
+        }
+        if merged.is_copying {
             self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
         }
         let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
@@ -116,25 +167,22 @@ impl Stripe {
             self.leave_open(open);
             return Ok(Outcome::Stale);
         }
-        if !is_wanted && !collection.members.view().is_empty() {
-            self.counters.evicted += u64::from(was_value || !collection.head.is_lacking());
-            collection.drop_members();
-        }
         let head = &mut collection.head;
         head.late = if head.greatest() == before { head.late.wrapping_add(1) } else { 0 };
         let lacked = Some(head.top).filter(|_| head.is_lacking());
+        let goes_on_asking = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
         self.disturb_fill(at, key, written, Outcome::Applied);
         self.note_merged(at, &merged, lacked.is_none(), now);
         match lacked {
-            Some(top) if is_wanted && (merged.shows_use || merged.has_lost || was_value) && !merged.is_copying => {
+            Some(top) if (merged.shows_use || merged.has_lost || was_value) && !merged.is_copying => {
                 self.ask_for(at.slot, key, top, now);
             }
-            Some(top) if is_wanted && merged.has_new_lack => {
+            Some(top) if merged.has_new_lack => {
                 let own = self.hlc.origin().region();
                 self.note_marker(at.slot, key, top, sender.region.unwrap_or(own), now);
             }
-            Some(_) => {}
-            None => self.end_lack(at.slot, key),
+            None if !goes_on_asking => self.end_lack(at.slot, key),
+            _ => {}
         }
         // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
         self.counters.refused_news += u64::from(merged.has_refused && sender.source != Source::Original);
@@ -161,7 +209,7 @@ impl Stripe {
     fn has_begun_anew(&self, slot: Slot, Collection { head, members }: &Collection) -> bool {
         let is_own = head.born.origin.region() == self.hlc.origin().region();
         let is_later = head.born.time > head.lost && !members.has_any_until(head.lost);
-        is_own && is_later && head.lacks.0.is_empty() && self.may_stamp(slot)
+        is_own && is_later && head.lacks.iter().all(|it| it.time <= head.dropped) && self.may_stamp(slot)
     }
 
     fn may_stamp(&self, slot: Slot) -> bool {
@@ -201,12 +249,6 @@ impl Stripe {
         if is_whole && (merged.has_dropped_old || !merged.is_copying && (merged.is_regained || is_old)) {
             self.note_regained(at, now);
         }
-    }
-
-    /// Returns whether a collection that comes back would not just take the place of others.
-    fn has_room_to_regain(&self) -> bool {
-        let limit = self.settings.entries_max();
-        limit == 0 || self.settings.used_bytes() < limit - limit / REGAINING_SHARE
     }
 
     /// Returns what another region's record means for the collection of its key.
@@ -285,16 +327,16 @@ impl Stripe {
         let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return false };
         let (is_value, newest, before) = (held.kind() == Kind::Value, held.stamp(), stored.head().into_owned());
-        let is_lost = lost > before.cleared.time;
+        let is_lost = lost > before.cleared.time.max(before.dropped);
         let stamp = (is_lost && is_value && self.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
-        let (mut is_dropped, mut has_changed) = (false, false);
+        let (mut is_dropped, mut has_changed, fetches) = (false, false, self.settings.takes_remainders(end.now));
         self.change_collection(at, key, |collection: &mut Collection| {
             is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
             match stamp {
                 _ if is_dropped => collection.drop_in_doubt(end.floor),
                 // A region that has the lost writes finds them missing in this copy, and sends its own.
                 Some(stamp) if doubt == Time::ZERO => collection.resend(stamp),
-                Some(stamp) => collection.begin_anew(lost, stamp),
+                Some(stamp) => collection.begin_anew(lost, stamp, fetches),
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),
             }

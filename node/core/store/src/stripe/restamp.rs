@@ -117,7 +117,7 @@ impl Stripe {
             let table = self.table_mut(slot);
             let is_withheld = table.withheld_floors[0] > horizon;
             (table.floor, table.withheld_floors) = (floor, table.withheld_floors.map(|time| time.min(floor.time)));
-            table.lost = table.lost.min(floor.time);
+            (table.lost, table.untraced) = (table.lost.min(floor.time), floor);
             self.note_forgotten(slot, floor, is_withheld, true);
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
@@ -227,6 +227,7 @@ impl Stripe {
         self.heard.lower(limit);
         self.log.forget(limit, gone);
         self.graveyard.lower(limit);
+        self.lower_traces(limit);
         self.resends.lower(limit);
         self.lower_waits(limit);
         self.welcomes_until = self.welcomes_until.map(|until| until.min(limit));

@@ -11,7 +11,7 @@ use node_protocol::{database::Database, slot::Slot};
 use super::fields::DueHashes;
 use crate::{
     collection::{Collection, Garbage, Shape, Stored},
-    limits::{GARBAGE_NODES_PER_WRITE, REMOVED_MEMBER_BYTES},
+    limits::GARBAGE_NODES_PER_WRITE,
     memory::Entry,
     records::Address,
 };
@@ -29,8 +29,8 @@ pub(super) struct Shelf {
     pub(super) due: DueHashes,
     /// The memory of the large ones, in bytes.
     pub(super) bytes: usize,
-    /// The number of removed members in all collections.
-    pub(super) removed: usize,
+    /// What the removed members of all collections count for in the budget of tombstones, in bytes.
+    pub(super) removed_bytes: usize,
     /// Keys with removed members, and a time that none of these exceeded when the key was added.
     pub(super) untidy: VecDeque<(Address, Time)>,
     /// Keys of which a copy is arriving, and until when they are kept for its next piece.
@@ -45,7 +45,7 @@ pub(super) struct Shelf {
 #[derive(Clone, Copy)]
 pub(super) struct Account {
     pub(super) number: Option<u32>,
-    pub(super) removed: usize,
+    pub(super) removed_bytes: usize,
 }
 
 impl Shelf {
@@ -62,14 +62,9 @@ impl Shelf {
         Some(stored.view().value(b"").unwrap_or_default())
     }
 
-    /// Returns what the removed members count for in the budget of tombstones, in bytes.
-    pub(super) const fn removed_bytes(&self) -> usize {
-        self.removed * REMOVED_MEMBER_BYTES
-    }
-
     /// Frees what an entry has accounted for, now that it is gone.
-    pub(super) fn release(&mut self, Account { number, removed }: Account) {
-        self.removed -= removed;
+    pub(super) fn release(&mut self, Account { number, removed_bytes }: Account) {
+        self.removed_bytes -= removed_bytes;
         if let Some(number) = number {
             let large = self.take(number);
             self.free_number(Some(number));
@@ -97,9 +92,9 @@ impl Shelf {
     /// Changes a large collection in a way that its entry does not show.
     pub(super) fn change<T>(&mut self, number: u32, change: impl FnOnce(&mut Collection) -> T) -> T {
         let mut large = self.take(number);
-        self.removed -= large.members.removed();
+        self.removed_bytes -= large.members.removed_bytes();
         let result = change(&mut large);
-        self.removed += large.members.removed();
+        self.removed_bytes += large.members.removed_bytes();
         self.put(number, large);
         result
     }

@@ -7,8 +7,9 @@ use super::{Stripe, collections::Open};
 use crate::{
     collection::Collection,
     events::Class,
-    limits::PURGED_LEAVES_PER_HOLD,
+    limits::{PURGED_LEAVES_PER_HOLD, REMOVAL_SPARED},
     memory::{Entry, Handle, Item},
+    progress::Trace,
     records::{Address, Kind, Sabotage},
 };
 
@@ -22,7 +23,8 @@ impl Stripe {
         for _ in 0..items_max.div_ceil(PURGED_LEAVES_PER_HOLD) {
             let Some(&(at, time)) = self.collections.untidy.front() else { return is_more };
             let is_due = self.is_forgettable(at.slot, time);
-            if !is_due && self.settings.tombstone_bytes() <= self.settings.tombstone_budget() {
+            let (are_too_many, are_far_too_many) = self.settings.has_too_many_removals();
+            if !(is_due || are_far_too_many || are_too_many && time.after(REMOVAL_SPARED) < self.hlc.last()) {
                 return is_more;
             }
             self.collections.untidy.pop_front();
@@ -45,12 +47,14 @@ impl Stripe {
 
     /// Forgets some members that were removed up to a time. Returns whether there are more.
     fn purge(&mut self, at: Address, key: &[u8], until: Time, is_due: bool) -> bool {
-        let (mut greatest, mut is_more_due) = (Stamp::ZERO, false);
+        let (mut greatest, mut is_more_due, mut traces) = (Stamp::ZERO, false, Vec::new());
+        let of_key = (!is_due).then(|| Trace::of_key(key));
         let keeps_floor = self.settings.is_sabotaged(Sabotage::NoGone);
         self.is_quiet = true;
         self.change_collection(at, key, |collection| {
-            let gone = collection.head.gone;
-            (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD);
+            let (gone, mut trace) =
+                (collection.head.gone, |name: &[u8]| traces.extend(of_key.map(|it| it.of_member(name))));
+            (greatest, is_more_due) = collection.purge(until, PURGED_LEAVES_PER_HOLD, &mut trace);
             if keeps_floor {
                 collection.head.gone = gone;
             }
@@ -61,6 +65,12 @@ impl Stripe {
             let is_early = !is_due && !self.is_behind_frontier(at.slot, greatest.time);
             self.counters.forgotten_early += u64::from(is_early);
             self.note_purged(at.slot, is_early);
+            if is_early {
+                self.add_traces(at.slot, &traces, greatest);
+                self.publish();
+            } else {
+                self.note_untraced(at.slot, greatest);
+            }
         }
         is_more_due
     }

@@ -277,6 +277,14 @@ impl Stripe {
         })
     }
 
+    /// Returns whether an item of the log may name a removal of which only a trace is left. Only a scan sends those.
+    #[inline]
+    pub(crate) fn is_traced(&self, item: Item) -> bool {
+        let is_under = |at: &Address| self.traces(at.slot).is_some_and(|traces| item.stamp().time <= traces.latest);
+        let has_purged = |held| self.stored(held).is_some_and(|stored| item.stamp() <= stored.head().gone);
+        item.address().filter(is_under).is_some_and(|at| self.entries_at(at).any(has_purged))
+    }
+
     /// Returns the current records that an item of the log may name, each with the parts of it that are news.
     /// `comes_again` returns whether a stamp is in the scope of the reader, so that its own item will name it.
     pub(crate) fn resolve(

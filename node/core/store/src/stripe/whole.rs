@@ -5,7 +5,8 @@
 //!
 //! A replica, or the new owner of a slot, becomes a copy of the source in this way. Any other receiver has values of
 //! its own that the source has evicted, or was never allowed to have. So it drops only what is in
-//! [doubt](crate::progress::doubt), and nothing at all if it has seen everything that the source has forgotten.
+//! [doubt](crate::progress::doubt), and nothing at all if it has seen everything that the source has forgotten. What the
+//! source has forgotten early concerns only the keys of which it has sent traces.
 //! Keys whose values do not reach all regions are in doubt only if the source has forgotten such a key. Keys that never
 //! leave their region are not. If the source may only have evicted a value in doubt, the receiver asks the other regions
 //! for it.
@@ -21,7 +22,7 @@ use node_protocol::slot::Slot;
 use super::Stripe;
 use crate::{
     memory::{Entry, Handle, Item},
-    progress::{Forgotten, Matrix, Seen, all_of},
+    progress::{Forgotten, Matrix, Seen, Told, Trace, all_of},
     records::{Address, Kind, Part, Reach, Sabotage, bit},
 };
 
@@ -59,6 +60,8 @@ pub(crate) struct WholeEnd<'a> {
     pub(crate) floor: Stamp,
     /// What the source has seen of the slot.
     pub(crate) seen: &'a Seen,
+    /// The names that it has forgotten early, if it has said so.
+    pub(crate) told: Option<&'a Told>,
     pub(crate) now: Time,
 }
 
@@ -74,16 +77,25 @@ struct Doubts {
 }
 
 /// Decides which entries of a slot are in doubt.
-struct Judge {
+struct Judge<'a> {
     /// For the entries that this region has stamped, and for tombstones and markers.
     own: Doubts,
     others: Doubts,
+    /// The traces of the source, and the same two for the keys that have none.
+    untraced: Option<(&'a Told, [Doubts; 2])>,
     /// The regions whose entries can be in doubt, with one bit for each id.
     regions: u64,
     /// Whether keys that never leave their region can be in doubt.
     has_local: bool,
     /// The source may only have evicted values up to this time, so another region may still have them.
     lost: Time,
+}
+
+impl Judge<'_> {
+    /// Returns what counts for a key of which the source has no trace.
+    fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
+        self.untraced.filter(|(told, _)| !told.traces.has(Trace::of_key(key)))
+    }
 }
 
 impl Stripe {
@@ -94,7 +106,7 @@ impl Stripe {
         if !end.rules_agree {
             (forgotten.withheld, forgotten.withheld_early) = (floor.time, floor.time);
         }
-        let doubts_at = |has: &Seen| {
+        let doubts_at = |forgotten: &Forgotten, has: &Seen| {
             if source == Source::Original || self.settings.is_sabotaged(Sabotage::DoubtsAll) {
                 return Doubts { records: floor.time, fills: floor.time, withheld: floor.time };
             }
@@ -102,9 +114,12 @@ impl Stripe {
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
         let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
+        let untraced =
+            |told: &Told| [&has_for_own, &has].map(|has| doubts_at(&forgotten.until(told.untraced.time), has));
         let judge = Judge {
-            others: doubts_at(&has),
-            own: doubts_at(&has_for_own),
+            others: doubts_at(&forgotten, &has),
+            own: doubts_at(&forgotten, &has_for_own),
+            untraced: end.told.map(|told| (told, untraced(told))),
             regions: if source == Source::Original { u64::MAX } else { forgotten.regions },
             has_local: source != Source::Region,
             lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
@@ -129,6 +144,7 @@ impl Stripe {
             self.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
             has_changed |= source != Source::Original && self.forgotten(slot) != before;
+            self.note_untraced(slot, end.told.map_or(floor, |told| told.untraced.min(floor)));
             if floor > self.floor(slot) {
                 has_changed = true;
                 self.raise_floor(slot, floor);
@@ -144,12 +160,25 @@ impl Stripe {
         }
     }
 
+    /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
+    /// before the slot has `seen` what the source has.
+    pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
+        let has_missed = |(origin, time): (_, Time)| {
+            origin != self.hlc.origin() && self.seen.at(slot, origin) < time.min(told.traces.latest)
+        };
+        let is_needed = source == Source::Original || seen.iter().any(has_missed);
+        if is_needed && self.inherit_traces(slot, told) && source != Source::Original {
+            self.log_reset(slot);
+        }
+    }
+
     /// Returns the time up to which an entry is in doubt.
-    fn doubt_of(&self, entry: Entry<'_>, judge: &Judge) -> Time {
+    fn doubt_of(&self, entry: Entry<'_>, judge: &Judge<'_>) -> Time {
         let region = entry.stamp().origin.region();
         // Only a value can be wrong to keep. A stranger has forgotten nothing that replaces the others.
         let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
-        let doubts = if is_own { judge.own } else { judge.others };
+        let [own, others] = judge.without_trace(entry.key()).map_or([judge.own, judge.others], |(_, doubts)| doubts);
+        let doubts = if is_own { own } else { others };
         match self.prefixes.rule(entry.key()) {
             _ if judge.regions & bit(region) == 0 => Time::ZERO,
             rule if rule.is_withheld() => doubts.withheld,
@@ -162,7 +191,7 @@ impl Stripe {
     /// Drops the records in doubt that the source did not send. If such a life has a part later than the source's
     /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
     /// were any.
-    fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge, end: WholeEnd<'_>) -> bool {
+    fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>) -> bool {
         let is_gone = |entry: Entry<'_>| {
             entry.stamp() <= end.floor
                 && entry.stamp().time <= self.doubt_of(entry, judge)
@@ -177,7 +206,9 @@ impl Stripe {
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
                 let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
+                let trace = Trace::of_key(entry.key());
                 self.note_lost(slot, stamp.time);
+                self.add_traces(slot, &[trace], stamp);
                 // The writes of a stranger have replaced nothing in the other regions.
                 let is_known = |write: &Stamp| judge.regions & bit(write.origin.region()) != 0;
                 for write in writes.into_iter().filter(is_known).chain([stamp]) {
@@ -205,12 +236,13 @@ impl Stripe {
 
     /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
     /// have not come here. Returns whether any has changed.
-    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge, end: WholeEnd<'_>, lost: Time) -> bool {
+    fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>, lost: Time) -> bool {
         self.note_lost(slot, lost);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
             let doubt = self.doubt_of(entry, judge).min(end.floor.time);
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
+            let lost = judge.without_trace(entry.key()).map_or(lost, |(_, [_, others])| lost.min(others.fills));
             // Any string that the source has forgotten may be the base of a counter in a third region.
             let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };
@@ -228,7 +260,7 @@ impl Stripe {
 
     /// Voids the tokens of a slot, and drops the unsent fills that may stem from a miss before the hold of a
     /// forgotten delete was over, by clocks that differ by up to `skew`. Returns whether there were any.
-    fn drop_doubtful_fills(&mut self, slot: Slot, whole: &Whole, judge: &Judge, skew: Duration) -> bool {
+    fn drop_doubtful_fills(&mut self, slot: Slot, whole: &Whole, judge: &Judge<'_>, skew: Duration) -> bool {
         if !self.fills.are_used() || self.settings.is_sabotaged(Sabotage::FillsSurviveResets) {
             return false;
         }

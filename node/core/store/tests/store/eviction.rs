@@ -185,7 +185,7 @@ fn eviction_is_local_and_evicted_values_can_return() {
     let resume = |seen| Feed::resume(&here, Scope::Everything, there.origin(), seen);
     drain(resume(SeenTable::new(SlotRange::ALL)), &here, &there, at_ms(1));
     here.settings().set_policy(EvictionPolicy::AllKeysRandom);
-    here.settings().set_max_memory(1);
+    here.settings().set_limits(1 << 40, 1);
     assert_eq!(here.make_room(at_ms(2).wall), Err(OutOfMemory), "markers stay");
     here.settings().set_max_memory(0);
     assert!(keys.iter().all(|key| held(&here, key).is_none()));

@@ -201,7 +201,7 @@ fn consumer_of_a_relay_does_not_serve_an_older_value_than_one_the_relay_refused(
             let end = FeedItem::SlotEnd { slot, floor: Some(floor), seen: Seen::new() };
             Intake::of_region(None).take(&relay, &end, &Seen::new(), at_ms(5)).unwrap();
         } else {
-            delete(&relay, b"{a}2", at_ms(5));
+            delete(&relay, b"{a}1", at_ms(5));
             relay.settings().set_tombstone_budget(0);
             while relay.lock(0).collect(100) {}
         }

@@ -464,7 +464,7 @@ fn irrelevant_records_are_skipped_in_several_polls() {
         assert_eq!(poll(), Polled::More);
     }
     assert_eq!(poll(), Polled::Drained);
-    assert!(matches!(emitted[..], [Parcel::Watermark { .. }]), "{emitted:?}");
+    assert!(matches!(&emitted[..], [only] if matches!(only.item(), FeedItem::Watermark { .. })), "{emitted:?}");
 }
 
 #[test]

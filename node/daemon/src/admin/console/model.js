@@ -114,7 +114,7 @@ function link(from, to, overviews) {
   const reports = overviews.map(({ peers }) => peers.find((peer) => peer.name === to)?.report);
   const report = reports.find((report) => report && report.age_seconds <= REPORT_AGE_MAX);
   const lag = receiver ? greatest(ins.map((end) => end?.lag_seconds)) : (report?.lag_seconds[from] ?? NaN);
-  const special = ["paused", "held", "cloning", "waiting"].find((state) => ends.some((end) => end.state === state));
+  const special = ["paused", "held", "full", "cloning", "waiting"].find((state) => ends.some((end) => end.state === state));
   const broken = ends.filter((end) => !end.up);
   let [tone, state] = ["good", ends.length ? "streaming" : "reported"];
   if (special) [tone, state] = ["warn", special];

@@ -1,13 +1,10 @@
 //! What of a key leaves its region, in tails, scans and relays.
 
-use node_store::{Expiry, Reach, Rule, ScanPosition};
+use node_store::{Expiry, FeedItem, Reach, Record, Rule, ScanPosition, State};
 
 use crate::{
     fills::cache::{ALL, Cache, id},
-    support::{
-        parcel::{OwnedState, Parcel},
-        region,
-    },
+    support::region,
     world::timed::{set_rule, slot},
 };
 
@@ -108,7 +105,12 @@ fn prefixes_differ(cache: &Cache, from: usize, to: usize) -> bool {
 
 fn has_got_values(cache: &Cache, region: usize) -> bool {
     let mut sent = ALL.into_iter().flat_map(|from| cache.world.link(id(from), id(region)).0);
-    sent.any(|parcel| matches!(parcel, Parcel::Record { state: OwnedState::Value(..), .. } | Parcel::Fill { .. }))
+    sent.any(|parcel| {
+        matches!(
+            parcel.item(),
+            FeedItem::Record { record: Record { state: State::Value { .. }, .. }, .. } | FeedItem::Fill { .. }
+        )
+    })
 }
 
 /// Returns whether digests and rows of the first region contain anything.

@@ -132,7 +132,11 @@ fn changed_member_costs_that_member_in_the_tail_and_after_a_cut() {
             while feed.poll(&us, at_ms(ms), 64 * 1024, |item| parcels.push_mut(Parcel::of(item)).bytes())
                 != Polled::Drained
             {}
-            parcels.iter().filter(|it| matches!(it, Parcel::Piece { .. })).map(Parcel::bytes).sum::<usize>()
+            parcels
+                .iter()
+                .filter(|it| matches!(it.item(), node_store::FeedItem::Piece { .. }))
+                .map(Parcel::bytes)
+                .sum::<usize>()
         };
         let mut tail = resume(5);
         assert_eq!(sent(&mut tail, 5), 0);

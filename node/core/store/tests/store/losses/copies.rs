@@ -155,16 +155,30 @@ fn detects_a_whole_slot_that_removes_what_its_sender_could_not_have() {
 }
 
 #[test]
-fn delete_that_was_forgotten_early_puts_only_keys_of_its_kind_in_doubt() {
+fn delete_that_was_forgotten_early_puts_only_its_key_in_doubt() {
+    for (deleted, expected) in [(&b"{t}other"[..], &[][..]), (b"none:{t}", &[]), (b"inv:{t}", &["inv:{t}"])] {
+        assert_eq!(lost_after_forgetting(deleted, Vocabulary::All), expected);
+    }
+}
+
+#[test]
+fn without_traces_it_puts_the_keys_of_its_kind_in_doubt() {
     let ordinary = &["fill:{t}", "evicted:{t}"][..];
     let all = &["eu:{t}", "inv:{t}", "del:{t}", "fill:{t}", "evicted:{t}"][..];
     for (deleted, expected) in [(&b"{t}other"[..], ordinary), (b"none:{t}", ordinary), (b"inv:{t}", all)] {
-        let [us, eu] = regions_with_own_keys();
-        us.settings().set_tombstone_budget(0);
-        delete(&us, deleted, at_ms(25_000));
-        Link::new(&us, &eu, 30_000).flow(30_000);
-        assert_eq!((lost(&eu), us.counters().forgotten_early), (expected.to_vec(), 1));
+        assert_eq!(lost_after_forgetting(deleted, Vocabulary::Collections), expected);
     }
+}
+
+fn lost_after_forgetting(deleted: &[u8], vocabulary: Vocabulary) -> Vec<&'static str> {
+    let [us, eu] = regions_with_own_keys();
+    us.settings().set_tombstone_budget(0);
+    delete(&us, deleted, at_ms(25_000));
+    let mut link = Link::new(&us, &eu, 30_000);
+    link.feed.set_vocabulary(vocabulary);
+    link.flow(30_000);
+    assert_eq!(us.counters().forgotten_early, 1);
+    lost(&eu)
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn change_of_a_field_that_was_forgotten_early_costs_a_miss_at_most() {
     let [us, eu] = regions_with_a_late_change();
     us.settings().set_tombstone_budget(0);
     tend(&us, 50);
-    assert_eq!((us.counters().expired_fields, us.settings().tombstone_bytes()), (1, 0));
+    assert_eq!((us.counters().expired_fields, us.counters().forgotten_early), (1, 1));
     settle(&[&us, &eu], 60);
     assert_eq!(run(&eu, "HMGET h f other", 70), ["v", "1"]);
     let shown = run(&us, "HMGET h f other", 70);

@@ -4,15 +4,8 @@ use std::collections::BTreeSet;
 
 use node_store::{Store, limits::PIECE_MEMBERS};
 
-use super::{Link, ask, evict, members, node, replica_of, run, send_all, settle, tend};
+use super::{Link, ask, evict, forget_early, members, node, replica_of, run, send_all, settle};
 use crate::support::{COLLIDING, at_ms};
-
-/// Makes a node forget all removals, deletes and evictions, as if it had no room for them.
-fn forget_early(store: &Store, ms: u64) {
-    store.settings().set_tombstone_budget(0);
-    tend(store, ms);
-    store.settings().set_tombstone_budget(usize::MAX);
-}
 
 /// Returns three regions that all hold the set `{t}k`, with the members `a` and `b`.
 fn regions() -> [Store; 3] {

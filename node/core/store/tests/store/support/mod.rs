@@ -1,5 +1,6 @@
 //! Shared helpers of the store tests: short functions for regions and times, and feed items that own their bytes.
 
+pub(crate) mod nodes;
 pub(crate) mod parcel;
 pub(crate) mod seeds;
 

@@ -127,7 +127,10 @@ impl World {
             let has_older = writes.clone().any(|older| older.stamp < write.stamp && value & older.bit != 0);
             let is_ended = later.any(|it| it.what == What::Reset || it.is_on_miss && !is_pristine && !has_older);
             let is_taken = write.what == What::Add && (write.before & !value != 0 || self.may_be_taken_over(write));
-            if is_claimed(write) && !is_ended && !is_taken {
+            // The time of a removal that was forgotten early is unknown.
+            let is_in_doubt =
+                self.forgets_early && is_hash(key) && writes.clone().any(|it| it.what == What::Reset && it.bit == 0);
+            if is_claimed(write) && !is_ended && !is_taken && !is_in_doubt {
                 return Err(format!("region {id} has seen {write:x?} and serves {value:x}"));
             }
         }

@@ -106,6 +106,7 @@ impl World {
     }
 
     pub(super) fn forget_early(&mut self, id: u8, items: usize) {
+        self.forgets_early = true;
         let region = &self.regions[&id];
         region.store.settings().set_tombstone_budget(0);
         each_stripe(&region.store, |stripe| _ = stripe.collect(items));

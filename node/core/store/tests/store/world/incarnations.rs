@@ -313,7 +313,9 @@ impl World {
 
 /// Returns whether the parcel is a flush that removes the key from this store.
 fn is_flushed_by(parcel: &Parcel, store: &Store, key: &[u8]) -> bool {
-    let Parcel::Flush { slots, flush: node_store::Flush { stamp: flush, .. } } = parcel else { return false };
+    let node_store::FeedItem::Flush { slots, flush: node_store::Flush { stamp: flush, .. } } = &parcel.item() else {
+        return false;
+    };
     slots.contains(Slot::of(key)) && held(store, key).is_some_and(|(stamp, ..)| stamp <= *flush)
 }
 

@@ -156,7 +156,8 @@ pub(super) fn drain(
             parcels[parcels.len() - 1].bytes()
         });
         // A record and its part are applied at once.
-        let parts = parcels.iter().skip(parcels_max).take_while(|parcel| matches!(parcel, Parcel::Part { .. }));
+        let parts =
+            parcels.iter().skip(parcels_max).take_while(|parcel| matches!(parcel.item(), FeedItem::Part { .. }));
         parcels.truncate(parcels_max.saturating_add(parts.count()));
         parcels_max = parcels_max.saturating_sub(parcels.len());
         if let Some(held) = parcels.iter().position(|parcel| parcel.is_too_far_ahead(to_now)) {

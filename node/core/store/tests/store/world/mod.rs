@@ -37,8 +37,8 @@ use std::{
 
 use clock::{Now, Offset, Origin, Stamp, Time};
 use node_store::{
-    Asker, EvictionPolicy, Expiry, Feed, Forgetting, Forgotten, Intake, Rule, Sabotage, Seen, Store, StoreOptions,
-    Stripe,
+    Asker, EvictionPolicy, Expiry, Feed, FeedItem, Flush, Forgetting, Forgotten, Intake, Rule, Sabotage, Seen, Store,
+    StoreOptions, Stripe,
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -120,6 +120,8 @@ pub(crate) struct World {
     weather: Weather,
     /// Whether a region continued with less data than it had.
     lossy: bool,
+    /// Whether a region was made to forget early, or may have had to.
+    forgets_early: bool,
     /// Whether clocks may be wrong. Nothing expires then, since a clock that is ahead expires values that others still
     /// have.
     drifts: bool,
@@ -216,20 +218,16 @@ enum Sent {
 impl Parcel {
     /// Returns whether the link has to hold before this parcel.
     fn is_too_far_ahead(&self, now: Now) -> bool {
-        let latest = match self {
-            Self::Record { stamp, .. } | Self::Part { stamp, .. } | Self::Piece { stamp, .. } => stamp.time,
-            Self::Flush { flush, .. } => flush.stamp.time,
-            Self::SlotEnd { floor, seen, .. } => {
-                let seen = seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO);
-                floor.map_or(seen, |floor| floor.time.max(seen))
-            }
-            Self::SlotSeen { seen, .. } | Self::SlotForgotten { forgotten: Forgotten { latest: seen, .. }, .. } => {
-                seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO)
-            }
-            Self::Watermark { time, .. } => *time,
-            Self::Fill { rest, .. } => rest.stamp.time,
-            Self::Bid { stamp, .. } | Self::Lack { stamp, .. } => stamp.time,
-            Self::SlotBegin { .. } | Self::Speaks { .. } | Self::Prefixes { .. } | Self::Owed { .. } => Time::ZERO,
+        let latest_of = |seen: &Seen| seen.iter().map(|(_, time)| time).max().unwrap_or(Time::ZERO);
+        let latest = match self.item() {
+            FeedItem::Flush { flush: Flush { stamp, .. }, .. }
+            | FeedItem::Bid { stamp, .. }
+            | FeedItem::Lack { stamp, .. } => stamp.time,
+            FeedItem::SlotEnd { floor, seen, .. } => latest_of(&seen).max(floor.unwrap_or(Stamp::ZERO).time),
+            FeedItem::SlotSeen { seen, .. }
+            | FeedItem::SlotForgotten { forgotten: Forgotten { latest: seen, .. }, .. } => latest_of(&seen),
+            FeedItem::Watermark { time, .. } => time,
+            item => item.stamp().map_or(Time::ZERO, |stamp| stamp.time),
         };
         clock::too_far_ahead(latest, now.wall, MAX_DRIFT)
     }
@@ -300,6 +298,7 @@ impl World {
             winners: BTreeMap::new(),
             weather: Weather::Calm,
             lossy: false,
+            forgets_early: false,
             drifts: false,
             forgets_incarnations: false,
             lives: None,
@@ -319,6 +318,7 @@ impl World {
     fn add_region(&mut self, id: u8, count: u8, config: Config, offset: Offset) {
         let (birth, peers) = (Time::from_unix_ms(START_MS), (1..=count).filter(|peer| *peer != id));
         self.links.extend(peers.clone().map(|peer| ((id, peer), Link::new(true))));
+        self.forgets_early |= config.max_memory > 0 || config.budget < 1 << 20;
         let region = Region {
             store: self.store(origin(id, 0), birth, &config, peers),
             birth,

@@ -4,19 +4,25 @@
 //! being received whole, which decides what is dropped when that slot is complete. If the sender dies before that, the
 //! state is discarded: nothing was dropped yet, `seen` has not moved, and the next feed begins the slot again. A
 //! replica of a restamped primary keeps some more state (see `restamp`).
+//!
+//! Two kinds of items are not applied when they come: a replacement waits for all its pieces (`waiting`), and a store
+//! without room passes over additions (`full`).
+
+mod full;
+mod waiting;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
-use super::FeedItem;
+use super::{FeedItem, OwnedItem, stage::Stage};
 use crate::{
-    collection::Piece,
+    collection::{Piece, Staged},
     limits::KEPT_MAX,
     memory::{Entry, Handle, HeapFull},
     node::Store,
-    progress::Seen,
+    progress::{Seen, Told},
     records::{Address, Kind, Outcome, Part, Record, Sabotage, State},
     stripe::{Glance, Kept, Restamping, Sender, Source, Stripe, Whole, WholeEnd},
 };
@@ -37,6 +43,15 @@ pub struct OutcomeCounts {
 pub struct Intake {
     /// The slots that are being received whole, with the keys received so far.
     whole: BTreeMap<Slot, Whole>,
+    /// The slots that are being scanned, with the traces that the source has sent of each.
+    scanning: BTreeMap<Slot, Option<Told>>,
+    stages: Vec<Stage>,
+    /// The copies of the stage that is being applied.
+    copies: Vec<Staged>,
+    /// See [`keeps_delete`](Self::keeps_delete).
+    deletes: Vec<OwnedItem>,
+    /// The slots in which additions were passed over.
+    behind: SlotSet,
     /// The slot of which the source has last said what it has seen, and that.
     source_seen: Option<(Slot, Seen)>,
     /// The [birth](Stripe::overlapped_birth) of an origin that the source only seems to have seen in that slot.
@@ -126,12 +141,40 @@ impl Intake {
         now: Now,
     ) -> Result<(), HeapFull> {
         self.prefixes.get_or_insert(0);
-        let Some(first) = items.first().and_then(FeedItem::slot) else {
-            items.iter().for_each(|item| self.take_of_node(store, item));
-            return Ok(());
-        };
+        let is_waiting = !self.stages.is_empty() || !self.deletes.is_empty();
+        if items.first().and_then(FeedItem::slot).is_none() {
+            for item in items {
+                if is_waiting && matches!(item, FeedItem::Watermark { .. }) {
+                    self.before_watermark(store, sender_seen, now)?;
+                }
+                self.take_of_node(store, item);
+            }
+            Ok(())
+        } else if is_waiting
+            || items.iter().any(|it| matches!(it, FeedItem::Piece { piece, .. } if piece.is_continued()))
+        {
+            self.stage_change(store, items, sender_seen, now)
+        } else {
+            self.apply_change(store, items, sender_seen, now, true)
+        }
+    }
+
+    /// Applies items of one stripe at once, unless they `may_wait` and have to.
+    fn apply_change(
+        &mut self,
+        store: &Store,
+        items: &[FeedItem<'_>],
+        sender_seen: &Seen,
+        now: Now,
+        may_wait: bool,
+    ) -> Result<(), HeapFull> {
+        let Some(first) = items.first().and_then(FeedItem::slot) else { return Ok(()) };
         let has_room = items.iter().all(|item| item.stamp().is_none()) || store.make_room(now.wall).is_ok();
+        let is_full = !has_room && self.lets_additions_wait(store);
         let mut stripe = store.lock(store.stripe_of(first));
+        if may_wait && self.keeps_delete(&stripe, items) {
+            return Ok(());
+        }
         for item in items {
             while prepare(&mut stripe, item) {
                 stripe = store.let_others_pass(store.stripe_of(first), stripe);
@@ -149,7 +192,14 @@ impl Intake {
                 self.give_way(&mut stripe, item);
                 let is_reported = self.source == Source::Region && stripe.is_observed();
                 let before = is_reported.then(|| glance(&stripe, item, now.wall)).flatten();
-                self.take_change_of_key(&mut stripe, item, sender_seen, now, has_room)?;
+                let takes_additions = !is_full && !item.slot().is_some_and(|slot| self.behind.contains(slot));
+                // Another region's fill is only a favour.
+                if has_room && takes_additions
+                    || self.source != Source::Region
+                    || !matches!(item, FeedItem::Fill { .. })
+                {
+                    self.take_change_of_key(&mut stripe, item, sender_seen, now, takes_additions)?;
+                }
                 before.inspect(|(at, key, before)| stripe.report_arrival(*at, key, before, now.wall));
             } else {
                 self.take_of_slot(store, &mut stripe, item, now);
@@ -178,7 +228,8 @@ impl Intake {
         let Some(whole @ Whole { forgotten: Some(forgotten), .. }) = self.whole.get(&slot) else { return };
         let time = forgotten.latest.iter().map(|(_, time)| time).max().unwrap_or_default();
         let (floor, rules_agree) = (Stamp { time, ..Stamp::ZERO }, !self.prefixes_differ(store));
-        let end = WholeEnd { source: self.source, rules_agree, floor, seen: &Seen::new(), now: now.wall };
+        let told = self.scanning.get(&slot).and_then(Option::as_ref);
+        let end = WholeEnd { source: self.source, rules_agree, floor, seen: &Seen::new(), told, now: now.wall };
         stripe.finish_whole(slot, whole, end, &store.matrix());
     }
 
@@ -218,8 +269,13 @@ impl Intake {
                         store.update_matrix(|matrix| matrix.note_relayed(*origin, &slots));
                     }
                 }
+                let applied = self.unapplied().map(|unapplied| {
+                    let mut slots = about.cloned().unwrap_or_else(SlotSet::all);
+                    slots.subtract(&unapplied);
+                    slots
+                });
                 let all = [SlotRange::ALL];
-                for slots in about.map_or(&all[..], SlotSet::ranges) {
+                for slots in applied.as_ref().or(about).map_or(&all[..], SlotSet::ranges) {
                     for index in store.stripes_of(slots) {
                         store.lock(index).advance_seen(slots, *origin, *time);
                     }
@@ -239,6 +295,7 @@ impl Intake {
             }
             FeedItem::SlotBegin { slot, whole } => {
                 self.whole.remove(slot);
+                self.scanning.insert(*slot, None);
                 if *whole {
                     self.whole.insert(*slot, Whole::default());
                 }
@@ -258,17 +315,21 @@ impl Intake {
                 }
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }
+            FeedItem::SlotTraces { slot, bytes } => _ = self.scanning.insert(*slot, Told::read(bytes)),
             FeedItem::SlotEnd { slot, floor, seen } => {
-                let whole = self.whole.remove(slot).unwrap_or_default();
+                let (whole, told) = (self.whole.remove(slot).unwrap_or_default(), self.scanning.remove(slot).flatten());
                 if let Some(floor) = *floor {
                     let rules_agree = !self.prefixes_differ(store);
-                    let end = WholeEnd { source: self.source, rules_agree, floor, seen, now: now.wall };
+                    let end =
+                        WholeEnd { source: self.source, rules_agree, floor, seen, told: told.as_ref(), now: now.wall };
                     stripe.finish_whole(*slot, &whole, end, &store.matrix());
                     if self.has_taken {
                         stripe.drop_unsent_fills(*slot, &whole);
                     }
                 }
-                stripe.finish_slot(*slot, seen);
+                told.inspect(|told| stripe.finish_traces(*slot, told, self.source, seen));
+                let nothing = Seen::new();
+                stripe.finish_slot(*slot, if self.behind.contains(*slot) { &nothing } else { seen });
                 if self.is_move() {
                     stripe.finish_moved_fills(*slot);
                 }
@@ -277,19 +338,23 @@ impl Intake {
         }
     }
 
-    /// Applies a record, a part or a fill, as far as its reach and the memory allow.
+    /// Applies a record, a part, a piece or a fill, as far as its reach and the memory allow.
     fn take_change_of_key(
         &mut self,
         stripe: &mut Stripe,
         item: &FeedItem<'_>,
         sender_seen: &Seen,
         now: Now,
-        has_room: bool,
+        takes_additions: bool,
     ) -> Result<(), HeapFull> {
         let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
         let outcome = match *item {
             FeedItem::Record { slot, record } => {
                 let at = stripe.address(slot, record.key);
+                if !takes_additions && full::adds(stripe, at, &record) {
+                    self.pass_over(stripe, at, record.key);
+                    return Ok(());
+                }
                 // A marker does not say that the source has the members, or has had a later value.
                 let is_more = |held: Entry<'_>| held.is_collection() || held.stamp() > record.stamp;
                 let has_more =
@@ -311,14 +376,13 @@ impl Intake {
                 } else {
                     Some(record)
                 } {
-                    Some(record) if has_room => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
-                    Some(record) => stripe.apply_without_value(at, &record, sender_seen, now.wall, is_vouched)?,
+                    Some(record) => stripe.apply_vouched(at, &record, sender_seen, now.wall, is_vouched)?,
                     None => Outcome::Refused,
                 };
                 if outcome != Outcome::Refused && !stripe.lacks.is_empty() {
                     stripe.note_answer(slot, &record);
                 }
-                if record.state == State::Evicted && outcome == Outcome::Applied && has_room {
+                if record.state == State::Evicted && outcome == Outcome::Applied {
                     let unnamed = if is_foreign { record.stamp.origin.region() } else { own };
                     stripe.note_marker(slot, record.key, record.stamp, self.region.unwrap_or(unnamed), now.wall);
                 }
@@ -331,20 +395,15 @@ impl Intake {
             FeedItem::Part { part, .. } if is_foreign && !stripe.prefixes.rule(part.key).shares_parts() => {
                 Outcome::Refused
             }
-            FeedItem::Part { slot, part } => {
-                self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall, has_room)?
-            }
+            FeedItem::Part { slot, part } => self.take_part(stripe, stripe.address(slot, part.key), &part, now.wall)?,
             FeedItem::Piece { slot, piece } => {
-                self.take_piece(stripe, slot, &piece, sender_seen, now.wall, has_room)?
+                self.take_piece(stripe, slot, &piece, sender_seen, now.wall, takes_additions)?
             }
             FeedItem::Fill { slot, fill } => {
                 self.whole.entry(slot).and_modify(|whole| _ = whole.fills.insert(fill.key.into(), fill.stamp));
                 let at = stripe.address(slot, fill.key);
-                return match (is_foreign || self.has_taken, has_room) {
-                    (false, _) => stripe.copy_fill(at, &fill, has_room, now.wall),
-                    (true, true) => stripe.accept_fill(at, &fill, now.wall),
-                    (true, false) => Ok(()),
-                };
+                let apply = if is_foreign || self.has_taken { Stripe::accept_fill } else { Stripe::copy_fill };
+                return apply(stripe, at, &fill, now.wall);
             }
             _ => return Ok(()),
         };
@@ -354,21 +413,14 @@ impl Intake {
 
     /// Applies a part, and notes its key if the value is missing.
     #[inline(never)]
-    fn take_part(
-        &mut self,
-        stripe: &mut Stripe,
-        at: Address,
-        part: &Part<'_>,
-        now: Time,
-        has_room: bool,
-    ) -> Result<Outcome, HeapFull> {
+    fn take_part(&mut self, stripe: &mut Stripe, at: Address, part: &Part<'_>, now: Time) -> Result<Outcome, HeapFull> {
         let holds_life = self.last_life.take() == Some(part.life);
         let holder = self.source_seen.as_ref().filter(|(slot, _)| holds_life && *slot == at.slot);
         let outcome = match stripe.apply_part(at, part, now)? {
             Outcome::Stale if stripe.join_renamed(at, part, holder.map(|(_, seen)| seen))? => Outcome::Applied,
             outcome => outcome,
         };
-        if has_room && (outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp)) {
+        if outcome == Outcome::Applied || stripe.is_news(at.slot, part.stamp) {
             stripe.note_lack(at, part, now);
         }
         Ok(outcome)
@@ -383,7 +435,7 @@ impl Intake {
         piece: &Piece<'_>,
         sender_seen: &Seen,
         now: Time,
-        has_room: bool,
+        takes_additions: bool,
     ) -> Result<Outcome, HeapFull> {
         let (at, own, rule) =
             (stripe.address(slot, piece.key), stripe.hlc.origin().region(), stripe.prefixes.rule(piece.key));
@@ -394,10 +446,32 @@ impl Intake {
         if self.source == Source::Original && piece.stamp.time <= stripe.settings.frontier() {
             make_way_for_old(stripe, at, piece.key, piece.stamp);
         }
+        let Some(content) = piece.content() else { return Ok(Outcome::Refused) };
+        let staged = self.copies.iter().position(|copy| copy.begins_with(piece)).map(|at| self.copies.swap_remove(at));
+        let (mut leaf, mut removals) = (Vec::new(), None);
+        if !takes_additions {
+            let held = stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
+            removals = content.without_additions(held.and_then(|held| stripe.stored(held)), &mut leaf);
+            if removals.is_some() || staged.is_some() {
+                self.pass_over(stripe, at, piece.key);
+                if held.is_none() {
+                    return Ok(Outcome::Stale);
+                }
+            }
+        }
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
-        let overlapped_birth = seen.and(self.overlapped_birth);
-        let sender = Sender { source: self.source, region: self.region, seen, overlapped_birth, row: sender_seen };
-        let outcome = stripe.apply_piece(at, piece, sender, has_room, now)?;
+        let (Self { source, region, .. }, scan) = (&*self, self.scanning.get(&slot));
+        let sender = Sender {
+            source: *source,
+            region: *region,
+            seen,
+            overlapped_birth: seen.and(self.overlapped_birth),
+            row: sender_seen,
+            is_scanning: scan.is_some(),
+            told: scan.and_then(Option::as_ref),
+        };
+        let (content, staged) = (removals.as_ref().unwrap_or(&content), staged.filter(|_| takes_additions));
+        let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
         // that lacks a collection cannot tell what it has lost of it.
         let is_kept = || self.source == Source::Original || !piece.is_unsure();
@@ -468,7 +542,8 @@ impl Intake {
                 let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
                 let is_wanted =
                     is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
-                *of == slot && is_wanted && record.stamp.time > stripe.forgotten(slot).doubt(seen)
+                let forgotten = || stripe.forgotten(slot).until(stripe.floor_over(slot, record.key, record.stamp).time);
+                *of == slot && is_wanted && record.stamp.time > forgotten().doubt(seen)
             })
     }
 
@@ -548,13 +623,7 @@ fn has_lost_to_old_delete(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp
 /// Looks at the key that an item is about to change.
 #[cold]
 fn glance<'i>(stripe: &Stripe, item: &FeedItem<'i>, now: Time) -> Option<(Address, &'i [u8], Glance)> {
-    let key = match item {
-        FeedItem::Record { record, .. } => record.key,
-        FeedItem::Part { part, .. } => part.key,
-        FeedItem::Piece { piece, .. } => piece.key,
-        FeedItem::Fill { fill, .. } => fill.key,
-        _ => return None,
-    };
+    let key = item.key()?;
     let at = stripe.address(item.slot()?, key);
     Some((at, key, stripe.before_change(at, key, now)?))
 }

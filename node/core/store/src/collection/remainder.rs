@@ -1,0 +1,132 @@
+//! Remainders: collections that are served without their older part, because this node has dropped it.
+//!
+//! A client may write to a collection that was evicted here. Other regions may still hold it, so the write ends nothing.
+//! Readers here see what was written after the [`dropped`](Head::dropped) time, as on one server after an eviction.
+//!
+//! - A copy of a remainder is whole above that time, and says nothing about older members.
+//! - A region that gets one, and holds anything older, sends its own copy to all. The remainder takes that in, like any
+//!   collection that lacks a part. If no region holds anything older, nothing more is sent.
+//! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
+//!
+//! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
+
+use clock::{Stamp, Time};
+
+use super::{
+    Collection,
+    head::{Head, just_before, last_at},
+    merge::{Merged, Witness},
+    piece::{Content, Extent},
+};
+
+impl Collection {
+    /// Drops the members for a reason of this node alone. All regions have seen the changes up to `settled`.
+    ///
+    /// The later changes stay if they are few, and other regions may have more of the collection. A region that misses
+    /// one of them could not serve its own copy any more.
+    pub(crate) fn evict(&mut self, settled: Time) {
+        let head = &self.head;
+        let has_older_part = head.born.time <= settled || head.dropped > Time::ZERO || head.latest.0.len() > 1;
+        if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled)) {
+            return self.drop_members();
+        }
+        let head = &mut self.head;
+        head.lacks.0.retain(|lacked| lacked.time > settled);
+        (head.lost, head.dropped, head.copied) = (head.lost.max(settled), Time::ZERO, None);
+    }
+
+    /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
+    pub(super) fn begin_remainder(&mut self, stamp: Stamp) {
+        let missing = |head: &Head| head.lacks.greatest().time.max(head.lost);
+        if self.has_older(missing(&self.head)) {
+            self.drop_members();
+        }
+        self.head.serve_after(missing(&self.head).min(just_before(stamp.time)));
+    }
+
+    /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
+    pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, dropped: Time, witness: &impl Witness) {
+        if witness.is_copy() && dropped > self.head.dropped {
+            piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
+            self.head.lost = self.head.lost.max(dropped);
+        }
+        if self.head.is_lacking() && piece.begins_copy() && self.has_older(dropped) {
+            self.drop_members();
+        }
+    }
+
+    /// Notes in `merged` whether one end of a feed has more of a remainder than the other.
+    pub(super) fn compare_remainders(
+        &self,
+        piece: &Content<'_>,
+        before: &Head,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let (head, sent) = (&self.head, &piece.head);
+        if head.is_lacking() {
+            return;
+        }
+        let is_remainder = head.dropped > Time::ZERO;
+        merged.wants_copy |= is_remainder && merged.has_new_lack && !merged.has_adopted;
+        if witness.is_copy() {
+            return;
+        }
+        let has_expiry = head.expiry.is_some() && head.expiry_stamp > sent.expiry_stamp;
+        let holds_older = |time| self.members.has_any_until(time) || has_expiry;
+        // The creation is sent once. The changes that follow it are many.
+        merged.is_missed |=
+            sent.born > Stamp::ZERO && head.dropped_by(sent) > head.dropped && holds_older(sent.dropped);
+        // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
+        let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
+        merged.is_missed |= was_completed && !piece.is_resent(witness) && self.members.has_any_until(before.dropped);
+        merged.wants_copy |= is_remainder
+            && match piece.extent {
+                // The source had more, or has not got the copy of a region that had.
+                Extent::Whole { to: None, .. } => sent.dropped < head.dropped || sent.resent < head.resent,
+                Extent::Unsure => true,
+                _ => false,
+            };
+    }
+
+    /// Returns whether the source has begun a remainder of this collection, and dropped that as well. Another region may
+    /// have taken it over.
+    pub(super) fn outlasts_remainder(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> bool {
+        matches!(piece.extent, Extent::Partial | Extent::Unsure)
+            && piece.head.named > before.named
+            && !self.head.is_lacking()
+            && !witness.is_copy()
+            && self.members.has_any_until(just_before(piece.head.named.time))
+    }
+
+    /// Returns whether a member may have been ended by a missing write up to a time.
+    fn has_older(&self, time: Time) -> bool {
+        // The increments that an eviction has kept are all that the node had.
+        self.members.has_any_until(time) && (!self.head.lacks.0.is_empty() || self.members.has_unchanged_since(time))
+    }
+}
+
+impl Head {
+    /// Returns the time up to which the copy with the head `sent` leaves out something that has not ended here.
+    pub(super) fn dropped_by(&self, sent: &Self) -> Time {
+        if last_at(sent.dropped) > self.cleared { sent.dropped } else { Time::ZERO }
+    }
+
+    /// Notes that everything after a time is here. What is missing up to then stays noted, since only a source that has
+    /// seen it may bring it back.
+    pub(crate) fn serve_after(&mut self, dropped: Time) {
+        (self.dropped, self.lost, self.copied) = (dropped, self.lost.min(dropped), None);
+        self.lacks.0.retain(|lacked| {
+            lacked.time = lacked.time.min(dropped);
+            dropped > Time::ZERO && *lacked > self.cleared
+        });
+    }
+
+    /// Ends what a remainder leaves out, for a node that knows no remainders.
+    pub(super) fn end_dropped(&mut self) {
+        if self.dropped > Time::ZERO {
+            (self.cleared, self.is_anew) = (self.cleared.max(last_at(self.dropped)), true);
+            self.serve_after(Time::ZERO);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! What an intake takes of another region while the store is full, and may evict nothing.
+//!
+//! Nothing is dropped. Beyond a margin, an item that needs more memory is passed over, and its slot is *behind* from
+//! then on: it counts nothing more as seen, and takes no further addition. So the sender keeps all that is missing here,
+//! and the lag says so. Removals are applied as ever, and make room. The owner of the intake then starts the feed again.
+
+use super::Intake;
+use crate::{
+    memory::Entry,
+    node::Store,
+    records::{Address, Kind, Record, Sabotage, State},
+    stripe::{Source, Stripe},
+};
+
+impl Intake {
+    /// Returns whether additions were passed over for lack of room. Only a new feed brings them.
+    pub fn is_behind(&self) -> bool {
+        !self.behind.is_empty()
+    }
+
+    /// Returns whether a store that cannot make room takes no additions of this source. Copies take everything.
+    pub(super) fn lets_additions_wait(&self, store: &Store) -> bool {
+        self.source == Source::Region && store.is_over_margin()
+    }
+
+    /// Notes that an addition to a key was passed over.
+    pub(super) fn pass_over(&mut self, stripe: &Stripe, at: Address, key: &[u8]) {
+        self.note_kept(at.slot, key);
+        if !stripe.settings.is_sabotaged(Sabotage::SkipsAdditions) {
+            self.behind.insert(at.slot);
+        }
+    }
+}
+
+/// Returns whether a record would take more memory than what is held of its key.
+#[cold]
+pub(super) fn adds(stripe: &Stripe, at: Address, record: &Record<'_>) -> bool {
+    let State::Value { bytes, .. } = record.state else { return false };
+    let fits = |held: Entry<'_>| {
+        let bytes_held = held.length() + stripe.stored(held).map_or(0, |stored| stored.bytes());
+        held.stamp() > record.stamp || held.kind() == Kind::Value && bytes_held >= bytes.len()
+    };
+    stripe.prefixes.rule(record.key).shares_values_with(stripe.hlc.origin().region())
+        && !stripe.find(at, record.key).is_some_and(|held| fits(Entry::at(&stripe.heap, held)))
+}

@@ -1,0 +1,127 @@
+//! A stage: a change that waits in an intake until all pieces of its collections have arrived.
+//!
+//! A large collection that replaces another one arrives in many pieces. They are [collected](Staged) here, and the
+//! other items of the change and of its slot wait with them. Then all are applied at once. Until then readers see the
+//! former state, and so does a replica that is promoted: nothing has changed in the store, and nothing counts as seen.
+
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
+
+use clock::Time;
+use node_protocol::slot::Slot;
+use smallvec::SmallVec;
+
+use super::{FeedItem, OwnedItem};
+use crate::{
+    collection::{Fit, Piece, Staged},
+    limits::{COPY_PAUSE_MAX, RUN_BYTES_MAX, STAGED_ITEM_BYTES_MAX},
+    node::Store,
+    settings::Settings,
+};
+
+/// See the module documentation.
+#[derive(Debug)]
+pub(super) struct Stage {
+    /// The slots of its items.
+    pub(super) slots: SmallVec<[Slot; 2]>,
+    items: Vec<OwnedItem>,
+    item_bytes: usize,
+    /// The copies that get more pieces, and the others.
+    open: Vec<(Slot, Staged)>,
+    closed: Vec<Staged>,
+    /// When the last piece has come.
+    grown: Time,
+    memory: Counted,
+}
+
+/// Memory that counts against the limit of a store until it is dropped.
+#[derive(Debug)]
+struct Counted(Arc<Settings>, usize);
+
+impl Counted {
+    fn set(&mut self, bytes: usize) {
+        self.0.used_bytes.fetch_add(bytes.wrapping_sub(mem::replace(&mut self.1, bytes)), Relaxed);
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+impl Stage {
+    pub(super) fn new(store: &Store, now: Time) -> Self {
+        let (slots, memory) = (SmallVec::new(), Counted(store.settings.clone(), 0));
+        Self { slots, items: Vec::new(), item_bytes: 0, open: Vec::new(), closed: Vec::new(), grown: now, memory }
+    }
+
+    /// Returns whether an item begins a copy that has to be staged.
+    pub(super) fn is_opened_by(store: &Store, item: &FeedItem<'_>) -> bool {
+        let FeedItem::Piece { slot, piece } = item else { return false };
+        let first = piece.is_continued().then(|| piece.content()).flatten().filter(|content| content.begins_copy());
+        first.is_some_and(|first| store.lock(store.stripe_of(*slot)).needs_staging(*slot, piece.key, &first))
+    }
+
+    /// Takes in an item of a slot. Returns whether it also has to be applied now, because too many wait.
+    pub(super) fn take(&mut self, store: &Store, slot: Slot, item: &FeedItem<'_>, now: Time) -> bool {
+        let is_crowded = self.item_bytes > RUN_BYTES_MAX;
+        match item {
+            FeedItem::Piece { piece, .. } if self.take_piece(store, item, (slot, piece), now) => return false,
+            // A scan only begins or ends when its sender has no copy to continue.
+            FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => self.close(|of, _| of == slot),
+            FeedItem::SlotSeen { .. } => {
+                self.items.pop_if(|last| matches!(last.item(), FeedItem::SlotSeen { slot: of, .. } if of == slot));
+            }
+            _ => {}
+        }
+        let mut copies = self.open.iter().map(|(_, copy)| copy).chain(&self.closed);
+        if is_crowded && item.key().is_some_and(|key| !copies.any(|copy| copy.key() == key)) {
+            return true;
+        }
+        let item = self.items.push_mut(OwnedItem::of(item));
+        self.item_bytes += item.bytes() + size_of::<OwnedItem>();
+        if !self.slots.contains(&slot) {
+            self.slots.push(slot);
+        }
+        is_crowded && matches!(item.item(), FeedItem::SlotSeen { .. })
+    }
+
+    /// Returns whether nothing is left to do with a piece.
+    fn take_piece(&mut self, store: &Store, item: &FeedItem<'_>, (slot, piece): (Slot, &Piece<'_>), now: Time) -> bool {
+        let Some(content) = piece.content() else { return false };
+        let open = self.open.iter_mut().find(|(_, copy)| copy.key() == piece.key);
+        let fit = open.map_or(Fit::Last, |(_, copy)| copy.take(&content));
+        if fit == Fit::Last {
+            self.close(|_, copy| copy.key() == piece.key);
+            if Self::is_opened_by(store, item) {
+                // This copy has all that is left of an earlier one.
+                self.closed.retain(|copy| copy.key() != piece.key);
+                self.open.extend(Staged::begin(piece, &content).map(|copy| (slot, copy)));
+            }
+        }
+        if content.is_whole() {
+            self.grown = now;
+            let copies = self.open.iter().map(|(_, copy)| copy).chain(&self.closed);
+            self.memory.set(copies.map(Staged::bytes).sum::<usize>() + self.item_bytes);
+        }
+        fit == Fit::Taken
+    }
+
+    fn close(&mut self, is_over: impl Fn(Slot, &Staged) -> bool) {
+        self.closed.extend(self.open.extract_if(.., |(slot, copy)| is_over(*slot, copy)).map(|(_, copy)| copy));
+    }
+
+    /// Returns whether the items have to be applied: all pieces are here, or waiting for them has become too costly.
+    pub(super) fn is_due(&self, now: Time) -> bool {
+        self.open.is_empty() || self.item_bytes > STAGED_ITEM_BYTES_MAX || now > self.grown.after(COPY_PAUSE_MAX)
+    }
+
+    /// Returns the items, and the copies that belong to some of them.
+    pub(super) fn finish(mut self) -> (Vec<OwnedItem>, Vec<Staged>) {
+        self.close(|_, _| true);
+        (self.items, self.closed)
+    }
+}

@@ -1,0 +1,288 @@
+//! Traces: what is left of the keys and members that a slot has forgotten early.
+//!
+//! A trace is a hash of the name. A name without a trace was certainly not forgotten, so only those with one are in
+//! [doubt](super::doubt). The hashes are sorted, and stored as differences. When they outgrow their share of the budget
+//! they lose their low bits. That makes them smaller, and lets more names match by chance.
+//!
+//! ```text
+//! traces = lost bits, untraced stamp (10 bytes), latest time, and for each hash its difference from the previous one
+//! ```
+//! All numbers are varints. A key has the high 48 bits of its xxh3 hash. That hash is the seed for the names of members.
+
+use clock::{Stamp, Time};
+use integer_encoding::VarInt;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The bits of a hash before it has lost any, and how many it loses at a time.
+const BITS: u8 = 48;
+const STEP: u8 = 4;
+/// A page with more bytes is split. Each search reads one page.
+const PAGE_BYTES: usize = 512;
+/// The bytes by which a page grows.
+const GROWTH: usize = 16;
+
+/// The hash of a key, or of a member of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Trace(u64);
+
+impl Trace {
+    pub(crate) fn of_key(key: &[u8]) -> Self {
+        Self(xxh3_64(key))
+    }
+
+    /// Returns the trace of a member of this key.
+    pub(crate) fn of_member(self, name: &[u8]) -> Self {
+        Self(xxh3_64_with_seed(name, self.0))
+    }
+}
+
+/// The traces of one slot.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Traces {
+    lost_bits: u8,
+    pages: Vec<Page>,
+    bytes: usize,
+    /// No record with a trace is later.
+    pub(crate) latest: Time,
+    /// Their holder gives them a new one with each change.
+    pub(crate) version: u64,
+}
+
+/// Some neighbouring hashes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Page {
+    first: u64,
+    differences: Vec<u8>,
+}
+
+/// What another node has said about the names that it has forgotten in a slot.
+#[derive(Debug)]
+pub(crate) struct Told {
+    pub(crate) traces: Traces,
+    /// It may have forgotten any name up to this stamp.
+    pub(crate) untraced: Stamp,
+}
+
+impl Traces {
+    pub(crate) fn has(&self, trace: Trace) -> bool {
+        let hash = self.shorten(trace);
+        let page = self.pages[..self.pages.partition_point(|page| page.first <= hash)].last();
+        page.is_some_and(|page| page.hashes().find(|held| *held >= hash) == Some(hash))
+    }
+
+    /// Adds the trace of a record that was written at this time.
+    pub(crate) fn add(&mut self, trace: Trace, time: Time) {
+        self.latest = self.latest.max(time);
+        let hash = self.shorten(trace);
+        let index = self.pages.partition_point(|page| page.first <= hash).saturating_sub(1);
+        let Some(page) = self.pages.get_mut(index) else { return self.fill([hash].into_iter()) };
+        self.bytes -= page.bytes();
+        page.add(hash);
+        let later = (page.differences.len() > PAGE_BYTES).then(|| page.split());
+        self.bytes += page.bytes() + later.as_ref().map_or(0, Page::bytes);
+        if let Some(later) = later {
+            self.pages.insert(index + 1, later);
+        }
+    }
+
+    /// Adds the traces of another node. Returns whether any was new.
+    pub(crate) fn join(&mut self, other: &Self) -> bool {
+        let (before, lost_bits) = (self.clone(), self.lost_bits.max(other.lost_bits));
+        let mut hashes: Vec<_> = [&before, other].into_iter().flat_map(|it| it.hashes_with(lost_bits)).collect();
+        hashes.sort();
+        (self.lost_bits, self.latest) = (lost_bits, self.latest.max(other.latest));
+        self.fill(hashes.into_iter());
+        lost_bits != before.lost_bits || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
+    }
+
+    /// Drops some bits of all hashes. Returns whether they had any left.
+    pub(crate) fn coarsen(&mut self) -> bool {
+        let before = std::mem::take(self);
+        (self.lost_bits, self.latest) = (BITS.min(before.lost_bits + STEP), before.latest);
+        self.fill(before.hashes_with(self.lost_bits));
+        before.lost_bits < BITS
+    }
+
+    /// Returns the memory of the traces, in bytes.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the bytes that tell another node of these traces. Any name may be forgotten up to `untraced`.
+    pub(crate) fn write(&self, untraced: Stamp) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.bytes);
+        out.push(self.lost_bits);
+        out.extend(untraced.to_bytes());
+        put_number(&mut out, self.latest.ntp64());
+        self.hashes_with(self.lost_bits).fold(0, |previous, hash| (put_number(&mut out, hash - previous), hash).1);
+        out
+    }
+
+    fn shorten(&self, Trace(hash): Trace) -> u64 {
+        hash >> (u64::BITS - u32::from(BITS)) >> self.lost_bits
+    }
+
+    /// Returns all hashes in their order, as they are once they have lost this many bits.
+    fn hashes_with(&self, lost_bits: u8) -> impl Iterator<Item = u64> {
+        let shift = lost_bits - self.lost_bits;
+        self.pages.iter().flat_map(Page::hashes).map(move |hash| hash >> shift)
+    }
+
+    /// Replaces all hashes by these sorted ones.
+    fn fill(&mut self, hashes: impl Iterator<Item = u64>) {
+        let (mut pages, mut previous) = (Vec::<Page>::new(), None);
+        for hash in hashes {
+            match (previous.replace(hash), pages.last_mut()) {
+                (Some(previous), _) if previous == hash => {}
+                (Some(previous), Some(page)) if page.differences.len() < PAGE_BYTES * 3 / 4 => {
+                    put_number(&mut page.differences, hash - previous);
+                }
+                _ => pages.push(Page { first: hash, differences: Vec::new() }),
+            }
+        }
+        pages.iter_mut().for_each(|page| page.differences.shrink_to_fit());
+        (self.bytes, self.pages) = (pages.iter().map(Page::bytes).sum(), pages);
+    }
+}
+
+impl Told {
+    /// Reads what [`Traces::write`] has returned; `None` if it is malformed.
+    pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
+        let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;
+        let (untraced, mut bytes) = bytes.split_first_chunk()?;
+        let (untraced, latest) = (Stamp::from_bytes(*untraced).ok()?, Time::from_ntp64(take_number(&mut bytes)?));
+        let (mut traces, mut hash, mut is_valid) = (Traces { lost_bits, latest, ..Traces::default() }, 0_u64, true);
+        traces.fill(std::iter::from_fn(|| {
+            bytes.first()?;
+            let next = take_number(&mut bytes).and_then(|difference| hash.checked_add(difference));
+            is_valid = next.is_some_and(|next| next >> (BITS - lost_bits) == 0);
+            hash = next.filter(|_| is_valid)?;
+            Some(hash)
+        }));
+        is_valid.then_some(Self { traces, untraced })
+    }
+
+    /// Returns the part of a floor of that node which counts for a key.
+    pub(crate) fn floor_of(&self, key: Trace, floor: Stamp) -> Stamp {
+        if self.traces.has(key) { floor } else { floor.min(self.untraced) }
+    }
+}
+
+/// Returns whether bytes are the traces of a slot.
+pub fn are_traces(bytes: &[u8]) -> bool {
+    Told::read(bytes).is_some()
+}
+
+impl Page {
+    fn hashes(&self) -> impl Iterator<Item = u64> {
+        let mut rest = &self.differences[..];
+        std::iter::successors(Some(self.first), move |previous| Some(previous + take_number(&mut rest)?))
+    }
+
+    fn add(&mut self, hash: u64) {
+        let (mut previous, mut rest, mut new) = (self.first, &self.differences[..], Vec::new());
+        let replaced = if hash < self.first {
+            put_number(&mut new, std::mem::replace(&mut self.first, hash) - hash);
+            0..0
+        } else {
+            loop {
+                if previous == hash {
+                    return;
+                }
+                let start = self.differences.len() - rest.len();
+                match take_number(&mut rest).map(|difference| previous + difference) {
+                    Some(next) if next <= hash => previous = next,
+                    next => {
+                        put_number(&mut new, hash - previous);
+                        next.into_iter().for_each(|next| put_number(&mut new, next - hash));
+                        break start..self.differences.len() - rest.len();
+                    }
+                }
+            }
+        };
+        if self.differences.len() + new.len() - replaced.len() > self.differences.capacity() {
+            self.differences.reserve_exact(GROWTH);
+        }
+        self.differences.splice(replaced, new);
+    }
+
+    /// Moves the later half to a new page.
+    fn split(&mut self) -> Self {
+        let (mut first, mut rest, mut end) = (self.first, &self.differences[..], 0);
+        while rest.len() > self.differences.len() / 2 {
+            end = self.differences.len() - rest.len();
+            first += take_number(&mut rest).expect("a page has whole numbers");
+        }
+        let later = Self { first, differences: rest.to_vec() };
+        self.differences.truncate(end);
+        self.differences.shrink_to_fit();
+        later
+    }
+
+    const fn bytes(&self) -> usize {
+        self.differences.capacity() + size_of::<Self>()
+    }
+}
+
+fn put_number(out: &mut Vec<u8>, number: u64) {
+    let mut bytes = [0; 10];
+    let length = number.encode_var(&mut bytes);
+    out.extend_from_slice(&bytes[..length]);
+}
+
+fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    let (number, length) = u64::decode_var(bytes)?;
+    *bytes = &bytes[length..];
+    Some(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use clock::{Stamp, Time};
+    use proptest::{
+        collection::vec,
+        prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest},
+    };
+
+    use super::{Told, Trace, Traces, are_traces};
+
+    fn of(hashes: &[u64]) -> Traces {
+        let mut traces = Traces::default();
+        hashes.iter().for_each(|hash| traces.add(Trace(*hash), Time::ZERO));
+        traces
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        #[test]
+        fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
+            let (mut traces, mut other) = (of(&own), of(&more));
+            (0..steps).for_each(|_| _ = other.coarsen());
+            let told = Told::read(&other.write(Stamp::ZERO)).unwrap();
+            traces.join(&told.traces);
+            prop_assert!(!traces.join(&other));
+            prop_assert!(own.iter().chain(&more).all(|hash| traces.has(Trace(*hash))));
+            prop_assert_eq!(traces.bytes(), traces.pages.iter().map(super::Page::bytes).sum::<usize>());
+        }
+
+        #[test]
+        fn any_bytes_are_read_without_a_panic(head in 0..50_u8, rest in vec(any::<u8>(), 0..40)) {
+            are_traces(&[&[head][..], &Stamp::ZERO.to_bytes(), &rest].concat());
+        }
+    }
+
+    #[test]
+    fn other_names_match_more_often_as_traces_shrink() {
+        let name = |number: u32| Trace::of_key(&number.to_be_bytes());
+        let mut traces = Traces::default();
+        (0..610).for_each(|number| traces.add(name(number), Time::ZERO));
+        let matches = |traces: &Traces| (1_000..21_000).filter(|number| traces.has(name(*number))).count();
+        (0..3).for_each(|_| _ = traces.coarsen());
+        assert!(matches(&traces) == 0 && traces.bytes() < 610 * 9 / 2, "{} bytes", traces.bytes());
+        (0..5).for_each(|_| _ = traces.coarsen());
+        assert!((100..300).contains(&matches(&traces)) && traces.bytes() < 610 * 3 / 2, "{} bytes", traces.bytes());
+        while traces.coarsen() {}
+        assert_eq!(matches(&traces), 20_000);
+    }
+}

@@ -1,0 +1,133 @@
+//! The [traces](crate::progress::Traces) of a stripe, and the floor that they leave for each key.
+//!
+//! Invariant: whatever a slot has forgotten lies at or under its `untraced` stamp, or has a trace.
+
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
+
+use clock::{Stamp, Time};
+use node_protocol::slot::{SLOTS, Slot};
+
+use super::Stripe;
+use crate::{
+    collection::last_at,
+    progress::{Told, Trace, Traces},
+    records::Sabotage,
+};
+
+/// The traces of the slots that have any.
+#[derive(Debug, Default)]
+pub(super) struct SlotTraces {
+    slots: BTreeMap<Slot, Traces>,
+    /// Their memory, in bytes.
+    pub(super) bytes: usize,
+    /// No slot can give up its traces before the frontier has reached this time.
+    due: Time,
+    /// How often they have changed.
+    changes: u64,
+}
+
+impl Stripe {
+    /// Returns the traces of a slot, if it has any.
+    #[inline]
+    pub(crate) fn traces(&self, slot: Slot) -> Option<&Traces> {
+        self.traces.slots.get(&slot)
+    }
+
+    /// Returns the part of a `floor` of a slot, or of one of its collections, that counts for all of a key.
+    #[inline]
+    pub(crate) fn floor_of(&self, slot: Slot, key: &[u8], floor: Stamp) -> Stamp {
+        let untraced = self.table(slot).untraced;
+        let has_none = || self.traces(slot).is_some_and(|traces| !traces.has(Trace::of_key(key)));
+        if untraced < floor && has_none() { untraced } else { floor }
+    }
+
+    /// Notes that a slot has forgotten something up to a stamp, and has no trace of it.
+    pub(super) fn note_untraced(&mut self, slot: Slot, stamp: Stamp) {
+        let table = self.table_mut(slot);
+        table.untraced = table.untraced.max(stamp);
+    }
+
+    /// Notes that a slot has forgotten these keys or members, which were written up to a stamp.
+    pub(super) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
+        if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
+            return self.note_untraced(slot, stamp);
+        }
+        let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
+        let traces = traces.iter().map(|trace| if are_wrong { trace.of_member(b"other") } else { *trace });
+        self.change_traces(slot, |held| traces.for_each(|trace| held.add(trace, stamp.time)));
+        self.shrink_traces();
+    }
+
+    /// Takes over the traces of another node. Returns whether any was new.
+    pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told) -> bool {
+        self.note_untraced(slot, told.untraced);
+        let is_new = self.change_traces(slot, |held| held.join(&told.traces));
+        self.shrink_traces();
+        is_new
+    }
+
+    /// Gives up or shrinks traces as time passes, and as other stripes add theirs.
+    pub(super) fn tend_traces(&mut self) {
+        if !self.traces.slots.is_empty() {
+            self.release_traces();
+            self.shrink_traces();
+            self.publish();
+        }
+    }
+
+    /// Gives up the traces that every region has passed. Only a node that has fallen behind could still use them.
+    fn release_traces(&mut self) {
+        if self.settings.frontier() < self.traces.due {
+            return;
+        }
+        let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest));
+        let (passed, others): (Vec<_>, Vec<_>) = slots.partition(|(slot, time)| self.is_forgettable(*slot, *time));
+        passed.into_iter().for_each(|(slot, _)| self.drop_traces(slot));
+        self.traces.due = others.into_iter().map(|(_, time)| time).min().unwrap_or(Time::MAX);
+    }
+
+    /// Gives up the traces of a slot, so that its floor counts for all keys.
+    pub(super) fn drop_traces(&mut self, slot: Slot) {
+        if let Some(traces) = self.traces.slots.remove(&slot) {
+            self.note_untraced(slot, last_at(traces.latest));
+            self.count_traces(traces.bytes(), 0);
+        }
+    }
+
+    /// Lowers the times of all that was forgotten to `limit` at most.
+    pub(super) fn lower_traces(&mut self, limit: Time) {
+        self.traces.slots.values_mut().for_each(|traces| traces.latest = traces.latest.min(limit));
+        self.tables.iter_mut().for_each(|table| table.untraced = table.untraced.min(last_at(limit)));
+        self.traces.due = Time::ZERO;
+    }
+
+    /// Makes the largest traces smaller, while all together take more than their share of the budget.
+    fn shrink_traces(&mut self) {
+        let most = self.settings.trace_bytes_max();
+        let own_share = most / (usize::from(SLOTS) / self.slots.count());
+        // A stripe with few traces would lose them all for the sake of the others.
+        while self.settings.trace_bytes.load(Relaxed) > most && self.traces.bytes > own_share {
+            let largest = self.traces.slots.iter().max_by_key(|(_, traces)| traces.bytes()).map(|(slot, _)| *slot);
+            let Some(slot) = largest else { return };
+            if !self.change_traces(slot, Traces::coarsen) {
+                self.drop_traces(slot);
+            }
+        }
+    }
+
+    fn change_traces<T>(&mut self, slot: Slot, change: impl FnOnce(&mut Traces) -> T) -> T {
+        let traces = self.traces.slots.entry(slot).or_default();
+        let (before, result) = (traces.bytes(), change(traces));
+        let after = traces.bytes();
+        self.traces.changes += 1;
+        traces.version = self.traces.changes;
+        self.traces.due = self.traces.due.min(traces.latest);
+        self.count_traces(before, after);
+        result
+    }
+
+    fn count_traces(&mut self, before: usize, after: usize) {
+        self.traces.bytes = self.traces.bytes + after - before;
+        self.settings.trace_bytes.fetch_add(after.wrapping_sub(before), Relaxed);
+    }
+}

@@ -1,0 +1,100 @@
+//! What the policy protects is never dropped: not by a replica, a slot move or another region.
+
+use node_store::{EvictionPolicy, Feed, Intake, Store};
+
+use super::{Link, evict, node, replica_of, run, settle, the_slot};
+use crate::support::at_ms;
+
+const LIMIT: usize = 256 * 1024;
+
+fn limited(store: Store) -> Store {
+    store.settings().set_max_memory(LIMIT);
+    store
+}
+
+/// Pushes jobs that begin with a letter until the node is full. Returns them.
+fn fill_queue(store: &Store, letter: char, ms: u64) -> Vec<String> {
+    let jobs = (0..).map(|number| format!("{letter}{number:0>99}"));
+    let has_room = |_: &String| store.make_room(at_ms(ms).wall).is_ok();
+    jobs.take_while(has_room).inspect(|job| _ = run(store, &format!("RPUSH {{t}}q {job}"), ms)).collect()
+}
+
+fn queue(store: &Store, ms: u64) -> Vec<String> {
+    run(store, "LRANGE {t}q 0 -1", ms)
+}
+
+#[test]
+fn replica_and_new_owner_with_less_room_hold_all_of_a_full_queue() {
+    let primary = limited(node(1, 1, 100));
+    let (replica, owner) = (replica_of(&primary), replica_of(&primary));
+    [&replica, &owner].iter().for_each(|copy| copy.settings().set_max_memory(LIMIT / 2));
+    let (jobs, mut link) = (fill_queue(&primary, 'a', 1), Link::new(&primary, &replica, 1));
+    link.flow(2);
+    run(&primary, "LPOP {t}q", 3);
+    run(&primary, "SET {t}state running", 3);
+    link.flow(4);
+    let mut moving = Link::new(&primary, &owner, 4);
+    (moving.feed, moving.intake) = (Feed::of_slots(&primary, the_slot()), Intake::of_slots(the_slot()));
+    moving.flow(4);
+    for copy in [&replica, &owner] {
+        assert_eq!((queue(copy, 5), run(copy, "GET {t}state", 5)), (jobs[1..].to_vec(), vec!["running".to_owned()]));
+    }
+}
+
+#[test]
+fn full_region_keeps_its_queue_and_catches_up_once_another_one_has_consumed() {
+    let (us, eu) = (limited(node(1, 2, 100)), limited(node(2, 2, 100)));
+    settle(&[&us, &eu], 0);
+    let (first, second) = (fill_queue(&us, 'a', 5), fill_queue(&eu, 'b', 6));
+    let mut link = Link::new(&us, &eu, 7);
+    link.flow(7);
+    assert!(link.intake.is_behind() && !eu.has_room_for_additions());
+    assert!(eu.settings().used_bytes() < LIMIT + LIMIT / 4);
+    assert!(queue(&eu, 7).ends_with(&second));
+    assert!(eu.seen_minima(at_ms(7)).at(us.origin()) < at_ms(5).wall, "the lag has to show what is missing");
+
+    // Only one region has consumers. Its pops reach the other although its pushes still wait.
+    let (mut consumed, mut ms) = (Vec::new(), 10);
+    while consumed.len() < first.len() + second.len() {
+        assert!(ms < 500, "{} jobs have arrived", consumed.len());
+        consumed.extend(run(&us, "LPOP {t}q 300", ms));
+        settle(&[&us, &eu], ms + 1);
+        ms += 10;
+    }
+    consumed.sort_unstable();
+    assert_eq!(consumed, [first, second].concat());
+    assert_eq!([queue(&us, ms), queue(&eu, ms)], [[""; 0]; 2]);
+}
+
+#[test]
+fn full_region_takes_deletes_and_shorter_values_while_longer_ones_wait() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&us, "MSET gone old shorter old longer old", 1);
+    settle(&[&us, &eu], 2);
+    eu.settings().set_limits(1 << 30, 1);
+    for line in ["DEL gone", "SET shorter a", "SET longer newer", "SET fresh new"] {
+        run(&us, line, 5);
+    }
+    let all = |ms| ["gone", "shorter", "longer", "fresh"].map(|key| run(&eu, &format!("GET {key}"), ms).concat());
+    Link::new(&us, &eu, 6).flow(6);
+    assert_eq!(all(6), ["", "a", "old", ""]);
+    eu.settings().set_max_memory(0);
+    Link::new(&us, &eu, 7).flow(7);
+    assert_eq!(all(7), ["", "a", "newer", "new"]);
+}
+
+#[test]
+fn replica_gets_back_an_evicted_key_that_loses_its_expiry() {
+    for (write, read) in [("SET k v", "GET k"), ("SADD k v", "SMEMBERS k")] {
+        let primary = limited(node(1, 1, 100));
+        primary.settings().set_policy(EvictionPolicy::VolatileLru);
+        let replica = replica_of(&primary);
+        let mut link = Link::new(&primary, &replica, 0);
+        [write, "EXPIRE k 100"].iter().for_each(|line| _ = run(&primary, line, 1));
+        link.flow(2);
+        evict(&replica, "k", 3);
+        run(&primary, "PERSIST k", 4);
+        link.flow(5);
+        assert_eq!(run(&replica, read, 5), ["v"]);
+    }
+}

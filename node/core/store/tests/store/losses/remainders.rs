@@ -1,0 +1,113 @@
+//! A write to a collection that its region has dropped ends nothing, and the region gets the rest.
+
+use std::collections::BTreeSet;
+
+use node_store::{EvictionPolicy, Store, Vocabulary};
+
+use super::{Link, ask, evict, links, members, node, replica_of, run, settle};
+use crate::support::at_ms;
+
+/// Returns three regions that hold what these commands write.
+fn regions(lines: &[&str]) -> [Store; 3] {
+    let [large, small, third] = [1, 2, 3].map(|id| node(id, 3, 1_000));
+    lines.iter().for_each(|line| _ = run(&large, line, 1));
+    settle(&[&large, &small, &third], 2);
+    [large, small, third]
+}
+
+#[test]
+fn field_that_is_written_to_an_evicted_hash_joins_the_others_and_their_expiry() {
+    let [large, small, third] = regions(&["HSET s user ada", "PEXPIRE s 90000"]);
+    evict(&small, "s", 5);
+    evict(&third, "s", 5);
+    run(&small, "HSET s last_seen 6", 6);
+    assert_eq!(run(&small, "HGETALL s", 6), ["last_seen", "6"]);
+    settle(&[&small, &third, &large], 7);
+    for store in [&large, &small, &third] {
+        assert_eq!(run(store, "HMGET s user last_seen", 11), ["ada", "6"]);
+        assert_eq!(run(store, "PTTL s", 11), [":89990"]);
+    }
+}
+
+#[test]
+fn increments_of_an_evicted_counter_add_to_its_sum_each_time() {
+    for start in ["INCRBY n 1000", "SET n 1000"] {
+        let [large, small, third] = regions(&[start]);
+        for ms in (10..50).step_by(10) {
+            evict(&small, "n", ms);
+            assert_eq!(run(&small, "INCR n", ms + 1), [":1"]);
+            run(&large, "INCRBY n 10", ms + 2);
+            settle(&[&large, &small, &third], ms + 3);
+        }
+        assert_eq!([&large, &small, &third].map(|store| run(store, "GET n", 60)), [["1044"]; 3]);
+    }
+}
+
+#[test]
+fn full_region_evicts_something_else_for_a_hash_that_gets_a_new_expiry() {
+    let [large, small, _] = regions(&["HSET s user ada"]);
+    evict(&small, "s", 5);
+    (0..100).for_each(|number| _ = run(&small, &format!("SET other:{number} value"), 5));
+    small.settings().set_policy(EvictionPolicy::AllKeysLru);
+    small.settings().set_limits(1 << 30, small.settings().used_bytes());
+    run(&large, "EXPIRE s 100", 5_000);
+    Link::new(&large, &small, 5_001).flow(5_001);
+    ask(&small, &large, 5_002);
+    assert_eq!(run(&small, "HGET s user", 5_002), ["ada"]);
+}
+
+#[test]
+fn changes_that_were_evicted_before_they_were_sent_still_arrive() {
+    let [large, small, third] = regions(&["SADD {t}k a b"]);
+    ["SADD {t}k c", "SREM {t}k a"].iter().for_each(|line| _ = run(&small, line, 5));
+    evict(&small, "{t}k", 6);
+    settle(&[&large, &small, &third], 7);
+    assert_eq!(members(&large, 9), ["b", "c"]);
+}
+
+#[test]
+fn new_key_of_regions_that_all_evict_is_served_everywhere_without_a_question() {
+    let [us, eu, asia] = regions(&["SADD {t}other a"]);
+    [&us, &eu, &asia].iter().for_each(|store| evict(store, "{t}other", 5));
+    run(&us, "SADD {t}k a", 6);
+    links(&[&us, &eu, &asia], 7).iter_mut().for_each(|link| link.flow(7));
+    for store in [&us, &eu, &asia] {
+        assert_eq!(members(store, 7), ["a"]);
+        assert!(
+            node_store::Asker::new(at_ms(0).wall)
+                .poll(store, us.origin().region(), |_| true, at_ms(9_000).wall)
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn readers_of_a_region_and_its_replica_get_the_rest_of_a_large_set_at_once() {
+    let many: Vec<_> = (0..2_000).map(|number| number.to_string()).collect();
+    let [large, small, _] = regions(&[&format!("SADD k {}", many.join(" "))]);
+    let replica = replica_of(&small);
+    let mut copy = Link::new(&small, &replica, 4);
+    copy.flow(4);
+    evict(&small, "k", 5);
+    run(&small, "SADD k new", 6);
+    copy.flow(6);
+    Link::new(&small, &large, 7).flow(7);
+    for (mut link, reader) in [(Link::new(&large, &small, 8), &small), (copy, &replica)] {
+        let mut shown = BTreeSet::from([run(reader, "SCARD k", 8).concat()]);
+        while !link.step(at_ms(8), 1, || _ = shown.insert(run(reader, "SCARD k", 8).concat())) {}
+        assert_eq!(Vec::from_iter(shown), [":1", ":2001"]);
+    }
+}
+
+#[test]
+fn write_ends_what_was_evicted_while_a_region_without_remainders_is_linked() {
+    let [large, small, old] = regions(&["SADD {t}k a"]);
+    let mut link = Link::new(&small, &old, 4);
+    link.feed.set_vocabulary(Vocabulary::Collections);
+    link.flow(4);
+    evict(&small, "{t}k", 5);
+    run(&small, "SADD {t}k b", 6);
+    link.flow(7);
+    Link::new(&small, &large, 7).flow(7);
+    assert_eq!([&large, &small, &old].map(|store| members(store, 8)), [["b"]; 3]);
+}

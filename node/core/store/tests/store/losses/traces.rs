@@ -1,0 +1,165 @@
+//! What a region has to forget early costs no other key, and no other member.
+
+use node_store::{Sabotage, Store};
+
+use super::{links, node, run, settle, settle_and_ask, tend};
+use crate::support::seeds::variable;
+
+/// The default budget has 6.7 bytes for each of 10 million keys, which are 610 in each slot.
+const KEYS_PER_SLOT: usize = 610;
+const BUDGET_PER_SLOT: usize = 4_096;
+
+/// Runs a cut in which each side ends this many keys in each slot. Returns how many sessions from the cut are missing
+/// afterwards, and how many there were. Asserts that no older key is, and that no deleted one is back.
+fn long_cut(ended: usize, end: impl Fn(&Store, &str, u64), broken: Option<Sabotage>) -> (usize, usize) {
+    // All slots make it the full size. With fewer, the least room for traces would exceed the budget.
+    let slots: usize = variable("MERIDIAN_TEST_SLOTS").unwrap_or(352);
+    let tags = (0..).map(|number| format!("{{{number}}}"));
+    let mut taken = node_protocol::slot::SlotSet::new();
+    let tags: Vec<_> =
+        tags.filter(|tag| taken.insert(node_protocol::slot::Slot::of(tag.as_bytes()))).take(slots).collect();
+    let regions @ [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    let keys = |name: &str, count| {
+        let name = name.to_owned();
+        tags.iter().flat_map(move |tag| (0..count).map(|number| format!("{tag}{name}:{number}")).collect::<Vec<_>>())
+    };
+    for key in keys("shared", 20).chain(keys("logout0", 5)).chain(keys("logout1", 5)) {
+        run(us, &format!("SET {key} v"), 1);
+    }
+    settle(&[us, eu], 2);
+    for (side, store) in regions.iter().enumerate() {
+        broken.inspect(|rule| store.settings().sabotage(*rule));
+        store.settings().set_tombstone_budget(slots * BUDGET_PER_SLOT);
+        keys(&format!("session{side}"), 30).for_each(|key| _ = run(store, &format!("SET {key} v"), 5));
+        keys(&format!("hash{side}"), 10).for_each(|key| _ = run(store, &format!("HSET {key} f v"), 5));
+        keys(&format!("logout{side}"), 5).for_each(|key| _ = run(store, &format!("DEL {key}"), 6));
+        for round in 0..10 {
+            keys(&format!("ended{side}:{round}"), ended / 10).for_each(|key| end(store, &key, 20_000 * round + 10));
+            [19_000, 19_100].into_iter().for_each(|ms| tend(store, 20_000 * round + ms));
+            assert!(store.settings().tombstone_bytes() <= slots * BUDGET_PER_SLOT);
+        }
+    }
+    let ms = settle_and_ask(&[us, eu], 200_000);
+    let missing = |name: &str, count| {
+        keys(name, count).filter(|key| regions.iter().any(|it| run(it, &format!("EXISTS {key}"), ms) == [":0"])).count()
+    };
+    assert_eq!(missing("shared", 20), 0);
+    for key in keys("logout0", 5).chain(keys("logout1", 5)) {
+        assert_eq!(regions.each_ref().map(|store| run(store, &format!("EXISTS {key}"), ms)), [[":0"]; 2]);
+    }
+    tend(us, ms);
+    assert!(us.settings().tombstone_bytes() == 0, "traces are given up once all regions have passed them");
+    (missing("session0", 30) + missing("session1", 30) + missing("hash0", 10) + missing("hash1", 10), 80 * slots)
+}
+
+fn delete(store: &Store, key: &str, ms: u64) {
+    run(store, &format!("DEL {key}"), ms);
+}
+
+#[test]
+fn keys_of_a_long_cut_stay_although_both_sides_have_deleted_many_others() {
+    assert_eq!(long_cut(KEYS_PER_SLOT, delete, None).0, 0);
+}
+
+#[test]
+fn keys_of_a_long_cut_stay_although_many_others_have_expired() {
+    assert_eq!(long_cut(KEYS_PER_SLOT, |store, key, ms| _ = run(store, &format!("SET {key} v PX 100"), ms), None).0, 0);
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn few_keys_are_lost_in_a_cut_that_is_three_times_as_long() {
+    let (missing, all) = long_cut(3 * KEYS_PER_SLOT, delete, None);
+    println!("{missing} of {all} keys are missing");
+    assert!(missing * 100 <= all, "{missing} of {all}");
+}
+
+#[test]
+fn most_keys_of_a_long_cut_are_lost_without_traces() {
+    let (missing, all) = long_cut(KEYS_PER_SLOT, delete, Some(Sabotage::DoubtsSlot));
+    assert!(missing > all / 2, "{missing} of {all}");
+}
+
+/// Lets a region work on a queue, a capped list, a sliding window and a leaderboard.
+fn work(store: &Store, side: usize, step: u64, ms: u64) {
+    let lines = [
+        format!("RPUSH queue {side}:{step} {side}:{step}:2"),
+        "LPOP queue".to_owned(),
+        format!("LPUSH capped {side}:{step}"),
+        "LTRIM capped 0 49".to_owned(),
+        format!("ZADD window {step} {side}:{step}"),
+        format!("ZREMRANGEBYSCORE window -inf ({}", step.saturating_sub(49)),
+        format!("ZINCRBY board 1 player{}", step % 400),
+        format!("ZADD board 0 guest{side}:{step}"),
+        format!("ZREM board guest{side}:{step}"),
+    ];
+    lines.iter().for_each(|line| _ = run(store, line, ms));
+}
+
+fn sizes(store: &Store, ms: u64) -> [String; 4] {
+    ["LLEN queue", "LLEN capped", "ZCARD window", "ZCOUNT board 4 4"].map(|line| run(store, line, ms).concat())
+}
+
+#[test]
+fn collections_merge_after_both_sides_of_a_cut_have_forgotten_their_removals() {
+    let regions @ [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    settle(&[us, eu], 0);
+    for (side, store) in regions.iter().enumerate() {
+        store.settings().set_tombstone_budget(2_000);
+        for step in 0..800 {
+            work(store, side, step, 10 + 20 * step);
+            if step % 50 == 0 {
+                tend(store, 10 + 20 * step);
+            }
+        }
+        assert!(store.counters().forgotten_early > 0);
+    }
+    let ms = settle_and_ask(&[us, eu], 20_000);
+    assert_eq!([us, eu].map(|store| sizes(store, ms)), [[":1600", ":100", ":100", ":400"]; 2]);
+}
+
+#[test]
+fn regions_that_hear_each_other_lose_nothing_while_a_third_one_is_down() {
+    let [us, eu, asia] = &[1, 2, 3].map(|id| node(id, 3, 1_000));
+    settle(&[us, eu, asia], 0);
+    let mut links = links(&[us, eu], 5);
+    [us, eu].iter().for_each(|store| store.settings().set_tombstone_budget(2_000));
+    for step in 0..400 {
+        let ms = 10 + 50 * step;
+        for (side, store) in [us, eu].into_iter().enumerate() {
+            for line in [
+                format!("DEL cache:{side}:{step}"),
+                format!("HSET hash {side}:{step} v"),
+                format!("HDEL hash {side}:{}", step / 2),
+            ] {
+                run(store, &line, ms);
+            }
+            if step % 10 == 0 {
+                tend(store, ms);
+            }
+        }
+        if step % 3 == 0 {
+            links.iter_mut().for_each(|link| link.flow(ms));
+        }
+    }
+    assert!(us.counters().forgotten_early > 0);
+    assert_eq!([us, eu].map(|store| run(store, "HLEN hash", 20_000)), [[":400"]; 2]);
+    let ms = settle_and_ask(&[us, eu, asia], 20_000);
+    assert_eq!([us, eu, asia].map(|store| run(store, "HLEN hash", ms)), [[":400"]; 3]);
+}
+
+#[test]
+fn removed_members_count_with_their_size() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    settle(&[&us, &eu], 0);
+    us.settings().set_tombstone_budget(200_000);
+    for number in 0..2_000 {
+        run(&us, &format!("ZADD z 1 {number:0>1000}"), 5 + number);
+        run(&us, &format!("ZREM z {number:0>1000}"), 5 + number);
+        if number % 100 == 0 {
+            let (used, counted) = (us.settings().used_bytes(), us.settings().tombstone_bytes());
+            assert!(used < 400_000 && used < 2 * counted + 10_000, "{used} bytes count as {counted}");
+            tend(&us, 5 + number);
+        }
+    }
+}
