@@ -29,6 +29,11 @@ inhibit_rules:
     target_matchers: ['alertname =~ "Meridian(ReplicationLagHigh|MetricMissing)"']
     equal: [env, from, to]
 
+  # So does a link whose receiver is full.
+  - source_matchers: ['alertname = MeridianRegionFull']
+    target_matchers: ['alertname = MeridianReplicationLagHigh']
+    equal: [env, from, to]
+
   # A critical alert replaces its own warning.
   - source_matchers: ['alertname =~ "Meridian.+"', 'severity = critical']
     target_matchers: ['severity = warning']

@@ -82,7 +82,7 @@ tests:
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicationLagHigh.md"
               summary: "eu-west is 55s behind us-east"
-              description: "Writes made in us-east reach eu-west after more than 30s. Until then, deletes are kept as tombstones. If those exceed their budget, eu-west will lose entries."
+              description: "Writes made in us-east reach eu-west after more than 30s. Until then, deletes are kept as tombstones. If those far exceed their budget, eu-west will lose entries."
               runbook: "Follow the steps for the warning. Compare meridian_tombstones with memory.tombstone_budget, and raise the budget if it would run out before the link is back. Do not restart nodes: that increases the amount of missing data."
 
   - name: a link that is down for 10s is critical, and only that one
@@ -160,6 +160,26 @@ tests:
       - { eval_time: 35s, alertname: MeridianClockSkew }
       - { eval_time: 1m, alertname: MeridianClockSkew }
 
+  - name: a region that lets additions wait is critical after ten seconds, whichever of its nodes is full
+    interval: 5s
+    input_series:
+      - series: meridian_link_full{instance="eu:7202", from="us-east", to="eu-west"}
+        values: 0x11 1x11 0x12
+      - series: meridian_link_full{instance="eu:7203", from="us-east", to="eu-west"}
+        values: 0x36
+    alert_rule_test:
+      - { eval_time: 1m5s, alertname: MeridianRegionFull }
+      - eval_time: 1m10s
+        alertname: MeridianRegionFull
+        exp_alerts:
+          - exp_labels: { severity: critical, from: us-east, to: eu-west }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionFull.md"
+              summary: "eu-west has no room for the writes of us-east"
+              description: "Its policy may evict nothing more, so what us-east adds waits there. Removals still arrive, and nothing is lost."
+              runbook: "Let consumers drain the queues, delete keys, or raise maxmemory in eu-west. The link catches up by itself."
+      - { eval_time: 2m, alertname: MeridianRegionFull }
+
   - name: forgetting early is a warning at once, and resolves five minutes after it stops
     interval: 5s
     input_series:
@@ -174,7 +194,7 @@ tests:
             exp_annotations: &forgotten
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianForgottenEarly.md"
               summary: "us:7102 forgot deletes before all regions had seen them"
-              description: "The budget for tombstones ran out, and 100 stamps were forgotten in 5m. A region that is behind will drop the affected entries, which causes misses; no deleted value comes back."
+              description: "The budget for tombstones ran out, and 100 stamps were forgotten in 5m. A region that is behind will drop these keys, even if it has written them again; no deleted value comes back."
               runbook: "Find the region that is behind (meridian_replication_lag_seconds) and repair its link first. If there are simply many deletes, raise memory.tombstone_budget."
       - { eval_time: 10m10s, alertname: MeridianForgottenEarly }
 

@@ -62,7 +62,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.to }} is {{ humanizeDuration $value }} behind {{ $labels.from }}"
-          description: "Writes made in {{ $labels.from }} reach {{ $labels.to }} after more than 30s. Until then, deletes are kept as tombstones. If those exceed their budget, {{ $labels.to }} will lose entries."
+          description: "Writes made in {{ $labels.from }} reach {{ $labels.to }} after more than 30s. Until then, deletes are kept as tombstones. If those far exceed their budget, {{ $labels.to }} will lose entries."
           runbook: "Follow the steps for the warning. Compare meridian_tombstones with memory.tombstone_budget, and raise the budget if it would run out before the link is back. Do not restart nodes: that increases the amount of missing data."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianReplicationLagHigh.md"
 
@@ -76,6 +76,17 @@ groups:
           description: "No gateway has had a connection for 10s. Both regions still serve reads and writes; {{ $labels.to }} no longer sees what {{ $labels.from }} writes."
           runbook: "Read the gateway logs of both regions: they name refused certificates and links that are held because of clocks. Otherwise check the network from {{ $labels.to }} to the gateway of {{ $labels.from }} and back. The link resumes by itself; nothing needs to be restarted."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianLinkDown.md"
+
+      - alert: MeridianRegionFull
+        expr: max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_link_full) == 1
+        for: 10s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.to }} has no room for the writes of {{ $labels.from }}"
+          description: "Its policy may evict nothing more, so what {{ $labels.from }} adds waits there. Removals still arrive, and nothing is lost."
+          runbook: "Let consumers drain the queues, delete keys, or raise maxmemory in {{ $labels.to }}. The link catches up by itself."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianRegionFull.md"
 
       # Longer than most maintenance. Deletes are kept for the other region meanwhile, and their memory is limited.
       - alert: MeridianLinkPaused
@@ -120,7 +131,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} forgot deletes before all regions had seen them"
-          description: "The budget for tombstones ran out, and {{ printf \"%.0f\" $value }} stamps were forgotten in 5m. A region that is behind will drop the affected entries, which causes misses; no deleted value comes back."
+          description: "The budget for tombstones ran out, and {{ printf \"%.0f\" $value }} stamps were forgotten in 5m. A region that is behind will drop these keys, even if it has written them again; no deleted value comes back."
           runbook: "Find the region that is behind (meridian_replication_lag_seconds) and repair its link first. If there are simply many deletes, raise memory.tombstone_budget."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianForgottenEarly.md"
 
