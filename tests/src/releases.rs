@@ -5,8 +5,8 @@
 //! 2. `${XDG_CACHE_HOME:-~/.cache}/meridian/released/COMMIT/meridian`, which outlives the checkout;
 //! 3. a build from the history of this repository, made once and kept in that folder.
 //!
-//! Such a build compiles little more than the release's own packages. It uses the profile and the build folder of the
-//! tests, where most dependencies are compiled already.
+//! Such a build compiles little more than the release's own packages. It does not optimise them, and uses the build
+//! folder of the tests, where most dependencies are compiled already.
 
 use std::{
     env,
@@ -29,6 +29,8 @@ const BINARY: &str = "MERIDIAN_RELEASED_BINARY";
 pub enum Release {
     /// The oldest. It has no databases, scripts, fills or proxy, and sends the whole value with each new expiry.
     First,
+    /// The last one without collections, counters, channels, users or snapshots.
+    Second,
     /// The one before the version under test.
     Previous,
 }
@@ -38,20 +40,22 @@ impl Release {
     pub const fn version(self) -> &'static str {
         match self {
             Self::First => "0.1.0",
-            Self::Previous => "0.2.0",
+            Self::Second => "0.2.0",
+            Self::Previous => "0.3.0",
         }
     }
 
     const fn commit(self) -> &'static str {
         match self {
             Self::First => "040bb96739049322fa0b60ab60773c86e3d5b015",
-            Self::Previous => "4b596ad38688aebebaf1386667e63dd64e8d9e24",
+            Self::Second => "4b596ad38688aebebaf1386667e63dd64e8d9e24",
+            Self::Previous => "d48204aac224821db885bca2c880203c46f0ed27",
         }
     }
 
     /// Returns its program, after building it if necessary.
     pub(crate) fn program(self) -> Result<&'static Path> {
-        static FOUND: [OnceLock<Result<PathBuf, String>>; 2] = [OnceLock::new(), OnceLock::new()];
+        static FOUND: [OnceLock<Result<PathBuf, String>>; 3] = [const { OnceLock::new() }; 3];
         let found = FOUND[self as usize].get_or_init(|| self.find().map_err(|error| format!("{error:#}")));
         found.as_deref().map_err(|error| anyhow!("{error}"))
     }
@@ -91,6 +95,7 @@ impl Release {
         let read = |folder: &Path| anyhow::Ok(fs::read_to_string(folder.join("Cargo.toml"))?.parse::<Table>()?);
         let mut manifest = read(sources)?;
         manifest["profile"] = read(&repository)?["profile"].clone();
+        manifest["profile"]["dev"]["opt-level"] = 0.into();
         Ok(fs::write(sources.join("Cargo.toml"), toml::to_string(&manifest)?)?)
     }
 

@@ -8,7 +8,7 @@
 name: meridian
 
 x-meridian: &meridian
-  image: ${MERIDIAN_IMAGE:-meridian:0.3.0}
+  image: ${MERIDIAN_IMAGE:-meridian:0.4.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

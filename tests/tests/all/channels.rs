@@ -119,7 +119,7 @@ fn monitor_at_a_proxy_port_shows_each_command_of_the_region_once() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn proxy_beside_the_previous_release_lists_subscriptions_and_spares_its_own_connections() {
-    with_released_lab(Release::Previous, &["--regions=us-east", "--primaries=1", REGION[3]], |lab, builds| {
+    with_released_lab(Release::Second, &["--regions=us-east", "--primaries=1", REGION[3]], |lab, builds| {
         builds.new.roll(lab, 0, 1)?;
         let [old, new] = &lab.regions[0].nodes[..] else { panic!("two nodes") };
         let mut subscriber = named(&new.addr, "subscriber", "SUBSCRIBE news")?;

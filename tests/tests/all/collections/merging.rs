@@ -79,7 +79,7 @@ fn large_collections_unite_after_a_cut_and_refill_a_restarted_region() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn collections_are_refused_until_the_last_older_region_is_upgraded() {
-    with_released_lab(Release::Previous, &of_one_node(&["--regions=us-east,eu-west"]), |lab, builds| {
+    with_released_lab(Release::Second, &of_one_node(&["--regions=us-east,eu-west"]), |lab, builds| {
         builds.new.replace(&mut lab.regions[0])?;
         lab.until_settled("mixed")?;
         let write = ["HSET", "user", "name", "Ada"];

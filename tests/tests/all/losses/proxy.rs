@@ -167,7 +167,7 @@ fn region_of_one_shard_runs_what_a_lone_node_runs() {
 #[ignore = "slow; runs with --include-ignored"]
 fn proxy_works_with_nodes_and_regions_of_the_released_version() {
     let proxy = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).unwrap().to_string();
-    with_released_lab(Release::Previous, &["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
+    with_released_lab(Release::Second, &["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
         let entry = &mut lab.regions[0].nodes[3];
         let file = lab.dir.path().join(format!("{}.toml", entry.name));
         let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;

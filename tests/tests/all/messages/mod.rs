@@ -164,7 +164,7 @@ fn replica_of_first_shard(region: &Region) -> Result<&Node> {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn region_of_the_previous_release_gets_writes_and_no_messages() {
-    with_released_lab(Release::Previous, &of_one_node(&["--regions=us-east,eu-west", "--wan=none"]), |lab, builds| {
+    with_released_lab(Release::Second, &of_one_node(&["--regions=us-east,eu-west", "--wan=none"]), |lab, builds| {
         builds.new.replace(&mut lab.regions[1])?;
         lab.until_settled("before")?;
         let [old, new] = &lab.regions[..] else { panic!("two regions") };

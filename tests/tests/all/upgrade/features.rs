@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{
     DEADLINE, KEY, Keys, Lab, Region, Release, key_of, members, until, until_same_entries, verify, with_released_lab,
 };
-use redis::cmd;
+use redis::{Value, cmd, from_redis_value};
 
 const KEYS: usize = 50;
 const LAB: [&str; 9] = [
@@ -98,6 +98,7 @@ impl Application {
             self.flush(lab, here)?;
             self.transfer(lab, here, there)?;
             self.extend_sessions(lab, here)?;
+            self.change_collections(here, there)?;
             track(here, there)?;
         }
         lab.until_caught_up()?;
@@ -174,6 +175,35 @@ impl Application {
             ensure!(balances == (-self.transferred, self.transferred), "{balances:?} after {}", self.transferred);
             Ok(Some(()))
         })
+    }
+
+    /// Changes a collection of each type, a counter and a stream, which both regions share from the first round on.
+    fn change_collections(&self, here: &Region, there: &Region) -> Result<()> {
+        let round = self.rounds;
+        let changes = [
+            (
+                format!("HSET hash {round} v passing v; HDEL hash passing; HEXPIRE hash 9000 FIELDS 1 {round}"),
+                "HLEN hash",
+            ),
+            (format!("SADD set {round} passing; SREM set passing"), "SCARD set"),
+            ("ZINCRBY board 1 player".to_owned(), "ZSCORE board player"),
+            ("RPUSH queue first second; LPOP queue".to_owned(), "LLEN queue"),
+            ("INCR visits".to_owned(), "GET visits"),
+            ("XADD log * a b; XADD log * c d; XTRIM log MAXLEN ".to_owned() + &round.to_string(), "XLEN log"),
+        ];
+        let run = |region: &Region, line: &str| {
+            let words: Vec<_> = line.split(' ').collect();
+            anyhow::Ok(region.client().run::<Value>(words[1], cmd(words[0]).arg(&words[1..]))?)
+        };
+        for (lines, read) in changes {
+            lines.split("; ").try_for_each(|line| run(here, line).map(drop))?;
+            for region in [here, there] {
+                until(&format!("{read} is {round} in {}", region.name), || {
+                    Ok((from_redis_value::<usize>(run(region, read)?)? == round).then_some(()))
+                })?;
+            }
+        }
+        Ok(())
     }
 
     fn extend_sessions(&self, lab: &Lab, here: &Region) -> Result<()> {

@@ -11,7 +11,7 @@ const REGIONS: [&str; 2] = ["--regions=us-east,eu-west", "--wan=none"];
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn flush_of_the_new_version_ends_no_other_database_in_the_previous_release() {
-    with_older_region(Release::Previous);
+    with_older_region(Release::Second);
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn flush_of_the_new_version_ends_no_other_database_in_the_first_release() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn flush_of_the_previous_release_ends_no_other_database_in_the_new_version() {
-    with_released_lab(Release::Previous, &of_one_node(&REGIONS), |lab, builds| {
+    with_released_lab(Release::Second, &of_one_node(&REGIONS), |lab, builds| {
         builds.new.replace(&mut lab.regions[1])?;
         let [old, new] = &lab.regions[..] else { panic!("two regions") };
         let [kept, flushed, late] = [0, 1, 2].map(|database| Keys::new("key", KEYS).in_database(database));
@@ -45,7 +45,7 @@ fn flush_of_the_previous_release_ends_no_other_database_in_the_new_version() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn flush_of_a_new_primary_ends_no_more_at_its_older_replica_and_is_complete_after_the_upgrade() {
-    with_released_lab(Release::Previous, &["--regions=us-east", "--primaries=1"], |lab, builds| {
+    with_released_lab(Release::Second, &["--regions=us-east", "--primaries=1"], |lab, builds| {
         builds.new.roll(lab, 0, 1)?;
         let region = &lab.regions[0];
         let [old, new] = &region.nodes[..] else { panic!("two nodes") };

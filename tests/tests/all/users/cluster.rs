@@ -83,7 +83,7 @@ fn proxy_serves_users_without_the_default_user_and_follows_their_changes() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn released_node_runs_no_script_of_a_restricted_user_and_gets_the_users_when_it_is_upgraded() {
-    with_released_lab(Release::Previous, &TWO_SHARDS[..3], |lab, builds| {
+    with_released_lab(Release::Second, &TWO_SHARDS[..3], |lab, builds| {
         let proxy = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
         let region = &mut lab.regions[0];
         let far =

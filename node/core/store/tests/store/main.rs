@@ -5,6 +5,7 @@ mod eviction;
 mod feeds;
 mod fills;
 mod forgetting;
+mod histories;
 mod interleavings;
 mod laws;
 mod layers;
