@@ -81,7 +81,8 @@ fn pages_of_differing_regions_early_forgetting_and_a_dead_region_help() {
 
         lab.wan.partition(&["c"])?;
         let late = "{deleted 0}late";
-        c.run::<()>(&["SET", late, "older than the deletes that are forgotten"])?;
+        c.run::<()>(&["SET", late, "older than a delete that is forgotten"])?;
+        a.run::<()>(&["DEL", late])?;
         churn(a, "deleted")?;
         alerts.fires("MeridianForgottenEarly")?;
         alerts.has("meridian_replication_lag_seconds{from=\"c\"} > 1")?;

@@ -1,0 +1,124 @@
+//! A node that runs out of memory destroys nothing: neither what its policy protects, nor what other regions hold.
+
+use anyhow::{Result, ensure};
+use meridian_tests::{Lab, Node, fail_over, of_one_node, until, until_feeds, with_lab};
+use redis::{ErrorKind, pipe};
+
+const LIMIT: &str = "--node-set=memory.maxmemory=16MiB";
+const TWO_REGIONS: [&str; 2] = ["--regions=large,small", "--wan=none"];
+
+fn job(number: usize) -> String {
+    format!("{number:0>1000}")
+}
+
+/// Pushes jobs until the node refuses one, and returns their number.
+fn fill_queue(node: &Node) -> Result<usize> {
+    let (mut connection, mut pushed) = (node.connect()?, 0);
+    loop {
+        let jobs: Vec<_> = (pushed..pushed + 20).map(job).collect();
+        match redis::cmd("RPUSH").arg("queue").arg(jobs).query(&mut connection) {
+            Ok(length) => pushed = length,
+            Err(error) if error.kind() == ErrorKind::Extension && error.code() == Some("OOM") => return Ok(pushed),
+            Err(error) => return Err(error.into()),
+        }
+        ensure!(pushed < 100_000, "{} has no limit", node.name);
+    }
+}
+
+fn until_queue(node: &Node, first: usize, end: usize) -> Result<()> {
+    node.until_result(&["LLEN", "queue"], &(end - first))?;
+    let ends: [String; 2] = [node.run(&["LINDEX", "queue", "0"])?, node.run(&["LINDEX", "queue", "-1"])?];
+    ensure!(ends == [job(first), job(end - 1)], "{} has other jobs", node.name);
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn full_queue_stays_at_replicas_and_in_another_region() {
+    with_lab(&["--regions=a,b", "--primaries=1", "--replicas=1", "--wan=none", LIMIT], |lab| {
+        let [primary, replica] = &lab.regions[0].nodes[..] else { panic!("two nodes") };
+        until_feeds(primary, replica)?;
+        let pushed = fill_queue(primary)?;
+        primary.run::<()>(&["LPOP", "queue"])?;
+        until_queue(&lab.regions[1], 1, pushed)?;
+        fail_over(lab, &lab.regions[0], replica)?;
+        until_queue(replica, 1, pushed)?;
+        lab.regions[1].run::<()>(&["LPOP", "queue"])?;
+        until_queue(replica, 2, pushed)
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn full_queue_stays_through_a_restart() {
+    with_lab(&of_one_node(&["--regions=a", LIMIT, "--node-set=snapshot.at_stop=true"]), |lab| {
+        let node = &mut lab.regions[0];
+        let pushed = fill_queue(node)?;
+        node.terminate()?;
+        node.restart()?;
+        until_queue(node, 0, pushed)
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn full_region_lets_additions_wait_and_catches_up_when_consumers_have_made_room() {
+    with_lab(&of_one_node(&TWO_REGIONS), |lab| {
+        let [large, small] = &lab.regions[..] else { panic!("two regions") };
+        lab.until_settled("linked")?;
+        large.run::<()>(&["CONFIG", "SET", "maxmemory", "32mb"])?;
+        small.run::<()>(&["CONFIG", "SET", "maxmemory", "16mb"])?;
+        let pushed = fill_queue(large)?;
+        let is_full = |wanted| move || Ok((small.metric("meridian_link_full")? == wanted).then_some(()));
+        until("the small region says that it is full", is_full(1.0))?;
+        let held: usize = small.run(&["LLEN", "queue"])?;
+        ensure!((pushed / 8..pushed).contains(&held), "the small region has {held} of {pushed} jobs");
+        let taken = pushed * 7 / 8;
+        (0..taken / 100).try_for_each(|_| large.run::<()>(&["LPOP", "queue", "100"]))?;
+        until("the small region has caught up", is_full(0.0))?;
+        [large, small].into_iter().try_for_each(|region| until_queue(region, taken / 100 * 100, pushed))
+    });
+}
+
+/// Lets the small region evict all that it has.
+fn crowd_out(lab: &Lab, keys: &[String]) -> Result<()> {
+    let small = lab.region("small");
+    small.run::<()>(&["CONFIG", "SET", "maxmemory", "16mb", "maxmemory-policy", "allkeys-lru"])?;
+    let (mut connection, mut numbers) = (small.connect()?, 0..);
+    until("the small region has evicted the keys", || {
+        let mut fillers = pipe();
+        numbers.by_ref().take(2_000).for_each(|number| _ = fillers.set(format!("filler:{number}"), job(0)));
+        fillers.exec(&mut connection)?;
+        Ok((redis::cmd("EXISTS").arg(keys).query::<usize>(&mut connection)? == 0).then_some(()))
+    })
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn writes_to_evicted_keys_merge_with_what_the_large_region_holds() {
+    with_lab(&of_one_node(&TWO_REGIONS), |lab| {
+        let [large, small] = &lab.regions[..] else { panic!("two regions") };
+        let names = |kind| (0..100).map(|number| format!("{kind}:{number}")).collect::<Vec<_>>();
+        let [extended, written, counted] = ["extended", "written", "counted"].map(names);
+        lab.until_settled("linked")?;
+        for key in extended.iter().chain(&written) {
+            large.run::<()>(&["HSET", key, "name", "Ada", "city", "Rome"])?;
+            large.run::<()>(&["EXPIRE", key, "1000"])?;
+        }
+        counted.iter().try_for_each(|key| large.run::<()>(&["INCRBY", key, "10"]))?;
+        lab.until_caught_up()?;
+        crowd_out(lab, &[&extended[..], &written, &counted].concat())?;
+        extended.iter().try_for_each(|key| large.run::<()>(&["EXPIRE", key, "2000"]))?;
+        written.iter().try_for_each(|key| small.run::<()>(&["HSET", key, "seen", "now"]))?;
+        counted.iter().try_for_each(|key| small.run::<()>(&["INCR", key]))?;
+        for region in [large, small] {
+            extended.iter().try_for_each(|key| region.until_result(&["HLEN", key], &2))?;
+            counted.iter().try_for_each(|key| region.until_result(&["GET", key], &Some(11)))?;
+            for key in &written {
+                region.until_result(&["HLEN", key], &3)?;
+                ensure!(region.run::<i64>(&["TTL", key])? > 0, "{key} has lost its expiry in {}", region.name);
+            }
+        }
+        Ok(())
+    });
+}
