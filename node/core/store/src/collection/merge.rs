@@ -225,6 +225,9 @@ impl Collection {
             self.drop_in_doubt(sent.gone);
         } else if let Extent::Whole { to, .. } = &piece.extent {
             self.end_copy(piece, to.as_ref(), adopts && self.head.lacks == lacks, &mut merged);
+        } else if piece.extent == Extent::Unsure && self.head.is_partial() {
+            // This node will speak of the collection to those that hold the rest.
+            self.head.gone = self.head.gone.max(sent.gone);
         }
         if sent.born > self.head.born {
             if witness.is_copy() && piece.extent == Extent::Changes {

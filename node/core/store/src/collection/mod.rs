@@ -248,8 +248,7 @@ impl Collection {
             kept.set(written.as_ref().map_or(plain, |written| Member { name, ..written.member(&[]) }));
         });
         let (head, under) = (&mut self.head, head::just_under(stamp));
-        let is_partial = head.is_lacking() || head.dropped > Time::ZERO;
-        head.lost = if is_partial { head.lost.min(stamp.time) } else { Time::ZERO };
+        head.lost = if head.is_partial() { head.lost.min(stamp.time) } else { Time::ZERO };
         head.dropped = head.dropped.min(head::just_before(stamp.time));
         (head.cleared, head.gone) = (lowered(head.cleared, under), lowered(head.gone, under));
         head.resent = lowered(head.resent, stamp);

@@ -49,6 +49,9 @@ impl Collection {
         if witness.is_copy() && dropped > self.head.dropped {
             piece.head.lacks.iter().for_each(|lacked| self.head.lack(lacked));
             self.head.lost = self.head.lost.max(dropped);
+        } else if !self.members.has_any_until(dropped) && !witness.has_all_until(dropped) {
+            // The older part has not come here yet, and the source may claim that it has.
+            self.head.lost = self.head.lost.max(dropped);
         }
         if self.head.is_lacking() && piece.begins_copy() && self.has_older(dropped) {
             self.drop_members();
@@ -79,7 +82,7 @@ impl Collection {
             sent.born > Stamp::ZERO && head.dropped_by(sent) > head.dropped && holds_older(sent.dropped);
         // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
-        merged.is_missed |= was_completed && !piece.is_resent(witness) && self.members.has_any_until(before.dropped);
+        merged.is_missed |= was_completed && !piece.is_resent(witness);
         merged.wants_copy |= is_remainder
             && match piece.extent {
                 // The source had more, or has not got the copy of a region that had.
@@ -107,6 +110,11 @@ impl Collection {
 }
 
 impl Head {
+    /// Returns whether something is missing here, whether readers are served or not.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.dropped > Time::ZERO || self.is_lacking()
+    }
+
     /// Returns the time up to which the copy with the head `sent` leaves out something that has not ended here.
     pub(super) fn dropped_by(&self, sent: &Self) -> Time {
         if last_at(sent.dropped) > self.cleared { sent.dropped } else { Time::ZERO }

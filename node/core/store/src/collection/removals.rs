@@ -1,6 +1,6 @@
 //! What a node without room takes of a piece: all that needs no more memory.
 
-use clock::{Stamp, Time};
+use clock::Stamp;
 
 use super::{
     Stored,
@@ -28,7 +28,7 @@ impl Content<'_> {
         self.leaf.members().find(adds)?;
         self.leaf.members().filter(|member| !adds(member)).for_each(|member| leaf::append(leaf, &member));
         // A copy also shows which removals its source has forgotten. It cannot complete what lacks a part here.
-        let is_complete = head.is_some_and(|head| !head.is_lacking() && head.dropped == Time::ZERO);
+        let is_complete = head.is_some_and(|head| !head.is_partial());
         let extent = if is_complete && self.is_whole() { self.extent.clone() } else { Extent::Partial };
         let head = Head { born: Stamp::ZERO, named: Stamp::ZERO, ..self.head.clone() };
         Some(Content { extent, head, leaf: Leaf(leaf), ..*self })

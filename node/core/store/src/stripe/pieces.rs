@@ -340,6 +340,10 @@ impl Stripe {
                 None if is_value => {}
                 None => collection.head.lost = collection.head.lost.max(lost),
             }
+            if doubt > Time::ZERO && collection.head.is_partial() {
+                // Other regions may hold the part that is missing here.
+                collection.head.gone = collection.head.gone.max(end.floor);
+            }
             has_changed = is_dropped || collection.head != before;
         });
         stamp.into_iter().for_each(|stamp| self.log_change(slot, Item::key(slot, at.hash, stamp)));

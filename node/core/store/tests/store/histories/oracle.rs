@@ -142,6 +142,10 @@ impl Faults<'_> {
             } else if self.turns[turn].has_worked {
                 // A region keeps its latest changes of a collection that all regions had.
                 let keeps = self.is_shared_collection() && knows_frontier[at];
+                if at == 1 && self.events[..turn].contains(&Event::Full) {
+                    // It may have had room for an overwrite.
+                    writes.iter_mut().for_each(|write| write.got[1] = true);
+                }
                 writes.iter_mut().for_each(|write| write.held[at] &= keeps && write.by == Some(at));
             }
             for write in &mut writes {
@@ -156,7 +160,9 @@ impl Faults<'_> {
             }
             knows_frontier[1] &= event != Event::Restart;
         }
-        writes.iter().any(|write| write.held == [false; 3])
+        // The others may have let the value expire before its extension has come.
+        let was_extended = self.has(Deed::SetBriefly) && self.has(Deed::Expire) && self.evictions().next().is_some();
+        was_extended || writes.iter().any(|write| write.held == [false; 3])
     }
 
     fn is_shared_collection(&self) -> bool {
