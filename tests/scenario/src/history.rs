@@ -28,6 +28,7 @@ use crate::{
     fields::{self, Field},
     members::{Members, Type},
     messages::Messages,
+    misses::Victims,
     streams::Step,
 };
 
@@ -247,11 +248,14 @@ pub struct History {
     pub on_replicas: Vec<Last>,
     /// The regions that are compared at the end.
     pub judged: Vec<RegionIndex>,
-    /// Regions that have evicted keys or forgotten stamps early. Keys that are missing there are not lost.
-    pub may_miss: Vec<RegionIndex>,
-    /// Regions whose nodes have counted evictions.
+    /// Regions that evict.
     pub evicted: Vec<RegionIndex>,
-    /// The numbers of the keys in whose slots a node may have forgotten a stamp early, by its counter.
+    /// What they may evict.
+    #[serde(skip)]
+    pub victims: Victims,
+    /// Whether the budget for tombstones of some region is too small.
+    pub forgets_early: bool,
+    /// The numbers of the keys in whose slots all keys may be in doubt: a node has gone back, or knows no traces.
     pub forgotten: BTreeSet<u32>,
     /// Regions that were removed for a while. The others forgot stamps without waiting for them.
     pub outsiders: Vec<RegionIndex>,
@@ -364,11 +368,6 @@ impl History {
         self.operations
             .iter()
             .filter(|operation| operation.action != Action::Flush && operation.outcome != Outcome::WrongType)
-    }
-
-    /// Returns whether eviction or early forgetting may have taken a key from a region.
-    pub fn may_lack(&self, region: RegionIndex, key: Key) -> bool {
-        self.may_miss.contains(&region) || self.forgotten.contains(&key.number)
     }
 
     /// Describes the node of a final state.

@@ -9,7 +9,7 @@
 //! - [`load`] is the workload of scenarios and simulated worlds, [`key`] names its keys, and [`members`]
 //!   turns its values into collections;
 //! - [`history`], [`streams`], [`fields`] and [`messages`] record what the clients saw, and [`order`] derives the
-//!   order of writes;
+//!   order of writes; [`misses`] says which keys a shortage of memory may take;
 //! - [`oracles`] judge a history, one promise each, and [`verdict`] puts the result into words;
 //! - [`linearizable`] decides whether a key was linearizable; [`rules`] makes alert rules faster.
 //!
@@ -33,6 +33,7 @@ pub mod linearizable;
 pub mod load;
 pub mod members;
 pub mod messages;
+pub mod misses;
 pub mod oracles;
 pub mod order;
 pub mod rules;

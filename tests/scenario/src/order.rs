@@ -17,7 +17,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::history::{Action, Found, History, Key, Kind, Last, Operation, RegionIndex, ValueId};
+use crate::{
+    history::{Action, Found, History, Key, Kind, Last, Operation, RegionIndex, ValueId},
+    misses::Misses,
+};
 
 /// How far stamps may be ahead of their own clock: after a restart they begin above the persisted clock mark, which is
 /// 400 ms ahead.
@@ -27,6 +30,8 @@ const RESTART: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct Order<'a> {
     history: &'a History,
+    /// Which keys may be missing.
+    pub misses: Misses<'a>,
     writes: BTreeMap<ValueId, &'a Operation>,
     /// The earliest time at which each region had certainly seen each value.
     seen: BTreeMap<(RegionIndex, ValueId), Duration>,
@@ -59,7 +64,7 @@ impl<'a> Order<'a> {
                 *first = operation.returned.min(*first);
             }
         }
-        Self { history, writes, seen, keys }
+        Self { history, misses: Misses::new(history), writes, seen, keys }
     }
 
     /// Returns all keys.

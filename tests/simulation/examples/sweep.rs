@@ -4,7 +4,8 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `warm`, `linked`, `snapshots` or `overtaking`.
+//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `warm`, `linked`, `snapshots`, `overtaking` or
+//! `pressed`.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
@@ -15,8 +16,8 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KINDS: [&str; 9] =
-    ["calm", "stormy", "collections", "streams", "fields", "warm", "linked", "snapshots", "overtaking"];
+const KINDS: [&str; 10] =
+    ["calm", "stormy", "collections", "streams", "fields", "warm", "linked", "snapshots", "overtaking", "pressed"];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
         "snapshots" => WorldOptions { only, ..WorldOptions::with_snapshots(seed) },
         "overtaking" => WorldOptions { only, ..WorldOptions::with_overtaking(seed) },
+        "pressed" => WorldOptions { only, ..WorldOptions::with_pressure(seed) },
         _ => WorldOptions { only, ..WorldOptions::new(seed, kind == "stormy") },
     };
     if count == 0 {
@@ -45,16 +47,26 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let (mut failed, mut bystanders) = (BTreeMap::<String, u64>::new(), (0, 0));
+    // For each oracle, the worlds that it has judged, and those that have its feature.
+    let mut shares = BTreeMap::<_, (u64, u64)>::new();
     for seed in first..first + count {
         let options = options(seed);
         match panic::catch_unwind(|| World::new(options).run()).unwrap_or_else(|_| Err("panic".to_owned())) {
-            Ok(verdict) => bystanders = (bystanders.0 + verdict.bystanders.0, bystanders.1 + verdict.bystanders.1),
+            Ok(verdict) => {
+                bystanders = (bystanders.0 + verdict.bystanders.0, bystanders.1 + verdict.bystanders.1);
+                for (oracle, judged) in verdict.judged {
+                    let share = shares.entry(oracle).or_default();
+                    *share = (share.0 + u64::from(judged > 0), share.1 + 1);
+                }
+            }
             Err(wrong) => {
                 println!("{seed} {}", wrong.lines().take(2).collect::<String>());
                 *failed.entry(wrong.split(':').next().unwrap_or_default().to_owned()).or_default() += 1;
             }
         }
     }
+    let shares: Vec<_> = shares.iter().map(|(oracle, (judged, all))| format!("{oracle} {judged}/{all}")).collect();
+    println!("worlds judged: {}", shares.join(", "));
     println!("{count} worlds, {} of {} bystanders judged; failed: {failed:?}", bystanders.0, bystanders.1);
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,6 +1,8 @@
 //! Rules that are broken on purpose, to show that the oracles and invariants can detect it.
 
-/// A rule that the simulation breaks. The real code stays intact.
+use node_store::Sabotage;
+
+/// A rule that the simulation breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
     // Requests, replicas and slot moves.
@@ -99,6 +101,14 @@ pub enum Broken {
     /// A primary does not relay the records of a region that its peer cannot hear.
     RelaysNothing,
 
+    // Shortages of memory. The store itself breaks these.
+    /// What is forgotten early puts all keys of its slot in doubt.
+    DoubtsSlot,
+    /// A write to an evicted collection ends it in all regions.
+    EndsDropped,
+    /// A full region passes over additions, and counts them as seen.
+    SkipsAdditions,
+
     // The leader, its reports and leases.
     /// The leader waits only for a tenth of a lease before it replaces a primary.
     NoWaitForLease,
@@ -120,4 +130,16 @@ pub enum Broken {
     OvertakenReportsCount,
     /// A successor takes over although it has started again and is empty.
     SuccessorInAnyRun,
+}
+
+impl Broken {
+    /// Returns the rule that stores have to break for this one, if any.
+    pub(crate) const fn in_store(self) -> Option<Sabotage> {
+        match self {
+            Self::DoubtsSlot => Some(Sabotage::DoubtsSlot),
+            Self::EndsDropped => Some(Sabotage::EndsDropped),
+            Self::SkipsAdditions => Some(Sabotage::SkipsAdditions),
+            _ => None,
+        }
+    }
 }

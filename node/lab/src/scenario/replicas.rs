@@ -1,12 +1,13 @@
 //! Reads the keys on every replica of the judged regions, after their primaries have been read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node_protocol::resp::Value;
 use scenario::{
     history::{Key, Kind, Last, RegionIndex},
     load::Failure,
     members,
+    misses::Misses,
     verdict::Claim,
 };
 use tokio::time;
@@ -27,9 +28,14 @@ pub(super) async fn read(run: &Run<'_>) {
         let is_read = |last: &&Last| last.region == region && !matches!(last.key.kind, Kind::Shared | Kind::Own(_));
         let held: BTreeMap<_, _> =
             run.history.borrow().last.iter().filter(is_read).map(|last| (last.key, last.found.clone())).collect();
+        let may_lack: BTreeSet<_> = {
+            let history = run.history.borrow();
+            let misses = Misses::new(&history);
+            held.keys().copied().filter(|key| misses.may_lack(region, *key)).collect()
+        };
         let is_behind = |last: &Last| {
             let may_differ = matches!(last.key.kind, Kind::Row | Kind::Expiring | Kind::Tracked(_));
-            !may_differ && last.found != held[&last.key] && !run.history.borrow().may_lack(region, last.key)
+            !may_differ && last.found != held[&last.key] && !may_lack.contains(&last.key)
         };
         for node in run.plan.regions[usize::from(region.0)].nodes.iter().filter(|node| run.is_fit(&node.name)) {
             let mut read = read_node(region, node, held.keys().copied()).await;

@@ -9,6 +9,7 @@ use scenario::{
     history::{Found, Key, Last, RegionIndex},
     load::Failure,
     members,
+    misses::Misses,
 };
 use tokio::time;
 
@@ -90,7 +91,8 @@ async fn read_regions(
 /// Returns the indexes of the keys at which regions differ.
 fn differing(run: &Run<'_>, held: &[Vec<Last>]) -> Vec<usize> {
     let history = run.history.borrow();
-    let may_lack = |last: &Last| last.found.is_none() && history.may_lack(last.region, last.key);
+    let misses = Misses::new(&history);
+    let may_lack = |last: &Last| last.found.is_none() && misses.may_lack(last.region, last.key);
     let differs = |index: &usize| {
         let present =
             held.iter().map(|lasts| &lasts[*index]).filter(|last| last.key.is_everywhere() && !may_lack(last));

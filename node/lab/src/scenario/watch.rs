@@ -82,8 +82,7 @@ pub(super) fn is_well(run: &Run<'_>, snapshot: &Snapshot, region: RegionIndex) -
     !primaries.is_empty() && primaries.iter().all(is_well)
 }
 
-/// Records the regions that may lack keys, because they have evicted some, or forgotten some before all others had seen
-/// them. Nodes do not say in which slots they have forgotten, so that counts for all.
+/// Records the regions that have evicted keys, and whether any has forgotten deletes before all others had seen them.
 async fn note_misses(run: &Run<'_>, snapshot: &Snapshot) {
     for place in run.places() {
         let index = usize::from(place.0);
@@ -94,12 +93,7 @@ async fn note_misses(run: &Run<'_>, snapshot: &Snapshot) {
         let has_evicted = may_evict && count(run, index, "meridian_evicted_total").await > 0;
         let mut history = run.history.borrow_mut();
         history.evicted.extend(has_evicted.then_some(place));
-        if has_forgotten && history.forgotten.is_empty() {
-            history.forgotten.extend(0..run.scenario.load.keys);
-        }
-        if (has_forgotten || has_evicted) && !history.may_miss.contains(&place) {
-            history.may_miss.push(place);
-        }
+        history.forgets_early |= has_forgotten;
     }
 }
 

@@ -1,8 +1,8 @@
 //! When the links are up and writes have stopped, the regions hold the same data.
 //!
 //! Checks promise 4: every key that is present in two regions has the same winning value in both, with the same expiry,
-//! which is an absolute time and part of the record. Unless a region has evicted keys or forgotten stamps early, a key
-//! is present in all regions or in none.
+//! which is an absolute time and part of the record. A key is present in all regions or in none, except in those that
+//! [may lack it](crate::misses).
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
         let held = |last: &Last| (last.found.clone(), last.expires_ms);
         let some = lasts.iter().find(present);
         let differs = |last: &&&Last| {
-            let is_missing = last.found.is_none() && history.may_lack(last.region, key);
+            let is_missing = last.found.is_none() && order.misses.may_lack(last.region, key);
             some.is_some_and(|some| held(some) != held(last)) && !is_missing
         };
         if lasts.iter().any(|last| differs(&last)) {
@@ -66,9 +66,9 @@ mod tests {
         let mut scribe = HistoryBuilder::default();
         scribe.ends([Some(1), None]);
         assert_eq!(scribe.complaints(judge), 1);
-        scribe.history.may_miss = vec![HERE];
+        scribe.history.evicted = vec![HERE];
         assert_eq!(scribe.complaints(judge), 1, "the other region is missing the key");
-        scribe.history.may_miss = vec![THERE];
+        scribe.history.evicted = vec![THERE];
         assert_eq!(scribe.complaints(judge), 0);
     }
 

@@ -18,20 +18,20 @@ use crate::{
     fields::{CONTESTED, Field, LONG, Step, What},
     history::{Action, Found, History, Key, Kind, RegionIndex, ValueId},
     limits::EXPIRY_SLACK,
+    misses::Misses,
     order::Order,
 };
 
 /// Reports the first wrong reading of each hash.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
-    let are_linked = history.joined.is_none() && history.outsiders.is_empty();
     let is_flushed = |key: &Key| order.operations(*key).iter().any(|one| one.action == Action::Flush);
-    for key in order.keys().filter(|key| key.kind == Kind::Fields && are_linked && !is_flushed(key)) {
+    for key in order.keys().filter(|key| key.kind == Kind::Fields && !is_flushed(key)) {
         let steps: Vec<_> = history.fields.iter().filter(|step| step.key == key).collect();
         let readings = Reading::all(history, order, key, &steps);
         finding.judged += readings.len();
         let wrong = CONTESTED.into_iter().find_map(|name| {
-            let field = Writes::of(history, key, name, &steps);
+            let field = Writes::of(history, &order.misses, key, name, &steps);
             readings.iter().find_map(|reading| Some((name, reading, field.check(reading).err()?)))
         });
         if let Some((name, reading, what)) = wrong {
@@ -55,6 +55,7 @@ struct Reading<'a> {
 /// The writes that concern one field.
 struct Writes<'a> {
     history: &'a History,
+    misses: &'a Misses<'a>,
     key: Key,
     name: &'static str,
     /// Those that set or remove it.
@@ -83,7 +84,7 @@ impl<'a> Reading<'a> {
 }
 
 impl<'a> Writes<'a> {
-    fn of(history: &'a History, key: Key, name: &'static str, steps: &[&'a Step]) -> Self {
+    fn of(history: &'a History, misses: &'a Misses<'a>, key: Key, name: &'static str, steps: &[&'a Step]) -> Self {
         let resets = |step: &&Step| match step.what {
             What::Set(field, ..) => field == name,
             What::Remove(field) => field.is_none_or(|field| field == name),
@@ -98,7 +99,7 @@ impl<'a> Writes<'a> {
             Some((*set, value, [(*set, ttl)].into_iter().chain(changes).collect()))
         };
         let resets: Vec<_> = steps.iter().copied().filter(resets).collect();
-        Self { history, key, name, lives: resets.iter().filter_map(life).collect(), resets }
+        Self { history, misses, key, name, lives: resets.iter().filter_map(life).collect(), resets }
     }
 
     fn check(&self, reading: &Reading<'_>) -> Result<(), String> {
@@ -125,10 +126,7 @@ impl<'a> Writes<'a> {
 
     fn check_absent(&self, reading: &Reading<'_>) -> Result<(), String> {
         // A whole hash may wait for a creation of another region.
-        if self.history.may_miss.is_empty()
-            && !self.history.forgotten.contains(&self.key.number)
-            && (reading.is_final || !reading.fields.is_empty())
-        {
+        if !self.misses.may_lack(reading.region, self.key) && (reading.is_final || !reading.fields.is_empty()) {
             self.lives.iter().try_for_each(|(set, value, expiries)| {
                 let is_owed = self.is_known(set, reading) && !self.may_have_ended(set, expiries, reading);
                 if is_owed { Err(format!("{value} is gone without a reason")) } else { Ok(()) }

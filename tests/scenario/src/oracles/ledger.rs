@@ -1,4 +1,4 @@
-//! Every acknowledged write is accounted for.
+//! An acknowledged write stays in every region that had room for it, unless a client, an expiry or a failure ended it.
 //!
 //! Checks promises 2, 4 and 6 together. At the end an acknowledged write must be the winner, or superseded by a write
 //! that is not certainly older, or ended by a delete, a FLUSHALL or an expiry that is not certainly before it, or
@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::Finding;
 use crate::{
-    history::{Action, History, Key, Operation},
+    history::{Action, History, Key, Last, Operation},
     order::Order,
 };
 
@@ -25,7 +25,7 @@ pub enum Fate {
     Superseded,
     /// A delete, a flush or an expiry may have ended it, or may have ended the write that replaced it.
     Ended,
-    /// Its region may have evicted it.
+    /// It is only missing in regions that had no room for it.
     Evicted,
     /// A primary that had it died.
     Lost,
@@ -116,7 +116,8 @@ fn fate(
     if ends.iter().any(|end| !order.is_before(end, write) && (is_absent || is_followed(end))) {
         return Fate::Ended;
     }
-    if is_absent && (!history.may_miss.is_empty() || history.forgotten.contains(&write.key.number)) {
+    let is_excused = |last: &Last| last.found.is_some() || order.misses.may_lack(last.region, write.key);
+    if is_absent && history.last_of(write.key).all(is_excused) {
         return Fate::Evicted;
     }
     Fate::Vanished
@@ -167,7 +168,7 @@ mod tests {
         scribe.set(HERE, 0..1, 1);
         scribe.ends([Some(1), None]);
         assert_eq!(scribe.complaints(judge), 1);
-        scribe.history.may_miss = vec![THERE];
+        scribe.history.evicted = vec![THERE];
         assert_eq!(fates(&scribe), [(Fate::Evicted, 1)]);
     }
 

@@ -4,8 +4,8 @@
 //!
 //! - **Nothing comes back.** A batch that is there was added, and the region knew of nothing that has ended it since.
 //! - **A miss needs a reason.** A batch that the region had, or has to have at the end, is there unless a removal, a
-//!   delete, a flush, an expiry or another type may have ended it. A write to a key that its region may have dropped
-//!   begins the key anew.
+//!   delete, a flush, an expiry or another type may have ended it. A region that may have dropped the key may serve
+//!   only what was written since.
 //! - **No gaps.** All of those but a removal end the older batches too. So they excuse nothing beside an older batch.
 //! - **No part of a batch**, unless it may be arriving in steps.
 //! - **Order.** The batches of a list line up by their stamps, and the member `last` has the latest value.
@@ -73,6 +73,8 @@ struct Batch<'a> {
     removed: Option<Duration>,
     last_removed: Option<Duration>,
     cleared: Option<Duration>,
+    /// The earliest write that may have begun a remainder without it.
+    dropped: Option<Duration>,
     /// The operations that show that a region had all of it, and the reads that found the key without it after that.
     shown: Vec<&'a Operation>,
     missed: Vec<&'a Operation>,
@@ -137,9 +139,6 @@ impl<'a, 'o> Collection<'a, 'o> {
         };
         let may_clear_from = |other: &Operation| match other.action {
             Action::Expire(ttl) => Some((other.called + ttl).saturating_sub(history.apart() + limits::EXPIRY_SLACK)),
-            Action::Add(..) if other.outcome != Outcome::Was(true) && history.may_lack(other.region, self.key) => {
-                Some(other.called)
-            }
             _ => clears(other).then_some(other.called),
         };
         let is_expiry = |other: &&Operation| matches!(other.action, Action::Expire(_));
@@ -162,10 +161,15 @@ impl<'a, 'o> Collection<'a, 'o> {
             removed: first(&removes),
             last_removed: first(&|other| matches!(other.action, Action::Remove(..))),
             cleared: later.iter().copied().chain(expiries).filter_map(may_clear_from).min(),
+            dropped: first(&|it| {
+                let creates = matches!(it.action, Action::Add(..)) && it.outcome != Outcome::Was(true);
+                creates && order.misses.may_lack(it.region, self.key)
+            }),
             missed: all
                 .iter()
                 .copied()
                 .filter(|read| count(read) == Some(0) && was_shown(read))
+                .filter(|read| !order.misses.may_lack(read.region, self.key))
                 .filter(stays)
                 .collect(),
             shown,
@@ -243,11 +247,12 @@ impl<'a, 'o> Collection<'a, 'o> {
             return Err(("there is a gap beside an older batch".to_owned(), vec![older, batch.write, shown]));
         }
         let is_refilled = reading.read.is_some_and(|read| history.may_be_lost(read.region, read.called, read.returned));
-        let may_miss = reading.found.is_none() && (history.may_lack(reading.region, self.key) || is_refilled);
-        if may_miss
+        let may_lack = self.order.misses.may_lack(reading.region, self.key);
+        if reading.found.is_none() && (may_lack || is_refilled)
+            || may_lack && is_due(batch.dropped)
             || self.may_await_creation(reading)
             || is_due(batch.cleared)
-            || history.forgotten.contains(&self.key.number)
+            || self.order.misses.may_be_in_doubt(self.key)
         {
             return Ok(());
         }
@@ -349,10 +354,10 @@ mod tests {
     #[test]
     fn an_eviction_excuses_a_miss_but_no_rest() {
         let mut scribe = added(Type::Set);
-        scribe.history.may_miss = vec![HERE, THERE];
+        scribe.history.evicted = vec![HERE, THERE];
         assert_eq!([&[][..], &[3]].map(|end| complaints_at_the_end(&mut scribe, Type::Set, end)), [0, 1]);
         scribe.history.operations[2].outcome = Outcome::Was(false);
-        assert_eq!(complaints_at_the_end(&mut scribe, Type::Set, &[3]), 0, "the key has begun anew");
+        assert_eq!(complaints_at_the_end(&mut scribe, Type::Set, &[3]), 0, "it is a remainder");
     }
 
     #[test]

@@ -121,7 +121,7 @@ pub const ALL: [Oracle; 25] = [
     Oracle::of_writes("refusals", "no new value is refused", told::judge_refusals),
     Oracle::of_writes("equality", "at rest the regions hold the same data", equality::judge),
     Oracle::of_writes("winner", "the greatest stamp wins", winner::judge),
-    Oracle::of_writes("ledger", "each acknowledged write is accounted for", ledger::judge),
+    Oracle::of_writes("ledger", "an acknowledged write stays in every region that had room", ledger::judge),
 ];
 
 impl Oracle {

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Reports every value that returns after another one in the same region.
-pub fn judge(history: &History, _: &Order<'_>) -> Finding {
+pub fn judge(history: &History, order: &Order<'_>) -> Finding {
     let mut groups: BTreeMap<(RegionIndex, Key), Vec<Observation<'_>>> = BTreeMap::new();
     for operation in &history.operations {
         if let Some(found) = sight(operation) {
@@ -32,7 +32,7 @@ pub fn judge(history: &History, _: &Order<'_>) -> Finding {
     for ((region, key), sights) in groups {
         if key.is_register() {
             finding.judged += sights.len();
-            judge_one(history, region, sights, &expiries, &mut finding);
+            judge_one(history, order, region, sights, &expiries, &mut finding);
         }
     }
     finding
@@ -57,6 +57,7 @@ fn sight(operation: &Operation) -> Option<Option<ValueId>> {
 /// Judges one key in one region. `expiries` has the earliest time at which a value may have expired on any node.
 fn judge_one(
     history: &History,
+    order: &Order<'_>,
     region: RegionIndex,
     mut sights: Vec<Observation<'_>>,
     expiries: &BTreeMap<ValueId, Duration>,
@@ -83,7 +84,7 @@ fn judge_one(
         }
     }
     for (value, (first, last)) in ends {
-        let misses_excused = history.may_lack(region, last.key);
+        let misses_excused = order.misses.may_lack(region, last.key);
         let start = sights.partition_point(|sight| sight.operation.called <= first.returned);
         let end = sights.partition_point(|sight| sight.operation.called < last.called);
         let has_expired = |other: &Observation<'_>| {
@@ -175,9 +176,9 @@ mod tests {
         scribe.read(HERE, 2..3, None);
         scribe.read(HERE, 4..5, Some(1));
         assert_eq!(scribe.complaints(judge), 1);
-        scribe.history.may_miss = vec![HERE];
+        scribe.history.evicted = vec![HERE];
         assert_eq!(scribe.complaints(judge), 0);
-        scribe.history.may_miss.clear();
+        scribe.history.evicted.clear();
         scribe.history.losses = vec![Loss { region: HERE, from: ms(1), until: ms(3), whole: true }];
         assert_eq!(scribe.complaints(judge), 0);
     }

@@ -29,7 +29,7 @@ pub fn judge(history: &History, order: &Order<'_>) -> Finding {
                 let what = "a client that moved read a value older than its own write";
                 finding.complain(read.key, what.to_owned(), &[written, own, read]);
             }
-            None if !history.may_lack(read.region, read.key) && !may_be_gone(order, own, read) => {
+            None if !order.misses.may_lack(read.region, read.key) && !may_be_gone(order, own, read) => {
                 let what = "a client that moved did not find the key that it had written";
                 finding.complain(read.key, what.to_owned(), &[own, read]);
             }
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(scribe.complaints(judge), 1);
         followed(&mut scribe, 2, None);
         assert_eq!(scribe.complaints(judge), 2);
-        scribe.history.may_miss = vec![THERE];
+        scribe.history.evicted = vec![THERE];
         assert_eq!(scribe.complaints(judge), 1);
     }
 

@@ -1,7 +1,7 @@
 //! The reasons for which a bystander may be gone, and the proofs that it must be.
 //!
 //! Nobody deletes a bystander, and it does not expire. So it can leave a node only by a flush of its database, by an
-//! eviction, by early forgetting in its slot, or with a failed primary. Each reason counts only as far as it reaches:
+//! eviction, with a node that has gone back, or with a failed primary. Each reason counts only as far as it reaches:
 //! a failure costs nothing that a replica or another region was seen to have, and an eviction costs another region
 //! only what has not arrived there yet.
 
@@ -43,8 +43,8 @@ impl<'a, 'o> Bystander<'a, 'o> {
     /// Returns whether a reason covers a miss in a region at this time, whatever the region had before.
     pub(super) fn may_be_dropped(self, region: RegionIndex, at: Duration) -> bool {
         let (history, key) = (self.history, self.write.key);
-        history.evicted.contains(&region)
-            || history.forgotten.contains(&key.number)
+        self.order.misses.may_evict(region, key)
+            || self.order.misses.may_be_in_doubt(key)
             || !key.is_everywhere() && history.outsiders.contains(&region)
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }
@@ -54,7 +54,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         let (history, write) = (self.history, self.write);
         // It may have arrived at any time since the write.
         self.may_be_dropped(read.region, read.returned)
-            || !history.evicted.is_empty()
+            || self.order.misses.may_be_evicted(write.key)
             || history.may_be_lost(write.region, write.called, write.returned)
             || history.may_be_lost(read.region, write.called, read.returned)
     }
@@ -76,8 +76,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
             return None;
         }
         let is_listed = key.prefix == Prefix::Listed && region == LISTED;
-        let is_spared = !history.may_miss.contains(&region) && !history.evicted.contains(&self.write.region);
-        let is_sent = (key.is_everywhere() || is_listed) && (history.evicted.is_empty() || is_spared);
+        let is_sent = (key.is_everywhere() || is_listed) && !self.order.misses.may_arrive_evicted(region, key);
         let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
         [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))
     }

@@ -4,8 +4,7 @@
 //! failed primary lost. So the history of such a key must be that of a register ([`linearizable`]), up to the first
 //! failure in its region. Where a region evicts, a key may be absent at any time, so there is nothing to judge.
 //!
-//! A region that forgets a stamp early raises the floor of its slot in all regions (promise 6). So a miss in
-//! that slot proves nothing.
+//! A miss of a key that may be in doubt proves nothing (promise 6).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,11 +16,11 @@ use crate::{
 };
 
 /// Reports every such key whose history is not linearizable.
-pub fn judge(history: &History, _: &Order<'_>) -> Finding {
+pub fn judge(history: &History, order: &Order<'_>) -> Finding {
     let mut keys: BTreeMap<Key, Vec<&Operation>> = BTreeMap::new();
     for operation in &history.operations {
         if let Kind::Own(region) = operation.key.kind
-            && !history.may_miss.contains(&region)
+            && !order.misses.may_evict(region, operation.key)
             && operation.called < first_death(history, region)
         {
             keys.entry(operation.key).or_default().push(operation);
@@ -32,8 +31,7 @@ pub fn judge(history: &History, _: &Order<'_>) -> Finding {
         let Kind::Own(region) = key.kind else { continue };
         let death = first_death(history, region);
         let is_miss = |operation: &Operation| matches!(operation.outcome, Outcome::Found(None) | Outcome::Was(false));
-        let judged =
-            operations.iter().filter(|operation| !is_miss(operation) || !history.forgotten.contains(&key.number));
+        let judged = operations.iter().filter(|operation| !is_miss(operation) || !order.misses.may_be_in_doubt(key));
         let told: Vec<_> = judged.filter_map(|operation| told(operation, region, death)).collect();
         finding.judged += told.len();
         if !is_linearizable(&told) {

@@ -16,7 +16,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
     for key in order.keys() {
         let Kind::Session(home) = key.kind else { continue };
-        if !history.forgotten.contains(&key.number) && !history.evicted.contains(&home) {
+        if !order.misses.may_be_in_doubt(key) && !order.misses.may_evict(home, key) {
             judge_touches(history, order.operations(key), home, &mut finding);
             judge_copies(history, order, key, home, &mut finding);
         }
@@ -44,7 +44,7 @@ fn judge_copies(history: &History, order: &Order<'_>, key: Key, home: RegionInde
     let copies = order.copies(key);
     let held = copies.iter().find(|last| last.region == home && last.replica.is_none() && last.found.is_some());
     let Some(held) = held else { return };
-    let owed = || copies.iter().filter(|last| !history.evicted.contains(&last.region));
+    let owed = || copies.iter().filter(|last| !order.misses.may_evict(last.region, key));
     finding.judged += owed().count();
     let lacking: Vec<_> = owed().filter(|last| last.found != held.found).map(|last| history.place(last)).collect();
     if !lacking.is_empty() {

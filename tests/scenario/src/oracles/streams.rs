@@ -24,11 +24,10 @@ use crate::{
 /// Reports every stream that has broken one of these promises.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
-    let are_linked = history.joined.is_none() && history.outsiders.is_empty();
-    for key in order.keys().filter(|key| key.kind == Kind::Stream && are_linked) {
+    for key in order.keys().filter(|key| key.kind == Kind::Stream) {
         let steps: Vec<_> = history.streams.iter().filter(|step| step.key == key).collect();
         let is_flushed = order.operations(key).iter().any(|one| one.action == Action::Flush);
-        if !is_flushed && !steps.iter().any(|step| history.may_lack(step.region, key)) {
+        if !is_flushed && !steps.iter().any(|step| order.misses.may_lack(step.region, key)) {
             finding.judged += steps.len();
             judge_ids(history, &steps, &mut finding);
             judge_deliveries(history, &steps, &mut finding);
@@ -102,7 +101,8 @@ fn judge_copies(history: &History, order: &Order<'_>, key: Key, steps: &[&Step],
             continue;
         }
         let has_it = |found: &Option<Found>| matches!(found, Some(Found::Entries(values)) if values.contains(&value));
-        for last in order.copies(key).iter().filter(|last| !history.may_lack(last.region, key) && !has_it(&last.found))
+        for last in
+            order.copies(key).iter().filter(|last| !order.misses.may_lack(last.region, key) && !has_it(&last.found))
         {
             complain(history, step, format!("at the end {} lacks {value}", history.place(last)), finding);
         }

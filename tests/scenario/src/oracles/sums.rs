@@ -24,7 +24,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                 && others.all(|it| history.are_strangers([one.region, *it], one.called))
         };
         let resets = |one: &Operation| one.action == Action::Flush || one.action == Action::Increment && is_alone(one);
-        if all.iter().any(|one| resets(one) || history.may_lack(one.region, key)) {
+        if all.iter().any(|one| resets(one) || order.misses.may_lack(one.region, key)) {
             continue;
         }
         let counts = |one: &&&Operation| {
@@ -33,7 +33,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
             one.action == Action::Increment && one.is_done() && is_sent && is_kept
         };
         let least = all.iter().filter(counts).count() as i64;
-        for last in order.copies(key).iter().filter(|last| !history.may_lack(last.region, key)) {
+        for last in order.copies(key).iter().filter(|last| !order.misses.may_lack(last.region, key)) {
             finding.judged += 1;
             let sum = if let Some(Found::Number(sum)) = last.found { sum } else { 0 };
             if sum < least {

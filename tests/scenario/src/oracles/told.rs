@@ -22,7 +22,7 @@ pub fn judge_tracking(history: &History, _: &Order<'_>) -> Finding {
 /// seen a stamp can lead to that, and a region that was not linked has not seen it. So a region that joins may doubt
 /// what others had evicted before. It asks for those values again, and the oracle of bystanders demands them.
 pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
-    if !history.forgotten.is_empty() || !history.outsiders.is_empty() {
+    if history.forgets_early || !history.forgotten.is_empty() || !history.outsiders.is_empty() {
         return Finding::default();
     }
     let violation = |(region, count): (&_, &u64)| Violation {

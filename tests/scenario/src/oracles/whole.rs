@@ -22,9 +22,9 @@ use crate::{
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let (mut finding, mut ends) = (Finding::default(), BTreeMap::new());
     for view in history.views.iter().chain(&last_views(history, order)) {
-        // An evicted value leaves a marker, which travels in its place.
-        let may_lack = !history.evicted.is_empty() || history.may_lack(view.region, view.key);
-        let may_lack = may_lack || !history.outsiders.is_empty();
+        // A value that a relay has evicted arrives later than the rest of its change.
+        let may_lack = |key| order.misses.may_be_evicted(key) || order.misses.may_be_in_doubt(key);
+        let may_lack = view.key.set().into_iter().chain([view.key]).any(may_lack) || !history.outsiders.is_empty();
         match view.key.kind {
             Kind::Account(home, _) => {
                 let end = *ends.entry(view.key).or_insert_with(|| end_of_sum(history, order, view.key, home));

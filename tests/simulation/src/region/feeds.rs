@@ -94,7 +94,7 @@ impl Region {
                 self.lead(index, *incarnation, start);
             }
             Assignment::Replica { incarnation, .. } => {
-                process.store.settings().set_max_memory(0);
+                self.make.pressure.filter(|_| !self.has_room).inspect(|it| it.limit(&process.store, false));
                 incarnation.follow(&process.store, host!(process));
                 note!(self, "{index} follows {}", incarnation.origin);
             }
@@ -106,7 +106,7 @@ impl Region {
         let process = &mut self.processes[index];
         incarnation.lead(&process.store, start, host!(process));
         process.speaks = Some(incarnation);
-        self.make.max_memory.into_iter().for_each(|bytes| process.store.settings().set_max_memory(bytes));
+        self.make.pressure.filter(|_| !self.has_room).inspect(|it| it.limit(&process.store, true));
         note!(self, "{index} is a primary as {}, above {start:?}", incarnation.origin);
     }
 

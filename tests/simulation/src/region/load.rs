@@ -15,6 +15,7 @@ use super::{
 use crate::{
     journal::Journal,
     names::{SLOTS, slot},
+    world::Pressure,
 };
 
 /// The purpose of a region's clients.
@@ -119,9 +120,9 @@ impl Region {
         self.owner_index(Slot::of(name)).map(|index| &self.processes[index])
     }
 
-    /// Returns whether any region may have evicted keys or forgotten stamps early. Missing keys are then not lost.
-    pub(crate) const fn may_miss(&self) -> bool {
-        self.make.may_miss
+    /// Returns whether the region evicts.
+    pub(crate) fn evicts(&self) -> bool {
+        self.make.pressure.is_some_and(Pressure::evicts)
     }
 
     /// Returns whether a write of this region at this time may have been lost with its primary.

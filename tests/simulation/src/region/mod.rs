@@ -78,7 +78,7 @@ pub(crate) use self::{
     process::{Clock, DRIFT_MAX, Process, START_MS, place},
     weather::PossibleLoss,
 };
-use crate::{Broken, agenda::Agenda};
+use crate::{Broken, agenda::Agenda, world::Pressure};
 
 /// How long the clients of a single region run.
 const TIME: Duration = Duration::from_secs(3);
@@ -105,12 +105,8 @@ pub(crate) struct Make {
     pub(crate) broken: Option<Broken>,
     /// How many records a node's log holds.
     pub(crate) log_records: usize,
-    /// The tombstone budget of a node, in bytes; `None` for no limit.
-    pub(crate) tombstone_budget: Option<usize>,
-    /// The memory of a primary for entries, in bytes; `None` for no limit.
-    pub(crate) max_memory: Option<usize>,
-    /// Whether any region of the world evicts, or forgets stamps early. What it forgets, other regions may drop.
-    pub(crate) may_miss: bool,
+    /// What the region is short of, if anything.
+    pub(crate) pressure: Option<Pressure>,
     /// Whether the region is a single node without a cluster map, which begins its incarnations by itself.
     pub(crate) is_single: bool,
     /// Whether the nodes of a cluster save snapshots, and stop with them.
@@ -146,6 +142,8 @@ pub struct Region {
     pub(crate) answered_by: Vec<(usize, Slot)>,
     /// Whether the other regions were told to remove this one.
     pub(crate) is_removed: bool,
+    /// Whether its limit of memory was lifted.
+    pub(crate) has_room: bool,
     /// Possible losses through faults, and whether each fault has ended.
     pub(crate) injuries: Vec<PossibleLoss>,
     /// Whether the log of any process has new records that were not looked at yet.
@@ -243,9 +241,7 @@ impl Region {
             is_stormy,
             broken,
             log_records: 64,
-            tombstone_budget: None,
-            max_memory: None,
-            may_miss: false,
+            pressure: None,
             is_single: false,
             has_snapshots: false,
             accepts_loss: false,
@@ -278,6 +274,7 @@ impl Region {
             written: Vec::new(),
             answered_by: Vec::new(),
             is_removed: false,
+            has_room: false,
             injuries: Vec::new(),
             has_news: Arc::new(AtomicBool::new(false)),
             has_changed: true,

@@ -20,7 +20,7 @@ use node_cluster::{
     sequencer::{RequestId, WorkId},
 };
 use node_protocol::{resp::Value, slot::Slot};
-use node_store::{Counters, EvictionPolicy, Prefixes, Store, StoreOptions};
+use node_store::{Counters, Prefixes, Store, StoreOptions};
 
 use super::{
     Load, Make,
@@ -98,8 +98,8 @@ pub(crate) struct Process {
     pub(super) marks: Option<HighWater>,
     /// The writes of the last request.
     pub(super) wrote: Vec<Written>,
-    /// The counters and the frontier when the region last looked at them.
-    pub(super) counted: (Counters, Time),
+    /// The counters when the region last looked at them.
+    pub(super) counted: Counters,
     pub(super) doubts: RefCell<Doubts>,
     /// The local time of the next sweep.
     sweep_at: Duration,
@@ -198,7 +198,7 @@ impl Process {
             has_news,
             marks: None,
             wrote: Vec::new(),
-            counted: (Counters::default(), Time::ZERO),
+            counted: Counters::default(),
             doubts: RefCell::default(),
             sweep_at: Duration::ZERO,
             load: make.load.clone(),
@@ -357,8 +357,7 @@ fn store(make: &Make) -> Store {
         log_records: make.log_records,
         hash_seed: HASH_SEED,
     });
-    make.tombstone_budget.into_iter().for_each(|bytes| store.settings().set_tombstone_budget(bytes));
-    make.max_memory.into_iter().for_each(|_| store.settings().set_policy(EvictionPolicy::AllKeysLru));
+    make.broken.and_then(Broken::in_store).into_iter().for_each(|rule| store.settings().sabotage(rule));
     if let Load::Mixed { journal, .. } = &make.load
         && make.broken != Some(Broken::IgnoresReach)
     {

@@ -12,13 +12,12 @@ use crate::names::{SLOTS, slot};
 #[derive(Debug, Default)]
 pub(crate) struct Reasons {
     pub(crate) evicted: u64,
-    pub(crate) forgotten_early: u64,
     /// Values that were refused or dropped in doubt while the region was not behind.
     pub(crate) refused_news: u64,
     /// The numbers of the slots in which they were.
     pub(crate) doubted: BTreeSet<u32>,
-    /// The numbers of the slots in which a stamp may have been forgotten before this region had it: early, or because
-    /// only a failed primary had it.
+    /// The numbers of the slots in which a stamp may have been forgotten before this region had it, because only a
+    /// failed primary had it.
     pub(crate) forgotten: BTreeSet<u32>,
     /// Whether a primary has continued with less data than its predecessor had, and has not caught up yet.
     pub(crate) is_behind: bool,
@@ -77,11 +76,9 @@ impl Region {
     /// Adds what a process has counted since the last call. Call it often, and before the process drops slots.
     pub(crate) fn count_reasons(&mut self, index: usize) {
         let process = &mut self.processes[index];
-        let (store, (counted, frontier)) = (&process.store, process.counted);
-        let counters = store.counters();
-        let more = counters.since(&counted);
+        let counters = process.store.counters();
+        let more = counters.since(&process.counted);
         self.reasons.evicted += more.evicted;
-        self.reasons.forgotten_early += more.forgotten_early;
         let Doubts { slots: doubted, has_lost_write, .. } = process.doubts.get_mut();
         if std::mem::take(has_lost_write) || self.reasons.is_behind {
             self.reasons.forgotten.append(doubted);
@@ -89,12 +86,6 @@ impl Region {
             self.reasons.refused_news += more.refused_news + more.dropped_in_doubt;
             self.reasons.doubted.append(doubted);
         }
-        if more.forgotten_early > 0 {
-            // Forgetting early raises a floor above the frontier.
-            let is_early =
-                |number: &u32| store.lock(store.stripe_of(slot(*number))).floor(slot(*number)).time > frontier;
-            self.reasons.forgotten.extend((0..SLOTS).filter(is_early));
-        }
-        process.counted = (counters, store.settings().frontier());
+        process.counted = counters;
     }
 }

@@ -185,6 +185,9 @@ impl World {
     }
 
     fn change_line(&mut self, from: usize, to: usize, change: LineChange) {
+        if self.are_apart(from, to) {
+            return;
+        }
         let change = Change::Line { from: NAMES[from].to_owned(), to: NAMES[to].to_owned(), change };
         self.network.change(&change).expect("the line exists");
     }

@@ -11,7 +11,7 @@ use geo_link_core::stream::Refusal;
 use node_cluster::Peer;
 use rand::RngExt;
 
-use super::{EndId, Event, NAMES, World};
+use super::{EndId, Event, NAMES, World, faults::Fault};
 use crate::{
     names::{SLOTS, slot},
     region::{PossibleLoss, Process},
@@ -36,6 +36,8 @@ pub(super) enum Plan {
     Leaves,
     /// It is removed, and is added again.
     Returns,
+    /// It is cut off for good, and is not removed.
+    Dies,
 }
 
 impl Plan {
@@ -54,7 +56,7 @@ impl Plan {
         match self {
             Self::Stays => &[],
             Self::Joins => &[true],
-            Self::Leaves => &[false],
+            Self::Leaves | Self::Dies => &[false],
             Self::Returns => &[false, true],
         }
     }
@@ -77,6 +79,11 @@ impl World {
         let subject = self.regions[place].make.id;
         if !is_member && !self.regions[place].is_removed {
             self.remove_by_declaration(place);
+        }
+        if self.plan == Plan::Dies {
+            self.strike(Fault::Isolated(place));
+            self.steps_done = 1;
+            return;
         }
         let mut is_done = true;
         for other in 0..place {
@@ -119,7 +126,7 @@ impl World {
     /// returns. If it does not return, a write that only one of the others has can also be lost with a primary, because
     /// the region does not send it again.
     fn remove_by_declaration(&mut self, place: usize) {
-        let may_lose_more = self.options.is_stormy && self.plan == Plan::Leaves;
+        let may_lose_more = self.options.is_stormy && matches!(self.plan, Plan::Leaves | Plan::Dies);
         let from = if may_lose_more { Duration::ZERO } else { self.oldest_lacking(place).unwrap_or(self.now) };
         self.faults += 1;
         self.note(|| format!("{} is removed, and its writes since {from:?} may be lost", NAMES[place]));
@@ -136,9 +143,20 @@ impl World {
         }
     }
 
-    /// Returns whether two regions know each other.
+    /// Returns whether the last region is cut off for good by now.
+    pub(super) fn has_dead_region(&self) -> bool {
+        self.plan == Plan::Dies && self.is_plan_done()
+    }
+
+    /// Returns whether one of two regions is dead.
+    pub(super) fn are_apart(&self, one: usize, other: usize) -> bool {
+        self.has_dead_region() && one.max(other) == self.regions.len() - 1
+    }
+
+    /// Returns whether two regions know each other, and are alive.
     pub(super) fn are_peers(&self, one: usize, other: usize) -> bool {
         one != other
+            && !self.are_apart(one, other)
             && self.regions[one].knows(self.regions[other].make.id)
             && self.regions[other].knows(self.regions[one].make.id)
     }

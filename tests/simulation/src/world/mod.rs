@@ -35,6 +35,7 @@ mod invariants;
 mod members;
 mod misrule;
 mod outgoing;
+mod pressure;
 mod replays;
 mod strain;
 mod verdict;
@@ -57,6 +58,7 @@ use rand_pcg::Pcg64Mcg;
 use scenario::history::RegionIndex;
 use sim_wan::model::{Bounds, ConnectionId, Delay, Direction, Event as Carried, Frame, LineId, LineSettings, Network};
 
+pub(crate) use self::pressure::Pressure;
 pub use self::verdict::Verdict;
 use self::{
     gateways::{Gateway, Splitting},
@@ -86,10 +88,6 @@ const LOCAL: Duration = Duration::from_micros(300);
 const TIMEOUT: Duration = Duration::from_millis(1_800);
 /// How long a world may take until all regions are ready and linked.
 const REST: Duration = Duration::from_secs(20);
-/// The tombstone budget of a node in a region that forgets early.
-const TOMBSTONE_BYTES: usize = 512;
-/// The memory of a primary in a region that evicts.
-const MEMORY_BYTES: usize = 4_096;
 /// How long clients run before the first fault, so that their first bystanders are everywhere.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// The pause between two searches for bystanders that have arrived, in a world that is not slow.
@@ -146,6 +144,12 @@ pub struct WorldOptions {
     pub has_snapshots: bool,
     /// Whether ordinary values count as large on links, so that other records overtake them.
     pub has_overtaking: bool,
+    /// Whether the world has up to five regions, and always a shortage of memory: see `pressure`.
+    pub is_pressed: bool,
+    /// Whether the links of the first region use the previous version of the protocol.
+    pub has_older_peer: bool,
+    /// Whether the last region is cut off for good, and is not removed.
+    pub has_dying_region: bool,
     /// How long clients run, before it is multiplied by the pace.
     pub time: Duration,
     /// A factor for the pauses of clients, the operator and faults; `None` to derive it from the seed.
@@ -178,6 +182,9 @@ impl WorldOptions {
             restarts_linked: false,
             has_snapshots: false,
             has_overtaking: false,
+            is_pressed: false,
+            has_older_peer: false,
+            has_dying_region: false,
             time,
             pace: None,
             broken: None,
@@ -207,6 +214,20 @@ impl WorldOptions {
     /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.
     pub const fn with_overtaking(seed: u64) -> Self {
         Self { has_overtaking: true, has_collections: !seed.is_multiple_of(3), ..Self::with_collections(seed) }
+    }
+
+    /// Returns the options of a world that is short of memory. The seed decides how, and all else.
+    pub const fn with_pressure(seed: u64) -> Self {
+        Self {
+            is_pressed: true,
+            has_older_peer: seed % 7 == 3,
+            has_dying_region: seed % 7 < 2,
+            has_collections: true,
+            has_streams: seed % 4 == 1,
+            has_fields: seed % 4 == 2,
+            pace: Some(1),
+            ..Self::new(seed, !seed.is_multiple_of(3))
+        }
     }
 
     /// Returns the options of a world with warm restarts. The seed also decides its weather and its types of values.
@@ -354,6 +375,8 @@ enum Event {
     Owners(usize, Arc<Owners>),
     /// The pause of a client ends.
     WakeWorker(usize),
+    /// A region evicts a settled key.
+    Evict,
     /// Bystanders are looked for.
     Sight,
     /// Slots move in a region whose writes cannot leave it.
@@ -385,13 +408,23 @@ impl World {
             3
         } else if options.restarts_alone() {
             2
+        } else if options.is_pressed {
+            random.random_range(2 + u8::from(options.has_dying_region)..=REGIONS_MAX)
         } else {
             count
         };
         let ids: Vec<RegionId> = (1..=count).filter_map(|id| RegionId::new(id).ok()).collect();
         // In a few worlds one region evicts, or forgets stamps early.
-        let pressed = (random.random_range(0..12_usize), random.random_range(0..2));
-        let pressed = if options.is_cramped { (2, 1) } else { pressed };
+        let pressed = (random.random_range(0..12_usize), Pressure::ALL[random.random_range(0..2_i32) as usize]);
+        let pressed = match options {
+            WorldOptions { is_cramped: true, .. } => (2, Pressure::Evicts),
+            WorldOptions { is_pressed: true, seed, .. } => {
+                (pressed.0 % 2, Pressure::ALL[seed as usize % Pressure::ALL.len()])
+            }
+            _ => pressed,
+        };
+        // A dead region or a long cut fills the budgets of all others.
+        let do_all_forget = options.has_dying_region || options.is_pressed && pressed.1 == Pressure::ForgetsEarly;
         let is_stormy = options.is_stormy && !options.is_cramped;
         let has_jumps = is_stormy && random.random_ratio(1, JUMPS);
         let do_nodes_fail = is_stormy && !random.random_ratio(1, ONLY_LINKS);
@@ -402,6 +435,7 @@ impl World {
         let stays = options.shape.is_some() || options.is_strained || options.is_cramped;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let plan = if options.restarts_alone() { Plan::Joins } else { plan };
+        let plan = if options.has_dying_region { Plan::Dies } else { plan };
         let late = ids.last().copied().filter(|_| plan == Plan::Joins);
         // In every third world one region is a single node without a cluster map.
         let single = (options.shape.is_none() && options.seed.is_multiple_of(3))
@@ -422,10 +456,7 @@ impl World {
             is_stormy: do_nodes_fail,
             broken: options.broken,
             log_records: [64, 10_000][random.random_range(0..2)],
-            tombstone_budget: (pressed == (place, 0)).then_some(TOMBSTONE_BYTES),
-            max_memory: (pressed == (place, 1)).then_some(MEMORY_BYTES),
-            // A value that is evicted before it was sent is missing everywhere.
-            may_miss: if options.is_cramped { place == pressed.0 } else { pressed.0 < usize::from(count) },
+            pressure: (pressed.0 == place).then_some(pressed.1).or(do_all_forget.then_some(Pressure::ForgetsEarly)),
             is_single: single == Some(place),
             has_snapshots: options.has_snapshots && single != Some(place),
             accepts_loss: (options.restarts_linked || options.has_snapshots) && options.seed.is_multiple_of(5),
@@ -492,6 +523,7 @@ impl World {
         self.set_to_work()?;
         self.pass((self.options.time * self.options.pace()).saturating_sub(HEAD_START))?;
         self.mend_all();
+        self.make_room();
         self.outlast_cut()?;
         self.rest()?;
         self.pass(Duration::from_millis(300))?;
@@ -518,6 +550,7 @@ impl World {
         self.after(replays::EVERY, Event::Replay);
         self.begin_plan();
         self.begin_strain();
+        self.evict_settled();
         if self.options.is_stormy {
             self.after(faults::EVERY * self.options.pace(), Event::Fault);
         }
@@ -655,6 +688,7 @@ impl World {
             Event::GatewayLeft(end) => self.lose_incoming(end),
             Event::Owners(gateway, owners) => self.hear_owners(gateway, owners),
             Event::WakeWorker(worker) => self.wake_worker(worker),
+            Event::Evict => self.evict_settled(),
             Event::Sight => {
                 self.sight_bystanders();
                 self.after(SIGHT * self.options.pace(), Event::Sight);

@@ -74,6 +74,7 @@ impl World {
             window_bytes: self.window_bytes(),
             batch_bytes: BATCH_BYTES,
             large_item_bytes: self.options.large_item_bytes(),
+            versions: self.versions(region, to),
             // Greater than the epoch of any earlier sender of this incarnation.
             epoch: now.wall.unix_ms(),
             ..SenderOptions::new(NAMES[region], incarnation.origin, incarnation.birth)

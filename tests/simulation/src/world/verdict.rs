@@ -10,20 +10,19 @@ use scenario::{
     History,
     history::{Found, Key, Last, Loss, RegionIndex, Skew},
     key::{Kind, LISTED, Prefix},
+    misses::Victims,
     oracles::{ALL, bystanders},
     order::Order,
 };
 
-use super::{NAMES, World, faults::AHEAD_MAX};
+use super::{NAMES, Pressure, World, faults::AHEAD_MAX};
 use crate::{
-    names::{slot, stored},
+    names::{SLOTS, slot, stored},
     region::{DRIFT_MAX, Process, Region},
 };
 
 /// How long regions may take until they hold the same data, once they are ready.
 const SETTLE: Duration = Duration::from_secs(8);
-/// The same in a world that evicts or forgets early.
-const SETTLE_WITH_MISSES: Duration = Duration::from_secs(2);
 /// How many violations are reported.
 const TOLD: usize = 3;
 
@@ -38,7 +37,7 @@ pub struct Verdict {
     pub busy_turns: u64,
     /// How many keys were evicted.
     pub evicted: u64,
-    /// How much each oracle has judged.
+    /// How much each oracle has judged whose feature the world has.
     pub judged: BTreeMap<&'static str, usize>,
     /// How many bystanders were judged, and how many were written.
     pub bystanders: (usize, usize),
@@ -112,11 +111,9 @@ impl World {
             return Err(format!("clients: some have no answer after {SETTLE:?}{open}"));
         }
         let keys: Box<Keys> = self.journal.history.borrow().keys().into_iter().map(|key| (key, stored(key))).collect();
-        // Where keys may be missing, regions need not ever be equal.
-        let enough = if self.regions.iter().any(Region::may_miss) { self.now + SETTLE_WITH_MISSES } else { until };
         let is_settled = |world: &Self| {
             world.check_frontier().is_ok()
-                && (world.now > enough || world.are_equal(&keys))
+                && world.are_equal(&keys)
                 && world.check_greatest().is_ok()
                 && world.check_replicas(&keys).is_ok()
         };
@@ -127,15 +124,14 @@ impl World {
     }
 
     fn are_equal(&self, keys: &Keys) -> bool {
-        let are_copies_equal = self.members().all(|place| self.check_replicas_of(&self.regions[place], keys).is_ok());
+        let large = || self.members().filter(|place| !self.regions[*place].evicts());
         let is_held = |place: usize, name| self.suitability(&self.regions[place], name).is_some();
         // The listed region may have got only a marker, and is still asking for the value.
         let mut listed =
             keys.iter().filter(|(key, _)| key.prefix == Prefix::Listed && matches!(key.kind, Kind::Bystander(_)));
-        are_copies_equal
-            && listed.all(|(_, name)| is_held(LISTED.0.into(), name) || !self.members().any(|at| is_held(at, name)))
+        listed.all(|(_, name)| is_held(LISTED.0.into(), name) || !self.members().any(|at| is_held(at, name)))
             && keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
-                let mut standing = self.members().map(|place| self.suitability(&self.regions[place], name));
+                let mut standing = large().map(|place| self.suitability(&self.regions[place], name));
                 let first = standing.next().flatten();
                 standing.all(|other| other == first)
             })
@@ -168,7 +164,9 @@ impl World {
             Verdict { operations, faults, evicted, busy_turns: self.busy_turns, judged: BTreeMap::new(), bystanders };
         for oracle in ALL.iter().filter(|oracle| self.options.only.is_none_or(|only| only == oracle.name)) {
             let finding = oracle.judge(&history, &order);
-            verdict.judged.insert(oracle.name, finding.judged);
+            if self.has_feature_of(oracle.name, &history) {
+                verdict.judged.insert(oracle.name, finding.judged);
+            }
             if finding.violations.is_empty() {
                 continue;
             }
@@ -179,6 +177,20 @@ impl World {
             return Err(format!("{}: {}", oracle.name, told.collect::<String>()));
         }
         Ok(verdict)
+    }
+
+    /// Returns whether the load has what an oracle judges.
+    fn has_feature_of(&self, oracle: &str, history: &History) -> bool {
+        let mix = &self.journal.load.mix;
+        match oracle {
+            "members" => mix.members > 0,
+            "streams" => mix.streams > 0,
+            "fields" => mix.fields > 0,
+            "fills" => mix.fill > 0,
+            "reach" => mix.reach > 0,
+            "flushes" => !history.flushes.is_empty(),
+            _ => true,
+        }
     }
 
     /// Returns the history of all clients, with the final state of all keys.
@@ -196,20 +208,26 @@ impl World {
                 (if nth == 0 { &mut history.last } else { &mut history.on_replicas }).push(last);
             }
         }
-        let evicted: Vec<_> =
-            regions().filter(|(_, region)| region.reasons.evicted > 0).map(|(place, _)| place).collect();
+        let evicted: Vec<_> = regions().filter(|(_, region)| region.evicts()).map(|(place, _)| place).collect();
+        let has = |pressure| self.regions.iter().any(|region| region.make.pressure == Some(pressure));
+        let victims = [(Pressure::EvictsSettled, Victims::Settled), (Pressure::EvictsExpiring, Victims::Expiring)];
+        let victims = victims.into_iter().find(|(pressure, _)| has(*pressure)).map(|(_, victims)| victims);
         let has_outsider = self.has_outsider();
         let reasons = || self.regions.iter().map(|region| &region.reasons);
         let mut forgotten: BTreeSet<u32> = reasons().flat_map(|reasons| &reasons.forgotten).copied().collect();
-        if has_outsider || !forgotten.is_empty() || reasons().any(|reasons| reasons.forgotten_early > 0) {
+        if has_outsider || !forgotten.is_empty() {
             // For a region that returns, all that was forgotten in its absence was forgotten early.
             forgotten.extend(reasons().flat_map(|reasons| &reasons.doubted));
+        }
+        if self.options.has_older_peer && (has(Pressure::ForgetsEarly) || !evicted.is_empty()) {
+            forgotten.extend(0..SLOTS);
         }
         History {
             regions: NAMES[..self.regions.len()].iter().map(|name| (*name).to_owned()).collect(),
             judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
-            may_miss: regions().filter(|(_, region)| region.may_miss() && !evicted.is_empty()).map(|it| it.0).collect(),
             evicted,
+            victims: victims.unwrap_or_default(),
+            forgets_early: has(Pressure::ForgetsEarly),
             forgotten,
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
             absence: regions().last().zip(self.absence.clone()).map(|((place, _), time)| (place, time)),

@@ -24,6 +24,8 @@ const SEEDS_WITH_FIELDS: u64 = 16;
 const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
 const SEEDS_WITH_WARM_RESTARTS: u64 = 16;
+/// How many worlds that are short of memory one run has.
+const SEEDS_PRESSED: u64 = 40;
 /// In how many worlds a broken rule must be detected.
 const SEEDS_TO_SHOW: u64 = 200;
 /// Seeds that have revealed a bug.
@@ -33,6 +35,7 @@ const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../../seeds/streams.txt");
 const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../../seeds/snapshots.txt");
+const ONCE_FAILED_PRESSED: &str = include_str!("../../../seeds/pressed.txt");
 const ONCE_FAILED_WARM: &str = include_str!("../../../seeds/warm.txt");
 const ONCE_FAILED_LINKED: &str = include_str!("../../../seeds/linked.txt");
 
@@ -97,6 +100,28 @@ fn regions_keep_their_promises_with_overtaking() {
     for options in Seeds::choose("", SEEDS_WITH_OVERTAKING).all().map(WorldOptions::with_overtaking) {
         World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
     }
+}
+
+#[test]
+fn regions_keep_their_promises_under_pressure() {
+    for options in Seeds::choose(ONCE_FAILED_PRESSED, SEEDS_PRESSED).all().map(WorldOptions::with_pressure) {
+        World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong));
+    }
+}
+
+#[test]
+fn bystanders_detects_doubt_of_a_whole_slot() {
+    shows(Broken::DoubtsSlot, "bystanders", WorldOptions::with_pressure, 5);
+}
+
+#[test]
+fn members_detects_a_write_that_ends_what_was_evicted() {
+    shows(Broken::EndsDropped, "members", WorldOptions::with_pressure, 2);
+}
+
+#[test]
+fn ledger_detects_a_full_region_that_loses_additions() {
+    shows(Broken::SkipsAdditions, "ledger", WorldOptions::with_pressure, 4);
 }
 
 #[test]
@@ -212,6 +237,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, is_pressed: true, .. } => (seed, "under_pressure"),
         WorldOptions { seed, has_snapshots: true, .. } => (seed, "with_snapshots"),
         WorldOptions { seed, restarts_linked: true, .. } => (seed, "with_linked_restarts"),
         WorldOptions { seed, has_warm_restarts: true, .. } => (seed, "with_warm_restarts"),

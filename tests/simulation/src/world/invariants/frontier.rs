@@ -13,7 +13,7 @@ const BEHIND_MAX: Duration = Duration::from_secs(2);
 
 impl World {
     pub(in crate::world) fn check_frontier(&self) -> Result<(), String> {
-        for place in self.members() {
+        for place in self.members().filter(|_| !self.has_dead_region()) {
             let primaries = self.regions[place].processes.iter().filter(|process| process.speaks.is_some());
             // A primary without slots has nothing to forget, and receives no reports, because the other regions do not
             // count it.

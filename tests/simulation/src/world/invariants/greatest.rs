@@ -49,7 +49,7 @@ impl World {
         for (key, all) in self.invariants.greatest.0.iter().filter(|(key, _)| key.is_register()) {
             let stays = all.iter().filter(|(from, written)| !self.regions[*from].may_have_lost(written.at));
             let Some((_, greatest)) = stays.max_by_key(|(_, written)| written.stamp) else { continue };
-            for region in self.members().map(|place| &self.regions[place]).filter(|region| !region.may_miss()) {
+            for region in self.members().map(|place| &self.regions[place]) {
                 let Some(process) = region.owner(&greatest.name) else { continue };
                 let held = self.held(process, greatest);
                 if held < greatest.stamp {

@@ -8,11 +8,11 @@ use crate::region::Region;
 
 impl World {
     pub(in crate::world) fn check_replicas(&self, keys: &Keys) -> Result<(), String> {
-        let mut regions = self.members().map(|place| &self.regions[place]).filter(|region| !region.may_miss());
+        let mut regions = self.members().map(|place| &self.regions[place]).filter(|region| !region.evicts());
         regions.try_for_each(|region| self.check_replicas_of(region, keys))
     }
 
-    pub(in crate::world) fn check_replicas_of(&self, region: &Region, keys: &Keys) -> Result<(), String> {
+    fn check_replicas_of(&self, region: &Region, keys: &Keys) -> Result<(), String> {
         let map = region.raft.map();
         // Each node ends the fills of rows by its own clock.
         for (key, name) in keys.iter().filter(|(key, _)| key.kind != Kind::Row) {

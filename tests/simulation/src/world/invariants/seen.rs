@@ -43,12 +43,10 @@ impl Claims {
 
 impl World {
     pub(super) fn check_seen(&self) -> Result<(), String> {
-        let regions = self.regions.iter().filter(|region| !region.may_miss());
-        regions.flat_map(|region| region.processes.iter().map(move |process| (region, process))).try_for_each(
-            |(region, process)| {
-                if process.is_up { self.check_claims(region, process) } else { Ok(()) }
-            },
-        )
+        self.regions
+            .iter()
+            .flat_map(|region| region.processes.iter().map(move |process| (region, process)))
+            .try_for_each(|(region, process)| if process.is_up { self.check_claims(region, process) } else { Ok(()) })
     }
 
     fn check_claims(&self, region: &Region, process: &Process) -> Result<(), String> {
