@@ -214,7 +214,10 @@ pub async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
         match end.step(sink, inbox, out, at.now()) {
             Err(lost) => break lost.into(),
             Ok(Next::Step) => {}
-            Ok(Next::Yield) => yield_now().await,
+            Ok(Next::Yield) => {
+                pipe.write_ready().await;
+                yield_now().await;
+            }
             Ok(Next::Rest) => {
                 let wants_frames = end.receiver.wants_frames();
                 let has_frames = wants_frames && pipe.inbox.has_frame();

@@ -75,6 +75,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pipe<S> {
         poll_fn(|cx| self.poll_turn(cx, wants_bytes)).await
     }
 
+    /// Writes what the socket takes at once. The next turn reports an error.
+    pub(crate) async fn write_ready(&mut self) {
+        if self.unwritable.is_none() && (self.needs_flush || !self.out.is_empty()) {
+            self.unwritable = poll_fn(|cx| Poll::Ready(self.poll_write_out(cx).err())).await;
+        }
+    }
+
     /// Writes the remaining bytes and closes the connection, within `patience`. If `is_in_order`, waits until the peer
     /// has closed as well: closing a socket that has unread bytes resets the connection, which can destroy the last
     /// message in transit.

@@ -230,8 +230,16 @@ pub const FILES_RESERVED: u64 = 64;
 /// again.
 pub const FEEDS_WAITING: usize = 64;
 
-/// How long a feed between nodes may be silent. Policy: its connection is closed.
+/// How long the receiver of a feed between nodes may be silent. Policy: the sender connects again.
 pub const FEED_SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// How long its sender may be silent. Only the sender can connect again, and gossip notices if it is dead, so a shorter
+/// time would only end feeds whose sender is busy. Policy: the connection is closed.
+pub const FEED_ABANDONED_AFTER: Duration = Duration::from_secs(60);
+
+/// How long after a change of primary the reads at a replica wait for its new full copy, which usually takes
+/// milliseconds. Policy: they are refused with LOADING.
+pub const COPY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The least time between two answers of a feed between nodes, unless a client waits for them. Each wakes the sender.
 pub const FEED_ANSWER_DELAY: Duration = Duration::from_millis(10);

@@ -152,6 +152,19 @@ pub const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// while a batch of half a gigabyte is still arriving.
 pub const KEEPALIVE: Duration = Duration::from_secs(1);
 
+/// How long an end reads before it takes its peer for silent. Any time would do in which the shell polls its socket.
+pub const LAST_LOOK: Duration = Duration::from_millis(100);
+
+/// How often that look begins, if the end itself stalls during it. Policy: the peer counts as silent.
+pub const LAST_LOOKS_MAX: u8 = 3;
+
+/// The longest silence that a stream accepts after its last connection has ended in a pause. Policy: the link ends.
+pub const PATIENCE_MAX: Duration = Duration::from_secs(60);
+
+/// How many bytes per second a receiver applies at least. A value that exceeds the window is applied in one step, so
+/// the sender waits that much longer for an answer: 30 s for the largest one.
+pub const APPLIED_BYTES_PER_SECOND_MIN: u64 = 16 << 20;
+
 /// The least time between two answers on a link that keeps up. Each answer wakes up to three processes.
 ///
 /// The first batch after this time is answered. Without one, the answer follows after twice the time.

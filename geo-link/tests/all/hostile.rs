@@ -63,6 +63,7 @@ fn hello(origin: Origin, epoch: u64) -> Vec<u8> {
         claim: Claim::all(),
         complete: false,
         frame_bytes_max: FRAME_BYTES_MAX,
+        patience: Duration::ZERO,
     };
     hello.put(&mut out);
     out

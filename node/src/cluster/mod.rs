@@ -43,7 +43,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{gateways::Gateways, observed::Observed, replication::Shared};
-use crate::limits::{DIAL_MAX, WAIT_CHECK_INTERVAL};
+use crate::limits::{COPY_WAIT_MAX, DIAL_MAX, WAIT_CHECK_INTERVAL};
 
 /// What the threads of a node share about its cluster.
 #[derive(Debug)]
@@ -263,7 +263,9 @@ impl Cluster {
             Some(Role::Primary) if !self.has_enough_replicas() => {
                 Err("fewer replicas follow this primary than min_replicas_to_write asks for, so it takes no writes")
             }
-            Some(Role::Replica) if !self.has_copy() => Err("this replica does not have its primary's data yet"),
+            Some(Role::Replica) if !self.has_copy() || self.stays_behind(now) => {
+                Err("this replica does not have its primary's data yet")
+            }
             Some(_) => Ok(()),
         }
     }
@@ -309,6 +311,18 @@ impl Cluster {
     #[inline]
     pub(crate) fn lacks_data(&self) -> bool {
         !self.has_copy() && (self.is_replica() || self.is_loaded())
+    }
+
+    /// Returns whether this node is a replica that has a copy from a former primary, and none from the present one.
+    #[inline]
+    pub(crate) fn is_behind(&self) -> bool {
+        self.running.get().is_some_and(|running| running.replication.progress.is_behind()) && self.is_replica()
+    }
+
+    /// Returns whether that has lasted for longer than reads wait, at `now` in monotonic time.
+    pub(crate) fn stays_behind(&self, now: Duration) -> bool {
+        let is_late = |running: &Running| now >= running.replication.progress.idle_at() + COPY_WAIT_MAX;
+        self.is_behind() && self.running.get().is_some_and(is_late)
     }
 
     /// Returns whether the store has keys from a snapshot that must not be served yet.

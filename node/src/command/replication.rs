@@ -100,7 +100,7 @@ pub(super) fn role(call: Context<'_, '_, '_>) -> Done {
 
 fn is_synced(server: &Server) -> bool {
     let shared = server.cluster.replication();
-    shared.is_some_and(|shared| shared.progress.holds())
+    shared.is_some_and(|shared| shared.progress.holds() && !shared.progress.is_behind())
 }
 
 /// Returns the lines of INFO replication, in the order of Redis. `offset` is the end of the log.

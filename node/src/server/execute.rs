@@ -5,7 +5,7 @@
 //! 2. The client is not authenticated, lacks a permission, or only listens to a channel.
 //! 3. A key is too long (Meridian only).
 //! 4. The keys belong to another node.
-//! 5. This is a replica that is still loading.
+//! 5. This node is still loading its data.
 //! 6. A script has been running for long, and holds the keys.
 //! 7. The node is out of memory.
 //! 8. The region is read-only (Meridian only).
@@ -287,9 +287,10 @@ impl Worker {
             Admission::Yes => {}
             other => return other,
         }
-        // A client of the proxy does not read this node's data here.
-        if routed.is_loading() && !command.is(Flags::LOADING) && session.proxied.is_none() {
-            return Admission::No(Failure::text("LOADING Redis is loading the dataset in memory"));
+        if routed.is_loading()
+            && let Some(obstacle) = self.while_loading(session, command, flags, turn.now.monotonic)
+        {
+            return obstacle;
         }
         if self.server.scripts.is_any_long()
             && let Some(obstacle) = self.beside_scripts(session, command, args, turn.now)
@@ -367,6 +368,29 @@ impl Worker {
             return Some(Failure::text("NOREPLICAS Not enough good replicas to write."));
         }
         routed.is_outvoted().then(|| Failure::from(outvoted(self.server.config.clock.max_drift)))
+    }
+
+    /// Returns what a request with these `flags` does while this node lacks data, at `now` in monotonic time.
+    #[cold]
+    fn while_loading(
+        &self,
+        session: &mut Session,
+        command: &Command,
+        flags: Flags,
+        now: Duration,
+    ) -> Option<Admission> {
+        let refused = || Admission::No(Failure::text("LOADING Redis is loading the dataset in memory"));
+        let (cluster, of_data) = (&self.server.cluster, [Flags::READONLY, Flags::WRITE, Flags::NO_MANDATORY_KEYS]);
+        let needs_data = !command.keys.is_empty() || of_data.into_iter().any(|flag| flags.contains(flag));
+        if session.proxied.is_some() {
+            // A client of the proxy does not read this node's data here.
+            None
+        } else if cluster.lacks_data() {
+            (!command.is(Flags::LOADING)).then(refused)
+        } else {
+            let waits = needs_data && cluster.is_behind();
+            waits.then(|| if cluster.stays_behind(now) { refused() } else { delayed(session, Reason::Data) })
+        }
     }
 
     /// Returns what a request does if a script that has been running for long holds what it needs.

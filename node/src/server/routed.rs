@@ -45,7 +45,7 @@ pub(super) struct Routed<'w> {
     store: &'w Arc<Store>,
     routing: Guard<Arc<Routing>>,
     leased: bool,
-    /// Whether this is a replica that is still receiving its data.
+    /// Whether this node is still receiving its data.
     loading: bool,
     now: Duration,
     _turn: InTurn<'w>,
@@ -69,7 +69,7 @@ impl<'w> Routed<'w> {
         // This comes first: from here on other threads wait for this turn.
         let turn = worker.server.turns.begin(worker.index);
         let routing = cluster.routing();
-        let loading = cluster.lacks_data();
+        let loading = cluster.lacks_data() || cluster.is_behind();
         Self {
             cluster,
             store: &worker.server.store,

@@ -11,7 +11,7 @@ use tokio::{task::yield_now, time::sleep};
 use super::worker::Worker;
 use crate::{
     command::{Blocked, Confirmation, Download, FillWait},
-    limits::{SNAPSHOT_PAUSE, TURN_PAUSE},
+    limits::{CATCH_UP_CHECK_INTERVAL, SNAPSHOT_PAUSE, TURN_PAUSE},
 };
 
 /// The wait of a client's next request.
@@ -37,6 +37,8 @@ pub(crate) enum Reason {
     Swap,
     /// It has to be executed [aside](super::aside).
     Aside,
+    /// The node lacks data that is about to arrive.
+    Data,
     /// Clients are paused.
     Pause,
     /// What the client has [`Asked`] for has not happened.
@@ -108,6 +110,7 @@ impl Wait {
             (Reason::Asked, Some(Asked::Snapshot(_))) => sleep(SNAPSHOT_PAUSE).await,
             (Reason::Asked, Some(Asked::Backup(_))) => yield_now().await,
             (Reason::Swap, _) => sleep(TURN_PAUSE).await,
+            (Reason::Data, _) => sleep(CATCH_UP_CHECK_INTERVAL).await,
             (Reason::Pause, _) => server.pause.until_over(now).await,
         }
     }

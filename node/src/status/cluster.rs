@@ -88,7 +88,8 @@ impl ClusterStatus {
             slots: shard.map_or(0, |shard| map.slots(shard).len()),
             slots_without_primary: map.node(cluster.me).map(|_| slots_without_primary(cluster, &map)),
             lease_seconds: cluster.lease_left(now.monotonic).as_secs_f64(),
-            synced: cluster.replication().is_some_and(|shared| shared.progress.holds()),
+            synced: cluster.replication().is_some_and(|shared| shared.progress.holds())
+                && !cluster.stays_behind(now.monotonic),
             replicas: replicas(cluster, now),
             clock_outvoted: cluster.is_outvoted(),
             clock_offsets: clock_offsets(cluster),

@@ -124,6 +124,7 @@ fn hello() -> Vec<u8> {
         claim: Claim { epoch: 3, slots: Arc::new(SlotSet::all()) },
         complete: true,
         frame_bytes_max: 1 << 16,
+        patience: Duration::ZERO,
     };
     framed(|out| hello.put(out))
 }

@@ -347,6 +347,7 @@ mod tests {
             claim: Claim::all(),
             complete: true,
             frame_bytes_max: FRAME_BYTES_MAX,
+            patience: Duration::ZERO,
         }
     }
 

@@ -247,7 +247,7 @@ pub trait Sink {
 pub enum Next {
     /// The next step.
     Step,
-    /// The next step, after other streams had a turn.
+    /// The next step, after what is ready was written and other streams had a turn.
     Yield,
     /// Wait: the turn is over.
     Rest,
@@ -294,6 +294,7 @@ impl ReceivingEnd {
             }
         }
         if self.batch.is_some() {
+            out.into_iter().for_each(|out| self.receiver.keep_alive(now, out));
             return self.apply(sink, now);
         }
         if self.frames < FRAMES_PER_TURN

@@ -11,12 +11,12 @@
 //!
 //! Batches are in `batch`.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::SlotSet;
 use node_store::{Claim, Seen, SeenTable};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{
     limits::{NAME_BYTES_MAX, REASON_BYTES_MAX},
@@ -165,6 +165,9 @@ pub struct Hello {
     pub complete: bool,
     /// The longest frame that it accepts, in bytes.
     pub frame_bytes_max: usize,
+    /// How long it may be silent until its first watermark, if that is longer than usual; else zero. In whole
+    /// milliseconds.
+    pub patience: Duration,
 }
 
 /// What a receiver wants of a sender.
@@ -302,10 +305,16 @@ struct AckWire(u64, bool, u64, u64, u64, Row, Vec<u8>);
 impl Hello {
     /// Appends the frame.
     pub fn put(&self, out: &mut Vec<u8>) {
-        let Self { version, name, origin, birth, epoch, claim, complete, frame_bytes_max } = self;
+        let Self { version, name, origin, birth, epoch, claim, complete, frame_bytes_max, patience } = self;
         let (origin, birth, cap, slots) = (origin.bits(), birth.ntp64(), cap(*frame_bytes_max), (*claim.slots).clone());
         let wire = HelloWire(*version, name, origin, birth, *epoch, *complete, cap, claim.epoch, slots);
-        put_frame(out, FrameKind::Hello, |out| put_payload(out, &wire));
+        put_frame(out, FrameKind::Hello, |out| {
+            put_payload(out, &wire);
+            // Released versions reject a longer array, but ignore what follows it.
+            if !patience.is_zero() {
+                put_payload(out, &u32::try_from(patience.as_millis()).unwrap_or(u32::MAX));
+            }
+        });
     }
 
     /// Reads the payload.
@@ -318,6 +327,8 @@ impl Hello {
         if name.len() > NAME_BYTES_MAX {
             return Err(Malformed::Region);
         }
+        let mut rest = payload;
+        let patience_ms = rmp_serde::from_read(&mut rest).and_then(|IgnoredAny| rmp_serde::from_slice::<u32>(rest));
         Ok(Self {
             version,
             name: name.to_owned(),
@@ -327,6 +338,7 @@ impl Hello {
             claim: Claim { epoch: claimed_in, slots: Arc::new(slots) },
             complete,
             frame_bytes_max: frame_bytes_max as usize,
+            patience: Duration::from_millis(patience_ms.unwrap_or_default().into()),
         })
     }
 

@@ -85,12 +85,16 @@ proptest! {
     #[test]
     fn hellos_survive_the_round_trip(
         name in "[a-z-]{1,63}", origin in origin(), birth in time(), epoch: u64, complete: bool, claim in claim(),
+        patience_ms: u32,
     ) {
         let (version, frame_bytes_max) = (PROTOCOL_VERSION, FRAME_BYTES_MAX);
-        let hello = Hello { version, name, origin, birth, epoch, claim, complete, frame_bytes_max };
+        let patience = std::time::Duration::from_millis(patience_ms.into());
+        let hello = Hello { version, name, origin, birth, epoch, claim, complete, frame_bytes_max, patience };
         let mut out = Vec::new();
         hello.put(&mut out);
-        prop_assert_eq!(Hello::read(&through(&out, FrameKind::Hello)), Ok(hello));
+        let payload = through(&out, FrameKind::Hello);
+        prop_assert!(super::read_payload::<super::HelloWire<'_>>("hello", &payload).is_ok(), "as released versions do");
+        prop_assert_eq!(Hello::read(&payload), Ok(hello));
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //! `seen` (`row`), `checksums` and requests (`lack`); `schedule` decides when a sender sends, and `pace` limits how
 //! fast. `ends` drives them: it decides in which order an end takes in frames, handles events, moves records and
 //! answers. Published messages travel in a `parcel`, according to the receiver's `interest`, and wait in a `backlog`.
-//! `overtaking` lets small records pass a large one, whose fragments leave within an `allowance`.
+//! `overtaking` lets small records pass a large one, whose fragments leave within an `allowance`. `silence` decides
+//! when an end gives its peer up.
 
 mod allowance;
 mod backlog;
@@ -26,6 +27,7 @@ mod schedule;
 mod schedule_tests;
 mod sender;
 mod sender_options;
+mod silence;
 
 pub(crate) use backlog::Backlog;
 pub use batch::{Batch, Envelope, Packed, Packer, Unpacker};

@@ -32,6 +32,11 @@ impl Pace {
         usize::try_from(rate / PACED_BATCHES_PER_SECOND).unwrap_or(whole).max(PACED_BATCH_BYTES_MIN).min(whole)
     }
 
+    /// Returns when the last batch was sent.
+    pub(crate) const fn sent(&self) -> Duration {
+        self.sent
+    }
+
     /// Notes that a batch was sent.
     pub(crate) fn note_sent(&mut self, now: Duration, bytes: usize) {
         self.sent = now;

@@ -17,7 +17,7 @@
 //!
 //! # Answers
 //! A batch is acknowledged after all of it was applied; `seen` has moved before the answer is sent. One answer covers
-//! all batches since the last one. Without batches, an answer is sent each [`KEEPALIVE`].
+//! all batches since the last one. Without batches, and during a long one, an answer is sent each [`KEEPALIVE`].
 //!
 //! # Messages
 //! A parcel is handed out when the batches before it are applied. Batches of an earlier welcome may have been ignored,
@@ -42,6 +42,7 @@ use crate::{
         Ack, Audit, Backlog, Batch, Echo, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Refusal, StreamEnd,
         Unpacker, Want, Welcome, put_bye,
         row::{SeenRow, reads_base},
+        silence::Silence,
     },
 };
 
@@ -137,7 +138,7 @@ pub struct Receiver {
     phase: Phase,
     /// When the connection was made.
     since: Duration,
-    heard: Duration,
+    silence: Silence,
     hello: Option<Hello>,
     unpacker: Unpacker,
     /// A received batch that was not handed out yet.
@@ -206,10 +207,10 @@ impl Receiver {
     /// Creates the receiver of a new connection.
     pub fn new(options: ReceiverOptions, now: Now) -> Self {
         Self {
+            silence: Silence::new(options.timeout, now.monotonic),
             options,
             phase: Phase::Greeting,
             since: now.monotonic,
-            heard: now.monotonic,
             hello: None,
             unpacker: Unpacker::new(),
             pending: None,
@@ -252,7 +253,7 @@ impl Receiver {
     /// Returns when data last arrived from the peer, in monotonic time. While a batch is pending, nothing is read; that
     /// does not count as silence.
     pub const fn heard(&self, now: Now) -> Duration {
-        if self.pending.is_some() { now.monotonic } else { self.heard }
+        if self.pending.is_some() { now.monotonic } else { self.silence.heard() }
     }
 
     /// Returns the version of the protocol that the sender speaks, once it has greeted.
@@ -450,6 +451,9 @@ impl Receiver {
     /// Notes that all items of the batch were forwarded to other nodes, which have not applied them yet.
     pub fn note_forwarded(&mut self, now: Now, batch: Batch) -> Applied {
         self.caught_up = self.caught_up.or(self.has_watermark.then_some(batch.envelope.sequence));
+        if self.has_watermark {
+            self.silence.set_patience(Duration::ZERO);
+        }
         let applied = Applied {
             raw_bytes: batch.packed.raw_bytes,
             wire_bytes: batch.packed.wire_bytes,
@@ -469,8 +473,8 @@ impl Receiver {
     }
 
     /// Notes that bytes have arrived, even if they are not a whole frame yet.
-    pub const fn handle_bytes(&mut self, now: Now) {
-        self.heard = now.monotonic;
+    pub fn handle_bytes(&mut self, now: Now) {
+        self.silence.hear(now.monotonic);
     }
 
     /// Handles a frame. Call this only while [`wants_frames`](Self::wants_frames) returns true.
@@ -478,10 +482,11 @@ impl Receiver {
     /// # Errors
     /// [`Malformed`]; the caller must close the connection.
     pub fn handle_frame(&mut self, now: Now, kind: FrameKind, payload: &[u8]) -> Result<(), Malformed> {
-        self.heard = now.monotonic;
+        self.silence.hear(now.monotonic);
         match kind {
             FrameKind::Hello if self.phase == Phase::Greeting => {
                 let hello = Hello::read(payload)?;
+                self.silence.set_patience(hello.patience);
                 self.hello = Some(hello.clone());
                 self.phase = Phase::Deciding;
                 self.events.push_back(ReceiverEvent::Greeted(hello));
@@ -523,11 +528,11 @@ impl Receiver {
                 self.owes_answer = true;
             }
         }
+        let listens = self.is_admitted() && self.pending.is_none();
+        let is_silent = listens && self.silence.is_over(now.monotonic, Duration::ZERO);
         match self.phase {
             Phase::Greeting if now.monotonic >= self.since + GREETING_TIMEOUT => self.end(StreamEnd::NoGreeting),
-            Phase::Waiting | Phase::Streaming if now.monotonic >= self.heard(now) + self.options.timeout => {
-                self.end(StreamEnd::Silent);
-            }
+            _ if is_silent => self.end(StreamEnd::Silent),
             _ => {}
         }
     }
@@ -553,7 +558,7 @@ impl Receiver {
             return None;
         }
         // Nothing was read while the batch waited, so the time of silence starts here.
-        self.heard = now.monotonic;
+        self.silence.hear(now.monotonic);
         self.pending.take()
     }
 
@@ -579,6 +584,14 @@ impl Receiver {
         self.answered = now.monotonic;
     }
 
+    /// As [`poll_transmit`](Self::poll_transmit), but only if the sender has had no answer for [`KEEPALIVE`]. For a
+    /// caller that is busy with batches.
+    pub(crate) fn keep_alive(&mut self, now: Now, out: &mut Vec<u8>) {
+        if now.monotonic >= self.answered + KEEPALIVE {
+            self.poll_transmit(now, out);
+        }
+    }
+
     /// Returns when to call [`handle_timeout`](Self::handle_timeout) and poll if nothing happens before, in monotonic
     /// time.
     pub fn poll_timeout(&self, now: Now) -> Option<Duration> {
@@ -590,7 +603,7 @@ impl Receiver {
                 Some(batch) => Some(answer.min(now.monotonic + self.hold_left(now, batch.envelope.range.last))),
                 None => {
                     let quiet = self.hold.map_or(answer, |hold| hold.last + HOLD_QUIET);
-                    Some(answer.min(quiet).min(self.heard + self.options.timeout))
+                    Some(answer.min(quiet).min(self.silence.poll_timeout(Duration::ZERO)))
                 }
             },
         }

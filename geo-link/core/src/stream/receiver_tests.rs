@@ -9,8 +9,11 @@ use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
 use super::{Receiver, ReceiverEvent, ReceiverOptions};
 use crate::{
-    limits::{FRAME_BYTES_MAX, PROTOCOL_VERSION},
-    stream::{Ack, BodyWriter, Envelope, FrameKind, Hello, Inbox, Malformed, Packer, StreamEnd, TimeRange, Want},
+    limits::{FRAME_BYTES_MAX, ITEMS_PER_TURN, LAST_LOOK, PROTOCOL_VERSION},
+    stream::{
+        Ack, Applied, BodyError, BodyWriter, Envelope, FrameKind, Hello, Inbox, Malformed, Next, Packer, ReceivingEnd,
+        Sink, StreamEnd, TimeRange, Want,
+    },
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -36,6 +39,7 @@ fn hello() -> Vec<u8> {
         claim: Claim::all(),
         complete: true,
         frame_bytes_max: FRAME_BYTES_MAX,
+        patience: Duration::ZERO,
     };
     payload(|out| hello.put(out))
 }
@@ -244,8 +248,61 @@ fn silent_sender_times_out_but_a_slow_one_does_not() {
     receiver.handle_bytes(seconds(4));
     receiver.handle_timeout(seconds(8));
     assert!(events(&mut receiver).is_empty());
+    receiver.handle_timeout(seconds(8).after(1_000 * MS - LAST_LOOK));
     receiver.handle_timeout(seconds(9));
     assert!(matches!(events(&mut receiver)[..], [ReceiverEvent::Ended(StreamEnd::Silent)]));
+}
+
+#[test]
+fn receiver_is_as_patient_as_the_greeting_asks_until_the_first_watermark() {
+    let (mut receiver, hello) = (receiver(), Hello { patience: 16_000 * MS, ..Hello::read(&hello()).unwrap() });
+    receiver.handle_frame(START, FrameKind::Hello, &payload(|out| hello.put(out))).unwrap();
+    receiver.welcome(START, Want::Resume(SeenTable::new(SlotRange::ALL)));
+    let ends_by = |receiver: &mut Receiver, ms: u32| {
+        [ms * MS - LAST_LOOK, ms * MS].into_iter().for_each(|time| receiver.handle_timeout(START.after(time)));
+        events(receiver).iter().any(|event| matches!(event, ReceiverEvent::Ended(StreamEnd::Silent)))
+    };
+    assert!(!ends_by(&mut receiver, 15_000));
+    let (now, watermark) = (START.after(15_000 * MS), FeedItem::Watermark { origin: origin(1), time: START.wall });
+    receiver.handle_frame(now, FrameKind::Batch, &batch_of(1, &[watermark])).unwrap();
+    assert!(apply(&mut receiver, now) && ends_by(&mut receiver, 20_000));
+}
+
+/// Takes items, and does nothing with them.
+struct Drain;
+
+impl Sink for Drain {
+    fn handle_event(&mut self, _: ReceiverEvent, _: &mut Receiver, _: Now) {}
+
+    fn apply<'i>(
+        &mut self,
+        items: impl Iterator<Item = Result<FeedItem<'i>, BodyError>>,
+        _: &mut Receiver,
+        _: Now,
+    ) -> Result<(), StreamEnd> {
+        items.for_each(drop);
+        Ok(())
+    }
+
+    fn applied(&mut self, _: Applied) {}
+
+    fn answer(&mut self, _: &mut Receiver, _: Now) -> Result<(), StreamEnd> {
+        Ok(())
+    }
+}
+
+#[test]
+fn slow_batch_is_answered_while_it_is_applied_and_is_no_silence() {
+    let (mut end, mut inbox) = (ReceivingEnd::new(streaming()), Inbox::new(1 << 24));
+    let begin = |slot| FeedItem::SlotBegin { slot, whole: false };
+    let items: Vec<_> = SlotRange::ALL.iter().take(10 * ITEMS_PER_TURN).map(begin).collect();
+    end.receiver.handle_frame(START, FrameKind::Batch, &batch_of(1, &items)).unwrap();
+    let mut step = |second: u32| {
+        let mut out = Vec::new();
+        (end.step(&mut Drain, &mut inbox, Some(&mut out), START.after(second * 1_000 * MS)), !out.is_empty())
+    };
+    (1..=10).for_each(|second| assert_eq!(step(second), (Ok(Next::Yield), true), "after {second} s"));
+    assert_eq!([step(10).0, step(10).0], [Ok(Next::Step), Ok(Next::Rest)]);
 }
 
 #[test]

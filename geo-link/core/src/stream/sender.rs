@@ -47,8 +47,9 @@ use node_store::{Claim, Feed, FeedItem, Polled, Seen, Store, Vocabulary};
 
 use crate::{
     limits::{
-        BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE, FRAME_BYTES_MAX, FRAME_OVERHEAD_MAX, GREETING_TIMEOUT,
-        MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, TRACES_SINCE, WAITING_SHARE,
+        APPLIED_BYTES_PER_SECOND_MIN, BATCHES_IN_FLIGHT_MAX, DATABASES_SINCE, FRAGMENTS_SINCE, FRAME_BYTES_MAX,
+        FRAME_OVERHEAD_MAX, GREETING_TIMEOUT, KEEPALIVE, MESSAGES_SINCE, ORPHANS_INTERVAL, PARTS_SINCE, TRACES_SINCE,
+        WAITING_SHARE,
     },
     stream::{
         Ack, Audit, BodyWriter, Echo, Envelope, FrameKind, Hello, Interest, Lack, Malformed, Packed, Packer, Parcel,
@@ -60,6 +61,7 @@ use crate::{
         put_bye,
         row::{SeenRow, reads_base},
         schedule::Schedule,
+        silence::Silence,
     },
 };
 
@@ -148,7 +150,9 @@ pub struct Sender {
     records: usize,
     /// A client waits for the answer to the next batch that drains the feed.
     is_hurried: bool,
-    heard: Duration,
+    silence: Silence,
+    /// The batch with the first watermark of this connection; `u64::MAX` until that has left.
+    first_watermark: Option<u64>,
     /// When the feed last looked for orphans, in monotonic time.
     orphans_queued: Duration,
     pace: Pace,
@@ -186,6 +190,7 @@ impl Sender {
             packer: if options.compresses { Packer::new() } else { Packer::plain() },
             schedule: Schedule::new(&options, Duration::ZERO),
             overtaking: Overtaking::new(options.large_item_bytes.unwrap_or(0), options.window_bytes / WAITING_SHARE),
+            silence: Silence::new(options.timeout, Duration::ZERO),
             options,
             phase: Phase::Down,
             at: Duration::ZERO,
@@ -205,7 +210,7 @@ impl Sender {
             row: None,
             records: 0,
             is_hurried: false,
-            heard: Duration::ZERO,
+            first_watermark: None,
             orphans_queued: Duration::ZERO,
             pace: Pace::default(),
             is_held: false,
@@ -320,6 +325,11 @@ impl Sender {
         self.is_complete = is_complete;
     }
 
+    /// Sets how long both ends may be silent until the first watermark, for a sender that forwards another stream.
+    pub(crate) fn set_patience(&mut self, patience: Duration) {
+        self.silence.set_patience(patience);
+    }
+
     /// Sets the slots that the next greeting claims.
     pub fn set_claim(&mut self, claim: Claim) {
         self.options.claim = claim;
@@ -386,6 +396,9 @@ impl Sender {
         // Records of other origins arrive in batches, on this thread. Waiting for them costs no wake-up.
         self.records += usize::from(item.stamp().is_some_and(|stamp| stamp.origin == self.options.origin));
         self.is_long |= self.options.large_item_bytes.is_some_and(|large| payload_bytes(item) >= large);
+        if matches!(item, FeedItem::Watermark { .. }) {
+            self.first_watermark.get_or_insert(u64::MAX);
+        }
         if let FeedItem::SlotEnd { slot, floor, seen } = item
             && !reads_base(self.version)
         {
@@ -419,8 +432,8 @@ impl Sender {
     pub fn fed(&mut self, now: Now, polled: Polled) {
         self.is_sealed = match polled {
             Polled::Drained => true,
-            // The feed may have searched through much data without finding an item yet.
-            Polled::More => !self.body.is_empty(),
+            // The feed may have searched through much data without finding an item yet. The peer has to hear of that.
+            Polled::More => !self.body.is_empty() || now.monotonic >= self.pace.sent().max(self.at) + KEEPALIVE,
             Polled::Idle => false,
         };
         self.schedule.note_polled(now, polled, std::mem::take(&mut self.records));
@@ -435,7 +448,7 @@ impl Sender {
     pub fn handle_connected(&mut self, now: Now) {
         self.forget_connection();
         self.enter(Phase::Greeting, now.monotonic);
-        self.heard = now.monotonic;
+        self.silence.handle_connected(now.monotonic);
         self.epoch += 1;
         let hello = Hello {
             version: self.version,
@@ -446,6 +459,7 @@ impl Sender {
             claim: self.options.claim.clone(),
             complete: self.is_complete,
             frame_bytes_max: self.options.frame_bytes_max,
+            patience: self.silence.patience(),
         };
         hello.put(&mut self.greetings);
     }
@@ -453,6 +467,9 @@ impl Sender {
     /// Handles a connection that failed or could not be made. The next attempt follows after a pause, with jitter taken
     /// from `entropy`.
     pub fn handle_lost(&mut self, now: Now, entropy: u64) {
+        if self.is_up() {
+            self.silence.handle_lost(now.monotonic);
+        }
         self.forget_connection();
         self.events.clear();
         if std::mem::take(&mut self.has_fallen_back) {
@@ -483,7 +500,7 @@ impl Sender {
     /// # Errors
     /// [`Malformed`]; the caller must close the connection.
     pub fn handle_frame(&mut self, now: Now, kind: FrameKind, payload: &[u8]) -> Result<(), Malformed> {
-        self.heard = now.monotonic;
+        self.silence.hear(now.monotonic);
         match kind {
             FrameKind::Welcome if self.phase == Phase::Greeting || self.is_up() => {
                 self.handle_welcome(now, Welcome::read(payload)?);
@@ -511,11 +528,10 @@ impl Sender {
 
     /// Handles the passing of time.
     pub fn handle_timeout(&mut self, now: Now) {
+        let is_silent = self.is_up() && self.silence.is_over(now.monotonic, self.work_in_flight());
         match self.phase {
             Phase::Greeting if now.monotonic >= self.at + GREETING_TIMEOUT => self.end(StreamEnd::NoGreeting),
-            Phase::Waiting | Phase::Streaming if now.monotonic >= self.heard + self.options.timeout => {
-                self.end(StreamEnd::Silent);
-            }
+            _ if is_silent => self.end(StreamEnd::Silent),
             // The peer has batches to answer, so it does not take the silence for a fault.
             _ if !self.has_window() => {}
             Phase::Waiting if self.is_heartbeat_due(now) => self.fed(now, Polled::Drained),
@@ -655,6 +671,9 @@ impl Sender {
         let long = (long_bytes > 0).then(|| self.overtaking.allowance.note_sent(now.monotonic, long_bytes));
         self.in_flight.push_back(InFlight { sequence: self.sequence, bytes: packed.wire_bytes, long });
         self.in_flight_bytes += packed.wire_bytes;
+        if self.first_watermark == Some(u64::MAX) && self.overtaking.is_empty() {
+            self.first_watermark = Some(self.sequence);
+        }
         self.pace.note_sent(now.monotonic, packed.wire_bytes);
         packed
     }
@@ -662,7 +681,7 @@ impl Sender {
     /// Returns when to call [`handle_timeout`](Self::handle_timeout) and poll if nothing happens before, in monotonic
     /// time. `has_room` says whether the shell could send data right away.
     pub fn poll_timeout(&self, has_room: bool) -> Option<Duration> {
-        let silent = self.heard + self.options.timeout;
+        let silent = self.silence.poll_timeout(self.work_in_flight());
         match self.phase {
             Phase::Down => Some(self.at),
             Phase::Dialling => None,
@@ -706,6 +725,9 @@ impl Sender {
             self.in_flight_bytes -= batch.bytes;
             self.attempts = 0;
         }
+        if self.first_watermark.is_some_and(|batch| batch <= ack.sequence) {
+            self.silence.set_patience(Duration::ZERO);
+        }
         while self.unconfirmed.pop_front_if(|(after, _)| *after < ack.sequence).is_some() {}
         if ack.held != self.is_held {
             self.is_held = ack.held;
@@ -732,6 +754,12 @@ impl Sender {
         self.has_fallen_back
     }
 
+    /// Returns how long the peer may need for a value that exceeds the window, in whole seconds.
+    fn work_in_flight(&self) -> Duration {
+        let beyond = self.in_flight_bytes.saturating_sub(self.options.window_bytes);
+        Duration::from_secs(beyond as u64 / APPLIED_BYTES_PER_SECOND_MIN)
+    }
+
     fn has_window(&self) -> bool {
         self.in_flight_bytes < self.options.window_bytes && self.in_flight.len() < BATCHES_IN_FLIGHT_MAX
     }
@@ -747,7 +775,7 @@ impl Sender {
 
     fn drop_items(&mut self) {
         self.body = BodyWriter::new();
-        (self.is_sealed, self.is_long) = (false, false);
+        (self.is_sealed, self.is_long, self.first_watermark) = (false, false, None);
         self.overtaking.clear();
     }
 

@@ -8,7 +8,7 @@ use node_store::{FeedItem, Polled, Record, Seen, SeenTable, State};
 
 use super::{Phase, Sender, SenderEvent, SenderOptions, StreamEnd};
 use crate::{
-    limits::{PROTOCOL_VERSION, PROTOCOL_VERSION_MIN},
+    limits::{LAST_LOOK, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN},
     stream::{Ack, Batch, Echo, FrameKind, Hello, Inbox, Malformed, Refusal, Unpacker, Want, Welcome},
 };
 
@@ -217,8 +217,49 @@ fn silent_peer_times_out_but_one_that_answers_does_not() {
     acknowledge(&mut sender, seconds(4), 0).unwrap();
     sender.handle_timeout(seconds(8));
     assert_eq!(ended(&mut sender), None);
+    sender.handle_timeout(seconds(8).after(1_000 * MS - LAST_LOOK));
     sender.handle_timeout(seconds(9));
     assert_eq!(ended(&mut sender), Some(StreamEnd::Silent));
+}
+
+#[test]
+fn sender_that_has_stalled_reads_before_it_takes_its_peer_for_silent() {
+    let (mut sender, late) = (streaming(START), START.after(20_000 * MS));
+    sender.handle_timeout(late);
+    assert_eq!((ended(&mut sender), sender.poll_timeout(false)), (None, Some(late.monotonic + LAST_LOOK)));
+    acknowledge(&mut sender, late, 0).unwrap();
+    sender.handle_timeout(late.after(LAST_LOOK));
+    assert_eq!(ended(&mut sender), None);
+}
+
+#[test]
+fn connection_after_a_stall_is_patient_until_a_watermark_has_arrived() {
+    let (mut sender, now) = (streaming(START), START.after(8_000 * MS));
+    let patience_of_next = |sender: &mut Sender| {
+        sender.handle_lost(now, 0);
+        connect(sender, now);
+        let (_, hello) = frame(|out| _ = sender.poll_transmit(now, out));
+        welcome(sender, now, Want::Resume(SeenTable::new(SlotRange::ALL)));
+        Hello::read(&hello).unwrap().patience
+    };
+    assert_eq!(patience_of_next(&mut sender), 16_000 * MS);
+    assert_eq!(sender.poll_timeout(false), Some(now.monotonic + 16_000 * MS - LAST_LOOK));
+    sender.push(&FeedItem::Watermark { origin: origin(1), time: now.wall });
+    sender.fed(now, Polled::Drained);
+    assert!(sent(&mut sender, now).is_some());
+    acknowledge(&mut sender, now, 1).unwrap();
+    assert_eq!(sender.poll_timeout(false), Some(now.monotonic + 5_000 * MS - LAST_LOOK));
+    assert_eq!(patience_of_next(&mut sender), Duration::ZERO);
+}
+
+#[test]
+fn feed_that_searches_for_long_keeps_its_connection_alive() {
+    let mut sender = streaming(START);
+    let sends = [500, 1_000, 1_500, 2_000].map(|ms| {
+        sender.fed(START.after(ms * MS), Polled::More);
+        sent(&mut sender, START.after(ms * MS)).is_some()
+    });
+    assert_eq!(sends, [false, true, false, true]);
 }
 
 #[test]

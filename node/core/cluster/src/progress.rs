@@ -18,6 +18,8 @@ use super::{Epoch, Held, Run, Saved, Unused, Warm, warm::Stage};
 pub struct Progress {
     serves: Option<Incarnation>,
     holds: Option<Incarnation>,
+    /// The incarnation of the primary, if this node is a replica.
+    followed: Option<Incarnation>,
     /// The time up to which the store has all writes of that incarnation.
     until: Time,
     outlived: Epoch,
@@ -47,6 +49,11 @@ impl Progress {
     /// copy.
     pub const fn holding(&self) -> Option<Incarnation> {
         self.holds
+    }
+
+    /// Returns whether the store has a copy of a former incarnation only. It may lack any write of the present primary.
+    pub fn is_behind(&self) -> bool {
+        self.serves.is_none() && self.holds.is_some() && self.holds != self.followed
     }
 
     /// Returns how much data the node holds, without a look at the store: a script may hold its stripes for long.
@@ -100,7 +107,7 @@ impl Progress {
 
     /// Records that the former assignment is over.
     pub const fn idle(&mut self) {
-        (self.serves, self.has_returned, self.is_outdated) = (None, false, false);
+        (self.serves, self.followed, self.has_returned, self.is_outdated) = (None, None, false, false);
     }
 
     /// Records that the store stamps under this incarnation.
@@ -109,9 +116,10 @@ impl Progress {
         (self.failed_over.1, self.warm) = (self.failed_over.0, None);
     }
 
-    /// Records that a replica begins to follow. Its store stamped as `former` before.
-    pub fn follows(&mut self, former: Incarnation) {
+    /// Records that a replica begins to follow the incarnation `next`. Its store stamped as `former` before.
+    pub fn follows(&mut self, former: Incarnation, next: Incarnation) {
         self.idle();
+        self.followed = Some(next);
         self.warm.iter_mut().for_each(|(_, stage)| *stage = Stage::Loaded);
         if former != Incarnation::UNBORN {
             self.holds = Some(former);
@@ -235,7 +243,7 @@ mod tests {
         progress.record_watermark(first, time(5));
         assert_eq!(held(&progress), None);
         progress.serves(first);
-        progress.follows(first);
+        progress.follows(first, second);
         progress.record_watermark(second, time(5));
         assert_eq!(held(&progress), Some((first, clock::Time::MAX)));
         progress.record_full_copy(second);
@@ -247,7 +255,7 @@ mod tests {
     #[test]
     fn replica_holds_nothing_before_its_first_full_copy() {
         let mut replica = Progress::default();
-        replica.follows(Incarnation::UNBORN);
+        replica.follows(Incarnation::UNBORN, FORMER);
         replica.record_returned(&Default::default());
         assert_eq!((replica.serving(), replica.holding(), replica.may_be_fed()), (None, None, true));
         replica.record_full_copy(FORMER);
@@ -258,7 +266,7 @@ mod tests {
     fn replica_of_new_primary_holds_its_former_data_until_the_next_full_copy() {
         let mut replica = Progress::default();
         replica.record_full_copy(FORMER);
-        replica.follows(Incarnation::UNBORN);
+        replica.follows(Incarnation::UNBORN, NEXT);
         assert_eq!((replica.holding(), replica.may_be_fed()), (Some(FORMER), false));
         replica.record_full_copy(NEXT);
         assert_eq!(replica.holding(), Some(NEXT));
@@ -268,12 +276,12 @@ mod tests {
     fn replica_of_restamped_primary_is_outdated_until_it_has_a_full_copy() {
         let mut replica = Progress::default();
         replica.record_full_copy(FORMER);
-        replica.follows(Incarnation::UNBORN);
+        replica.follows(Incarnation::UNBORN, NEXT);
         replica.follows_restamped(NEXT);
         assert_eq!((replica.holding(), replica.may_be_fed(), replica.is_outdated()), (Some(FORMER), true, true));
         replica.record_full_copy(NEXT);
         assert!(!replica.is_outdated());
-        replica.follows(Incarnation::UNBORN);
+        replica.follows(Incarnation::UNBORN, NEXT);
         replica.follows_restamped(NEXT);
         assert_eq!((replica.may_be_fed(), replica.is_outdated()), (true, false));
     }
@@ -282,7 +290,21 @@ mod tests {
     fn former_primary_holds_its_own_data_and_does_not_serve() {
         let mut primary = Progress::default();
         primary.serves(FORMER);
-        primary.follows(FORMER);
+        primary.follows(FORMER, NEXT);
         assert_eq!((primary.serving(), primary.holding(), primary.may_be_fed()), (None, Some(FORMER), false));
+    }
+
+    #[test]
+    fn node_is_behind_from_each_change_of_primary_until_its_next_full_copy() {
+        let mut node = Progress::default();
+        node.serves(FORMER);
+        assert!(!node.is_behind());
+        for (former, next) in [(FORMER, NEXT), (Incarnation::UNBORN, NEXT.next())] {
+            node.follows(former, next);
+            node.record_returned(&Default::default());
+            assert!(node.is_behind());
+            node.record_full_copy(next);
+            assert!(!node.is_behind());
+        }
     }
 }

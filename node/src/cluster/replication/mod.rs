@@ -374,7 +374,7 @@ impl Replication {
         self.shared.followers.clear();
         self.shared.movers.clear();
         self.shared.links.iter().for_each(Links::end_incarnation);
-        self.shared.progress.lock().idle();
+        self.shared.progress.idle(self.shared.now().monotonic);
     }
 }
 

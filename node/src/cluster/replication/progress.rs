@@ -4,8 +4,9 @@ use std::{
     ops::{Deref, DerefMut},
     sync::{
         Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use clock::Incarnation;
@@ -19,6 +20,10 @@ pub struct Progress {
     holds: AtomicBool,
     /// The result of [`is_loaded`](Self::is_loaded), likewise.
     is_loaded: AtomicBool,
+    /// The result of [`is_behind`](Self::is_behind), likewise.
+    is_behind: AtomicBool,
+    /// When the last assignment ended, in milliseconds of monotonic time.
+    idle_at_ms: AtomicU64,
 }
 
 /// The locked state. Dropping it updates the values derived from the state.
@@ -44,6 +49,26 @@ impl Progress {
         self.is_loaded.load(Relaxed)
     }
 
+    /// See [`State::is_behind`].
+    #[inline]
+    pub(crate) fn is_behind(&self) -> bool {
+        self.is_behind.load(Relaxed)
+    }
+
+    /// Returns when the last assignment ended, in monotonic time.
+    pub(crate) fn idle_at(&self) -> Duration {
+        // The lock orders this after the change that has made the node fall behind.
+        let _state = self.state.lock();
+        Duration::from_millis(self.idle_at_ms.load(Relaxed))
+    }
+
+    /// Records that an assignment ends `now`, in monotonic time.
+    pub(super) fn idle(&self, now: Duration) {
+        let mut state = self.lock();
+        self.idle_at_ms.store(now.as_millis() as u64, Relaxed);
+        state.idle();
+    }
+
     /// Locks the state, to change or read it.
     pub(crate) fn lock(&self) -> Locked<'_> {
         Locked { state: self.state.lock().unwrap_or_else(PoisonError::into_inner), derived: self }
@@ -67,6 +92,7 @@ impl DerefMut for Locked<'_> {
 impl Drop for Locked<'_> {
     fn drop(&mut self) {
         self.derived.holds.store(self.state.holding().is_some(), Relaxed);
+        self.derived.is_behind.store(self.state.is_behind(), Relaxed);
         self.derived.is_loaded.store(self.state.is_loaded(), Relaxed);
     }
 }

@@ -21,13 +21,13 @@ use node_store::{Changes, FeedItem};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::limits::{FEED_ANSWER_DELAY, FEED_SILENCE_MAX};
+use crate::limits::{FEED_ABANDONED_AFTER, FEED_ANSWER_DELAY};
 
 /// Receives a feed until the feed or the assignment ends.
 pub(super) async fn run(shared: &Shared, stream: BusStream, inflow: Inflow, ending: &CancellationToken) {
     let origin = shared.store.origin();
     let options = ReceiverOptions {
-        timeout: FEED_SILENCE_MAX,
+        timeout: FEED_ABANDONED_AFTER,
         authority: Authority::Everything,
         answer_delay: FEED_ANSWER_DELAY,
         // A new primary begins ahead of its clock, and a replica issues no stamps.

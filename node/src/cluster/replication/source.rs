@@ -83,6 +83,7 @@ impl Feeding<'_> {
             return Ok(());
         }
         let acknowledged = sender.acknowledged();
+        self.outflow.handle_acknowledged(acknowledged);
         while let Some((_, settled)) = self.settled.pop_front_if(|(batch, _)| *batch <= acknowledged) {
             match self.shared.followers_with(&self.outflow.target) {
                 Some(known) => {
@@ -194,8 +195,9 @@ impl Source for Feeding<'_> {
     }
 
     fn finish(&mut self, sender: &Sender, _: Option<&Feed>, sent: Option<Packed>, _: Now) {
-        if let Some(settled) = self.watermark.take_if(|_| sent.is_some()) {
-            self.settled.push_back((sender.sent(), settled));
+        if sent.is_some() {
+            self.outflow.handle_sent(sender.sent());
+            self.settled.extend(self.watermark.take().map(|settled| (sender.sent(), settled)));
         }
     }
 

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::net::UnixDatagram, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{DEADLINE, Frozen, Node, Region, of_one_node, set, until, until_gone, with_lab};
+use meridian_tests::{DEADLINE, Frozen, Node, Region, fail_over, of_one_node, set, until, until_gone, with_lab};
 
 const CLUSTER: &[&str] = &["--regions=us-east", "--primaries=1", "--replicas=2"];
 const KEYS: u64 = 50_000;
@@ -21,6 +21,40 @@ fn restarted_replica_is_ready_only_with_its_data() {
         ensure!(!said.contains("READY=1"), "a replica that cannot reach its primary says {said:?}");
         drop(frozen);
         manager.until_ready(&region.nodes[2], KEYS)
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn replica_without_a_copy_from_its_new_primary_says_so_and_refuses_reads() {
+    // With this lease the new primary is not replaced while it hangs.
+    with_lab(&[CLUSTER, &["--node-set=cluster.lease=30s"]].concat(), |lab| {
+        let region = &lab.regions[0];
+        let [former, heir, replica] = &region.nodes[..] else { unreachable!("the lab has three nodes") };
+        let read = || -> Result<(String,)> {
+            Ok(redis::pipe().cmd("READONLY").ignore().get("key").query(&mut replica.connect()?)?)
+        };
+        let role = || replica.run::<(String, String, u16, String, u64)>(&["ROLE"]);
+        former.run::<()>(&["SET", "key", "old"])?;
+        until("the replica has the key", || read().map(Some))?;
+        let away = Frozen::freeze(replica.pid)?;
+        fail_over(lab, region, heir)?;
+        until("the heir takes a write", || heir.run::<()>(&["SET", "key", "new"]).map(Some))?;
+        let hung = Frozen::freeze(heir.pid)?;
+        drop(away);
+        until("the replica says that it has no copy", || {
+            let (_, _, port, state, _) = role()?;
+            ensure!(heir.addr.ends_with(&format!(":{port}")) && state == "sync", "ROLE has {port} and {state}");
+            Ok(Some(()))
+        })?;
+        let refusal = read().err().context("the old value is served")?;
+        ensure!(refusal.to_string().to_uppercase().contains("LOADING"), "{refusal}");
+        let info: String = replica.run(&["INFO", "replication"])?;
+        ensure!(info.contains("master_link_status:down") && info.contains("master_sync_in_progress:1"), "{info}");
+        drop(hung);
+        let (value,) = until("the replica serves", || read().map(Some))?;
+        ensure!(value == "new" && role()?.3 == "connected", "it serves {value} as {:?}", role()?);
+        Ok(())
     });
 }
 

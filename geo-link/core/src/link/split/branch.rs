@@ -15,7 +15,7 @@ use super::Owner;
 use crate::{
     limits::{ARRIVING_INTERVAL, WATERMARKS_INTERVAL},
     stream::{
-        Audit, FrameKind, Interest, Lack, Malformed, Parcel, Phase, Refusal, SeenRow, Sender, SenderEvent,
+        Audit, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Phase, Refusal, SeenRow, Sender, SenderEvent,
         SenderOptions, StreamEnd, Want,
     },
 };
@@ -78,10 +78,11 @@ impl BranchEnd {
 }
 
 impl Branch {
-    /// Creates a branch to this owner, not connected yet.
-    pub(super) fn new(id: BranchId, owner: Owner, options: SenderOptions, is_complete: bool) -> Self {
+    /// Creates a branch to this owner, not connected yet, of the stream that began with `hello`.
+    pub(super) fn new(id: BranchId, owner: Owner, options: SenderOptions, hello: &Hello) -> Self {
         let (mut sender, parts) = (Sender::new(options), VecDeque::new());
-        sender.set_complete(is_complete);
+        sender.set_complete(hello.complete);
+        sender.set_patience(hello.patience);
         Self {
             id,
             owner,

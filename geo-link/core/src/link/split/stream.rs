@@ -172,6 +172,10 @@ impl Split {
 
     /// Handles the passing of time.
     pub fn handle_timeout(&mut self, now: Now) {
+        if !self.takes_items() {
+            // Nothing is read while an owner has no room, so that is no silence of the sender.
+            self.receiver.handle_bytes(now);
+        }
         self.receiver.handle_timeout(now);
     }
 
@@ -277,8 +281,7 @@ impl Split {
                 None => {
                     self.branches_made += 1;
                     let options = branch_options(&self.options, stream);
-                    let mut new =
-                        Branch::new(BranchId(self.branches_made), owner.clone(), options, stream.hello.complete);
+                    let mut new = Branch::new(BranchId(self.branches_made), owner.clone(), options, &stream.hello);
                     // Until the owner speaks, so that messages wait during a failover.
                     new.interest.clone_from(self.receiver.interest());
                     new

@@ -166,7 +166,7 @@ impl ShardIncarnation {
         store.settings().set_frontier_limit(Time::MAX);
         self.disown(store, &mut host);
         let mut progress = host.progress();
-        progress.follows(former);
+        progress.follows(former, self.origin.incarnation());
         if self.is_restamped {
             progress.follows_restamped(self.origin.incarnation());
         }

@@ -1,7 +1,12 @@
 //! The sending end of a feed inside a region. `inflow` is the other end.
+//!
+//! A feed that starts again continues from what the other end has seen. A primary that gets records back says too
+//! little [on purpose](Store::seen_table_at_home), so this end remembers which of those slots are done.
+
+use std::collections::VecDeque;
 
 use clock::{Now, Origin};
-use node_protocol::slot::SlotSet;
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Feed, FeedItem, Polled, Scope, Seen, SeenTable, Store};
 
 use super::{Drops, FeedHost, Target};
@@ -14,20 +19,26 @@ pub struct Outflow {
     pub target: Target,
     /// The slots in which records were returned.
     returned: SlotSet,
+    /// What the scans of a return have told the primary, as far as it has acknowledged them.
+    acknowledged: SeenTable,
+    /// The same for the other scans of this connection, each with its batch once that was sent.
+    scans: VecDeque<(Option<u64>, Slot, Seen)>,
     /// How many drops had begun when the connection did.
     drops: Option<u64>,
 }
 
 impl Outflow {
     /// Creates an end without a connection.
-    pub const fn new(target: Target) -> Self {
-        Self { target, returned: SlotSet::new(), drops: None }
+    pub fn new(target: Target) -> Self {
+        let acknowledged = SeenTable::new(SlotRange::ALL);
+        Self { target, returned: SlotSet::new(), acknowledged, scans: VecDeque::new(), drops: None }
     }
 
     /// Begins a connection, and returns the epoch for its greeting. Returns `None` during a drop: the other end must
     /// not learn of those slots.
     pub fn connect(&mut self, drops: Drops) -> Option<Epoch> {
         self.drops = Some(drops.begun);
+        self.scans.clear();
         drops.carried()
     }
 
@@ -48,6 +59,7 @@ impl Outflow {
             Purpose::Return => {
                 store.distrust_base(&mut seen);
                 self.returned.add(&store.drop_unseen_fills(&seen));
+                seen.join_table(&self.acknowledged);
                 Feed::resume(store, Scope::Region(store.origin().region()), consumer, seen)
             }
         }
@@ -77,6 +89,7 @@ impl Outflow {
                 {
                     _ = self.returned.insert(*slot)
                 }
+                FeedItem::SlotEnd { slot, seen, .. } if returns => self.scans.push_back((None, *slot, seen.clone())),
                 _ => {}
             }
             emit(item)
@@ -88,10 +101,65 @@ impl Outflow {
         (polled, watermark.filter(|_| polled == Polled::Drained).map(settled))
     }
 
+    /// Notes that all filled items have left, in batches up to this number.
+    pub fn handle_sent(&mut self, batch: u64) {
+        let unsent = self.scans.iter_mut().rev().take_while(|(sent, ..)| sent.is_none());
+        unsent.for_each(|(sent, ..)| *sent = Some(batch));
+    }
+
+    /// Notes that the other end has applied all batches up to this number.
+    pub fn handle_acknowledged(&mut self, batch: u64) {
+        while let Some((_, slot, seen)) = self.scans.pop_front_if(|(sent, ..)| sent.is_some_and(|sent| sent <= batch)) {
+            self.acknowledged.join(slot, &seen);
+        }
+    }
+
     /// Ends a feed whose returned records are acknowledged, so that this replica may be fed. Returns the number of
     /// their slots.
     pub fn finish_return(self, mut host: impl FeedHost) -> usize {
         host.progress().record_returned(&self.returned);
         self.returned.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use clock::{Incarnation, Now, Origin, RegionId, Time};
+    use node_protocol::slot::{SLOTS, SlotRange};
+    use node_store::{FeedItem, SeenTable, Store, StoreOptions};
+
+    use super::{Drops, Outflow, Target};
+    use crate::{Id, NodeId, Purpose};
+
+    #[test]
+    fn return_that_starts_again_skips_the_acknowledged_slots() {
+        let now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::ZERO };
+        let [origin, heir] = [1, 2].map(|number| Origin::new(RegionId::MIN, Incarnation::new(number)));
+        let options =
+            StoreOptions { origin, start: now.wall, peers: Vec::new(), stripes: 1, log_records: 16, hash_seed: 1 };
+        let store = Store::new(&options);
+        store.follow(heir, now.wall);
+        let node = NodeId(Id::from_bytes([1; Id::BYTES]));
+        let mut outflow = Outflow::new(Target { purpose: Purpose::Return, node, address: "heir".into() });
+        let begin = |outflow: &mut Outflow| {
+            outflow.connect(Drops::default());
+            outflow.begin_feed(&store, heir, false, SeenTable::new(SlotRange::ALL))
+        };
+        let mut feed = begin(&mut outflow);
+        assert_eq!(feed.slots_waiting(), usize::from(SLOTS));
+        let scanned = [1, 2].map(|batch| {
+            let mut slots = 0;
+            outflow.fill(&mut feed, &store, now, 100, |item| {
+                slots += usize::from(matches!(item, FeedItem::SlotEnd { .. }));
+                1
+            });
+            outflow.handle_sent(batch);
+            slots
+        });
+        outflow.handle_acknowledged(1);
+        assert!(scanned[0] > 0 && scanned[1] > 0, "{scanned:?}");
+        assert_eq!(begin(&mut outflow).slots_waiting(), usize::from(SLOTS) - scanned[0]);
     }
 }
