@@ -297,7 +297,7 @@ impl Region {
 
     /// Returns the same, given what was `seen` in all slots.
     fn lag_by(&self, seen: &Seen, from: RegionId, now: Now) -> Duration {
-        lock(&self.links).lag(&self.store, seen, from, self.started, now)
+        lock(&self.links).lag(&self.store, seen, from, now)
     }
 
     /// Publishes the gauges of all links; called for each scrape.

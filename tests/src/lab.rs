@@ -218,7 +218,7 @@ impl Lab {
     /// # Errors
     /// If a region is still behind at the deadline.
     pub fn until_caught_up(&self) -> Result<()> {
-        // Just after a restart or a promotion, stamps lie up to so far ahead, and the lag does not count them.
+        // Just after a restart or a promotion, stamps lie up to so far ahead, and the lag of older versions omits that.
         let (start, ahead) = (Instant::now(), clock::limits::MAX_DRIFT_DEFAULT.as_secs_f64());
         for region in &self.regions {
             for primary in region.primaries()? {

@@ -94,8 +94,11 @@ impl<'a> Link<'a> {
     pub(super) fn missing(&self) -> Option<String> {
         let streams = self.senders.len();
         let sends = streams > 0 && self.senders.iter().all(|link| link.is_some_and(|link| link.up));
-        // Before the first clone, the lag is only known to be greater than the age of the lab.
-        let is_behind = |link: &LinkIn| link.lag().is_none() || matches!(link.state.as_str(), "cloning" | "waiting");
+        // The lag is unknown before the first clone, which a held link may never deliver.
+        let is_behind = |link: &LinkIn| match link.state.as_str() {
+            "cloning" | "waiting" => true,
+            state => state != "held" && link.lag().is_none(),
+        };
         let hears = |link: &LinkIn| link.up && link.streams >= streams && !is_behind(link);
         if sends && !self.receivers.is_empty() && self.receivers.iter().all(|link| link.is_some_and(hears)) {
             return None;

@@ -272,6 +272,7 @@ impl Incoming {
     pub fn applied<E>(&mut self, applied: Applied, store: &Store, links: &mut Links<E>) {
         if let Some(id) = self.id().filter(|_| applied.has_watermark) {
             (self.has_caught_up, self.was_behind) = (true, false);
+            applied.vouched.into_iter().for_each(|vouched| links.vouched(id.origin, vouched));
             links.watermark(store, id);
         }
     }

@@ -14,14 +14,45 @@
 //! nothing is subtracted. The reported lag can therefore be too high by the difference between the clocks, but it is
 //! never too low by more than the measurement error.
 //!
-//! Stamps themselves lie ahead of their clock just after a restart or a promotion, by up to `max_drift`. The lag is too
-//! low by as much, until the clock has reached them.
+//! Stamps themselves may lie ahead of their clock by up to `max_drift`, as after a restart or a promotion. A watermark
+//! from the future says nothing about the writes that are made after it was sent, so it counts as of that moment
+//! ([`Leads`]). That moment is unknown for one that comes through a third region, or that a former primary has
+//! received. For one that has waited behind a backlog, it is later than the moment at which it was taken.
 //!
-//! Until something of a region was seen, its lag is the age of this process.
+//! # Slots that were never seen
+//! While some slot has seen nothing of a region, a write of any age may be missing. `seen` is zero then, and the lag is
+//! the time since 1970.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use clock::{Estimate, Offset, Time};
+use clock::{Estimate, Offset, Origin, RegionId, Time};
+
+use crate::{limits::ORIGINS_MAX, stream::Vouched};
+
+/// The origins whose latest watermark lay ahead of their clock.
+#[derive(Debug, Default)]
+pub(crate) struct Leads(BTreeMap<Origin, Vouched>);
+
+impl Leads {
+    /// Notes the latest watermark of an origin. Beyond [`ORIGINS_MAX`], the oldest is forgotten.
+    pub(crate) fn note(&mut self, origin: Origin, vouched: Vouched) {
+        if vouched.until > vouched.sent {
+            self.0.insert(origin, vouched);
+        } else {
+            self.0.remove(&origin);
+        }
+        if self.0.len() > ORIGINS_MAX {
+            let oldest = self.0.iter().min_by_key(|(_, vouched)| vouched.until).map(|(origin, _)| *origin);
+            self.0.retain(|origin, _| Some(*origin) != oldest);
+        }
+    }
+
+    /// Returns the time on a region's clock up to which its writes have arrived, if its stamps are `seen` that far.
+    pub(crate) fn on_clock(&self, region: RegionId, seen: Time) -> Time {
+        let open = self.0.iter().filter(|(origin, vouched)| origin.region() == region && seen <= vouched.until);
+        open.map(|(_, vouched)| vouched.sent).fold(seen, Time::min)
+    }
+}
 
 /// Returns how far a peer's clock is certainly ahead of the local one.
 pub(crate) fn certainly_ahead(estimate: Estimate) -> Duration {
@@ -75,23 +106,18 @@ mod tests {
         Intake::default().take(store, &item, &Seen::new(), now).expect("a watermark takes no memory");
     }
 
-    /// Returns the lag that a process reports that started at `started`, if the peer's clock is `ahead`.
-    fn lag_told(store: &Store, ahead: Duration, started: Time, now: Time) -> Duration {
+    /// Returns the lag that is reported if the peer's clock is `ahead`.
+    fn lag_told(store: &Store, ahead: Duration, now: Time) -> Duration {
         let minima = store.seen_minima(Now { wall: now, monotonic: SECOND });
-        super::lag(store.seen_of(region(2), &minima, started), ahead, now)
+        super::lag(store.seen_of(region(2), &minima, Time::ZERO), ahead, now)
     }
 
     fn lag(store: &Store, seconds: u32) -> Duration {
-        lag_told(store, Duration::ZERO, START, after(seconds))
+        lag_told(store, Duration::ZERO, after(seconds))
     }
 
     fn after(seconds: u32) -> Time {
         START.after(seconds * SECOND)
-    }
-
-    #[test]
-    fn lag_counts_from_the_start_until_a_region_is_heard() {
-        assert_eq!(lag(&store(), 9), 9 * SECOND);
     }
 
     #[test]
@@ -103,10 +129,10 @@ mod tests {
     }
 
     #[test]
-    fn lag_counts_from_the_start_until_a_region_has_sent_a_watermark() {
+    fn lag_has_no_bound_until_a_region_has_sent_a_watermark() {
         let store = store();
         announce(&store, 1, after(5));
-        assert_eq!(lag(&store, 8), 8 * SECOND);
+        assert_eq!(lag(&store, 8), after(8).since(Time::ZERO));
         watermark(&store, 1, after(6));
         assert_eq!(lag(&store, 8), 2 * SECOND);
     }
@@ -127,7 +153,7 @@ mod tests {
         let store = store();
         watermark(&store, 0, after(1));
         // This is the case in a replica that becomes the primary during a network partition.
-        assert_eq!(lag_told(&store, Duration::ZERO, after(30), after(31)), 30 * SECOND);
+        assert_eq!(lag_told(&store, Duration::ZERO, after(31)), 30 * SECOND);
     }
 
     #[test]
@@ -136,7 +162,7 @@ mod tests {
         announce(&store, 0, START);
         watermark(&store, 0, after(10));
         let estimate = |offset| Estimate { offset, error: SECOND, rtt: 2 * SECOND };
-        let lag_if = |offset| lag_told(&store, certainly_ahead(estimate(offset)), START, after(11));
+        let lag_if = |offset| lag_told(&store, certainly_ahead(estimate(offset)), after(11));
         assert_eq!(lag_if(Offset::ZERO), SECOND);
         assert_eq!(lag_if(Offset::ahead(SECOND)), SECOND);
         assert_eq!(lag_if(Offset::ahead(4 * SECOND)), 4 * SECOND);

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use clock::{Estimate, Now, Origin, RegionId};
+use clock::{Estimate, Now, Origin, RegionId, Time};
 use node_protocol::slot::SlotSet;
 use node_store::{Claim, Seen, Store};
 
@@ -19,11 +19,11 @@ use crate::{
     link::{
         LinkId, RefillOptions, Wish,
         admission::Admission,
-        lag::{certainly_ahead, lag},
+        lag::{Leads, certainly_ahead, lag},
         refill::Refill,
         relay::LastHeard,
     },
-    stream::{Hello, Refusal, SeenRow},
+    stream::{Hello, Refusal, SeenRow, Vouched},
 };
 
 /// Events that the shell delivers to the other streams or to the host.
@@ -65,6 +65,7 @@ pub struct Links<E> {
     /// The incoming streams, by the origin of their records.
     streams: BTreeMap<Origin, (LinkId, E)>,
     peers: BTreeMap<RegionId, Peer>,
+    leads: Leads,
     /// Whether [`LinksEvent::Complete`] was returned, or the store was complete from the start.
     told_complete: bool,
     wishes_changed: bool,
@@ -99,6 +100,7 @@ impl<E> Links<E> {
             refill,
             streams: BTreeMap::new(),
             peers,
+            leads: Leads::default(),
             wishes_changed: false,
             row: None,
             heartbeat,
@@ -215,6 +217,11 @@ impl<E> Links<E> {
         }
     }
 
+    /// Notes the latest watermark that an origin has sent itself.
+    pub fn vouched(&mut self, origin: Origin, vouched: Vouched) {
+        self.leads.note(origin, vouched);
+    }
+
     /// Sets whether the records of a stream lie too far ahead of the local clock to be applied.
     pub fn held(&mut self, id: LinkId, is_held: bool) {
         self.refill.held(id, is_held);
@@ -285,15 +292,15 @@ impl<E> Links<E> {
     }
 
     /// Returns the upper bound of the age of a region's writes that are missing here, given what was `seen` in all
-    /// slots. `started` is when this process started.
-    pub fn lag(&self, store: &Store, seen: &Seen, from: RegionId, started: Now, now: Now) -> Duration {
+    /// slots.
+    pub fn lag(&self, store: &Store, seen: &Seen, from: RegionId, now: Now) -> Duration {
         let peer = self.peers.get(&from);
         let seen = if peer.is_some_and(|peer| peer.hearing.is_deaf(now, self.heartbeat)) {
-            store.seen_of_unheard(from, started.wall)
+            store.seen_of_unheard(from, Time::ZERO)
         } else {
-            store.seen_of(from, seen, started.wall)
+            store.seen_of(from, seen, Time::ZERO)
         };
-        lag(seen, peer.map_or(Duration::ZERO, |peer| peer.ahead), now.wall)
+        lag(self.leads.on_clock(from, seen), peer.map_or(Duration::ZERO, |peer| peer.ahead), now.wall)
     }
 }
 
@@ -315,7 +322,7 @@ mod tests {
     use crate::{
         limits::{DEAF_AFTER, FRAME_BYTES_MAX, PROTOCOL_VERSION},
         link::{LinkId, RefillOptions, Wish},
-        stream::{Hello, Refusal},
+        stream::{Hello, Refusal, Vouched},
     };
 
     const HEARTBEAT: Duration = Duration::from_millis(50);
@@ -444,7 +451,39 @@ mod tests {
         store.lock(0).advance_seen(&SlotRange::ALL, former.origin, started.wall);
         // The new owner cannot greet. Its watermark comes through a third region.
         store.lock(0).advance_seen(&SlotRange::ALL, hello(2, 2, 1).origin, later.wall);
-        assert_eq!(links.lag(&store, &store.seen_minima(later), region(2), started, later), Duration::ZERO);
+        assert_eq!(links.lag(&store, &store.seen_minima(later), region(2), later), Duration::ZERO);
+    }
+
+    #[test]
+    fn lag_of_a_store_that_starts_empty_covers_writes_of_any_age() {
+        let (store, at) = (store(), now(HEARTBEAT));
+        let mut links = links(&store);
+        let lag = |links: &Links<_>| links.lag(&store, &store.seen_minima(at), region(2), at);
+        assert_eq!(lag(&links), at.wall.since(Time::ZERO));
+        // The sender has just restarted as well, with the writes of its predecessor.
+        let hello = Hello { birth: now(Duration::ZERO).wall, ..hello(2, 2, 1) };
+        admit(&mut links, &store, &hello, "stream");
+        store.lock(0).advance_seen(&SlotRange::new(0..100).unwrap(), hello.origin, at.wall);
+        assert_eq!(lag(&links), at.wall.since(Time::ZERO));
+        store.lock(0).advance_seen(&SlotRange::ALL, hello.origin, at.wall);
+        assert_eq!(lag(&links), Duration::ZERO);
+    }
+
+    #[test]
+    fn watermark_that_is_ahead_of_its_clock_counts_as_of_when_it_was_sent() {
+        let (store, hello) = (store(), hello(2, 1, 1));
+        let mut links = links(&store);
+        admit(&mut links, &store, &hello, "stream");
+        let mut lag_after = |until: u32, sent: u32, asked: u32| {
+            let [until, sent, asked] = [until, sent, asked].map(|beats| now(beats * HEARTBEAT));
+            store.lock(0).advance_seen(&SlotRange::ALL, hello.origin, until.wall);
+            links.vouched(hello.origin, Vouched { until: until.wall, sent: sent.wall });
+            (links.lag(&store, &store.seen_minima(asked), region(2), asked), asked.wall.since(sent.wall))
+        };
+        for (until, sent, asked) in [(10, 0, 4), (10, 5, 20), (21, 21, 22)] {
+            let (lag, age_of_next_write) = lag_after(until, sent, asked);
+            assert_eq!(lag, age_of_next_write);
+        }
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub use frame::{Ack, Echo, FrameKind, Hello, Inbox, Malformed, Refusal, Want, We
 pub use interest::Interest;
 pub use lack::Lack;
 pub use parcel::{Message, Parcel};
-pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions};
+pub use receiver::{Applied, Authority, Receiver, ReceiverEvent, ReceiverOptions, Vouched};
 pub use row::SeenRow;
 pub use sender::{Phase, Sender, SenderEvent};
 pub use sender_options::SenderOptions;

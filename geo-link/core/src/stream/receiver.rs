@@ -129,6 +129,17 @@ pub struct Applied {
     pub delay: Option<Duration>,
     /// The batch contained a watermark: the sender has sent everything that it had.
     pub has_watermark: bool,
+    /// The last watermark of the sender's own origin, if there was one.
+    pub vouched: Option<Vouched>,
+}
+
+/// A watermark of a sender's own origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Vouched {
+    /// Everything that the sender has stamped up to this time was sent.
+    pub until: Time,
+    /// When it was sent, on the sender's clock. That is earlier if the stamps are ahead of the clock.
+    pub sent: Time,
 }
 
 /// The receiving end of a stream; see the module documentation.
@@ -151,6 +162,8 @@ pub struct Receiver {
     scanning: BTreeSet<Slot>,
     /// The time of the oldest tail record in the batch that is being applied.
     oldest: Option<Time>,
+    /// The last watermark of the sender's own origin in it.
+    vouched: Option<Time>,
     has_watermark: bool,
     /// The batch before it had one.
     had_watermark: bool,
@@ -219,6 +232,7 @@ impl Receiver {
             applied: 0,
             scanning: BTreeSet::new(),
             oldest: None,
+            vouched: None,
             has_watermark: false,
             had_watermark: false,
             sender_seen: Seen::new(),
@@ -425,7 +439,10 @@ impl Receiver {
             {
                 return Err(Malformed::Authority(*origin));
             }
-            FeedItem::Watermark { .. } => self.has_watermark = true,
+            FeedItem::Watermark { origin, time } => {
+                self.has_watermark = true;
+                self.vouched = (*origin == speaker).then_some(*time).or(self.vouched);
+            }
             FeedItem::Flush { .. }
             | FeedItem::SlotSeen { .. }
             | FeedItem::SlotForgotten { .. }
@@ -459,6 +476,7 @@ impl Receiver {
             wire_bytes: batch.packed.wire_bytes,
             delay: self.oldest.take().map(|oldest| now.wall.since(oldest)),
             has_watermark: std::mem::take(&mut self.has_watermark),
+            vouched: self.vouched.take().map(|until| Vouched { until, sent: batch.envelope.sent }),
         };
         self.unpacker.recycle(batch);
         applied

@@ -145,6 +145,8 @@ pub struct Sender {
     in_flight_bytes: usize,
     /// The row of `seen` for the next batch.
     row: Option<SeenRow>,
+    /// When the watermark in the next batch left its origin, if it is forwarded.
+    vouched_at: Option<Time>,
     schedule: Schedule,
     /// How many own records were pushed since the feed was last polled.
     records: usize,
@@ -208,6 +210,7 @@ impl Sender {
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             row: None,
+            vouched_at: None,
             records: 0,
             is_hurried: false,
             first_watermark: None,
@@ -378,6 +381,11 @@ impl Sender {
     /// Sets the row that the next batch carries: what this region has seen in all its slots.
     pub fn set_row(&mut self, row: impl Into<SeenRow>) {
         self.row = Some(row.into());
+    }
+
+    /// Makes the next batch say that it was `sent` then, because it forwards a watermark of that time.
+    pub(crate) const fn set_vouched_at(&mut self, sent: Time) {
+        self.vouched_at = Some(sent);
     }
 
     /// Refuses a peer that may not speak for its region. The last frame gives the reason.
@@ -661,7 +669,7 @@ impl Sender {
             epoch: self.epoch,
             sequence: self.sequence,
             round: self.round,
-            sent: now.wall,
+            sent: self.vouched_at.take().unwrap_or(now.wall),
             range: TimeRange::EMPTY,
             seen: row.map(|row| row.for_version(self.version)),
         }
@@ -774,7 +782,7 @@ impl Sender {
     }
 
     fn drop_items(&mut self) {
-        self.body = BodyWriter::new();
+        (self.body, self.vouched_at) = (BodyWriter::new(), None);
         (self.is_sealed, self.is_long, self.first_watermark) = (false, false, None);
         self.overtaking.clear();
     }

@@ -21,6 +21,9 @@ use crate::{
 
 /// From this lag, and from this many records to send, the table shows how a link catches up.
 const BEHIND_SECONDS: f64 = 1.0;
+
+/// A lag from which a node has seen nothing of a region in some slot: it then counts from 1970.
+const UNKNOWN_SECONDS: f64 = 1e9;
 const BEHIND_RECORDS: u64 = 1_000;
 
 /// Show the links between regions: state, lag, last error, and the progress of a clone
@@ -161,7 +164,9 @@ impl Peer {
             (None, false) => (Style::Bad, "down"),
         };
         let line = Line::default().left(Style::Bold, 18, &format!("  {}", self.name)).left(style, 8, up);
-        let line = line.right(Style::Plain, 12, &format!("{:.3} s", self.lag_seconds));
+        let lag =
+            if self.lag_seconds < UNKNOWN_SECONDS { format!("{:.3} s", self.lag_seconds) } else { "unknown".into() };
+        let line = line.right(Style::Plain, 12, &lag);
         let rtt = self.rtt_seconds.map_or_else(|| "-".to_owned(), |rtt| format!("{:.1} ms", rtt * 1e3));
         let line = line.right(Style::Plain, 12, &rtt).with(Style::Dim, format!("   {}", self.states.join(", ")));
         let line = match self.clone {

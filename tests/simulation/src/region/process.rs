@@ -51,8 +51,6 @@ pub(crate) const START_MS: u64 = 1_800_000_000_000;
 /// One process of a node.
 pub(crate) struct Process {
     pub(crate) node: Founder,
-    /// When the process was started.
-    pub(crate) started: Now,
     pub(crate) is_up: bool,
     pub(crate) is_stopped: bool,
     pub(crate) clock: Clock,
@@ -153,7 +151,7 @@ impl Process {
     /// Creates a process that has just started, with an empty memory.
     ///
     /// `news` is set whenever the log of any process of its region has a new record.
-    pub(crate) fn new(node: Founder, clock: Clock, make: &Make, news: &Arc<AtomicBool>, now: Duration) -> Self {
+    pub(crate) fn new(node: Founder, clock: Clock, make: &Make, news: &Arc<AtomicBool>) -> Self {
         let lease = make.lease;
         let waits = if make.broken == Some(Broken::NoWaitForLease) { lease / 10 } else { lease };
         let options = ControllerOptions { lease: waits, fresh: lease * 3 / REPORTS, patience: PATIENCE };
@@ -167,7 +165,6 @@ impl Process {
         });
         Self {
             node,
-            started: clock.at(now),
             is_up: true,
             is_stopped: false,
             clock,

@@ -199,7 +199,7 @@ impl Region {
             self.count_reasons(index);
             self.runs += 1;
             let (node, clock) = (founder(index as u16, Run(self.runs)), self.processes[index].clock);
-            self.processes[index] = Process::new(node, clock, &self.make, &self.has_news, self.now);
+            self.processes[index] = Process::new(node, clock, &self.make, &self.has_news);
             self.begin(index);
         }
         self.processes[index].is_stopped = false;

@@ -1,8 +1,8 @@
 //! The state that the ends of all streams at one primary share, around the same [`Links`] as in geo-link's `region`.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use clock::Now;
+use clock::{Now, Origin, Time};
 use geo_link_core::link::{Links, LinksEvent, RefillOptions};
 use node_cluster::{Peer, Run, ShardIncarnation};
 use node_store::Store;
@@ -19,6 +19,8 @@ pub(super) struct Inbound {
     pub(super) peers: Vec<Peer>,
     /// When the incarnation began, in the monotonic time of the primary.
     pub(super) began: Duration,
+    /// The latest watermark that each origin has sent here itself.
+    pub(super) vouched: BTreeMap<Origin, Time>,
 }
 
 impl Inbound {
@@ -32,7 +34,7 @@ impl Inbound {
     ) -> Self {
         let ids = peers.iter().map(|peer| peer.id);
         let links = Links::new(store, ids, RefillOptions::default(), heartbeat, now);
-        Self { run, incarnation, links, peers, began: now.monotonic }
+        Self { run, incarnation, links, peers, began: now.monotonic, vouched: BTreeMap::new() }
     }
 
     /// Replaces the other regions. Returns the former ones.

@@ -16,7 +16,7 @@ use crate::{
     limits::{ARRIVING_INTERVAL, WATERMARKS_INTERVAL},
     stream::{
         Audit, FrameKind, Hello, Interest, Lack, Malformed, Parcel, Phase, Refusal, SeenRow, Sender, SenderEvent,
-        SenderOptions, StreamEnd, Want,
+        SenderOptions, StreamEnd, Vouched, Want,
     },
 };
 
@@ -209,6 +209,13 @@ impl Branch {
             self.sender.push(item);
             self.has_items = true;
             self.is_urgent |= !matches!(item, FeedItem::Watermark { .. });
+        }
+    }
+
+    /// Tells the owner when the pushed watermark has left the stream's sender.
+    pub(super) const fn note_vouched(&mut self, vouched: Vouched) {
+        if self.is_in {
+            self.sender.set_vouched_at(vouched.sent);
         }
     }
 

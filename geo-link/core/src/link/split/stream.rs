@@ -455,7 +455,11 @@ impl Split {
         self.split = batch.envelope.sequence;
         let row = batch.envelope.seen.as_ref();
         self.branches.iter_mut().for_each(|branch| branch.seal(now, self.split, row, batch.is_timed));
-        Ok(self.receiver.note_forwarded(now, batch))
+        let applied = self.receiver.note_forwarded(now, batch);
+        if let Some(vouched) = applied.vouched {
+            self.branches.iter_mut().for_each(|branch| branch.note_vouched(vouched));
+        }
+        Ok(applied)
     }
 
     fn end(&mut self, branches: Vec<Branch>, now: Now) -> Vec<(BranchId, Vec<u8>)> {

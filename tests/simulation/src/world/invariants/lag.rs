@@ -1,8 +1,8 @@
 //! The reported lag is never less than the real lag. At rest it is at most a heartbeat plus the latency.
 //!
-//! Lag is now minus `seen`: an upper bound for the age of the oldest missing write. It is computed from stamps. The
-//! stamps of a new primary may begin up to `max_drift` ahead of clocks that are off themselves, so the reported lag may
-//! be smaller by that much.
+//! Lag is now minus `seen`: an upper bound for the age of the oldest missing write. It is computed from stamps,
+//! so it may be smaller by as much as clocks are off. Stamps may also lie up to `max_drift` ahead of their clock. Only
+//! a node that has the watermark from the origin itself can know that.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,9 +21,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(in crate::world) struct Missing(Vec<(usize, Written)>);
 
-/// How much smaller the reported lag may be, because clocks are off in both directions and stamps may begin ahead of
-/// them.
-const SLACK: Duration = Duration::from_millis(2 * 250 + 100).saturating_add(DRIFT_MAX);
+/// How much smaller the reported lag may be, because clocks are off in both directions.
+const SLACK: Duration = Duration::from_millis(2 * 250 + 100);
 
 /// The time that gateways and timers may add to the way of a watermark.
 const HANDLING: Duration = Duration::from_millis(5);
@@ -46,7 +45,7 @@ impl World {
                 let Some(inbound) = inbound.as_ref().filter(|_| owns) else { continue };
                 for from in self.members().filter(|from| *from != to) {
                     let (region, minima) = (&self.regions[from], store.seen_minima(now));
-                    let lag = inbound.links.lag(store, &minima, region.make.id, process.started, now);
+                    let lag = inbound.links.lag(store, &minima, region.make.id, now);
                     // Stamps of a clock that is behind look older. A link adds how far the other gateway is ahead.
                     let behind = region.processes.iter().map(|process| now.wall.since(process.clock.at(self.now).wall));
                     let ahead =
@@ -110,15 +109,15 @@ impl World {
         let index = self.lacks(to, written)?;
         let (process, inbound) = (&self.regions[to].processes[index], self.inbound[to][index].as_ref()?);
         let (now, id) = (process.clock.at(self.now), self.regions[from].make.id);
-        // If a node has never seen a record of the other region, it reports its own age as the lag.
         let seen = process.store.lock(process.store.stripe_of(written.address.slot)).seen().of(written.address.slot);
-        let is_known = seen.iter().any(|(origin, time)| origin.region() == id && time > Time::ZERO);
-        let age = if is_known { age } else { age.min(now.monotonic - process.started.monotonic) };
+        let latest = seen.iter().filter(|(origin, _)| origin.region() == id).max_by_key(|(_, time)| *time);
+        let is_indirect = |(origin, time)| time > inbound.vouched.get(&origin).copied().unwrap_or(Time::ZERO);
+        let slack = if latest.is_some_and(is_indirect) { slack + DRIFT_MAX } else { slack };
         let told = match self.options.broken {
             Some(Broken::ReportsNoLag) => Duration::ZERO,
             _ => *told.entry((to, index, from)).or_insert_with(|| {
                 let minima = process.store.seen_minima(now);
-                inbound.links.lag(&process.store, &minima, id, process.started, now)
+                inbound.links.lag(&process.store, &minima, id, now)
             }),
         };
         (told + slack < age)
