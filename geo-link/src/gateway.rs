@@ -59,6 +59,11 @@ pub trait Host: Send + Sync + 'static {
         true
     }
 
+    /// Returns whether the store has yet to merge a snapshot. Streams connect meanwhile, but carry no data.
+    fn withholds(&self) -> bool {
+        false
+    }
+
     /// Delivers a message of another region to the subscribers of this one.
     fn deliver(&self, message: Message<'_>) {
         let _ = message;

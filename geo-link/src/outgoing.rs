@@ -142,6 +142,7 @@ impl<C: Connect + Sync> Dialler for Link<'_, C> {
         };
         sender.set_complete(self.region.has_everything());
         sender.set_claim(self.region.store.claim());
+        sender.set_withheld(self.region.host.withholds(), self.region.now());
         Ok(stream)
     }
 
@@ -202,6 +203,7 @@ impl<C> Source for Link<'_, C> {
     }
 
     fn prepare(&mut self, sender: &mut Sender, now: Now) -> Result<(), StreamEnd> {
+        sender.set_withheld(self.region.host.withholds(), now);
         self.peer.departures(|departures| departures.follow(sender, now));
         Ok(())
     }

@@ -180,6 +180,7 @@ impl Region {
     /// the host.
     pub(crate) fn links<T>(&self, act: impl FnOnce(&mut Links<Ending>) -> T) -> T {
         let mut links = lock(&self.links);
+        links.set_withheld(self.host.withholds());
         let done = act(&mut links);
         let events: Vec<LinksEvent> = iter::from_fn(|| links.poll_event()).collect();
         drop(links);
@@ -248,6 +249,11 @@ impl Region {
     /// Returns whether the store is complete, and some region has sent it everything.
     pub fn has_caught_up(&self) -> bool {
         self.links(|links| links.has_caught_up())
+    }
+
+    /// Returns whether a stream of another region arrives at this store.
+    pub fn has_contact(&self) -> bool {
+        self.links(|links| links.has_contact())
     }
 
     /// See [`Links::is_being_refilled`].

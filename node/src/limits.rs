@@ -144,7 +144,11 @@ pub const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 /// How long that wait lasts in a cluster while no link is up. Gateways have to find the primary first.
 pub const CATCH_UP_CONTACT_MAX: Duration = Duration::from_secs(10);
 
-/// How often the node looks whether that is done.
+/// How long after the merge of a kept snapshot has begun a request waits for its end. Policy: it is refused with
+/// LOADING.
+pub const MERGE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How often the node looks whether a snapshot has caught up.
 pub const CATCH_UP_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Invalidations that wait for one client. Policy: an invalidation of all keys replaces them.

@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX},
     server::Server,
+    snapshots::Merge,
 };
 
 /// The links of a node's region, if there are any.
@@ -84,7 +85,7 @@ impl Links {
     }
 
     fn start_with(server: &Arc<Server>, settings: &config::Gateway) -> anyhow::Result<Option<SocketAddr>> {
-        let (config, process) = (&server.config, Process(Arc::downgrade(server)));
+        let (config, process) = (&server.config, Process(Arc::downgrade(server), server.snapshots.merge.clone()));
         let (ends, address) = if server.cluster.is_enabled {
             let (region, peers) = (config.region.name.as_str(), server.regions.all());
             let (store, clock) = (server.store.clone(), server.clock.clone());
@@ -140,6 +141,11 @@ impl Links {
     /// wait for them. The links may be waiting for a stripe.
     pub fn was_complete(&self) -> bool {
         self.was_complete.load(Relaxed)
+    }
+
+    /// Returns whether a stream of another region arrives at this node.
+    pub fn has_contact(&self) -> bool {
+        self.with(Region::has_contact).unwrap_or(false)
     }
 
     /// Returns the state of all links.
@@ -249,7 +255,7 @@ pub(crate) fn refilling_options(server: &Server, most: Duration) -> RefillingOpt
 }
 
 /// This node, from the point of view of its gateway.
-struct Process(Weak<Server>);
+struct Process(Weak<Server>, Arc<Merge>);
 
 impl Host for Process {
     fn on_event(&self, event: GatewayEvent) {
@@ -260,6 +266,10 @@ impl Host for Process {
 
     fn covers(&self, time: Time) -> bool {
         self.0.upgrade().is_some_and(|server| server.mark.covers_or_moves(time))
+    }
+
+    fn withholds(&self) -> bool {
+        self.1.withholds()
     }
 
     fn deliver(&self, message: Message<'_>) {

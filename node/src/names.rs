@@ -79,6 +79,7 @@ pub const SNAPSHOT_TIMESTAMP_SECONDS: &str = "meridian_snapshot_timestamp_second
 pub const SNAPSHOT_LOADED_KEYS: &str = "meridian_snapshot_loaded_keys";
 pub const SNAPSHOT_OUTDATED: &str = "meridian_snapshot_outdated";
 pub const SNAPSHOTS_REFUSED: &str = "meridian_snapshots_refused";
+pub const SNAPSHOTS_KEPT: &str = "meridian_snapshots_kept";
 pub const TOMBSTONES: &str = "meridian_tombstones";
 pub const TOMBSTONE_BYTES: &str = "meridian_tombstone_bytes";
 /// By `max_bytes`, cumulative.

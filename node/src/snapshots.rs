@@ -1,7 +1,10 @@
 //! What clients and metrics know of this node's snapshots, and the requests for new ones. The daemon writes the files.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    },
     thread::Thread,
     time::Duration,
 };
@@ -10,7 +13,7 @@ use clock::Time;
 use node_cluster::Place;
 use tokio::sync::SetOnce;
 
-use crate::server::Server;
+use crate::{limits::MERGE_WAIT_MAX, server::Server};
 
 /// Why a snapshot has not caught up with other regions.
 pub const NOT_CAUGHT_UP: &str = "no other region has sent all its changes in time, from all its shards";
@@ -23,20 +26,75 @@ pub struct Snapshots {
     writer: OnceLock<Thread>,
     /// Ends a node of a cluster that must not serve what it has loaded.
     pub refusal: Arc<Refusal>,
+    /// What has to wait for the snapshots that this node keeps.
+    pub merge: Arc<Merge>,
+}
+
+/// How far the merge of kept snapshots has come, as links, replicas and clients have to know it.
+#[derive(Debug, Default)]
+pub struct Merge {
+    withholds: AtomicBool,
+    /// While the store is held: until when clients wait instead of being refused, in milliseconds of monotonic time.
+    /// Otherwise zero.
+    waits_until_ms: AtomicU64,
+}
+
+impl Merge {
+    /// Returns whether links have to carry nothing.
+    pub fn withholds(&self) -> bool {
+        self.withholds.load(SeqCst)
+    }
+
+    /// Sets that.
+    pub fn set_withholds(&self, withholds: bool) {
+        self.withholds.store(withholds, SeqCst);
+    }
+
+    /// Keeps the store from clients and replicas from `now` on, in monotonic time. Turns that have begun go on.
+    pub fn hold(&self, now: Duration) {
+        self.waits_until_ms.store((now + MERGE_WAIT_MAX).as_millis() as u64, SeqCst);
+    }
+
+    /// Ends the hold.
+    pub fn release(&self) {
+        self.waits_until_ms.store(0, SeqCst);
+    }
+
+    /// Returns until when clients wait, in monotonic time, if the store is held.
+    #[inline]
+    pub(crate) fn held(&self) -> Option<Duration> {
+        Some(self.waits_until_ms.load(SeqCst)).filter(|until| *until > 0).map(Duration::from_millis)
+    }
 }
 
 /// The decision that a running node has to start again without its snapshot.
 #[derive(Debug, Default)]
-pub struct Refusal(SetOnce<String>);
+pub struct Refusal(SetOnce<GivenUp>);
+
+/// What becomes of a snapshot that was loaded and is not served.
+#[derive(Debug)]
+pub enum GivenUp {
+    /// It is set aside, for this reason.
+    Refused(String),
+    /// It is merged when another region appears.
+    Kept,
+}
+
+impl GivenUp {
+    /// Returns the fate of a snapshot that has not caught up with other regions.
+    pub fn not_caught_up(is_final: bool) -> Self {
+        if is_final { Self::Kept } else { Self::Refused(NOT_CAUGHT_UP.to_owned()) }
+    }
+}
 
 impl Refusal {
-    /// Refuses the snapshot. The first reason counts.
-    pub fn refuse(&self, reason: String) {
-        _ = self.0.set(reason);
+    /// Refuses the snapshot. The first call counts.
+    pub fn refuse(&self, given_up: GivenUp) {
+        _ = self.0.set(given_up);
     }
 
-    /// Waits for a refusal, and returns its reason.
-    pub async fn wait(&self) -> &str {
+    /// Waits for a refusal.
+    pub async fn wait(&self) -> &GivenUp {
         self.0.wait().await
     }
 }
@@ -64,8 +122,10 @@ pub struct Status {
     pub changes: u64,
     /// How many keys were loaded at the start.
     pub keys_loaded: usize,
-    /// How many refused files the state directory had at the start.
+    /// How many refused files the state directory has, as far as this process knows.
     pub refused: usize,
+    /// How many files wait to be merged.
+    pub kept: usize,
     /// Whether the start has left an intact snapshot unused, before any map was asked.
     pub is_unfit: bool,
 }
@@ -107,6 +167,11 @@ impl Status {
 }
 
 impl Server {
+    /// Returns whether clients are served from the store, apart from a [merge](Merge).
+    pub fn serves_its_store(&self) -> bool {
+        self.ready.load(SeqCst) && !self.cluster.is_loaded()
+    }
+
     /// Checks whether this node can write a snapshot. Returns its place, in a cluster. Locks no stripe.
     ///
     /// # Errors

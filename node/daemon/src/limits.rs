@@ -7,6 +7,10 @@ use meridian_node::limits::{DRAIN_MAX, FILES_FOR_NODE, FILES_RESERVED};
 /// The pause between two looks at whether a scheduled snapshot is due.
 pub(crate) const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How many snapshots may wait for another region: one for each clean stop in that time. Policy: a further one is
+/// refused.
+pub(crate) const SNAPSHOTS_KEPT_MAX: usize = 16;
+
 /// How many blocks of a snapshot may wait for one loading thread. Policy: the file is read more slowly.
 pub(crate) const SNAPSHOT_BLOCKS_WAITING: usize = 16;
 

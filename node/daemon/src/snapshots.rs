@@ -2,9 +2,12 @@
 //!
 //! - `snapshot` is always complete. A new one is written to `snapshot.new`, synced, and renamed over it.
 //! - A file that cannot be loaded becomes `snapshot.refused.N`, with the first free number, and stays.
+//! - A final one that has not caught up with other regions becomes `snapshot.kept.N`, until it is merged.
 //! - `snapshot.unserved` is there from the loading of a final snapshot until clients are served, on a lone node.
 //! - A node of a cluster loads when its sequencer says so. If it stops meanwhile, it leaves `snapshot.unused`.
 //! - All checksums are checked before the store gets any key, so a damaged file leaves the store untouched.
+
+mod kept;
 
 use std::{
     fmt::Display,
@@ -20,12 +23,13 @@ use clock::{Now, State, limits::MARK_ABOVE_STAMPS};
 use meridian_node::{
     cluster::replication::Shared,
     server::Server,
-    snapshots::{NOT_CAUGHT_UP, Saved},
+    snapshots::{GivenUp, NOT_CAUGHT_UP, Saved},
 };
 use node_cluster::{ClusterMap, Warm};
 use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Unserved, Writer};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::kept::Kept;
 use crate::{
     limits::{SNAPSHOT_BLOCKS_WAITING, SNAPSHOT_CHECK_INTERVAL, SNAPSHOT_SYNC_BYTES},
     state::StateDir,
@@ -54,16 +58,11 @@ impl Found {
         let dir = state_dir.path().to_owned();
         // What a crash has left only takes space.
         _ = fs::remove_file(dir.join(NEW));
-        let open = || {
-            let file = File::open(dir.join(FILE))?;
-            let size = file.metadata()?.len();
-            Reader::open(BufReader::new(file), size)
-        };
-        let (reader, header) = match open().and_then(|(reader, _)| reader.verify()).and_then(|()| open()) {
+        let (reader, header) = match open_verified(&dir.join(FILE)) {
             Ok(opened) => opened,
             Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                let kept = set_aside(&dir, &error)?;
+                let kept = set_aside(&dir.join(FILE), &error)?;
                 let kept = kept.display();
                 tracing::error!(reason = %error, %kept, "the snapshot is refused: this node starts empty");
                 return Ok(None);
@@ -99,7 +98,7 @@ impl Found {
             Ok(Ok(())) => self.announce(server, began),
             Ok(Err(reason)) => tracing::warn!(%reason, "the snapshot is not loaded: this node starts empty"),
             Err(error) => {
-                server.snapshots.refusal.refuse(error.to_string());
+                server.snapshots.refusal.refuse(GivenUp::Refused(error.to_string()));
                 return false;
             }
         }
@@ -113,7 +112,7 @@ impl Found {
     pub(crate) fn load(mut self, server: &Server, state_dir: &mut StateDir) -> anyhow::Result<Loaded> {
         let began = server.clock.now();
         if let Err(error) = self.load_parts(server) {
-            let kept = set_aside(&self.dir, &error)?;
+            let kept = set_aside(&self.dir.join(FILE), &error)?;
             bail!("the snapshot is refused, and is kept as {}: {error}. The next start is empty", kept.display());
         }
         // From here on the snapshot is not the last state. A client can be faster than the first round of housekeeping.
@@ -125,6 +124,7 @@ impl Found {
             dir,
             needs_catch_up: header.needs_catch_up(&start),
             is_served_alone: header.is_served_alone(&start),
+            is_final: header.is_final(&start),
         })
     }
 
@@ -168,13 +168,14 @@ pub(crate) struct Loaded {
     dir: PathBuf,
     needs_catch_up: bool,
     is_served_alone: bool,
+    is_final: bool,
 }
 
 /// What a node does with the snapshot that it has loaded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fate {
     Served,
-    /// The file is set aside, and the store must not be used.
+    /// The file is kept or set aside, and the store must not be used.
     Refused,
     /// The node stops, and the next start finds the snapshot as this one did.
     Interrupted,
@@ -196,13 +197,24 @@ impl Loaded {
             } else if self.is_served_alone {
                 tracing::warn!(reason = NOT_CAUGHT_UP, "the snapshot is served, although it may be outdated");
             } else {
-                refuse(&self.dir, NOT_CAUGHT_UP)?;
+                give_up(&self.dir, &GivenUp::not_caught_up(self.is_final))?;
                 return Ok(Fate::Refused);
             }
         }
         remove_note(&self.dir).with_context(|| format!("cannot remove {UNSERVED} in {}", self.dir.display()))?;
         Ok(Fate::Served)
     }
+}
+
+/// Opens a snapshot after all its checksums were checked.
+fn open_verified(path: &Path) -> Result<(Reader<BufReader<File>>, Header), ReadError> {
+    let open = || {
+        let file = File::open(path)?;
+        let size = file.metadata()?.len();
+        Reader::open(BufReader::new(file), size)
+    };
+    open()?.0.verify()?;
+    open()
 }
 
 /// Returns the note of the last process in a directory, if it has left one.
@@ -217,12 +229,13 @@ fn remove_note(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Sets aside a snapshot that was loaded and must not be served.
+/// Keeps or sets aside a snapshot that was loaded and must not be served.
 ///
 /// # Errors
 /// If the file cannot be renamed.
-pub(crate) fn refuse(dir: &Path, reason: &str) -> anyhow::Result<()> {
-    let kept = set_aside(dir, &reason)?;
+pub(crate) fn give_up(dir: &Path, given_up: &GivenUp) -> anyhow::Result<()> {
+    let GivenUp::Refused(reason) = given_up else { return kept::keep(dir) };
+    let kept = set_aside(&dir.join(FILE), reason)?;
     let kept = kept.display();
     tracing::warn!(reason, %kept, "the snapshot is refused: this node starts empty");
     Ok(())
@@ -240,11 +253,11 @@ pub(crate) fn count_refused(dir: &Path) -> usize {
 }
 
 /// Renames a file that cannot be loaded, so that no later snapshot replaces it. Returns its new path.
-fn set_aside(dir: &Path, reason: &dyn Display) -> anyhow::Result<PathBuf> {
-    let mut names = (1_u32..).map(|number| dir.join(format!("{REFUSED}{number}")));
+fn set_aside(file: &Path, reason: &dyn Display) -> anyhow::Result<PathBuf> {
+    let mut names = (1_u32..).map(|number| file.with_file_name(format!("{REFUSED}{number}")));
     let kept = names.find(|path| path.symlink_metadata().is_err()).context("no name is free")?;
-    fs::rename(dir.join(FILE), &kept)
-        .with_context(|| format!("the snapshot in {} is refused, and cannot be renamed: {reason}", dir.display()))?;
+    fs::rename(file, &kept)
+        .with_context(|| format!("the snapshot {} is refused, and cannot be renamed: {reason}", file.display()))?;
     Ok(kept)
 }
 

@@ -5,7 +5,8 @@
 //! [`Reader`] checks the file, and each [`Loader`] applies a part of it as a replica would.
 //!
 //! A snapshot is an old copy, and any of its keys may have been deleted since. The [`Header`] decides whether a node
-//! may load it. A snapshot also says what its node had seen, so its primary or other regions send only the rest.
+//! may load it. A snapshot also says what its node had seen, so its primary or other regions send only the rest. If no
+//! other region is there, the node [keeps](KeptStep) it for later.
 //!
 //! # The file
 //! ```text
@@ -23,6 +24,7 @@
 
 mod block;
 mod header;
+mod kept;
 mod read;
 mod schedule;
 mod write;
@@ -30,6 +32,7 @@ mod write;
 pub use self::{
     block::{PARTS, seal},
     header::{Header, Start, Unfit, Unserved},
+    kept::KeptStep,
     read::{Block, Loader, ReadError, Reader},
     schedule::Schedule,
     write::{WriteError, Writer},

@@ -7,6 +7,7 @@ use geo_link_core::{
     limits::FRAME_BYTES_MAX,
     stream::{Malformed, Unpacker},
 };
+use node_protocol::slot::SlotSet;
 use node_store::{Changes, FeedItem, HeapFull, Intake, Seen, Store};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -74,6 +75,7 @@ pub struct Block {
 pub struct Loader {
     unpacker: Unpacker,
     intake: Intake,
+    takes_fills: bool,
 }
 
 impl<R: Read> Reader<R> {
@@ -123,8 +125,15 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// [`ReadError`].
-    pub fn load(mut self, store: &Store, now: Now) -> Result<(), ReadError> {
-        let mut loaders = Loader::all();
+    pub fn load(self, store: &Store, now: Now) -> Result<(), ReadError> {
+        self.apply(Loader::all(), store, now)
+    }
+
+    /// Applies all parts on this thread, with these loaders.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn apply(mut self, mut loaders: Vec<Loader>, store: &Store, now: Now) -> Result<(), ReadError> {
         while let Some(block) = self.next_block()? {
             loaders[block.part()].apply(&block, store, now)?;
         }
@@ -178,7 +187,15 @@ impl Loader {
     /// Returns a loader for each part, in the order of their numbers.
     pub fn all() -> Vec<Self> {
         let intake = |part| Intake::of_slots([slots_of(part)].into_iter().collect());
-        (0..PARTS).map(|part| Self { unpacker: Unpacker::new(), intake: intake(part) }).collect()
+        (0..PARTS).map(|part| Self { unpacker: Unpacker::new(), intake: intake(part), takes_fills: true }).collect()
+    }
+
+    /// As [`all`](Self::all), to merge a kept snapshot into the store of a primary, in the slots that it owns. Fills
+    /// are left out: their keys may have been deleted here meanwhile.
+    pub fn merging(store: &Store) -> Vec<Self> {
+        let owned = store.owned().map_or_else(SlotSet::all, |owned| SlotSet::clone(&owned));
+        let intake = |part| Intake::of_kept(owned.ranges_in(&slots_of(part)).collect());
+        (0..PARTS).map(|part| Self { unpacker: Unpacker::new(), intake: intake(part), takes_fills: false }).collect()
     }
 
     /// Applies the next block of its part. The store evicts if it runs out of memory.
@@ -193,7 +210,10 @@ impl Loader {
             self.intake.take_change(store, change, &seen, now).map_err(|HeapFull| ReadError::HeapFull)
         };
         for item in batch.items() {
-            changes.add(store, item.map_err(|error| malformed(error.into()))?, &mut take)?;
+            let item = item.map_err(|error| malformed(error.into()))?;
+            if self.takes_fills || !matches!(item, FeedItem::Fill { .. } | FeedItem::Bid { .. }) {
+                changes.add(store, item, &mut take)?;
+            }
         }
         changes.end(store, take)?;
         drop(changes);

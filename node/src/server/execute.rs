@@ -382,7 +382,9 @@ impl Worker {
         let refused = || Admission::No(Failure::text("LOADING Redis is loading the dataset in memory"));
         let (cluster, of_data) = (&self.server.cluster, [Flags::READONLY, Flags::WRITE, Flags::NO_MANDATORY_KEYS]);
         let needs_data = !command.keys.is_empty() || of_data.into_iter().any(|flag| flags.contains(flag));
-        if session.proxied.is_some() {
+        if let Some(until) = self.server.snapshots.merge.held().filter(|_| needs_data) {
+            Some(if now < until { delayed(session, Reason::Data) } else { refused() })
+        } else if session.proxied.is_some() {
             // A client of the proxy does not read this node's data here.
             None
         } else if cluster.lacks_data() {

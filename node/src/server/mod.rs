@@ -292,6 +292,9 @@ impl Server {
             return Err(format!("the state directory cannot be written: {}", failure.reason));
         }
         self.cluster.readiness(now.monotonic)?;
+        if self.snapshots.merge.held().is_some() {
+            return Err("this node merges a snapshot, and waits for what that lacks".to_owned());
+        }
         self.links.readiness(self, now.monotonic)
     }
 }

@@ -69,7 +69,7 @@ impl<'w> Routed<'w> {
         // This comes first: from here on other threads wait for this turn.
         let turn = worker.server.turns.begin(worker.index);
         let routing = cluster.routing();
-        let loading = cluster.lacks_data() || cluster.is_behind();
+        let loading = cluster.lacks_data() || cluster.is_behind() || worker.server.snapshots.merge.held().is_some();
         Self {
             cluster,
             store: &worker.server.store,

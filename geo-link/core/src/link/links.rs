@@ -116,6 +116,17 @@ impl<E> Links<E> {
         self.wishes_changed = true;
     }
 
+    /// Sets whether streams are told to wait, because the store has yet to merge a snapshot.
+    pub const fn set_withheld(&mut self, is_withheld: bool) {
+        self.wishes_changed |= self.refill.is_withheld != is_withheld;
+        self.refill.is_withheld = is_withheld;
+    }
+
+    /// Returns whether a stream of another region is connected.
+    pub fn has_contact(&self) -> bool {
+        !self.streams.is_empty()
+    }
+
     /// Returns whether the store has everything that the other regions had when its incarnation began. Without peers
     /// that is the case at once.
     pub const fn is_complete(&self) -> bool {
@@ -408,6 +419,21 @@ mod tests {
         assert_eq!((links.is_complete(), events(&mut links)), (true, vec![LinksEvent::Complete]));
         links.watermark(&store, one);
         assert_eq!(events(&mut links), []);
+    }
+
+    #[test]
+    fn streams_wait_while_the_store_has_a_snapshot_to_merge() {
+        let store = store();
+        let mut links = links(&store);
+        links.set_withheld(true);
+        assert!(!links.has_contact());
+        let (id, wish, _) = admit(&mut links, &store, &hello(2, 1, 1), "stream");
+        assert_eq!((wish, links.has_contact()), (Wish::Later, true));
+        assert_eq!((links.wish(&store, id), links.poll_wish(&store, id, now(DEAF_AFTER))), (Wish::Later, None));
+        events(&mut links);
+        links.set_withheld(false);
+        assert_eq!(events(&mut links), [LinksEvent::WishesChanged]);
+        assert_eq!(links.poll_wish(&store, id, now(DEAF_AFTER)), Some(Wish::Clone));
     }
 
     #[test]

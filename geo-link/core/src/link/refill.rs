@@ -109,6 +109,8 @@ pub(crate) struct Refill {
     awaits_all: bool,
     /// Whether some region has sent all that it had of the wanted slots.
     has_source: bool,
+    /// Whether all streams have to wait, because the store is about to get data from elsewhere.
+    pub(crate) is_withheld: bool,
     is_complete: bool,
 }
 
@@ -200,6 +202,7 @@ impl Refill {
             owed: Owed::default(),
             awaits_all: false,
             has_source: false,
+            is_withheld: false,
             is_complete: peers == 0,
         }
     }
@@ -443,6 +446,7 @@ impl Refill {
 
     fn wish_now(&self, id: LinkId) -> Wish {
         match self.stage {
+            _ if self.is_withheld => Wish::Later,
             Stage::Empty => Wish::Later,
             Stage::Cloning(chosen) if chosen != id.region() => Wish::Later,
             // This holds for all streams of the region, since slots may move between their senders.

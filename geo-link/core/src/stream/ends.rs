@@ -60,6 +60,9 @@ pub enum StreamEnd {
     /// This node drops slots.
     #[error("slots are being dropped on this node")]
     Dropped,
+    /// This node merges a snapshot.
+    #[error("this node merges a snapshot")]
+    Merging,
     /// Everything was sent that the stream was for.
     #[error("everything was sent")]
     Done,
@@ -68,7 +71,7 @@ pub enum StreamEnd {
 impl StreamEnd {
     /// Returns whether this end closes the connection in order. It then gives the peer time to read the last message.
     pub const fn is_in_order(&self) -> bool {
-        matches!(self, Self::Shutdown | Self::Closed(_) | Self::Moved | Self::Dropped | Self::Done)
+        matches!(self, Self::Shutdown | Self::Closed(_) | Self::Moved | Self::Dropped | Self::Merging | Self::Done)
     }
 }
 

@@ -74,7 +74,7 @@ pub enum Phase {
     Dialling,
     /// Connected; the peer has not answered the greeting yet.
     Greeting,
-    /// The peer wants nothing yet.
+    /// The peer wants nothing yet, or this end [withholds](Sender::set_withheld) it.
     Waiting,
     /// Items are sent.
     Streaming,
@@ -131,6 +131,9 @@ pub struct Sender {
     round: u32,
     /// Another welcome was requested.
     has_asked: bool,
+    is_withheld: bool,
+    /// What the peer wants, while that is withheld.
+    withheld: Option<Want>,
     deaf: BTreeSet<RegionId>,
     peer_frame_bytes_max: usize,
     body: BodyWriter,
@@ -201,6 +204,8 @@ impl Sender {
             peer: None,
             round: 0,
             has_asked: false,
+            is_withheld: false,
+            withheld: None,
             deaf: BTreeSet::new(),
             peer_frame_bytes_max: FRAME_BYTES_MAX,
             body: BodyWriter::new(),
@@ -331,6 +336,15 @@ impl Sender {
     /// Sets how long both ends may be silent until the first watermark, for a sender that forwards another stream.
     pub(crate) fn set_patience(&mut self, patience: Duration) {
         self.silence.set_patience(patience);
+    }
+
+    /// Sets whether further welcomes are answered as if the peer wanted nothing yet. The connection stays up, but the
+    /// peer gets no watermark, and so cannot take the store for complete. Afterwards the last welcome is answered.
+    pub fn set_withheld(&mut self, is_withheld: bool, now: Now) {
+        self.is_withheld = is_withheld;
+        if !is_withheld && let Some(want) = self.withheld.take() {
+            self.answer(now, want);
+        }
     }
 
     /// Sets the slots that the next greeting claims.
@@ -712,6 +726,12 @@ impl Sender {
             self.peer_frame_bytes_max = frame_bytes_max;
             self.events.push_back(SenderEvent::Greeted { origin, birth });
         }
+        self.answer(now, want);
+    }
+
+    fn answer(&mut self, now: Now, want: Want) {
+        let (want, withheld) = if self.is_withheld { (Want::Later, Some(want)) } else { (want, None) };
+        self.withheld = withheld;
         let phase = if matches!(want, Want::Later) { Phase::Waiting } else { Phase::Streaming };
         self.enter(phase, now.monotonic);
         self.schedule = Schedule::new(&self.options, now.monotonic);
@@ -795,7 +815,7 @@ impl Sender {
         self.in_flight_bytes = 0;
         self.row = None;
         self.is_held = false;
-        self.has_asked = false;
+        (self.has_asked, self.withheld) = (false, None);
         self.deaf.clear();
         self.greetings.clear();
         (self.parcel, self.parcel_behind) = (None, None);

@@ -253,6 +253,20 @@ fn connection_after_a_stall_is_patient_until_a_watermark_has_arrived() {
 }
 
 #[test]
+fn withheld_sender_stays_connected_and_answers_the_welcome_afterwards() {
+    let (mut sender, later) = (sender(), START.after(100 * MS));
+    let is_wanted = |sender: &mut Sender| drain_events(sender).iter().any(|it| matches!(it, SenderEvent::Wanted(_)));
+    sender.set_withheld(true, START);
+    connect(&mut sender, START);
+    welcome(&mut sender, START, Want::Resume(SeenTable::new(SlotRange::ALL)));
+    sender.poll_transmit(START, &mut Vec::new());
+    sender.handle_timeout(later);
+    assert!(sent(&mut sender, later).is_some() && !is_wanted(&mut sender) && !sender.poll_items(later));
+    sender.set_withheld(false, later);
+    assert!(is_wanted(&mut sender) && sender.poll_items(later));
+}
+
+#[test]
 fn feed_that_searches_for_long_keeps_its_connection_alive() {
     let mut sender = streaming(START);
     let sends = [500, 1_000, 1_500, 2_000].map(|ms| {

@@ -77,6 +77,11 @@ impl Progress {
         matches!(self.warm, Some((_, Stage::CatchingUp { .. })))
     }
 
+    /// Returns whether that snapshot has the last state of its shard. It is kept then, if it does not catch up.
+    pub const fn catches_up_from_final(&self) -> bool {
+        matches!(self.warm, Some((_, Stage::CatchingUp { is_final: true, .. })))
+    }
+
     /// Ends that wait. Returns whether the node serves from here on. If not, its store must not be used.
     pub fn end_catch_up(&mut self, has_caught_up: bool) -> bool {
         let Some((warm, Stage::CatchingUp { incarnation, is_final })) = &self.warm else { return true };

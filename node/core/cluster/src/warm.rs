@@ -15,7 +15,7 @@
 //! # Other regions
 //! Other regions may have deleted keys meanwhile. So a primary first [catches up](Progress::is_catching_up) with them.
 //! Until then it takes no lease and feeds no node. If that fails, the process starts again without the snapshot, and
-//! so the map records the break.
+//! so the map records the break. It keeps the snapshot of a clean stop, and merges it when another region appears.
 
 use clock::{Incarnation, Time};
 use node_protocol::slot::SlotSet;

@@ -153,6 +153,7 @@ fn publish_snapshots(server: &Server) {
     gauge!(names::SNAPSHOT_LOADED_KEYS).set(status.keys_loaded as f64);
     gauge!(names::SNAPSHOT_OUTDATED).set(u8::from(status.is_unfit || server.cluster.has_dropped_snapshot()));
     gauge!(names::SNAPSHOTS_REFUSED).set(status.refused as f64);
+    gauge!(names::SNAPSHOTS_KEPT).set(status.kept as f64);
 }
 
 /// Updates the gauges that every process has.
@@ -172,7 +173,8 @@ fn describe() {
     describe_gauge!(names::SNAPSHOT_DURATION_SECONDS, "how long the last snapshot took");
     describe_gauge!(names::SNAPSHOT_LOADED_KEYS, "keys that were loaded from a snapshot at the start");
     describe_gauge!(names::SNAPSHOT_OUTDATED, "1 if the start found an intact snapshot whose keys cannot be served");
-    describe_gauge!(names::SNAPSHOTS_REFUSED, "refused snapshots in the state directory at the start");
+    describe_gauge!(names::SNAPSHOTS_REFUSED, "refused snapshots in the state directory");
+    describe_gauge!(names::SNAPSHOTS_KEPT, "snapshots that are merged when another region appears");
     describe_gauge!(names::BUILD_INFO, "1, with the version as a label");
     describe_gauge!(
         names::CERTIFICATE_END_TIMESTAMP_SECONDS,

@@ -42,7 +42,7 @@ use crate::{
     cluster::start,
     housekeeping::Housekeeping,
     limits::ACCEPT_QUEUE,
-    snapshots::{self, Fate, Found},
+    snapshots::{self, Fate, Found, Kept},
     state::StateDir,
 };
 
@@ -126,6 +126,7 @@ impl Node {
         server.mark.kept_by(housekeeping.thread().clone());
         server.users.kept_by(housekeeping.thread().clone());
         let (queues, workers) = start_workers(&server, workers)?;
+        let kept = path.as_deref().and_then(|dir| Kept::find(&server, dir));
         addresses.gateway = Links::start(&server)?;
         let cluster = membership
             .zip(path.as_ref())
@@ -135,9 +136,20 @@ impl Node {
             // The loaded keys must not count as what an empty process holds.
             memory::note_start();
         }
-        let (acceptor, snapshots) = (None, None);
-        let mut node =
-            Self { server, addresses, acceptor, workers, housekeeping, sweeper, snapshots, disk, cluster, admin };
+        let (acceptor, snapshots, merge) = (None, None, kept.map(|kept| start_merge(&server, kept)).transpose()?);
+        let mut node = Self {
+            server,
+            addresses,
+            acceptor,
+            workers,
+            housekeeping,
+            sweeper,
+            snapshots,
+            merge,
+            disk,
+            cluster,
+            admin,
+        };
         let fate = loaded.map_or(Ok(Fate::Served), |loaded| loaded.catch_up(&node.server, interrupted))?;
         if fate != Fate::Served {
             let config = node.server.config.clone();
@@ -267,6 +279,13 @@ fn start_snapshots(server: &Arc<Server>, dir: std::path::PathBuf) -> anyhow::Res
     let thread = spawn("snapshots", move || snapshots::run(&shared, &dir))?;
     server.snapshots.written_by(thread.thread().clone());
     Ok(thread)
+}
+
+fn start_merge(server: &Arc<Server>, kept: Kept) -> anyhow::Result<JoinHandle<()>> {
+    let server = server.clone();
+    spawn("merge", move || {
+        or_stop(&server, "merge", kept.run(&server).map_err(|error| io::Error::other(format!("{error:#}"))));
+    })
 }
 
 /// Creates an empty store. That of a lone node begins its `incarnation` at once, unless it `loads` a snapshot first.

@@ -2,8 +2,8 @@
 //!
 //! # Threads
 //! N workers with the connections of clients, one for long scripts, one acceptor, one admin server, two for
-//! housekeeping, one for snapshots, one gateway with all links. Each ends when `stopping` is cancelled, and each is
-//! joined.
+//! housekeeping, one for snapshots and one for kept ones, one gateway with all links. Each ends when `stopping` is
+//! cancelled, and each is joined.
 //!
 //! # Shutdown order
 //! 1. `ending` is cancelled: /health/ready returns 503. A primary hands over to a replica while clients are still
@@ -31,7 +31,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use config::{NodeConfig, Report};
-use meridian_node::{limits::FAREWELL, links::Links, process, server::Server};
+use meridian_node::{limits::FAREWELL, links::Links, process, server::Server, snapshots::GivenUp};
 use node_protocol::slot::SlotSet;
 use tokio::{
     runtime::Builder,
@@ -60,6 +60,7 @@ pub struct Node {
     housekeeping: JoinHandle<()>,
     sweeper: JoinHandle<()>,
     snapshots: Option<JoinHandle<()>>,
+    merge: Option<JoinHandle<()>>,
     disk: Option<Arc<Disk>>,
     cluster: Option<start::Running>,
     admin: Option<(JoinHandle<()>, CancellationToken)>,
@@ -145,7 +146,7 @@ async fn serve(
                 reloading.reload(loaded);
             }
             _ = renewals.tick(), if opened.is_some() => opened.iter_mut().for_each(Certificates::look),
-            reason = server.snapshots.refusal.wait() => return give_up_snapshot(node, reason).await,
+            given_up = server.snapshots.refusal.wait() => return give_up_snapshot(node, given_up).await,
             signal = signals.next() => break signal,
             () = interrupted.cancelled() => break "a signal during the start",
             () = server.ending.cancelled() => break "a client has sent SHUTDOWN",
@@ -169,9 +170,9 @@ async fn serve(
 }
 
 /// Stops a node of a cluster that must not serve its snapshot. Returns the configuration for its next start.
-async fn give_up_snapshot(node: Node, reason: &str) -> anyhow::Result<Option<NodeConfig>> {
+async fn give_up_snapshot(node: Node, given_up: &GivenUp) -> anyhow::Result<Option<NodeConfig>> {
     let server = node.server.clone();
-    snapshots::refuse(server.config.node.dir.as_ref().context("a snapshot has a directory")?, reason)?;
+    snapshots::give_up(server.config.node.dir.as_ref().context("a snapshot has a directory")?, given_up)?;
     ensure!(stop_in_time(node).await?, "the node cannot start again");
     // The next store needs the memory, whatever still refers to this one.
     server.store.clear_slots(&SlotSet::all());
@@ -296,6 +297,10 @@ impl Node {
         self.server.stopping.cancel();
         self.acceptor.into_iter().for_each(join);
         self.server.clients.close_all();
+        if let Some(merge) = self.merge {
+            merge.thread().unpark();
+            join(merge);
+        }
         // It might start the links again.
         self.sweeper.thread().unpark();
         join(self.sweeper);

@@ -79,6 +79,11 @@ impl Shared {
         self.clock.now()
     }
 
+    /// Returns whether the store has keys of a kept snapshot that no other node may serve yet.
+    fn is_merging(&self) -> bool {
+        self.links.as_ref().is_some_and(|links| links.merge.held().is_some())
+    }
+
     /// Returns where the acknowledgements of a target are recorded.
     fn followers_with(&self, target: &Target) -> Option<&Followers> {
         target.among(&self.followers, &self.movers)
@@ -263,7 +268,7 @@ impl Replication {
         let Some(has_caught_up) = links.poll_catch_up(wait, self.shared.now()) else { return };
         self.catching_up = None;
         if !self.shared.progress.lock().end_catch_up(has_caught_up) {
-            return links.refuse_snapshot();
+            return links.refuse_snapshot(self.shared.progress.lock().catches_up_from_final());
         }
         if has_caught_up {
             tracing::info!("the snapshot has caught up");

@@ -142,6 +142,7 @@ impl Dialler for Feeding<'_> {
             Disconnect::End(StreamEnd::Dropped) => {
                 tracing::debug!(%address, "slots were dropped: the feed starts again")
             }
+            Disconnect::End(StreamEnd::Merging) => tracing::debug!(%address, "the feed waits for a merge"),
             // A node that restarts is away for a moment, so only the first failure is logged as information.
             lost if self.is_repeated => tracing::debug!(error = %lost, %address, "still not connected"),
             lost => tracing::info!(error = %lost, %address, purpose = super::purpose_name(purpose), "not connected"),
@@ -172,6 +173,11 @@ impl Source for Feeding<'_> {
         if self.outflow.is_ended_by(self.shared.drops.now()) {
             return Err(StreamEnd::Dropped);
         }
+        let is_merging = self.shared.is_merging();
+        if is_merging && sender.phase() == Phase::Streaming {
+            return Err(StreamEnd::Merging);
+        }
+        sender.set_withheld(is_merging, now);
         self.note_acknowledged(sender, now)?;
         let wanted = self.waiting().wanted();
         if wanted > self.hurried {

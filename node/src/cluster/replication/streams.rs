@@ -29,7 +29,7 @@ use crate::{
     limits::{CATCH_UP_CONTACT_MAX, CATCH_UP_MAX, STREAMS_IN_MAX},
     links::{self, refilling_options},
     server::Server,
-    snapshots::{NOT_CAUGHT_UP, Refusal},
+    snapshots::{GivenUp, Merge, Refusal},
 };
 
 /// See the head of this file.
@@ -41,13 +41,15 @@ pub struct Links {
     /// How long a snapshot may take to catch up.
     catch_up: RefillingOptions,
     refusal: Arc<Refusal>,
+    pub(super) merge: Arc<Merge>,
 }
 
 impl Links {
     /// Creates the links from the ends of the streams and the gateways that lead to other regions.
     pub fn new(server: &Server, streams: Arc<Streams>, gateways: Arc<Gateways>) -> Self {
         let catch_up = RefillingOptions { contact: CATCH_UP_CONTACT_MAX, ..refilling_options(server, CATCH_UP_MAX) };
-        Self { streams, gateways, arriving: Arc::default(), catch_up, refusal: server.snapshots.refusal.clone() }
+        let (refusal, merge) = (server.snapshots.refusal.clone(), server.snapshots.merge.clone());
+        Self { streams, gateways, arriving: Arc::default(), catch_up, refusal, merge }
     }
 
     /// Returns whether a snapshot has caught up with other regions, once the `wait` for that is over.
@@ -59,8 +61,8 @@ impl Links {
     }
 
     /// Makes the node start again without the snapshot, which has not caught up.
-    pub(super) fn refuse_snapshot(&self) {
-        self.refusal.refuse(NOT_CAUGHT_UP.to_owned());
+    pub(super) fn refuse_snapshot(&self, is_final: bool) {
+        self.refusal.refuse(GivenUp::not_caught_up(is_final));
     }
 
     /// Starts the streams to all other regions, after the store has begun its incarnation as a primary. They end with

@@ -111,9 +111,9 @@ fn linked_region_serves_its_snapshots_only_after_they_have_caught_up() {
         let node = &lab.regions[0].nodes[waiting];
         let found: Vec<Option<u8>> = until("the primary serves", || node.run(&all).map(Some))?;
         // On a slow machine the wait may end before the link is up.
-        let is_refused = node.state_dir().join("snapshot.refused.1").exists();
-        ensure!(found[0].is_none() && (is_refused || found[1..] == [Some(1); 2]), "{found:?}");
-        second(lab).until_result(&all, &[None, Some(1), found[2]])
+        let is_kept = has_logged(node, "the snapshot is kept")?;
+        ensure!(found[0].is_none() && (is_kept || found[1..] == [Some(1); 2]), "{found:?}");
+        second(lab).until_result(&all, &[None, Some(1), Some(1)])
     });
 }
 
@@ -128,7 +128,7 @@ fn region_that_is_cut_off_starts_again_without_its_snapshots() {
         let waiting = restart_cut_off(lab)?;
         let region = &mut lab.regions[0];
         let found = until("the region serves", || has(primary(region)?, "{1}deleted").map(Some))?;
-        ensure!(!found && region.nodes[waiting].metric("meridian_snapshots_refused")? == 1.0, "the snapshot is served");
+        ensure!(!found && region.nodes[waiting].metric("meridian_snapshots_kept")? == 1.0, "the snapshot is served");
         let replica = &mut region.nodes[1 - waiting];
         for _ in 0..2 {
             let keys = until("the replica serves", || replica.run::<u64>(&["DBSIZE"]).map(Some))?;

@@ -6,10 +6,10 @@ use anyhow::{Result, ensure};
 use clock::{Incarnation, Now, Origin, RegionId, State, Time};
 use meridian_tests::Seed;
 use node_cluster::{Id, NodeId};
-use node_store::{Store, StoreOptions};
+use node_store::{Feed, Intake, Polled, Scope, Seen, Store, StoreOptions};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
-use snapshot::{Header, ReadError, Reader, Start, Unfit, Writer};
+use snapshot::{Header, KeptStep, Loader, ReadError, Reader, Start, Unfit, Writer};
 
 const NOW: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(100) };
 const KEYS: u32 = 4_000;
@@ -115,6 +115,52 @@ fn only_a_lone_node_of_the_same_region_loads_a_snapshot() {
     assert!(header.is_final(&next), "the process before has served no client");
     assert!(!header.is_final(&Start { state: next.state.next_incarnation(), ..next }), "an older version has run");
     assert!(!Header { stop: Some(Time::ZERO), ..header }.is_final(&next), "the note is about another file");
+}
+
+#[test]
+fn kept_snapshot_merges_under_later_changes_and_reaches_a_region_that_lacks_it() -> Result<()> {
+    let seed = Seed::choose()?;
+    seed.announce("snapshots");
+    let (mut random, mut model) = (Pcg64Mcg::seed_from_u64(seed.0), Model::new());
+    let (own, other) = (RegionId::MIN, RegionId::new(2).unwrap());
+    let linked = |region, peer, incarnation, start| {
+        let origin = Origin::new(region, Incarnation::new(incarnation));
+        Store::new(&StoreOptions { origin, start, peers: vec![peer], stripes: 2, log_records: 16, hash_seed: 7 })
+    };
+    let send = |from: &Store, to: &Store| {
+        let mut feed = Feed::resume(from, Scope::Region(own), to.origin(), to.seen_table(NOW));
+        let (mut intake, seen) = (Intake::of_region(None), Seen::new());
+        while feed.poll(from, NOW, 1 << 16, |item| intake.take(to, item, &seen, NOW).map_or(0, |()| 1)) == Polled::More
+        {
+        }
+    };
+    let (former, abroad) = (linked(own, other, 1, Time::ZERO), linked(other, own, 1, Time::ZERO));
+    (0..KEYS).for_each(|_| change(&former, &mut model, &mut random));
+    send(&former, &abroad);
+    (0..KEYS).for_each(|_| change(&former, &mut model, &mut random));
+    let file = Writer::write_all(&former, &Header::of(&former, NOW.wall, None, None), NOW)?;
+
+    let live = linked(own, other, 2, NOW.wall.after(Duration::from_secs(1)));
+    (0..KEYS / 2).for_each(|_| change(&live, &mut model, &mut random));
+    let steps = [false, true].map(|has_contact| KeptStep::of(&live, has_contact, false, NOW));
+    ensure!(steps == [KeptStep::Wait, KeptStep::Merge], "{steps:?}");
+    // A process that ends before it has removed the file may merge it again.
+    for _ in 0..2 {
+        Reader::open(&file[..], file.len() as u64)?.0.apply(Loader::merging(&live), &live, NOW)?;
+    }
+    send(&live, &abroad);
+    for store in [&live, &abroad] {
+        for key in (0..KEYS).map(|number| number.to_string()) {
+            let at = store.address(key.as_bytes());
+            let mut stripe = store.lock(store.stripe_of(at.slot));
+            let value = stripe.read(at, key.as_bytes(), NOW.wall).map(|found| found.value.to_vec());
+            ensure!(value.as_ref() == model.get(&key), "key {key} differs at {}", store.origin());
+        }
+    }
+    abroad.follow(Origin::new(other, Incarnation::new(2)), NOW.wall);
+    let steps = [true, false].map(|is_loaded| KeptStep::of(&abroad, false, is_loaded, NOW));
+    ensure!(steps == [KeptStep::Wait, KeptStep::GiveUp], "a replica that has seen another region: {steps:?}");
+    Ok(())
 }
 
 /// Writes or deletes a random key.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod file;
+mod order;
 
 use std::{fs, os::unix::fs::symlink};
 
@@ -181,7 +182,7 @@ fn schedule_does_not_replace_a_snapshot_that_has_not_caught_up() {
         let written = fs::read(dir.join("snapshot"))?;
         // The node waits for longer than the interval.
         first(lab).restart()?;
-        ensure!(fs::read(dir.join("snapshot.refused.1"))? == written, "the snapshot of the stop is lost");
+        ensure!(fs::read(dir.join("snapshot.kept.1"))? == written, "the snapshot of the stop is lost");
         Ok(())
     });
 }
@@ -197,7 +198,7 @@ fn node_that_is_cut_off_serves_its_snapshot_only_if_that_is_accepted() {
             stop_and_start(first(lab))?;
             let is_accepted = flags.contains(&ACCEPT_LOSS);
             ensure!(has(first(lab), "{1}deleted")? == is_accepted, "the snapshot is used wrongly with {flags:?}");
-            ensure!(first(lab).state_dir().join("snapshot.refused.1").exists() != is_accepted, "the file is lost");
+            ensure!(first(lab).state_dir().join("snapshot.kept.1").exists() != is_accepted, "the file is lost");
             run(first(lab), "SET {1}new 1")?;
             lab.wan.heal()?;
             let all = ["MGET", "{1}deleted", "{1}kept", "{1}new"];

@@ -75,6 +75,8 @@ pub struct Intake {
     has_taken: bool,
     /// Whether every value counts as asked for.
     is_repair: bool,
+    /// Whether no other region has been sent anything yet, so that none takes these records for seen.
+    is_unsent: bool,
     /// The checksum of the source's rules for key prefixes, once it has sent anything.
     prefixes: Option<u64>,
     tally: OutcomeCounts,
@@ -106,6 +108,11 @@ impl Intake {
     /// all unlisted origins, so its watermark is ignored.
     pub fn of_returned(slots: SlotSet) -> Self {
         Self { source: Source::Replica, ..Self::of_slots(slots) }
+    }
+
+    /// Creates an intake for a snapshot of a former incarnation, which a primary merges before it feeds any region.
+    pub fn of_kept(slots: SlotSet) -> Self {
+        Self { is_unsent: true, ..Self::of_returned(slots) }
     }
 
     /// Creates an intake for a primary that began its incarnation by this restamping. Replaced records give way to
@@ -480,7 +487,7 @@ impl Intake {
         }
         let reveals_gap = match (self.source, outcome) {
             // The regions may have forgotten its incarnation.
-            (Source::Replica, Outcome::Applied) => true,
+            (Source::Replica, Outcome::Applied) => !self.is_unsent,
             (Source::Region, Outcome::Stale) => has_lost_to_old_delete(stripe, at, piece.key, piece.stamp),
             _ => false,
         };
@@ -509,7 +516,7 @@ impl Intake {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
             // The regions may have forgotten its incarnation.
-            (Source::Replica, Outcome::Applied) => true,
+            (Source::Replica, Outcome::Applied) => !self.is_unsent,
             // The same record, returned to the giver of a slot that was copied before.
             (Source::Original, Outcome::Applied) if self.is_move() => {
                 let origin = record.stamp.origin;
