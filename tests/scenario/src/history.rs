@@ -253,6 +253,9 @@ pub struct History {
     /// What they may evict.
     #[serde(skip)]
     pub victims: Victims,
+    /// Whether a region becomes full, and then lets the additions of others wait.
+    #[serde(skip)]
+    pub has_full_region: bool,
     /// Whether the budget for tombstones of some region is too small.
     pub forgets_early: bool,
     /// The numbers of the keys in whose slots all keys may be in doubt: a node has gone back, or knows no traces.

@@ -77,6 +77,12 @@ impl<'a> Order<'a> {
         self.keys.get(&key).map_or(&[], |(operations, _)| operations)
     }
 
+    /// Returns when the first flush of a key was called; the greatest time if none was.
+    pub fn first_flush(&self, key: Key) -> Duration {
+        let flushes = self.operations(key).iter().filter(|one| one.action == Action::Flush);
+        flushes.map(|flush| flush.called).min().unwrap_or(Duration::MAX)
+    }
+
     /// Returns the final states of a key on all nodes of the judged regions.
     pub fn copies(&self, key: Key) -> &[&'a Last] {
         self.keys.get(&key).map_or(&[], |(_, copies)| copies)

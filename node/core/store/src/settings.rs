@@ -76,6 +76,11 @@ impl EvictionPolicy {
     pub const fn is_volatile(self) -> bool {
         matches!(self, Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl)
     }
+
+    /// Returns whether the policy may evict any key.
+    pub const fn evicts_any(self) -> bool {
+        !self.is_volatile() && !matches!(self, Self::NoEviction)
+    }
 }
 
 /// What the access bits of entries mean.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::Finding;
 use crate::{
     fields::{CONTESTED, Field, LONG, Step, What},
-    history::{Action, Found, History, Key, Kind, RegionIndex, ValueId},
+    history::{Found, History, Key, Kind, RegionIndex, ValueId},
     limits::EXPIRY_SLACK,
     misses::Misses,
     order::Order,
@@ -25,10 +25,10 @@ use crate::{
 /// Reports the first wrong reading of each hash.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
-    let is_flushed = |key: &Key| order.operations(*key).iter().any(|one| one.action == Action::Flush);
-    for key in order.keys().filter(|key| key.kind == Kind::Fields && !is_flushed(key)) {
+    for key in order.keys().filter(|key| key.kind == Kind::Fields) {
         let steps: Vec<_> = history.fields.iter().filter(|step| step.key == key).collect();
-        let readings = Reading::all(history, order, key, &steps);
+        let (mut readings, flushed) = (Reading::all(history, order, key, &steps), order.first_flush(key));
+        readings.retain(|reading| reading.to < flushed || flushed == Duration::MAX);
         finding.judged += readings.len();
         let wrong = CONTESTED.into_iter().find_map(|name| {
             let field = Writes::of(history, &order.misses, key, name, &steps);

@@ -150,6 +150,11 @@ impl<'a, 'o> Collection<'a, 'o> {
         let successors: Vec<_> = successors.filter(stays).filter(is_linked).collect();
         let first =
             |is_one: &dyn Fn(&Operation) -> bool| later.iter().filter(|it| is_one(it)).map(|it| it.called).min();
+        // A removal that is forgotten early also ends a later write of its member.
+        let first_removal = |is_one: &dyn Fn(&Operation) -> bool| {
+            let any = all.iter().filter(|it| history.forgets_early && it.may_have_written() && is_one(it));
+            any.map(|it| it.called).chain(first(is_one)).min()
+        };
         let count = |read: &Operation| read.read().flatten().map(|found| count_of(found, value));
         let shows = |it: &&Operation| std::ptr::eq(*it, write) || count(it) == Some(members_of(write, value));
         let shown: Vec<_> = all.iter().copied().filter(shows).filter(stays).collect();
@@ -158,8 +163,8 @@ impl<'a, 'o> Collection<'a, 'o> {
             write,
             ends: successors.iter().copied().filter(|it| clears(it) || removes(it) && removes_all(it)).collect(),
             successors,
-            removed: first(&removes),
-            last_removed: first(&|other| matches!(other.action, Action::Remove(..))),
+            removed: first_removal(&removes),
+            last_removed: first_removal(&|other| matches!(other.action, Action::Remove(..))),
             cleared: later.iter().copied().chain(expiries).filter_map(may_clear_from).min(),
             dropped: first(&|it| {
                 let creates = matches!(it.action, Action::Add(..)) && it.outcome != Outcome::Was(true);

@@ -45,6 +45,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         let (history, key) = (self.history, self.write.key);
         self.order.misses.may_evict(region, key)
             || self.order.misses.may_be_in_doubt(key)
+            || history.joined.is_some() && key.is_typed && self.order.misses.may_be_evicted(key)
             || !key.is_everywhere() && history.outsiders.contains(&region)
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }

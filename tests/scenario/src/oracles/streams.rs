@@ -7,8 +7,7 @@
 //! - At the end every node has each acknowledged entry that no trim covers, unless that was lost with its primary.
 //!   `equality` checks that the regions have the same entries.
 //!
-//! A flush, an eviction or early forgetting lets a stream begin anew, so it is not judged then. Neither is one whose
-//! regions were not linked all the time.
+//! A stream is judged until its first flush. Ids and deliveries are not judged if a region of its clients may lack it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,7 +15,7 @@ use node_store::types::stream::Id;
 
 use super::Finding;
 use crate::{
-    history::{Action, Found, History, Key, Kind},
+    history::{Found, History, Key, Kind},
     order::Order,
     streams::{Step, TAKEN_MAX, What},
 };
@@ -25,12 +24,14 @@ use crate::{
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
     for key in order.keys().filter(|key| key.kind == Kind::Stream) {
-        let steps: Vec<_> = history.streams.iter().filter(|step| step.key == key).collect();
-        let is_flushed = order.operations(key).iter().any(|one| one.action == Action::Flush);
-        if !is_flushed && !steps.iter().any(|step| order.misses.may_lack(step.region, key)) {
+        let flushed = order.first_flush(key);
+        let steps: Vec<_> = history.streams.iter().filter(|step| step.key == key && step.returned < flushed).collect();
+        if !steps.iter().any(|step| order.misses.may_lack(step.region, key)) {
             finding.judged += steps.len();
             judge_ids(history, &steps, &mut finding);
             judge_deliveries(history, &steps, &mut finding);
+        }
+        if flushed == Duration::MAX {
             judge_copies(history, order, key, &steps, &mut finding);
         }
     }
@@ -100,10 +101,10 @@ fn judge_copies(history: &History, order: &Order<'_>, key: Key, steps: &[&Step],
         if id < trimmed || history.may_be_forgotten(step.region, step.returned, Duration::MAX) {
             continue;
         }
+        let owed = || order.copies(key).iter().filter(|last| !order.misses.may_lack(last.region, key));
+        finding.judged += owed().count();
         let has_it = |found: &Option<Found>| matches!(found, Some(Found::Entries(values)) if values.contains(&value));
-        for last in
-            order.copies(key).iter().filter(|last| !order.misses.may_lack(last.region, key) && !has_it(&last.found))
-        {
+        for last in owed().filter(|last| !has_it(&last.found)) {
             complain(history, step, format!("at the end {} lacks {value}", history.place(last)), finding);
         }
     }

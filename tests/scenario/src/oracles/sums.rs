@@ -1,9 +1,8 @@
 //! The increments of all regions add up.
 //!
 //! At the end a counter on every node has counted each acknowledged increment, unless that was lost with its primary.
-//! `written` checks that it has counted no more. A flush, an eviction or early forgetting lets a counter begin anew, so
-//! it is not judged then. Neither is one to which a region has added before it knew of any other: that is a plain
-//! write.
+//! `written` checks that it has counted no more. A counter is not judged after a flush, in a region that may lack it, or if
+//! a region has added to it before it knew of any other: that is a plain write.
 
 use super::Finding;
 use crate::{
@@ -24,7 +23,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                 && others.all(|it| history.are_strangers([one.region, *it], one.called))
         };
         let resets = |one: &Operation| one.action == Action::Flush || one.action == Action::Increment && is_alone(one);
-        if all.iter().any(|one| resets(one) || order.misses.may_lack(one.region, key)) {
+        if all.iter().any(|one| resets(one)) {
             continue;
         }
         let counts = |one: &&&Operation| {

@@ -25,6 +25,8 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         // A value that a relay has evicted arrives later than the rest of its change.
         let may_lack = |key| order.misses.may_be_evicted(key) || order.misses.may_be_in_doubt(key);
         let may_lack = view.key.set().into_iter().chain([view.key]).any(may_lack) || !history.outsiders.is_empty();
+        // A full region takes the removals of a change before its additions.
+        let may_lack = may_lack || history.has_full_region && view.at < Duration::MAX;
         match view.key.kind {
             Kind::Account(home, _) => {
                 let end = *ends.entry(view.key).or_insert_with(|| end_of_sum(history, order, view.key, home));

@@ -120,6 +120,11 @@ impl Region {
         self.owner_index(Slot::of(name)).map(|index| &self.processes[index])
     }
 
+    /// Returns whether the region becomes full.
+    pub(crate) fn fills(&self) -> bool {
+        self.make.pressure.is_some_and(Pressure::fills)
+    }
+
     /// Returns whether the region evicts.
     pub(crate) fn evicts(&self) -> bool {
         self.make.pressure.is_some_and(Pressure::evicts)

@@ -41,6 +41,10 @@ impl Pressure {
         matches!(self, Self::Evicts | Self::EvictsSettled | Self::EvictsExpiring)
     }
 
+    pub(crate) const fn fills(self) -> bool {
+        matches!(self, Self::EvictsExpiring | Self::IsFull)
+    }
+
     /// Sets the limits of a node.
     pub(crate) fn limit(self, store: &Store, is_primary: bool) {
         let (policy, bytes) = match self {
@@ -85,7 +89,7 @@ impl World {
     /// Gives full regions room, as consumers or an operator would.
     pub(super) fn make_room(&mut self) {
         for region in &mut self.regions {
-            if matches!(region.make.pressure, Some(Pressure::EvictsExpiring | Pressure::IsFull)) {
+            if region.fills() {
                 region.has_room = true;
                 region.processes.iter().for_each(|process| process.store.settings().set_max_memory(0));
             }

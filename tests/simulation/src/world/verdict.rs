@@ -8,7 +8,7 @@ use std::{
 use clock::{Stamp, Time};
 use scenario::{
     History,
-    history::{Found, Key, Last, Loss, RegionIndex, Skew},
+    history::{Action, Found, Key, Last, Loss, Operation, RegionIndex, Skew},
     key::{Kind, LISTED, Prefix},
     misses::Victims,
     oracles::{ALL, bystanders},
@@ -111,6 +111,10 @@ impl World {
             return Err(format!("clients: some have no answer after {SETTLE:?}{open}"));
         }
         let keys: Box<Keys> = self.journal.history.borrow().keys().into_iter().map(|key| (key, stored(key))).collect();
+        if self.regions.iter().any(Region::evicts) {
+            // Their replicas need not ever be equal, so nothing waits for them below.
+            self.pass(Duration::from_millis(500))?;
+        }
         let is_settled = |world: &Self| {
             world.check_frontier().is_ok()
                 && world.are_equal(&keys)
@@ -124,16 +128,19 @@ impl World {
     }
 
     fn are_equal(&self, keys: &Keys) -> bool {
-        let large = || self.members().filter(|place| !self.regions[*place].evicts());
         let is_held = |place: usize, name| self.suitability(&self.regions[place], name).is_some();
         // The listed region may have got only a marker, and is still asking for the value.
         let mut listed =
             keys.iter().filter(|(key, _)| key.prefix == Prefix::Listed && matches!(key.kind, Kind::Bystander(_)));
         listed.all(|(_, name)| is_held(LISTED.0.into(), name) || !self.members().any(|at| is_held(at, name)))
             && keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
-                let mut standing = large().map(|place| self.suitability(&self.regions[place], name));
-                let first = standing.next().flatten();
-                standing.all(|other| other == first)
+                let standing: Vec<_> =
+                    self.members().map(|at| (&self.regions[at], self.suitability(&self.regions[at], name))).collect();
+                let Some(some @ (.., expires)) = standing.iter().find_map(|(_, state)| state.as_ref()) else {
+                    return true;
+                };
+                let may_evict = |region: &Region| region.evicts() && (!region.fills() || *expires >= 0);
+                standing.iter().all(|(region, state)| state.as_ref().map_or_else(|| may_evict(region), |it| it == some))
             })
     }
 
@@ -164,7 +171,7 @@ impl World {
             Verdict { operations, faults, evicted, busy_turns: self.busy_turns, judged: BTreeMap::new(), bystanders };
         for oracle in ALL.iter().filter(|oracle| self.options.only.is_none_or(|only| only == oracle.name)) {
             let finding = oracle.judge(&history, &order);
-            if self.has_feature_of(oracle.name, &history) {
+            if self.has_feature_of(oracle.name, &history, &order) {
                 verdict.judged.insert(oracle.name, finding.judged);
             }
             if finding.violations.is_empty() {
@@ -180,7 +187,9 @@ impl World {
     }
 
     /// Returns whether the load has what an oracle judges.
-    fn has_feature_of(&self, oracle: &str, history: &History) -> bool {
+    fn has_feature_of(&self, oracle: &str, history: &History, order: &Order<'_>) -> bool {
+        let has =
+            |is_one: &dyn Fn(&Operation) -> bool| history.operations.iter().any(|one| one.is_done() && is_one(one));
         let mix = &self.journal.load.mix;
         match oracle {
             "members" => mix.members > 0,
@@ -188,7 +197,15 @@ impl World {
             "fields" => mix.fields > 0,
             "fills" => mix.fill > 0,
             "reach" => mix.reach > 0,
+            "own-writes" => has(&|one| matches!(one.action, Action::Follow(_)) && one.key.is_register()),
+            "waits" => {
+                has(&|one| matches!(one.action, Action::Follow(_) | Action::Confirm(_)) && !one.key.is_register())
+            }
+            "sums" => has(&|one| one.action == Action::Increment && order.first_flush(one.key) == Duration::MAX),
+            "refusals" => !history.forgets_early && history.outsiders.is_empty(),
             "flushes" => !history.flushes.is_empty(),
+            // Only real servers have these.
+            "announced" | "drops" | "messages" | "tracking" => false,
             _ => true,
         }
     }
@@ -210,6 +227,7 @@ impl World {
         }
         let evicted: Vec<_> = regions().filter(|(_, region)| region.evicts()).map(|(place, _)| place).collect();
         let has = |pressure| self.regions.iter().any(|region| region.make.pressure == Some(pressure));
+        let forgets_early = has(Pressure::ForgetsEarly);
         let victims = [(Pressure::EvictsSettled, Victims::Settled), (Pressure::EvictsExpiring, Victims::Expiring)];
         let victims = victims.into_iter().find(|(pressure, _)| has(*pressure)).map(|(_, victims)| victims);
         let has_outsider = self.has_outsider();
@@ -219,7 +237,7 @@ impl World {
             // For a region that returns, all that was forgotten in its absence was forgotten early.
             forgotten.extend(reasons().flat_map(|reasons| &reasons.doubted));
         }
-        if self.options.has_older_peer && (has(Pressure::ForgetsEarly) || !evicted.is_empty()) {
+        if self.options.has_older_peer && (forgets_early || !evicted.is_empty()) {
             forgotten.extend(0..SLOTS);
         }
         History {
@@ -227,7 +245,8 @@ impl World {
             judged: self.members().map(|place| RegionIndex(place as u8)).collect(),
             evicted,
             victims: victims.unwrap_or_default(),
-            forgets_early: has(Pressure::ForgetsEarly),
+            has_full_region: self.regions.iter().any(Region::fills),
+            forgets_early,
             forgotten,
             outsiders: regions().last().map(|(place, _)| place).filter(|_| has_outsider).into_iter().collect(),
             absence: regions().last().zip(self.absence.clone()).map(|((place, _), time)| (place, time)),

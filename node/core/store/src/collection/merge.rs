@@ -188,6 +188,11 @@ impl Collection {
         }
         self.merge_expiry(piece, witness, &mut merged);
         self.find_gap(piece, witness);
+        if before.lost == self.head.cleared.time && before.is_lacking() {
+            // The string that a counter begins with has the same time as what it clears.
+            let first = piece.leaf.members().map(Member::oldest).find(|first| first.time == before.lost);
+            first.into_iter().for_each(|first| self.head.lack(first));
+        }
         self.await_creation(piece, witness);
         let (dropped, known_lacks) = (self.head.dropped_by(sent), self.head.lacks.clone());
         if dropped > Time::ZERO {
@@ -390,6 +395,11 @@ impl Collection {
             Extent::Partial | Extent::Unsure => witness.is_copy(),
             Extent::Whole { to: None, .. } | Extent::Changes => false,
         };
+        let is_first = !witness.is_copy() && born == Stamp::ZERO && !witness.has_all_until(Time::ZERO.next());
+        if is_first && matches!(piece.extent, Extent::Partial | Extent::Unsure) && !witness.has_seen(sent.named) {
+            // This node copies one that has dropped the creation, and that will claim to have seen it.
+            self.head.lack(sent.named);
+        }
         if is_awaited && born < sent.named && !witness.has_seen(sent.named) {
             self.head.born = Stamp::ZERO;
         }

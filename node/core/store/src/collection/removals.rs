@@ -1,4 +1,4 @@
-//! What a node without room takes of a piece: all that needs no more memory.
+//! What a node without room takes of a piece: its head and its removals.
 
 use clock::Stamp;
 
@@ -17,16 +17,17 @@ impl Content<'_> {
         let head = held.map(|held| held.head());
         let cleared = head.as_ref().map_or(Stamp::ZERO, |head| head.cleared);
         let view = held.filter(|held| held.shape() == self.shape).map(|held| held.view());
+        // A member that the piece ends is created anew, and must not be served without the others.
+        let held = |sent: &Member<'_>| view?.member(&sent.name).filter(|held| held.stamp > self.head.cleared);
         let adds = |sent: &Member<'_>| {
-            let Some(value) = sent.value.filter(|_| sent.stamp > cleared) else { return false };
-            // A member that the piece ends is created anew, and must not be served without the others.
-            let held = view.and_then(|view| view.member(&sent.name)).filter(|held| held.stamp > self.head.cleared);
-            let fits =
-                |held: Member<'_>| held.stamp >= sent.stamp || held.value.is_some_and(|it| it.len() >= value.len());
-            !(held.is_some_and(fits) || self.shape == Shape::Stream && sent.name.first() == Some(&TRIM))
+            let is_here = held(sent).is_some_and(|held| held.stamp >= sent.stamp && sent.tally.is_empty());
+            let is_trim = self.shape == Shape::Stream && sent.name.first() == Some(&TRIM);
+            sent.value.is_some() && sent.stamp > cleared && !is_here && !is_trim
         };
         self.leaf.members().find(adds)?;
-        self.leaf.members().filter(|member| !adds(member)).for_each(|member| leaf::append(leaf, &member));
+        // What is held stands in for its new value. Otherwise a whole copy would say that the member was removed.
+        let kept = self.leaf.members().filter_map(|sent| if adds(&sent) { held(&sent) } else { Some(sent) });
+        kept.for_each(|member| leaf::append(leaf, &member));
         // A copy also shows which removals its source has forgotten. It cannot complete what lacks a part here.
         let is_complete = head.is_some_and(|head| !head.is_partial());
         let extent = if is_complete && self.is_whole() { self.extent.clone() } else { Extent::Partial };

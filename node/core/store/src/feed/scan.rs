@@ -56,8 +56,8 @@ pub(super) struct Scan {
     low: Time,
     /// What this node had seen when the scan began.
     seen: Seen,
-    /// The version of the traces that the consumer was told, and their untraced stamp.
-    told: Option<(u64, Stamp)>,
+    /// The version of the traces that the consumer was told, and what has left none.
+    told: Option<(u64, Stamp, Time)>,
 }
 
 #[derive(Debug)]
@@ -291,7 +291,7 @@ impl Scan {
 }
 
 fn tell_traces(
-    told: &mut Option<(u64, Stamp)>,
+    told: &mut Option<(u64, Stamp, Time)>,
     (stripe, slot): (&Stripe, Slot),
     context: &Context<'_>,
     bytes_max: usize,
@@ -300,9 +300,10 @@ fn tell_traces(
     // Traces that were given up since are replaced by none.
     let none = Traces::default();
     let Some(traces) = stripe.traces(slot).or(told.map(|_| &none)) else { return };
-    let state @ (_, untraced) = (traces.version, stripe.table(slot).untraced);
+    let table = stripe.table(slot);
+    let state @ (_, untraced, lost) = (traces.version, table.untraced, table.lost_untraced);
     if context.vocabulary == Vocabulary::All && traces.bytes() <= bytes_max && told.replace(state) != Some(state) {
-        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced) });
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, lost) });
     }
 }
 

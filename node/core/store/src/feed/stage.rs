@@ -114,6 +114,11 @@ impl Stage {
         self.closed.extend(self.open.extract_if(.., |(slot, copy)| is_over(*slot, copy)).map(|(_, copy)| copy));
     }
 
+    /// Returns the keys whose copies get more pieces.
+    pub(super) fn open_keys(&self) -> impl Iterator<Item = (Slot, &[u8])> {
+        self.open.iter().map(|(slot, copy)| (*slot, copy.key()))
+    }
+
     /// Returns whether the items have to be applied: all pieces are here, or waiting for them has become too costly.
     pub(super) fn is_due(&self, now: Time) -> bool {
         self.open.is_empty() || self.item_bytes > STAGED_ITEM_BYTES_MAX || now > self.grown.after(COPY_PAUSE_MAX)

@@ -66,6 +66,8 @@ pub(crate) struct SlotTable {
     /// The part of the floor that is due to values which other nodes may still have. An absent key may lack what
     /// was written up to this time.
     pub(crate) lost: Time,
+    /// The same for keys without a trace.
+    pub(crate) lost_untraced: Time,
     /// The greatest stamp that was forgotten in this slot or in one of its collections, and has left no trace.
     pub(crate) untraced: Stamp,
     /// The time of the latest fill that is gone here without a record in its place.
@@ -96,6 +98,7 @@ impl SlotTable {
             withheld_floors: [Time::ZERO; 2],
             floor_regions: 0,
             lost: Time::ZERO,
+            lost_untraced: Time::ZERO,
             untraced: Stamp::ZERO,
             fills_dropped: Time::ZERO,
             has_early_drops: false,

@@ -25,14 +25,19 @@ impl Store {
 
     /// Returns whether entries exceed their limit so far that the additions of other regions have to wait.
     pub(crate) fn is_over_margin(&self) -> bool {
-        let limit = self.settings.entries_max();
-        limit != 0 && self.settings.used_bytes() > limit + limit / FULL_MARGIN_SHARE
+        self.exceeds_by(FULL_MARGIN_SHARE)
     }
 
     /// Returns whether it is worth asking for the additions that have had to wait.
     pub fn has_room_for_additions(&self) -> bool {
-        let limit = self.settings.entries_max();
-        limit == 0 || self.settings.used_bytes() <= limit + limit / FULL_MARGIN_SHARE / 2
+        !self.exceeds_by(2 * FULL_MARGIN_SHARE)
+    }
+
+    /// Returns whether entries exceed their limit by more than one part in this many. Tombstones do not count: they
+    /// only go when the additions have arrived, since those hold back the frontier.
+    fn exceeds_by(&self, share: usize) -> bool {
+        let (settings, limit) = (&self.settings, self.settings.entries_max());
+        limit != 0 && settings.used_bytes().saturating_sub(settings.tombstone_bytes()) > limit + limit / share
     }
 
     /// Returns whether entries exceed a limit, or not even one would fit.

@@ -5,7 +5,7 @@
 //! they lose their low bits. That makes them smaller, and lets more names match by chance.
 //!
 //! ```text
-//! traces = lost bits, untraced stamp (10 bytes), latest time, and for each hash its difference from the previous one
+//! traces = lost bits, untraced stamp (10 bytes), lost time, latest time, and for each hash its difference from the previous one
 //! ```
 //! All numbers are varints. A key has the high 48 bits of its xxh3 hash. That hash is the seed for the names of members.
 
@@ -61,6 +61,8 @@ pub(crate) struct Told {
     pub(crate) traces: Traces,
     /// It may have forgotten any name up to this stamp.
     pub(crate) untraced: Stamp,
+    /// It may have dropped any key that was written up to this time.
+    pub(crate) lost: Time,
 }
 
 impl Traces {
@@ -108,12 +110,12 @@ impl Traces {
         self.bytes
     }
 
-    /// Returns the bytes that tell another node of these traces. Any name may be forgotten up to `untraced`.
-    pub(crate) fn write(&self, untraced: Stamp) -> Vec<u8> {
+    /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
+    pub(crate) fn write(&self, untraced: Stamp, lost: Time) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes);
         out.push(self.lost_bits);
         out.extend(untraced.to_bytes());
-        put_number(&mut out, self.latest.ntp64());
+        [lost, self.latest].into_iter().for_each(|time| put_number(&mut out, time.ntp64()));
         self.hashes_with(self.lost_bits).fold(0, |previous, hash| (put_number(&mut out, hash - previous), hash).1);
         out
     }
@@ -150,7 +152,8 @@ impl Told {
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;
         let (untraced, mut bytes) = bytes.split_first_chunk()?;
-        let (untraced, latest) = (Stamp::from_bytes(*untraced).ok()?, Time::from_ntp64(take_number(&mut bytes)?));
+        let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
+        let (untraced, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?);
         let (mut traces, mut hash, mut is_valid) = (Traces { lost_bits, latest, ..Traces::default() }, 0_u64, true);
         traces.fill(std::iter::from_fn(|| {
             bytes.first()?;
@@ -159,7 +162,7 @@ impl Told {
             hash = next.filter(|_| is_valid)?;
             Some(hash)
         }));
-        is_valid.then_some(Self { traces, untraced })
+        is_valid.then_some(Self { traces, untraced, lost })
     }
 
     /// Returns the part of a floor of that node which counts for a key.
@@ -259,7 +262,7 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(Stamp::ZERO)).unwrap();
+            let told = Told::read(&other.write(Stamp::ZERO, Time::ZERO)).unwrap();
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
             prop_assert!(own.iter().chain(&more).all(|hash| traces.has(Trace(*hash))));

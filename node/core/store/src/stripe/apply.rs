@@ -219,7 +219,7 @@ impl Stripe {
         let is_news = self.is_news(slot, stamp) && stamp.origin != self.hlc.origin();
         if is_news {
             self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
-            self.note_lost(slot, stamp.time);
+            self.note_lost(slot, stamp.time, true);
             self.add_traces(slot, &[Trace::of_key(key)], stamp);
         }
         if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
@@ -244,7 +244,7 @@ impl Stripe {
         self.drop_traces(slot);
         let table = self.table_mut(slot);
         (table.floor, table.untraced) = (Stamp::ZERO, Stamp::ZERO);
-        (table.newest, table.fills_dropped) = (Time::ZERO, Time::ZERO);
+        (table.newest, table.fills_dropped, table.lost_untraced) = (Time::ZERO, Time::ZERO, Time::ZERO);
         (table.withheld_floors, table.floor_regions, table.lost) = ([Time::ZERO; 2], 0, Time::ZERO);
         self.graveyard.forgotten.clear(slot);
         self.fills.tokens.void_slot(slot);

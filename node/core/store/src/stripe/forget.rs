@@ -36,6 +36,7 @@ impl Stripe {
             self.graveyard.take_oldest();
             match buried {
                 Some(handle) if self.serve_if_begun(grave.slot, handle) => {}
+                Some(handle) if waits && self.is_awaited(grave.slot, handle) => {}
                 Some(handle) if waits => self.forget(grave.slot, handle),
                 Some(handle) => self.forget_as(grave.slot, handle, false),
                 None => {}
@@ -113,7 +114,7 @@ impl Stripe {
             self.collided = self.collided.max(stamp);
         }
         if is_lost {
-            self.note_lost(slot, stamp.time);
+            self.note_lost(slot, stamp.time, early);
         }
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
@@ -159,10 +160,13 @@ impl Stripe {
     }
 
     /// Notes that other nodes may have values of a slot, written up to this time, of which nothing is left here.
-    pub(super) fn note_lost(&mut self, slot: Slot, time: Time) {
+    pub(super) fn note_lost(&mut self, slot: Slot, time: Time, is_traced: bool) {
         if !self.settings.is_sabotaged(Sabotage::NoLost) {
             let table = self.table_mut(slot);
             table.lost = table.lost.max(time);
+            if !is_traced {
+                table.lost_untraced = table.lost_untraced.max(time);
+            }
         }
     }
 
@@ -190,7 +194,7 @@ impl Stripe {
 
     fn forget_oldest(&mut self) {
         let Some(grave) = self.graveyard.take_oldest() else { return };
-        if let Some(handle) = self.buried(grave) {
+        if let Some(handle) = self.buried(grave).filter(|handle| !self.is_awaited(grave.slot, *handle)) {
             self.forget(grave.slot, handle);
         }
     }

@@ -181,7 +181,18 @@ impl Stripe {
         if !self.lacks.is_empty() && self.lacks.keys.remove(&(slot, key.into())).is_some() {
             self.lacks.bytes -= Lacks::bytes_of(key);
             self.settings.lacking.fetch_sub(1, Relaxed);
+            let at = self.address(slot, key);
+            let held = self.find(at, key).map(|handle| Entry::at(&self.heap, handle));
+            if let Some(stamp) = held.filter(|held| held.kind() != Kind::Value).map(Entry::newest) {
+                self.graveyard.take_in(at, stamp);
+            }
         }
+    }
+
+    /// Returns whether an entry waits for an answer. It is not forgotten early until its lack has ended: its trace would
+    /// put the answer in doubt.
+    pub(super) fn is_awaited(&self, slot: Slot, handle: Handle) -> bool {
+        self.lacks.contains(slot, Entry::at(&self.heap, handle).key()) && self.may_stamp(slot)
     }
 
     /// Stops asking for the keys of a slot.

@@ -8,7 +8,7 @@ use crate::{
     collection::{Collection, Content, Head, Merged, Shape, Staged, Stored, Witness},
     limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX},
     memory::{Entry, HeapFull, Item},
-    progress::Seen,
+    progress::{Seen, Trace},
     records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State},
 };
 
@@ -117,7 +117,7 @@ impl Stripe {
         // The source has forgotten removals that have not come here, and has not said of which members.
         let is_told = sender.told.is_some() || sender.source == Source::Original && !sender.is_scanning;
         if collection.head.gone > gone && !is_told && knowledge.is_behind(collection.head.gone.time) {
-            self.note_untraced(at.slot, collection.head.gone);
+            self.add_traces(at.slot, &[Trace::of_key(key)], collection.head.gone);
         }
         // The source has forgotten a removal, and older writes may still come: a third region adds a member, the source
         // removes it and forgets that, and the member arrives here. So the floor has to count for that region.
@@ -212,7 +212,7 @@ impl Stripe {
         is_own && is_later && head.lacks.iter().all(|it| it.time <= head.dropped) && self.may_stamp(slot)
     }
 
-    fn may_stamp(&self, slot: Slot) -> bool {
+    pub(super) fn may_stamp(&self, slot: Slot) -> bool {
         self.hlc.origin().incarnation() != Incarnation::UNBORN && self.owns(slot)
     }
 

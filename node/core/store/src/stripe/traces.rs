@@ -50,6 +50,7 @@ impl Stripe {
     /// Notes that a slot has forgotten these keys or members, which were written up to a stamp.
     pub(super) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
         if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
+            self.note_lost(slot, self.table(slot).lost, false);
             return self.note_untraced(slot, stamp);
         }
         let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
@@ -90,6 +91,7 @@ impl Stripe {
     pub(super) fn drop_traces(&mut self, slot: Slot) {
         if let Some(traces) = self.traces.slots.remove(&slot) {
             self.note_untraced(slot, last_at(traces.latest));
+            self.note_lost(slot, self.table(slot).lost, false);
             self.count_traces(traces.bytes(), 0);
         }
     }

@@ -207,7 +207,7 @@ impl Stripe {
                 let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
                 let trace = Trace::of_key(entry.key());
-                self.note_lost(slot, stamp.time);
+                self.note_lost(slot, stamp.time, true);
                 self.add_traces(slot, &[trace], stamp);
                 // The writes of a stranger have replaced nothing in the other regions.
                 let is_known = |write: &Stamp| judge.regions & bit(write.origin.region()) != 0;
@@ -237,12 +237,15 @@ impl Stripe {
     /// Deals with the remaining collections that the source did not send. It has `lost` some up to this time, which
     /// have not come here. Returns whether any has changed.
     fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>, lost: Time) -> bool {
-        self.note_lost(slot, lost);
+        self.note_lost(slot, lost, true);
+        self.note_lost(slot, end.told.map_or(lost, |told| told.lost.min(lost)), false);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
             let doubt = self.doubt_of(entry, judge).min(end.floor.time);
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
-            let lost = judge.without_trace(entry.key()).map_or(lost, |(_, [_, others])| lost.min(others.fills));
+            let lost = judge
+                .without_trace(entry.key())
+                .map_or(lost, |(told, [_, others])| told.lost.min(lost).min(others.fills));
             // Any string that the source has forgotten may be the base of a counter in a third region.
             let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };

@@ -27,7 +27,8 @@ impl World {
         let process = &self.regions[region].processes[index];
         let is_empty = process.store.census().values == 0
             && self.invariants.seen.writes().all(|written| self.held(process, written) == Stamp::ZERO);
-        let is_judged = (is_empty || !self.options.is_stormy) && self.plan == Plan::Stays;
+        let is_judged =
+            (is_empty || !self.options.is_stormy) && self.plan == Plan::Stays && !self.regions[region].fills();
         let least = |written: &Written| {
             let held = |other: &Region| other.owner(&written.name).map(|process| self.held(process, written));
             Some((written.clone(), self.others(region).map(held).min()??))

@@ -1,6 +1,6 @@
 //! What an intake takes of another region while the store is full, and may evict nothing.
 //!
-//! Nothing is dropped. Beyond a margin, an item that needs more memory is passed over, and its slot is *behind* from
+//! Nothing is dropped. Beyond a margin, a new value of a key or a member is passed over, and its slot is *behind* from
 //! then on: it counts nothing more as seen, and takes no further addition. So the sender keeps all that is missing here,
 //! and the lag says so. Removals are applied as ever, and make room. The owner of the intake then starts the feed again.
 
@@ -8,7 +8,7 @@ use super::Intake;
 use crate::{
     memory::Entry,
     node::Store,
-    records::{Address, Kind, Record, Sabotage, State},
+    records::{Address, Kind, Record, Sabotage},
     stripe::{Source, Stripe},
 };
 
@@ -32,14 +32,17 @@ impl Intake {
     }
 }
 
-/// Returns whether a record would take more memory than what is held of its key.
+/// Returns whether the policy may evict a key, whatever it holds. Such a key never has to wait.
+#[cold]
+pub(super) fn is_evictable(stripe: &Stripe, key: &[u8]) -> bool {
+    stripe.settings.policy().evicts_any() && stripe.prefixes.rule(key).is_evictable
+}
+
+/// Returns whether a record would put a value in the place of what is held of its key.
 #[cold]
 pub(super) fn adds(stripe: &Stripe, at: Address, record: &Record<'_>) -> bool {
-    let State::Value { bytes, .. } = record.state else { return false };
-    let fits = |held: Entry<'_>| {
-        let bytes_held = held.length() + stripe.stored(held).map_or(0, |stored| stored.bytes());
-        held.stamp() > record.stamp || held.kind() == Kind::Value && bytes_held >= bytes.len()
-    };
-    stripe.prefixes.rule(record.key).shares_values_with(stripe.hlc.origin().region())
-        && !stripe.find(at, record.key).is_some_and(|held| fits(Entry::at(&stripe.heap, held)))
+    let has_it = |held: Entry<'_>| !held.is_collection() && held.version() >= record.version();
+    record.state.kind() == Kind::Value
+        && stripe.prefixes.rule(record.key).shares_values_with(stripe.hlc.origin().region())
+        && !stripe.find(at, record.key).is_some_and(|held| has_it(Entry::at(&stripe.heap, held)))
 }

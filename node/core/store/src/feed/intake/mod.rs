@@ -199,7 +199,8 @@ impl Intake {
                 self.give_way(&mut stripe, item);
                 let is_reported = self.source == Source::Region && stripe.is_observed();
                 let before = is_reported.then(|| glance(&stripe, item, now.wall)).flatten();
-                let takes_additions = !is_full && !item.slot().is_some_and(|slot| self.behind.contains(slot));
+                let takes_additions = !(is_full || item.slot().is_some_and(|slot| self.behind.contains(slot)))
+                    || item.key().is_some_and(|key| full::is_evictable(&stripe, key));
                 // Another region's fill is only a favour.
                 if has_room && takes_additions
                     || self.source != Source::Region
@@ -233,8 +234,8 @@ impl Intake {
     #[cold]
     fn drop_forgotten(&self, store: &Store, stripe: &mut Stripe, slot: Slot, now: Now) {
         let Some(whole @ Whole { forgotten: Some(forgotten), .. }) = self.whole.get(&slot) else { return };
-        let time = forgotten.latest.iter().map(|(_, time)| time).max().unwrap_or_default();
-        let (floor, rules_agree) = (Stamp { time, ..Stamp::ZERO }, !self.prefixes_differ(store));
+        let floor = forgotten.latest.iter().map(|(origin, time)| Stamp { time, origin }).max().unwrap_or(Stamp::ZERO);
+        let rules_agree = !self.prefixes_differ(store);
         let told = self.scanning.get(&slot).and_then(Option::as_ref);
         let end = WholeEnd { source: self.source, rules_agree, floor, seen: &Seen::new(), told, now: now.wall };
         stripe.finish_whole(slot, whole, end, &store.matrix());

@@ -4,7 +4,7 @@ use node_store::{Claim, Feed, Intake, Sabotage, Store};
 
 use crate::support::{
     at_ms,
-    nodes::{Link, forget_early, node, replica_of, send_all, settle, settle_and_ask, tend},
+    nodes::{Link, WATCHED, forget_early, node, replica_of, send_all, settle, settle_and_ask, tend},
     origin, region,
 };
 
@@ -122,5 +122,9 @@ impl Regions {
     /// Lets all links work until brief values have expired.
     pub(super) fn come_to_rest(&mut self) {
         self.ms = settle_and_ask(&self.stores.each_ref(), self.ms);
+        // A copy of each region shows what it holds of the watched key.
+        for store in self.stores.iter().filter(|_| WATCHED.is_some()) {
+            Link::new(store, &replica_of(store), self.ms).flow(self.ms);
+        }
     }
 }

@@ -142,10 +142,6 @@ impl Faults<'_> {
             } else if self.turns[turn].has_worked {
                 // A region keeps its latest changes of a collection that all regions had.
                 let keeps = self.is_shared_collection() && knows_frontier[at];
-                if at == 1 && self.events[..turn].contains(&Event::Full) {
-                    // It may have had room for an overwrite.
-                    writes.iter_mut().for_each(|write| write.got[1] = true);
-                }
                 writes.iter_mut().for_each(|write| write.held[at] &= keeps && write.by == Some(at));
             }
             for write in &mut writes {

@@ -67,7 +67,7 @@ fn full_region_keeps_its_queue_and_catches_up_once_another_one_has_consumed() {
 }
 
 #[test]
-fn full_region_takes_deletes_and_shorter_values_while_longer_ones_wait() {
+fn full_region_takes_deletes_while_new_values_wait() {
     let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
     run(&us, "MSET gone old shorter old longer old", 1);
     settle(&[&us, &eu], 2);
@@ -77,7 +77,7 @@ fn full_region_takes_deletes_and_shorter_values_while_longer_ones_wait() {
     }
     let all = |ms| ["gone", "shorter", "longer", "fresh"].map(|key| run(&eu, &format!("GET {key}"), ms).concat());
     Link::new(&us, &eu, 6).flow(6);
-    assert_eq!(all(6), ["", "a", "old", ""]);
+    assert_eq!(all(6), ["", "old", "old", ""]);
     eu.settings().set_max_memory(0);
     Link::new(&us, &eu, 7).flow(7);
     assert_eq!(all(7), ["", "a", "newer", "new"]);
@@ -97,4 +97,28 @@ fn replica_gets_back_an_evicted_key_that_loses_its_expiry() {
         link.flow(5);
         assert_eq!(run(&replica, read, 5), ["v"]);
     }
+}
+
+#[test]
+fn region_that_may_evict_any_key_lets_nothing_wait() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    eu.settings().set_policy(EvictionPolicy::AllKeysLru);
+    eu.settings().set_limits(1 << 30, 1);
+    ["SET a 1", "SADD b 1", "SET c 1"].iter().for_each(|line| _ = run(&us, line, 5));
+    let mut link = Link::new(&us, &eu, 6);
+    link.flow(6);
+    assert!(!link.intake.is_behind() && eu.counters().evicted > 0);
+}
+
+#[test]
+fn tombstones_do_not_keep_a_full_region_from_catching_up() {
+    let (us, eu) = (node(1, 2, 100), limited(node(2, 2, 100)));
+    settle(&[&us, &eu], 0);
+    let keys = || (0..2_000).map(|number| format!("{{t}}{number:0>40}"));
+    keys().for_each(|key| _ = run(&us, &format!("DEL {key}"), 5));
+    (0..1_600).for_each(|number| _ = run(&us, &format!("RPUSH {{t}}q {number:0>100}"), 6));
+    // A third region that never answers would hold the frontier back in the same way.
+    eu.settings().set_frontier_limit(at_ms(1).wall);
+    (1..6).for_each(|round| settle(&[&us, &eu], 10 * round));
+    assert_eq!(run(&eu, "LLEN {t}q", 60), [":1600"]);
 }

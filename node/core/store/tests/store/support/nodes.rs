@@ -32,7 +32,7 @@ pub(crate) fn replica_of(primary: &Store) -> Store {
 }
 
 /// A key whose items are printed.
-static WATCHED: LazyLock<Option<String>> = LazyLock::new(|| variable("MERIDIAN_TEST_KEY"));
+pub(crate) static WATCHED: LazyLock<Option<String>> = LazyLock::new(|| variable("MERIDIAN_TEST_KEY"));
 
 /// A feed and its intake.
 pub(crate) struct Link<'s> {
