@@ -86,12 +86,16 @@ impl World {
         keys.by_ref().chain(streams).chain(fields).nth(nth)
     }
 
-    /// Gives full regions room, as consumers or an operator would.
+    /// Gives full regions room, as consumers or an operator would. Beside a dead region, a budget that is full all the
+    /// time makes more scans than the thin links of a world can carry.
     pub(super) fn make_room(&mut self) {
         for region in &mut self.regions {
-            if region.fills() {
+            if region.fills() || self.options.has_dying_region && !region.evicts() {
                 region.has_room = true;
-                region.processes.iter().for_each(|process| process.store.settings().set_max_memory(0));
+                for settings in region.processes.iter().map(|process| process.store.settings()) {
+                    settings.set_max_memory(0);
+                    settings.set_tombstone_budget(usize::MAX);
+                }
             }
         }
     }

@@ -128,6 +128,8 @@ impl Stripe {
         }
         // Copies of this node have been told of the lack.
         merged.is_regained |= was_lacking && !collection.head.is_lacking();
+        // They may have forgotten a remainder that had no member.
+        merged.is_regained |= !was_value && collection.head.dropped > Time::ZERO && !merged.stamps.is_empty();
         // They may also have dropped it at its former expiry, and cannot ask for it.
         let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
         merged.is_regained |= was_value && has_passed(expiry) && !has_passed(collection.head.expiry);

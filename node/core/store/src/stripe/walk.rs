@@ -272,7 +272,11 @@ impl Stripe {
         let Some(at) = item.address().filter(|at| item.stamp() <= self.floor(at.slot)) else { return false };
         // Only the exact stamp counts: a newer one might belong to another key with this hash.
         !self.entries_at(at).any(|held| match self.stored(held).map(|stored| stored.head()) {
-            Some(head) => head.latest.covers(item.stamp()) && item.stamp() > head.gone.max(self.collided),
+            Some(head) => {
+                head.latest.covers(item.stamp())
+                    && item.stamp() > head.gone.max(self.collided)
+                    && item.stamp() >= head.born
+            }
             None => !held.is_fill() && [held.stamp(), held.newest()].contains(&item.stamp()),
         })
     }

@@ -150,8 +150,13 @@ fn memory_stays_under_its_limit_while_writes_go_on() {
             assert!(store.settings().used_bytes() <= limit);
             write(&store, &name(number), &[b'v'; 100], in_ms(1 << 30), now);
         }
-        // Key, value and 33 bytes of overhead. The rest of the memory is for markers and tables.
-        assert!(store.census().values * 150 > limit / 2, "{policy:?} keeps {} values", store.census().values);
+        // Key, value and 33 bytes of overhead. The rest of the memory is for markers, their traces and tables.
+        let traces = store.settings().tombstone_bytes().saturating_sub(limit / 10);
+        assert!(
+            traces <= limit / 4 && store.census().values * 150 > (limit - traces) / 2,
+            "{policy:?} keeps {} values",
+            store.census().values
+        );
     }
 }
 

@@ -80,7 +80,7 @@ fn detects_missing_tombstones_for_absent_keys() {
 
 #[test]
 fn detects_scans_of_a_single_origin() {
-    shows(Broken::Rule(Sabotage::OriginScan), 4);
+    shows(Broken::Rule(Sabotage::OriginScan), 6);
 }
 
 #[test]
@@ -161,7 +161,7 @@ shows_in_collections! {
     detects_a_last_removal_that_deletes: EmptyDeletes 10,
     detects_a_write_that_takes_a_dropped_key_for_a_new_one: IgnoresDrop 7,
     detects_an_absent_key_that_lacks_nothing: NoLost 23,
-    detects_trust_in_any_whole_copy: AnySource 4,
+    detects_trust_in_any_whole_copy: AnySource 7,
     detects_changes_that_are_served_before_their_creation: ServesTail 24,
     detects_a_key_without_a_floor: NoGone 18,
     detects_members_that_outlive_another_type: TwoTypes 3,
@@ -172,7 +172,7 @@ shows_in_collections! {
 
 #[test]
 fn detects_increments_that_are_united_too_early() {
-    shows_in(Broken::Rule(Sabotage::EarlyFold), 389, World::with_counters);
+    shows_in(Broken::Rule(Sabotage::EarlyFold), 86, World::with_counters);
 }
 
 #[test]

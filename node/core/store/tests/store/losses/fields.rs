@@ -111,15 +111,13 @@ fn lapsed_field_waits_for_a_region_whose_stamps_are_ahead_of_its_clock() {
 }
 
 #[test]
-fn change_of_a_field_that_was_forgotten_early_costs_a_miss_at_most() {
+fn change_of_a_field_that_was_forgotten_early_costs_no_other_field() {
     let [us, eu] = regions_with_a_late_change();
     us.settings().set_tombstone_budget(0);
     tend(&us, 50);
     assert_eq!((us.counters().expired_fields, us.counters().forgotten_early), (1, 1));
     settle(&[&us, &eu], 60);
-    assert_eq!(run(&eu, "HMGET h f other", 70), ["v", "1"]);
-    let shown = run(&us, "HMGET h f other", 70);
-    assert!(shown == ["v", "1"] || shown.is_empty() && us.counters().refused_news > 0, "{shown:?}");
+    assert_eq!([&us, &eu].map(|store| run(store, "HGETALL h", 70)), [["other", "1"]; 2]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clock::Stamp;
 use node_protocol::slot::Slot;
-use node_store::Expiry;
+use node_store::{Expiry, limits::LACK_RETRY};
 use rand::RngExt;
 
 use super::{KEYS, Link, ROUND, ROUNDS_MAX, World, lives::held_life};
@@ -26,7 +26,9 @@ impl World {
         }
         let (mut before, mut quiet) = (Vec::new(), 0);
         for _ in 0..ROUNDS_MAX {
-            self.wall = self.wall.after(ROUND);
+            // A remainder may have to ask several regions, one after the other.
+            let is_asking = quiet >= 3 && self.collections.is_some();
+            self.wall = self.wall.after(if is_asking { LACK_RETRY } else { ROUND });
             let mut drained = true;
             for (from, to) in self.pairs() {
                 if self.links[&(from, to)].feed.is_none() {
@@ -45,7 +47,7 @@ impl World {
             if self.forgets_incarnations {
                 (1..=self.regions.len() as u8).for_each(|id| self.collect(id));
             }
-            if quiet >= 3 && self.check_incarnations().is_ok() {
+            if quiet >= if self.collections.is_some() { 7 } else { 3 } && self.check_incarnations().is_ok() {
                 return Ok(());
             }
         }
