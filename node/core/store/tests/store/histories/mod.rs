@@ -137,8 +137,25 @@ fn check(events: [Event; TURNS], broken: Option<Sabotage>) -> BTreeMap<(&'static
     violations
 }
 
+/// Sequences of events that have revealed a bug.
+const ONCE_FAILED: [[Event; TURNS]; 10] = {
+    use Event::{Failover, ForgetEarly, Full, Join, Nothing, Restart, Send, Settle, Wait};
+    [
+        [Send(0, 1), Send(1, 0), Wait],
+        [Nothing, Join, Nothing],
+        [ForgetEarly(1), Failover, Send(1, 0)],
+        [ForgetEarly(1), Failover, Wait],
+        [Settle, ForgetEarly(1), Failover],
+        [Restart, Join, Nothing],
+        [Failover, Restart, Join],
+        [Send(1, 0), ForgetEarly(1), Wait],
+        [Send(1, 2), ForgetEarly(1), Send(1, 2)],
+        [Wait, Settle, Full],
+    ]
+};
+
 /// A run has one of this many sequences of events for each step of its sample, unless it has all.
-const SEQUENCES_PER_SAMPLE: usize = 13;
+const SEQUENCES_PER_SAMPLE: usize = 22;
 
 #[test]
 fn invariants_hold_in_all_short_histories() {
@@ -147,7 +164,7 @@ fn invariants_hold_in_all_short_histories() {
     let (mut runs, mut violations) = (0, BTreeMap::<_, Vec<_>>::new());
     let named: Option<String> = variable("MERIDIAN_TEST_EVENTS");
     let is_chosen = |(number, events): &(usize, [Event; TURNS])| {
-        named.as_ref().map_or(number % every == every / 2, |named| *named == format!("{events:?}"))
+        named.as_ref().map_or(number % every == every / 2 || ONCE_FAILED.contains(events), |named| *named == format!("{events:?}"))
     };
     for (_, events) in sequences(&Event::ALL).enumerate().filter(is_chosen) {
         check(events, None).into_iter().for_each(|(kind, found)| violations.entry(kind).or_default().push(found));
