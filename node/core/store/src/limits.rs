@@ -274,6 +274,9 @@ pub const OLDER_NODE_MEMORY: Duration = Duration::from_secs(10);
 /// How long the pieces of a copy are kept for the next one. Policy: they are dropped, and the copy begins again.
 pub const COPY_PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// A new value that is shorter by this many bytes counts as a removal at a node that lets additions wait.
+pub const SHRINKING_BYTES_MIN: usize = 64;
+
 /// A node that may evict nothing takes additions of other regions until it exceeds its limit by one part in this many.
 /// Policy: they wait in their region until half of that margin is free again.
 pub const FULL_MARGIN_SHARE: usize = 16;

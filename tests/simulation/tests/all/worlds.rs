@@ -111,17 +111,17 @@ fn regions_keep_their_promises_under_pressure() {
 
 #[test]
 fn bystanders_detects_doubt_of_a_whole_slot() {
-    shows(Broken::DoubtsSlot, "bystanders", WorldOptions::with_pressure, 5);
+    shows(Broken::DoubtsSlot, "bystanders", WorldOptions::with_pressure, 14);
 }
 
 #[test]
 fn members_detects_a_write_that_ends_what_was_evicted() {
-    shows(Broken::EndsDropped, "members", WorldOptions::with_pressure, 2);
+    shows(Broken::EndsDropped, "members", WorldOptions::with_pressure, 96);
 }
 
 #[test]
 fn ledger_detects_a_full_region_that_loses_additions() {
-    shows(Broken::SkipsAdditions, "ledger", WorldOptions::with_pressure, 4);
+    shows(Broken::SkipsAdditions, "ledger", WorldOptions::with_pressure, 9);
 }
 
 #[test]
@@ -170,12 +170,12 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 21);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
 }
 
 #[test]
 fn members_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 3);
+    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 4);
 }
 
 #[test]
@@ -266,7 +266,7 @@ macro_rules! shows {
 
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
-    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 10,
+    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 12,
     stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 12,
     register_detects_answers_of_replicas: ReplicaAnswers to "register" false 7,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
@@ -279,7 +279,7 @@ shows! {
     stamps_detects_a_primary_that_stamps_by_wall_clock: StampsByTheWall to "stamps" true 1,
     lag_detects_a_lag_that_is_reported_too_small: ReportsNoLag to "lag" true 2,
     bounds_detects_a_sender_without_a_window: NoWindow to "bounds" true 9,
-    greatest_detects_lost_records: LosesRecords to "greatest" false 1,
+    greatest_detects_lost_records: LosesRecords to "greatest" false 2,
     frontier_detects_waiting_for_a_removed_region: WaitsForTheRemoved to "frontier" false 5,
     finality_detects_a_flush_of_one_stripe: FlushesOneStripe to "finality" false 14,
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,

@@ -66,9 +66,9 @@ const SURPRISES: [Surprise; 10] = [
     },
     Surprise {
         kind: "eviction",
-        before: "SADD eviction old",
-        during: [("SMEMBERS eviction", "old"), ("SADD eviction new", "1")],
-        after: ("SMEMBERS eviction", "new"),
+        before: "EXISTS withheld",
+        during: [("SMEMBERS withheld", "old"), ("SADD withheld new", "1")],
+        after: ("SMEMBERS withheld", "new"),
     },
     Surprise {
         kind: "eviction",
@@ -90,14 +90,12 @@ fn each_surprise_ends_as_documented_and_is_counted() {
     let rows = manual.lines().skip_while(|line| !line.ends_with("| kind |")).skip(2).take_while(|it| !it.is_empty());
     let kinds: Vec<_> = rows.filter_map(|row| row.rsplit('`').nth(1)).collect();
     assert_eq!(kinds, SURPRISES.map(|surprise| surprise.kind));
-    with_lab(&of_one_node(&["--regions=a,b", "--wan=none"]), |lab| {
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none", "--prefix=withheld,regions=a"]), |lab| {
         let lab: &Lab = lab;
         let [a, b] = ["a", "b"].map(|name| lab.region(name));
         lab.until_settled("before")?;
         SURPRISES.iter().try_for_each(|surprise| say(b, surprise.before).map(drop))?;
-        say(b, "EXPIRE eviction 1000")?;
-        lab.until_caught_up()?;
-        evict_what_expires(b, "eviction")?;
+        say(a, "SADD withheld old")?;
         say(b, "EXPIRE emptied 1000")?;
         lab.until_caught_up()?;
         lab.wan.partition(&["b"])?;

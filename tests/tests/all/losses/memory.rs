@@ -1,7 +1,7 @@
 //! A node that runs out of memory destroys nothing: neither what its policy protects, nor what other regions hold.
 
 use anyhow::{Result, ensure};
-use meridian_tests::{Lab, Node, fail_over, of_one_node, until, until_feeds, with_lab};
+use meridian_tests::{Lab, Node, fail_over, of_one_node, operate_regions, until, until_feeds, with_lab};
 use redis::{ErrorKind, pipe};
 
 const LIMIT: &str = "--node-set=memory.maxmemory=16MiB";
@@ -51,7 +51,8 @@ fn full_queue_stays_at_replicas_and_in_another_region() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn full_queue_stays_through_a_restart() {
-    with_lab(&of_one_node(&["--regions=a", LIMIT, "--node-set=snapshot.at_stop=true"]), |lab| {
+    with_lab(&of_one_node(&["--regions=a,b", "--wan=none", LIMIT, "--node-set=snapshot.at_stop=true"]), |lab| {
+        operate_regions(&lab.regions[..1], &["remove", "b", "--yes"])?;
         let node = &mut lab.regions[0];
         let pushed = fill_queue(node)?;
         node.terminate()?;

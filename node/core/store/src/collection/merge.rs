@@ -672,8 +672,8 @@ impl Collection {
         let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
         if dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty() {
             // A write that was dropped here may have ended a part of the sum. A whole copy will tell.
-            merged.wants_copy = true;
-            return;
+            let news = sent.writes().filter(|write| write.time > dropped && held.writes().all(|known| known != *write));
+            return news.filter(|write| !witness.has_seen(*write)).for_each(|write| head.lack(write));
         }
         for term in sent.terms_in_doubt(&held, gone) {
             let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);

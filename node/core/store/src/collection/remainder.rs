@@ -8,9 +8,10 @@
 //!   collection that lacks a part. If no region holds anything older, nothing more is sent.
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
-//! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
+//! A remainder takes no member from before its time. A dropped write may have removed it, and the node would not know.
+//! It only keeps the changes of its own region that other regions may still need.
 
-use clock::{Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 
 use super::{
     Collection,
@@ -27,7 +28,7 @@ impl Collection {
     pub(crate) fn evict(&mut self, settled: Time) {
         let head = &self.head;
         let has_older_part = head.born.time <= settled || head.dropped > Time::ZERO || head.latest.0.len() > 1;
-        if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled)) {
+        if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled, |_| true)) {
             return self.drop_members();
         }
         let head = &mut self.head;
@@ -35,11 +36,21 @@ impl Collection {
         (head.lost, head.dropped, head.copied) = (head.lost.max(settled), Time::ZERO, None);
     }
 
+    /// Drops the members, except for a few changes of the `own` region after `settled`. Those may not be sent yet.
+    fn drop_but_own(&mut self, own: RegionId, settled: Time) {
+        if !self.members.keep_few_after(settled, |write| write.origin.region() == own) {
+            return self.drop_members();
+        }
+        let head = &mut self.head;
+        head.latest.clone().iter().filter(|it| it.origin.region() != own).for_each(|stamp| head.lack(stamp));
+        (head.lost, head.dropped, head.copied) = (head.lost.max(settled), Time::ZERO, None);
+    }
+
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
-    pub(super) fn begin_remainder(&mut self, stamp: Stamp) {
+    pub(super) fn begin_remainder(&mut self, stamp: Stamp, settled: Time) {
         let missing = |head: &Head| head.lacks.greatest().time.max(head.lost);
         if self.has_older(missing(&self.head)) {
-            self.drop_members();
+            self.drop_but_own(stamp.origin.region(), settled);
         }
         self.head.serve_after(missing(&self.head).min(just_before(stamp.time)));
     }

@@ -10,6 +10,7 @@ use super::{
     piece::{Content, Extent},
     trim::TRIM,
 };
+use crate::limits::SHRINKING_BYTES_MIN;
 
 impl Content<'_> {
     /// Returns the piece without the members that would add to the collection that is `held`; `None` if there are none.
@@ -20,7 +21,12 @@ impl Content<'_> {
         // A member that the piece ends is created anew, and must not be served without the others.
         let held = |sent: &Member<'_>| view?.member(&sent.name).filter(|held| held.stamp > self.head.cleared);
         let adds = |sent: &Member<'_>| {
-            let is_here = held(sent).is_some_and(|held| held.stamp >= sent.stamp && sent.tally.is_empty());
+            let length = sent.value.map_or(0, <[u8]>::len);
+            let is_here = held(sent).is_some_and(|held| {
+                // The same value may come with a new expiry.
+                held.stamp >= sent.stamp && sent.tally.is_empty()
+                    || held.value.is_some_and(|it| Some(it) == sent.value || it.len() >= length + SHRINKING_BYTES_MIN)
+            });
             let is_trim = self.shape == Shape::Stream && sent.name.first() == Some(&TRIM);
             sent.value.is_some() && sent.stamp > cleared && !is_here && !is_trim
         };

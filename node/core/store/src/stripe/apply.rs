@@ -366,7 +366,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn record_at_or_under_the_floor_is_refused_exactly_if_its_key_is_absent(
+        fn record_at_or_under_the_floor_of_its_key_is_refused_exactly_if_that_is_absent(
             steps in proptest::collection::vec((0..6_u8, 0..6_u8, 1..30_u64, 1..4_u8), 1..80),
         ) {
             let store = store();
@@ -393,7 +393,7 @@ mod tests {
                     _ if time % 3 == 0 => State::Tombstone,
                     _ => VALUE,
                 };
-                let (absent, floor) = (stripe.find(at, &key).is_none(), stripe.floor(at.slot));
+                let (absent, floor) = (stripe.find(at, &key).is_none(), stripe.floor_of(at.slot, &key, stripe.floor(at.slot)));
                 let outcome = stripe.apply(at, &Record { key: &key, stamp, state }, &Seen::new(), Time::ZERO).unwrap();
                 prop_assert_eq!(outcome == Outcome::Refused, absent && stamp <= floor);
             }

@@ -91,7 +91,8 @@ impl Stripe {
         };
         let times = (stamp, now, settled);
         let sharing = self.sharing(key);
-        let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
+        let fetches = (!is_served && sharing == Sharing::Regions && self.settings.takes_remainders(now))
+            .then(|| self.settings.frontier());
         let mut edit =
             Edit::new(&mut open.collection, shape, times, sharing, is_served).born_at(self.birth).fetching(fetches);
         if replaces {

@@ -6,9 +6,10 @@
 
 use super::Intake;
 use crate::{
+    limits::SHRINKING_BYTES_MIN,
     memory::Entry,
     node::Store,
-    records::{Address, Kind, Record, Sabotage},
+    records::{Address, Record, Sabotage, State},
     stripe::{Source, Stripe},
 };
 
@@ -38,11 +39,14 @@ pub(super) fn is_evictable(stripe: &Stripe, key: &[u8]) -> bool {
     stripe.settings.policy().evicts_any() && stripe.prefixes.rule(key).is_evictable
 }
 
-/// Returns whether a record would put a value in the place of what is held of its key.
+/// Returns whether a record has a new value that makes no room.
 #[cold]
 pub(super) fn adds(stripe: &Stripe, at: Address, record: &Record<'_>) -> bool {
-    let has_it = |held: Entry<'_>| !held.is_collection() && held.version() >= record.version();
-    record.state.kind() == Kind::Value
-        && stripe.prefixes.rule(record.key).shares_values_with(stripe.hlc.origin().region())
-        && !stripe.find(at, record.key).is_some_and(|held| has_it(Entry::at(&stripe.heap, held)))
+    let State::Value { bytes, .. } = record.state else { return false };
+    let is_taken = |held: Entry<'_>| {
+        let bytes_held = held.length() + stripe.stored(held).map_or(0, |stored| stored.bytes());
+        !held.is_collection() && held.version() >= record.version() || bytes_held >= bytes.len() + SHRINKING_BYTES_MIN
+    };
+    stripe.prefixes.rule(record.key).shares_values_with(stripe.hlc.origin().region())
+        && !stripe.find(at, record.key).is_some_and(|held| is_taken(Entry::at(&stripe.heap, held)))
 }

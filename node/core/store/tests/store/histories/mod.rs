@@ -164,7 +164,9 @@ fn invariants_hold_in_all_short_histories() {
     let (mut runs, mut violations) = (0, BTreeMap::<_, Vec<_>>::new());
     let named: Option<String> = variable("MERIDIAN_TEST_EVENTS");
     let is_chosen = |(number, events): &(usize, [Event; TURNS])| {
-        named.as_ref().map_or(number % every == every / 2 || ONCE_FAILED.contains(events), |named| *named == format!("{events:?}"))
+        named.as_ref().map_or(number % every == every / 2 || ONCE_FAILED.contains(events), |named| {
+            *named == format!("{events:?}")
+        })
     };
     for (_, events) in sequences(&Event::ALL).enumerate().filter(is_chosen) {
         check(events, None).into_iter().for_each(|(kind, found)| violations.entry(kind).or_default().push(found));

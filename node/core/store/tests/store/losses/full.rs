@@ -122,3 +122,18 @@ fn tombstones_do_not_keep_a_full_region_from_catching_up() {
     (1..6).for_each(|round| settle(&[&us, &eu], 10 * round));
     assert_eq!(run(&eu, "LLEN {t}q", 60), [":1600"]);
 }
+
+#[test]
+fn full_region_takes_expiries_of_fields_and_much_shorter_values() {
+    let (us, eu, long) = (node(1, 2, 100), node(2, 2, 100), "v".repeat(100));
+    [format!("HSET h expiring {long} shrinking {long}"), format!("SET s {long}")]
+        .iter()
+        .for_each(|it| _ = run(&us, it, 1));
+    settle(&[&us, &eu], 2);
+    eu.settings().set_limits(1 << 30, 1);
+    for line in ["HPEXPIRE h 10 FIELDS 1 expiring", "HSET h shrinking a new b", "SET s a"] {
+        run(&us, line, 5);
+    }
+    Link::new(&us, &eu, 6).flow(6);
+    assert_eq!([run(&eu, "HGETALL h", 20), run(&eu, "GET s", 20)].concat(), ["shrinking", "a", "a"]);
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use node_store::{EvictionPolicy, Store, Vocabulary};
 
-use super::{Link, ask, evict, links, members, node, replica_of, run, settle};
+use super::{Link, ask, evict, links, members, node, replica_of, run, settle, settle_and_ask};
 use crate::support::at_ms;
 
 /// Returns three regions that hold what these commands write.
@@ -110,4 +110,17 @@ fn write_ends_what_was_evicted_while_a_region_without_remainders_is_linked() {
     link.flow(7);
     Link::new(&small, &large, 7).flow(7);
     assert_eq!([&large, &small, &old].map(|store| members(store, 8)), [["b"]; 3]);
+}
+
+#[test]
+fn write_on_a_miss_keeps_an_increment_that_is_not_sent_yet() {
+    let regions @ [us, eu, _] = &regions(&["HSET h old 1", "HINCRBY h n 7"]);
+    evict(eu, "h", 10);
+    run(eu, "HINCRBY h n 1", 11);
+    evict(eu, "h", 12);
+    run(us, "HINCRBY h n 1", 13);
+    Link::new(us, eu, 14).flow(14);
+    run(eu, "HINCRBY h n 1", 15);
+    let ms = settle_and_ask(&regions.each_ref(), 16);
+    assert_eq!(regions.each_ref().map(|store| run(store, "HMGET h old n", ms)), [["1", "10"]; 3]);
 }

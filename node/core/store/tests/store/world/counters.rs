@@ -130,12 +130,7 @@ impl World {
             // The time of a removal that was forgotten early is unknown.
             let is_in_doubt =
                 self.forgets_early && is_hash(key) && writes.clone().any(|it| it.what == What::Reset && it.bit == 0);
-            // A remainder takes a share that began before it only with a whole copy.
-            let is_remainder = !is_pristine && writes.clone().any(|it| it.is_on_miss && value & it.bit != 0);
-            let began_before =
-                |it: &Write| it.stamp.origin == write.stamp.origin && it.stamp < write.stamp && it.bit & !value != 0;
-            let is_awaited = is_remainder && write.what == What::Add && writes.clone().any(began_before);
-            if is_claimed(write) && !is_ended && !is_taken && !is_in_doubt && !is_awaited {
+            if is_claimed(write) && !is_ended && !is_taken && !is_in_doubt {
                 return Err(format!("region {id} has seen {write:x?} and serves {value:x}"));
             }
         }
