@@ -42,7 +42,7 @@ pub struct Edit<'e> {
     birth: Time,
     sharing: Sharing,
     /// See [`fetching`](Self::fetching).
-    fetches: Option<Time>,
+    fetches: bool,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
     is_served: bool,
     has_written: bool,
@@ -57,12 +57,12 @@ impl<'e> Edit<'e> {
         sharing: Sharing,
         is_served: bool,
     ) -> Self {
-        let (birth, fetches) = (Time::ZERO, None);
+        let (birth, fetches) = (Time::ZERO, false);
         Self { collection, shape, stamp, now, settled, birth, sharing, fetches, is_served, has_written: false }
     }
 
-    /// Sets the frontier, if other regions bring back what was dropped here. If not, a write ends it.
-    pub(crate) const fn fetching(self, fetches: Option<Time>) -> Self {
+    /// Sets whether other regions bring back what was dropped here. If not, a write ends it.
+    pub(crate) const fn fetching(self, fetches: bool) -> Self {
         Self { fetches, ..self }
     }
 
@@ -305,8 +305,10 @@ impl<'e> Edit<'e> {
     /// Begins a collection that no reader has seen.
     #[cold]
     fn create(&mut self) {
-        let frontier = self.fetches.filter(|_| self.collection.head.is_lacking());
-        let begins_remainder = frontier.inspect(|it| self.collection.begin_remainder(self.stamp, *it)).is_some();
+        let begins_remainder = self.fetches && self.collection.head.is_lacking();
+        if begins_remainder {
+            self.collection.begin_remainder(self.stamp);
+        }
         self.begin_write();
         let (collection, under) = (&mut *self.collection, just_under(self.stamp));
         if collection.head.is_lacking() {

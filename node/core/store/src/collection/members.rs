@@ -238,14 +238,11 @@ impl Members {
         self.large.is_some() || Leaf(&self.packed.0.bytes).members().any(|member| member.stamp.time <= time)
     }
 
-    /// Keeps only the members with a write after a time that `is_kept`, if they fit into an entry. Returns whether they
-    /// do.
-    pub(super) fn keep_few_after(&mut self, time: Time, is_kept: impl Fn(Stamp) -> bool) -> bool {
+    /// Keeps only the members that were changed after a time, if they fit into an entry. Returns whether they do.
+    pub(super) fn keep_few_after(&mut self, time: Time) -> bool {
         let mut kept = Self::new(self.shape);
         self.view().changes(&Place::default(), (time, 0), |members| {
-            members
-                .filter(|member| member.has_write(|write| write.time > time && is_kept(write)))
-                .for_each(|member| _ = kept.set(member));
+            members.filter(|member| member.stamp.time > time).for_each(|member| _ = kept.set(member));
             kept.large.is_none()
         });
         let fits = kept.large.is_none();

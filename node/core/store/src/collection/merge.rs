@@ -672,14 +672,16 @@ impl Collection {
         let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
         if dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty() {
             // A write that was dropped here may have ended a part of the sum. A whole copy will tell.
-            let news = sent.writes().filter(|write| write.time > dropped && held.writes().all(|known| known != *write));
-            return news.filter(|write| !witness.has_seen(*write)).for_each(|write| head.lack(write));
+            let is_news = |write: &Stamp| !witness.has_seen(*write) && held.writes().all(|known| known != *write);
+            return sent.writes().filter(is_news).for_each(|write| head.lack(write));
         }
         for term in sent.terms_in_doubt(&held, gone) {
             let news = Some(term).filter(|term| !witness.has_seen(*term)).or(extension);
             if is_lacking {
-                // It may only have been dropped. A whole copy will tell.
-                head.lack(term);
+                // It may only have been dropped. A whole copy will tell, unless every region has seen what is forgotten.
+                if !(term.time <= head.lost && witness.is_settled(gone)) {
+                    head.lack(term);
+                }
             } else if let Some(news) = news {
                 match judge_old(head, &member.name, news, can_vouch, witness, merged) {
                     Verdict::Lost => return,

@@ -8,10 +8,9 @@
 //!   collection that lacks a part. If no region holds anything older, nothing more is sent.
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
-//! A remainder takes no member from before its time. A dropped write may have removed it, and the node would not know.
-//! It only keeps the changes of its own region that other regions may still need.
+//! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Stamp, Time};
 
 use super::{
     Collection,
@@ -28,7 +27,7 @@ impl Collection {
     pub(crate) fn evict(&mut self, settled: Time) {
         let head = &self.head;
         let has_older_part = head.born.time <= settled || head.dropped > Time::ZERO || head.latest.0.len() > 1;
-        if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled, |_| true)) {
+        if !(has_older_part && head.cleared.time < settled && self.members.keep_few_after(settled)) {
             return self.drop_members();
         }
         let head = &mut self.head;
@@ -36,21 +35,11 @@ impl Collection {
         (head.lost, head.dropped, head.copied) = (head.lost.max(settled), Time::ZERO, None);
     }
 
-    /// Drops the members, except for a few changes of the `own` region after `settled`. Those may not be sent yet.
-    fn drop_but_own(&mut self, own: RegionId, settled: Time) {
-        if !self.members.keep_few_after(settled, |write| write.origin.region() == own) {
-            return self.drop_members();
-        }
-        let head = &mut self.head;
-        head.latest.clone().iter().filter(|it| it.origin.region() != own).for_each(|stamp| head.lack(stamp));
-        (head.lost, head.dropped, head.copied) = (head.lost.max(settled), Time::ZERO, None);
-    }
-
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
-    pub(super) fn begin_remainder(&mut self, stamp: Stamp, settled: Time) {
+    pub(super) fn begin_remainder(&mut self, stamp: Stamp) {
         let missing = |head: &Head| head.lacks.greatest().time.max(head.lost);
         if self.has_older(missing(&self.head)) {
-            self.drop_but_own(stamp.origin.region(), settled);
+            self.drop_members();
         }
         self.head.serve_after(missing(&self.head).min(just_before(stamp.time)));
     }

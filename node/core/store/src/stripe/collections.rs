@@ -91,8 +91,7 @@ impl Stripe {
         };
         let times = (stamp, now, settled);
         let sharing = self.sharing(key);
-        let fetches = (!is_served && sharing == Sharing::Regions && self.settings.takes_remainders(now))
-            .then(|| self.settings.frontier());
+        let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
         let mut edit =
             Edit::new(&mut open.collection, shape, times, sharing, is_served).born_at(self.birth).fetching(fetches);
         if replaces {
