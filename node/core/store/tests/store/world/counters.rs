@@ -126,7 +126,11 @@ impl World {
             }
             let has_older = writes.clone().any(|older| older.stamp < write.stamp && value & older.bit != 0);
             let is_ended = later.any(|it| it.what == What::Reset || it.is_on_miss && !is_pristine && !has_older);
-            let is_taken = write.what == What::Add && (write.before & !value != 0 || self.may_be_taken_over(write));
+            // A write on a miss continues the increments that an eviction has kept.
+            let kept = writes.clone().filter(|it| write.is_on_miss && !is_pristine && it.what == What::Add);
+            let kept = kept.filter(|it| it.stamp.origin == write.stamp.origin && it.stamp < write.stamp);
+            let before = write.before | kept.last().map_or(0, |it| it.bit);
+            let is_taken = write.what == What::Add && (before & !value != 0 || self.may_be_taken_over(write));
             // The time of a removal that was forgotten early is unknown.
             let is_in_doubt =
                 self.forgets_early && is_hash(key) && writes.clone().any(|it| it.what == What::Reset && it.bit == 0);
