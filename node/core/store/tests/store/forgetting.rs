@@ -172,7 +172,7 @@ shows_in_collections! {
 
 #[test]
 fn detects_increments_that_are_united_too_early() {
-    shows_in(Broken::Rule(Sabotage::EarlyFold), 389, World::with_counters);
+    shows_in(Broken::Rule(Sabotage::EarlyFold), 220, World::with_counters);
 }
 
 #[test]
