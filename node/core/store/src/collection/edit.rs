@@ -139,8 +139,9 @@ impl<'e> Edit<'e> {
         let Collection { head, members } = self.collection;
         let mut tally = Tally::of(members.view().member(name));
         tally.end_expired(self.now, self.stamp);
-        // What is missing in a remainder has not ended.
-        tally.set_expiry(expiry, self.stamp, if head.dropped > Time::ZERO { Stamp::ZERO } else { head.gone });
+        // What is missing in a young remainder has not ended, and may still come.
+        let is_fetching = head.dropped > Time::ZERO && head.gone < head.born;
+        tally.set_expiry(expiry, self.stamp, if is_fetching { Stamp::ZERO } else { head.gone });
         tally.write(self.shape).iter().for_each(|written| _ = members.set(written.member(name)));
     }
 

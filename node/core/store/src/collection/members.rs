@@ -238,6 +238,17 @@ impl Members {
         self.large.is_some() || Leaf(&self.packed.0.bytes).members().any(|member| member.stamp.time <= time)
     }
 
+    /// Returns the latest change of the members that have writes both up to a time and after it.
+    pub(super) fn last_across(&self, time: Time) -> Option<Time> {
+        let mut last = None;
+        self.view().changes(&Place::default(), (time, 0), |members| {
+            let across = members.filter(|member| member.oldest().time <= time && time < member.stamp.time);
+            last = last.max(across.map(|member| member.stamp.time).max());
+            true
+        });
+        last
+    }
+
     /// Keeps only the members that were changed after a time, if they fit into an entry. Returns whether they do.
     pub(super) fn keep_few_after(&mut self, time: Time) -> bool {
         let mut kept = Self::new(self.shape);

@@ -34,8 +34,8 @@ pub(crate) trait Witness {
     fn has_all_until(&self, time: Time) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
-    /// Returns whether the source has seen all that has arrived at the receiver, up to a stamp.
-    fn source_knows(&self, until: Stamp) -> bool;
+    /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.
+    fn source_knows(&self, after: Time, until: Stamp) -> bool;
     /// Returns whether the source has seen some region further than the receiver, up to a time.
     fn is_behind(&self, until: Time) -> bool;
     /// Returns whether the source may have forgotten something up to a stamp that has ended a write of the receiver, and
@@ -47,6 +47,8 @@ pub(crate) trait Witness {
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
     /// all of the collection `can_vouch` for it.
     fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
+    /// Returns up to where members are in doubt if the source has this floor, and cannot send a whole copy.
+    fn doubted_until(&self, gone: Stamp) -> Stamp;
     /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there.
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict;
     /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.
@@ -197,7 +199,7 @@ impl Collection {
         let (dropped, known_lacks) = (self.head.dropped_by(sent), self.head.lacks.clone());
         if dropped > Time::ZERO {
             self.take_lacks(sent, &before, witness);
-            self.take_lost(sent.lost, witness, &mut merged);
+            self.take_lost(sent, &before, witness, &mut merged);
             self.meet_remainder(piece, dropped, witness);
         }
         let (adopts, lacks) = (self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
@@ -205,9 +207,7 @@ impl Collection {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, &mut merged),
-            Extent::Unsure if self.may_have_removed(sent.gone) && witness.doubts(sent.gone) => {
-                merged.has_doubted = true
-            }
+            Extent::Unsure if self.may_have_removed(witness.doubted_until(sent.gone)) => merged.has_doubted = true,
             _ => {}
         }
         if is_ours {
@@ -221,7 +221,7 @@ impl Collection {
         merged.has_new_lack = self.head.lacks != known_lacks;
         // Copies of this node have to learn of a lack before they count its write as seen.
         self.head.lacks.iter().filter(|stamp| !known_lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
-        self.take_lost(sent.lost, witness, &mut merged);
+        self.take_lost(sent, &before, witness, &mut merged);
         sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
         if self.head.resent > before.resent {
             merged.note(self.head.resent);
@@ -234,7 +234,9 @@ impl Collection {
             // This node will speak of the collection to those that hold the rest.
             self.head.gone = self.head.gone.max(sent.gone);
         }
-        if sent.born > self.head.born {
+        // A creation vouches for the earlier writes of its origin. That of a remainder has come without some.
+        let has_more = dropped > self.head.dropped && self.head.born > self.head.cleared && !self.head.is_lacking();
+        if sent.born > self.head.born && !has_more {
             if witness.is_copy() && piece.extent == Extent::Changes {
                 // A creation has all members of the original, whatever was lost here.
                 self.head.serve_after(Time::ZERO);
@@ -347,7 +349,9 @@ impl Collection {
         }
         let is_dropped = head.is_lacking() || theirs.time <= head.dropped;
         let is_old = theirs <= head.gone && !witness.is_copy() && !is_dropped && witness.has_seen(theirs);
-        if sent.expiry_stamp <= head.cleared || is_old && !(piece.can_vouch() && witness.source_knows(head.gone)) {
+        if sent.expiry_stamp <= head.cleared
+            || is_old && !(piece.can_vouch() && witness.source_knows(Time::ZERO, head.gone))
+        {
             return;
         }
         // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
@@ -376,7 +380,9 @@ impl Collection {
             let is_old = head.cleared < member.stamp && member.stamp <= head.gone && witness.has_seen(member.stamp);
             is_old && member.value.is_some() && view.member(&member.name).is_none()
         };
-        if let Some(missing) = piece.leaf.members().find(is_missing).filter(|_| witness.source_knows(head.gone)) {
+        if let Some(missing) =
+            piece.leaf.members().find(is_missing).filter(|_| witness.source_knows(Time::ZERO, head.gone))
+        {
             head.lost = head.lost.max(missing.stamp.time);
         }
     }
@@ -424,9 +430,18 @@ impl Collection {
     }
 
     /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.
-    fn take_lost(&mut self, lost: Time, witness: &impl Witness, merged: &mut Merged) {
-        let head = &mut self.head;
-        if lost > head.lost && (witness.is_copy() && head.born <= head.cleared || witness.is_behind(lost)) {
+    fn take_lost(&mut self, sent: &Head, before: &Head, witness: &impl Witness, merged: &mut Merged) {
+        let (head, lost) = (&mut self.head, sent.lost);
+        if lost <= head.lost || !(witness.is_copy() && head.born <= head.cleared || witness.is_behind(lost)) {
+            return;
+        }
+        let is_served = head.born > head.cleared && !head.is_lacking() && !self.members.view().is_empty();
+        let is_echo =
+            sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
+        if is_served && is_echo && !witness.is_copy() {
+            // The source knows only what has come from here. A region that has more answers a copy with its own.
+            merged.is_missed |= head.resent.time <= lost;
+        } else {
             (head.lost, head.copied) = (lost, None);
             merged.has_lost = !witness.is_copy();
         }
@@ -441,10 +456,17 @@ impl Collection {
                 || staged.is_some_and(|staged| staged.has_any_until(head.gone));
             let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
             let until = if needs_floor { head.gone } else { last_at(head.lost) };
-            head.lacks.iter().all(|stamp| witness.source_has_seen(stamp)) && witness.source_knows(until)
+            // What a remainder leaves out stays missing.
+            let dropped = head.dropped_by(&piece.head);
+            let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
+            lacks.all(|lacked| witness.source_has_seen(lacked)) && witness.source_knows(dropped, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
-        let has_more = head.is_lacking() || piece.head.dropped < head.dropped;
+        // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
+        let has_older = || piece.leaf.members().any(|member| member.oldest().time <= head.dropped);
+        let has_more = head.is_lacking()
+            || piece.head.dropped < head.dropped
+            || piece.head.dropped == head.dropped && head.dropped > Time::ZERO && has_older();
         has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || has_all())
     }
 
@@ -629,7 +651,7 @@ impl Collection {
                     is_old
                         && held.stamp.origin.region() != member.stamp.origin.region()
                         && witness.has_seen_by_name(member.stamp)
-                        && !(can_vouch && witness.source_knows(gone))
+                        && !(can_vouch && witness.source_knows(Time::ZERO, gone))
                 };
                 let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
                 is_undone(held) || is_later && !is_outlived()

@@ -37,11 +37,8 @@ impl Collection {
 
     /// Makes a collection that lacks a part a remainder, before a client's write with this stamp.
     pub(super) fn begin_remainder(&mut self, stamp: Stamp) {
-        let missing = |head: &Head| head.lacks.greatest().time.max(head.lost);
-        if self.has_older(missing(&self.head)) {
-            self.drop_members();
-        }
-        self.head.serve_after(missing(&self.head).min(just_before(stamp.time)));
+        self.drop_until(self.head.missing());
+        self.head.serve_after(self.head.missing().min(just_before(stamp.time)));
     }
 
     /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
@@ -53,9 +50,29 @@ impl Collection {
             // The older part has not come here yet, and the source may claim that it has.
             self.head.lost = self.head.lost.max(dropped);
         }
-        if self.head.is_lacking() && piece.begins_copy() && self.has_older(dropped) {
-            self.drop_members();
+        if self.head.is_lacking() && piece.begins_copy() {
+            self.drop_until(dropped);
         }
+    }
+
+    /// Makes a collection that still lacks a part after a whole copy a remainder, if that costs no member. Returns whether
+    /// it has become one. All regions have seen the writes up to `settled`.
+    pub(crate) fn join_remainder(&mut self, piece: &Content<'_>, settled: Time) -> bool {
+        let (head, sent) = (&mut self.head, &piece.head);
+        if !(matches!(piece.extent, Extent::Whole { to: None, .. }) && head.is_lacking()) {
+            return false;
+        }
+        let dropped = head.missing().max(head.dropped_by(sent));
+        // Readers must not get less here than at the source.
+        let has_no_older = || piece.leaf.members().all(|member| member.oldest().time > dropped);
+        let has_all = || piece.begins_copy() && has_no_older() && !self.members.view().is_empty();
+        let joins = (dropped == sent.dropped || dropped <= settled && has_all())
+            && !self.members.has_any_until(dropped)
+            && last_at(dropped) > head.cleared;
+        if joins {
+            head.serve_after(dropped);
+        }
+        joins
     }
 
     /// Notes in `merged` whether one end of a feed has more of a remainder than the other.
@@ -78,8 +95,12 @@ impl Collection {
         let has_expiry = head.expiry.is_some() && head.expiry_stamp > sent.expiry_stamp;
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
         // The creation is sent once. The changes that follow it are many.
-        merged.is_missed |=
-            sent.born > Stamp::ZERO && head.dropped_by(sent) > head.dropped && holds_older(sent.dropped);
+        // A source that has got a copy since, and could not take it, asks for another one.
+        let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
+        merged.is_missed |= !has_got_copy
+            && sent.born > Stamp::ZERO
+            && head.dropped_by(sent) > head.dropped
+            && holds_older(sent.dropped);
         // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
         merged.is_missed |= was_completed && !piece.is_resent(witness);
@@ -102,10 +123,21 @@ impl Collection {
             && self.members.has_any_until(just_before(piece.head.named.time))
     }
 
-    /// Returns whether a member may have been ended by a missing write up to a time.
-    fn has_older(&self, time: Time) -> bool {
+    /// Drops the members that a missing write up to a time may have ended. Later ones stay: no other node may have them.
+    fn drop_until(&mut self, time: Time) {
+        let Self { head, members } = self;
         // The increments that an eviction has kept are all that the node had.
-        self.members.has_any_until(time) && (!self.head.lacks.0.is_empty() || self.members.has_unchanged_since(time))
+        if !members.has_any_until(time) || head.lacks.0.is_empty() && !members.has_unchanged_since(time) {
+            return;
+        }
+        // A sum cannot be split.
+        let time = members.last_across(time).unwrap_or(time);
+        if members.last_across(time).is_some() {
+            return self.drop_members();
+        }
+        head.latest.clone().iter().for_each(|write| head.lack(Stamp { time: write.time.min(time), ..write }));
+        (head.dropped, head.copied) = (Time::ZERO, None);
+        members.keep_after(last_at(time));
     }
 }
 
@@ -113,6 +145,11 @@ impl Head {
     /// Returns whether something is missing here, whether readers are served or not.
     pub(crate) fn is_partial(&self) -> bool {
         self.dropped > Time::ZERO || self.is_lacking()
+    }
+
+    /// Returns the time of the latest write that may be missing here.
+    fn missing(&self) -> Time {
+        self.lacks.greatest().time.max(self.lost)
     }
 
     /// Returns the time up to which the copy with the head `sent` leaves out something that has not ended here.

@@ -242,6 +242,10 @@ impl Lane {
         if (Epoch { gone: job.began.gone, ..now }) != job.began || has_forgotten {
             job = Job { wanted: Wanted::Whole, next: Place::default(), began: now, again: None, ..job };
         }
+        if (self.scan.is_some() || !self.waiting.is_empty()) && job.again.take().is_some() {
+            // Scans wait for all jobs, and a collection that changes all the time would always have one.
+            self.queue(slot);
+        }
         if let Some(scan) = self.scan.as_mut().filter(|scan| scan.slot == slot) {
             scan.tell_traces(stripe, context, RETOLD_TRACE_BYTES_MAX, emit);
         }

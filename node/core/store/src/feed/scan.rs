@@ -57,7 +57,7 @@ pub(super) struct Scan {
     /// What this node had seen when the scan began.
     seen: Seen,
     /// The version of the traces that the consumer was told, and what has left none.
-    told: Option<(u64, Stamp, Time)>,
+    told: Option<(u64, (Stamp, u64), Time)>,
 }
 
 #[derive(Debug)]
@@ -177,7 +177,10 @@ impl Scan {
         }
         let origins = since.iter().chain(reached.iter()).map(|(origin, _)| origin);
         let is_behind = |origin| reached.listed(origin).is_some_and(|reached| since.at(origin) < reached);
-        let counts = |origin: &Origin| context.matrix.speaks(*origin, slot) || is_behind(*origin);
+        // A third region that is away must not make every scan whole.
+        let is_third = |origin: Origin| ![context.own, context.consumer.region()].contains(&origin.region());
+        let is_level = |origin| is_third(origin) && reached.listed(origin).is_some_and(|time| time > Time::ZERO);
+        let counts = |origin: &Origin| is_behind(*origin) || context.matrix.speaks(*origin, slot) && !is_level(*origin);
         let low = origins.filter(counts).map(|origin| since.at(origin)).min().unwrap_or(Time::ZERO);
         let stage = if stripe.table(slot).len() < SCAN_ENTRIES_PER_HOLD {
             Stage::Beginning { is_run: true }
@@ -291,17 +294,18 @@ impl Scan {
 }
 
 fn tell_traces(
-    told: &mut Option<(u64, Stamp, Time)>,
+    told: &mut Option<(u64, (Stamp, u64), Time)>,
     (stripe, slot): (&Stripe, Slot),
     context: &Context<'_>,
     bytes_max: usize,
     emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
 ) {
-    // Traces that were given up since are replaced by none.
-    let none = Traces::default();
-    let Some(traces) = stripe.traces(slot).or(told.map(|_| &none)) else { return };
-    let table = stripe.table(slot);
-    let state @ (_, untraced, lost) = (traces.version, table.untraced, table.lost_untraced);
+    // Traces that were given up are replaced by none. Without them, the consumer would take this node for an older one.
+    let (none, table) = (Traces::default(), stripe.table(slot));
+    let has_had_some = || told.is_some() || stripe.floor_counts_for_all(slot) && stripe.forgotten(slot).is_early();
+    let Some(traces) = stripe.traces(slot).or_else(|| has_had_some().then_some(&none)) else { return };
+    let untraced = if stripe.traces(slot).is_some() { table.untraced } else { table.untraced.max(table.floor) };
+    let state @ (_, untraced, lost) = (traces.version, (untraced, table.untraced_regions), table.lost_untraced);
     if context.vocabulary == Vocabulary::All && traces.bytes() <= bytes_max && told.replace(state) != Some(state) {
         emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, lost) });
     }

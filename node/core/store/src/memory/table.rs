@@ -18,7 +18,10 @@ use super::{
     heap::{Handle, Heap},
     segments::{PREFIX_BITS, Segment, Segments},
 };
-use crate::{cpu, records::KeyHash};
+use crate::{
+    cpu,
+    records::{EARLY, KeyHash},
+};
 
 /// The bits of a place that number the buckets of a segment. Together with those of a prefix they are 31, which is what
 /// SCAN has room for.
@@ -63,6 +66,8 @@ pub(crate) struct SlotTable {
     pub(crate) withheld_floors: [Time; 2],
     /// The regions for whose records the floor counts, with one bit for each id.
     pub(crate) floor_regions: u64,
+    /// Those of them for which it counts even without a trace of the key, and perhaps [`EARLY`].
+    pub(crate) untraced_regions: u64,
     /// The part of the floor that is due to values which other nodes may still have. An absent key may lack what
     /// was written up to this time.
     pub(crate) lost: Time,
@@ -97,6 +102,7 @@ impl SlotTable {
             flushed: Time::ZERO,
             withheld_floors: [Time::ZERO; 2],
             floor_regions: 0,
+            untraced_regions: 0,
             lost: Time::ZERO,
             lost_untraced: Time::ZERO,
             untraced: Stamp::ZERO,
@@ -115,6 +121,12 @@ impl SlotTable {
     /// Returns the latest time of anything that the slot holds, has forgotten or has flushed.
     pub(crate) fn latest(&self) -> Time {
         self.newest.max(self.bound())
+    }
+
+    /// Makes the floor count for the records of these regions, whatever their keys.
+    pub(crate) const fn count_floor_for(&mut self, regions: u64) {
+        self.floor_regions |= regions;
+        self.untraced_regions |= regions & !EARLY;
     }
 
     pub(crate) fn raise_withheld_floors(&mut self, times: [Time; 2]) {

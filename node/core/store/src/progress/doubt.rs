@@ -24,6 +24,7 @@
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
 use super::{frontier::Matrix, seen::Seen};
+use crate::records::EARLY;
 
 /// What a node has forgotten in a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,10 +74,23 @@ impl Forgotten {
         self.doubt_under(|_| Time::MAX, seen)
     }
 
-    /// Returns what was forgotten up to a time.
-    pub(crate) fn until(&self, limit: Time) -> Self {
-        let latest = self.latest.with(|_, time| Some(time.min(limit)));
-        Self { latest, lost: self.lost.min(limit), ..*self }
+    /// Returns whether some record was forgotten early, and is still noted under its origin.
+    pub(crate) fn is_early(&self) -> bool {
+        self.latest.iter().any(|(origin, _)| origin != all_of(origin.region()))
+    }
+
+    /// Returns the regions with forgotten records that lie beyond `seen`, with one bit for each id.
+    pub(crate) fn unseen_regions(&self, seen: &Seen) -> u64 {
+        let unseen = self.latest.iter().filter(|(origin, time)| *time > seen.at(*origin));
+        unseen.fold(0, |regions, (origin, _)| regions | 1 << origin.region().number())
+    }
+
+    /// Returns what was forgotten without a trace: up to a time, and for these `regions`. That includes what was
+    /// forgotten early only if they have the bit [`EARLY`].
+    pub(crate) fn untraced(&self, limit: Time, regions: u64) -> Self {
+        let counts = |origin: Origin| regions & EARLY != 0 || origin == all_of(origin.region());
+        let latest = self.latest.with(|origin, time| counts(origin).then_some(time.min(limit)));
+        Self { latest, lost: self.lost.min(limit), regions, ..*self }
     }
 
     /// As [`doubt`](Self::doubt), for keys whose values do not reach all regions.

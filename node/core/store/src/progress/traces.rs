@@ -5,11 +5,14 @@
 //! they lose their low bits. That makes them smaller, and lets more names match by chance.
 //!
 //! ```text
-//! traces = lost bits, untraced stamp (10 bytes), lost time, latest time, and for each hash its difference from the previous one
+//! traces = lost bits, untraced stamp (10 bytes), lost time, latest time, regions, writers,
+//!          and for each hash its difference from the previous one
 //! ```
-//! All numbers are varints. A key has the high 48 bits of its xxh3 hash. That hash is the seed for the names of members.
+//! All numbers are varints. A trace has the high 48 bits of an xxh3 hash. The hash of a key is the seed for the names of
+//! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
+//! those regions: a region that has only evicted a value causes no doubt where the value was written.
 
-use clock::{Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 use integer_encoding::VarInt;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -21,18 +24,31 @@ const PAGE_BYTES: usize = 512;
 /// The bytes by which a page grows.
 const GROWTH: usize = 16;
 
-/// The hash of a key, or of a member of a key.
+/// In a set of writers, the bit for a member, and for a write of an unknown region. No region has this id.
+const UNKNOWN: u64 = 1;
+
+/// The hash of a member, or of a key and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Trace(u64);
+pub(crate) struct Trace {
+    hash: u64,
+    /// The bit of the writer.
+    writer: u64,
+}
 
 impl Trace {
+    /// Returns the trace of a write to a key by an unknown region.
     pub(crate) fn of_key(key: &[u8]) -> Self {
-        Self(xxh3_64(key))
+        Self { hash: xxh3_64(key), writer: UNKNOWN }
     }
 
     /// Returns the trace of a member of this key.
     pub(crate) fn of_member(self, name: &[u8]) -> Self {
-        Self(xxh3_64_with_seed(name, self.0))
+        Self { hash: xxh3_64_with_seed(name, self.hash), writer: UNKNOWN }
+    }
+
+    /// Returns the trace of a region's write to this key.
+    pub(crate) fn by(self, region: RegionId) -> Self {
+        Self { hash: xxh3_64_with_seed(&[region.number()], !self.hash), writer: 1 << region.number() }
     }
 }
 
@@ -42,6 +58,8 @@ pub(crate) struct Traces {
     lost_bits: u8,
     pages: Vec<Page>,
     bytes: usize,
+    /// The regions that occur in traces of keys, with one bit for each id.
+    writers: u64,
     /// No record with a trace is later.
     pub(crate) latest: Time,
     /// Their holder gives them a new one with each change.
@@ -61,6 +79,8 @@ pub(crate) struct Told {
     pub(crate) traces: Traces,
     /// It may have forgotten any name up to this stamp.
     pub(crate) untraced: Stamp,
+    /// The regions against whose writes that counts, with one bit for each id.
+    pub(crate) regions: u64,
     /// It may have dropped any key that was written up to this time.
     pub(crate) lost: Time,
 }
@@ -72,9 +92,21 @@ impl Traces {
         page.is_some_and(|page| page.hashes().find(|held| *held >= hash) == Some(hash))
     }
 
+    /// Returns whether a write to a key by one of these regions, or by an unknown one, has a trace.
+    pub(crate) fn has_key(&self, key: Trace, regions: u64) -> bool {
+        let writers = self.writers & regions & !UNKNOWN;
+        let ids = (1..=writers.checked_ilog2().unwrap_or(0) as u8).filter(|id| writers >> id & 1 == 1);
+        self.writers & UNKNOWN != 0 && self.has(key) || ids.flat_map(RegionId::new).any(|id| self.has(key.by(id)))
+    }
+
+    /// Returns whether a member of any key may have a trace.
+    pub(crate) const fn may_have_members(&self) -> bool {
+        self.writers & UNKNOWN != 0
+    }
+
     /// Adds the trace of a record that was written at this time.
     pub(crate) fn add(&mut self, trace: Trace, time: Time) {
-        self.latest = self.latest.max(time);
+        (self.latest, self.writers) = (self.latest.max(time), self.writers | trace.writer);
         let hash = self.shorten(trace);
         let index = self.pages.partition_point(|page| page.first <= hash).saturating_sub(1);
         let Some(page) = self.pages.get_mut(index) else { return self.fill([hash].into_iter()) };
@@ -93,14 +125,17 @@ impl Traces {
         let mut hashes: Vec<_> = [&before, other].into_iter().flat_map(|it| it.hashes_with(lost_bits)).collect();
         hashes.sort();
         (self.lost_bits, self.latest) = (lost_bits, self.latest.max(other.latest));
+        self.writers |= other.writers;
         self.fill(hashes.into_iter());
-        lost_bits != before.lost_bits || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
+        (lost_bits, self.writers) != (before.lost_bits, before.writers)
+            || self.hashes_with(lost_bits).ne(before.hashes_with(lost_bits))
     }
 
     /// Drops some bits of all hashes. Returns whether they had any left.
     pub(crate) fn coarsen(&mut self) -> bool {
         let before = std::mem::take(self);
         (self.lost_bits, self.latest) = (BITS.min(before.lost_bits + STEP), before.latest);
+        self.writers = before.writers;
         self.fill(before.hashes_with(self.lost_bits));
         before.lost_bits < BITS
     }
@@ -111,16 +146,18 @@ impl Traces {
     }
 
     /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
-    pub(crate) fn write(&self, untraced: Stamp, lost: Time) -> Vec<u8> {
+    pub(crate) fn write(&self, (untraced, regions): (Stamp, u64), lost: Time) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes);
         out.push(self.lost_bits);
         out.extend(untraced.to_bytes());
-        [lost, self.latest].into_iter().for_each(|time| put_number(&mut out, time.ntp64()));
+        [lost.ntp64(), self.latest.ntp64(), regions, self.writers]
+            .into_iter()
+            .for_each(|number| put_number(&mut out, number));
         self.hashes_with(self.lost_bits).fold(0, |previous, hash| (put_number(&mut out, hash - previous), hash).1);
         out
     }
 
-    fn shorten(&self, Trace(hash): Trace) -> u64 {
+    fn shorten(&self, Trace { hash, .. }: Trace) -> u64 {
         hash >> (u64::BITS - u32::from(BITS)) >> self.lost_bits
     }
 
@@ -154,7 +191,9 @@ impl Told {
         let (untraced, mut bytes) = bytes.split_first_chunk()?;
         let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
         let (untraced, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?);
-        let (mut traces, mut hash, mut is_valid) = (Traces { lost_bits, latest, ..Traces::default() }, 0_u64, true);
+        let regions = take_number(&mut bytes)?;
+        let mut traces = Traces { lost_bits, latest, writers: take_number(&mut bytes)?, ..Traces::default() };
+        let (mut hash, mut is_valid) = (0_u64, true);
         traces.fill(std::iter::from_fn(|| {
             bytes.first()?;
             let next = take_number(&mut bytes).and_then(|difference| hash.checked_add(difference));
@@ -162,12 +201,14 @@ impl Told {
             hash = next.filter(|_| is_valid)?;
             Some(hash)
         }));
-        is_valid.then_some(Self { traces, untraced, lost })
+        is_valid.then_some(Self { traces, untraced, regions, lost })
     }
 
-    /// Returns the part of a floor of that node which counts for a key.
-    pub(crate) fn floor_of(&self, key: Trace, floor: Stamp) -> Stamp {
-        if self.traces.has(key) { floor } else { floor.min(self.untraced) }
+    /// Returns the part of a floor of that node which counts for a write to a key by one of the regions `of`. Only
+    /// traces of these `writers` count.
+    pub(crate) fn floor_of(&self, key: Trace, [of, writers]: [u64; 2], floor: Stamp) -> Stamp {
+        let untraced = if self.regions & of == 0 { Stamp::ZERO } else { self.untraced };
+        if self.traces.has_key(key, writers) { floor } else { floor.min(untraced) }
     }
 }
 
@@ -241,7 +282,7 @@ fn take_number(bytes: &mut &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use clock::{Stamp, Time};
+    use clock::{RegionId, Stamp, Time};
     use proptest::{
         collection::vec,
         prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest},
@@ -251,7 +292,7 @@ mod tests {
 
     fn of(hashes: &[u64]) -> Traces {
         let mut traces = Traces::default();
-        hashes.iter().for_each(|hash| traces.add(Trace(*hash), Time::ZERO));
+        hashes.iter().for_each(|hash| traces.add(Trace { hash: *hash, writer: 0 }, Time::ZERO));
         traces
     }
 
@@ -262,10 +303,11 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(Stamp::ZERO, Time::ZERO)).unwrap();
+            let told = Told::read(&other.write((Stamp::ZERO, 0), Time::ZERO)).unwrap();
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
-            prop_assert!(own.iter().chain(&more).all(|hash| traces.has(Trace(*hash))));
+            let has = |&hash| traces.has(Trace { hash, writer: 0 });
+            prop_assert!(own.iter().chain(&more).all(has));
             prop_assert_eq!(traces.bytes(), traces.pages.iter().map(super::Page::bytes).sum::<usize>());
         }
 
@@ -273,6 +315,17 @@ mod tests {
         fn any_bytes_are_read_without_a_panic(head in 0..50_u8, rest in vec(any::<u8>(), 0..40)) {
             are_traces(&[&[head][..], &Stamp::ZERO.to_bytes(), &rest].concat());
         }
+    }
+
+    #[test]
+    fn key_has_a_trace_only_for_the_regions_that_have_written_it() {
+        let (key, other, mut traces) = (Trace::of_key(b"key"), Trace::of_key(b"other"), Traces::default());
+        traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
+        traces.add(other, Time::ZERO);
+        traces.coarsen();
+        let told = Told::read(&traces.write((Stamp::ZERO, 0), Time::ZERO)).unwrap().traces;
+        assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
+        assert!(told.has_key(other, 0));
     }
 
     #[test]

@@ -90,6 +90,11 @@ impl Rule {
         self.regions.is_some() && self.shares_values_with(region)
     }
 
+    /// Returns whether values reach some regions, but not `region`.
+    pub(crate) fn leaves_out(&self, region: RegionId) -> bool {
+        self.reach == Reach::Values && !self.admits(region)
+    }
+
     /// Returns whether all regions hold the same values, so that they can be compared.
     pub(crate) fn is_everywhere(&self) -> bool {
         self.reach == Reach::Values && self.regions.is_none()

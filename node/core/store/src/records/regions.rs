@@ -6,3 +6,6 @@ use clock::RegionId;
 pub(crate) const fn bit(region: RegionId) -> u64 {
     1 << region.number()
 }
+
+/// In the regions for which an untraced floor counts: a record was forgotten early without a trace. No region has this bit.
+pub(crate) const EARLY: u64 = 1;

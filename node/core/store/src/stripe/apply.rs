@@ -220,7 +220,7 @@ impl Stripe {
         if is_news {
             self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
             self.note_lost(slot, stamp.time, true);
-            self.add_traces(slot, &[Trace::of_key(key)], stamp);
+            self.add_traces(slot, &[Trace::of_key(key).by(stamp.origin.region())], stamp);
         }
         if mem::take(&mut self.table_mut(slot).has_early_drops) || is_news {
             self.log_reset(slot);
@@ -241,9 +241,9 @@ impl Stripe {
         self.clear_flushes(slot);
         self.clear_lacks(slot);
         self.resends.clear(slot);
-        self.drop_traces(slot);
+        self.drop_traces(slot, 0);
         let table = self.table_mut(slot);
-        (table.floor, table.untraced) = (Stamp::ZERO, Stamp::ZERO);
+        (table.floor, table.untraced, table.untraced_regions) = (Stamp::ZERO, Stamp::ZERO, 0);
         (table.newest, table.fills_dropped, table.lost_untraced) = (Time::ZERO, Time::ZERO, Time::ZERO);
         (table.withheld_floors, table.floor_regions, table.lost) = ([Time::ZERO; 2], 0, Time::ZERO);
         self.graveyard.forgotten.clear(slot);

@@ -126,6 +126,10 @@ impl Stripe {
         if shape == Shape::Counter {
             self.begin_counter(&mut open);
         }
+        if found.is_none() && self.prefixes.rule(key).leaves_out(self.hlc.origin().region()) {
+            // Its marker may be forgotten.
+            open.collection.head.lost = open.collection.head.gone.time;
+        }
         if self.settings.is_sabotaged(Sabotage::IgnoresDrop) {
             (open.collection.head.lacks, open.collection.head.lost) = Default::default();
         }
@@ -163,6 +167,11 @@ impl Stripe {
         self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
         self.counters.writes += 1;
         self.store_open(at, key, open, Some(now)).map_err(|HeapFull| EditError::HeapFull)
+    }
+
+    /// Returns whether other regions bring back what this one drops of a key, so that it may be a remainder.
+    pub(super) fn fetches(&self, key: &[u8], now: Time) -> bool {
+        self.sharing(key) == Sharing::Regions && self.settings.takes_remainders(now)
     }
 
     pub(super) fn sharing(&self, key: &[u8]) -> Sharing {

@@ -7,7 +7,7 @@ use node_protocol::slot::Slot;
 use super::Stripe;
 use crate::{
     progress::{Forgotten, Matrix, Seen, all_of},
-    records::bit,
+    records::{Record, bit},
 };
 
 impl Stripe {
@@ -51,7 +51,17 @@ impl Stripe {
     #[inline]
     pub(crate) fn floor_over(&self, slot: Slot, key: &[u8], stamp: Stamp) -> Stamp {
         let floor = self.floor_for(slot, stamp);
-        if stamp <= floor { self.floor_of(slot, key, floor) } else { floor }
+        if stamp <= floor { self.floor_by(slot, key, [bit(stamp.origin.region()), u64::MAX], floor) } else { floor }
+    }
+
+    /// Returns the time up to which the key of a record is in doubt, if it comes from a node that has `seen` this.
+    pub(crate) fn doubt_at(&self, seen: &Seen, slot: Slot, record: &Record<'_>) -> Time {
+        let forgotten = self.forgotten(slot);
+        let regions = [bit(record.stamp.origin.region()), forgotten.unseen_regions(seen)];
+        let whole = self.floor_for(slot, record.stamp);
+        let floor = self.floor_by(slot, record.key, regions, whole);
+        let regions = if floor < whole { self.table(slot).untraced_regions } else { u64::MAX };
+        forgotten.untraced(floor.time, regions).doubt(seen)
     }
 
     /// Returns all that a slot is known to have seen, of each origin and of each region.
@@ -96,6 +106,8 @@ impl Stripe {
             // That node has records of this incarnation, so it has sent what it had of earlier ones.
             seen.advance(own_region, Time::MAX);
         }
+        // Another region may return what it has inherited from this one.
+        seen.advance(own_region, self.graveyard.forgotten.of(slot).listed(own_region).unwrap_or_default());
         let is_other_region = |origin: Origin| origin == all_of(origin.region()) && origin != own_region;
         let mut for_own = seen.clone();
         for (origin, _) in forgotten.latest.iter() {
@@ -114,12 +126,12 @@ impl Stripe {
         }
         let (own, region) = (self.hlc.origin().region(), stamp.origin.region());
         let members = self.settings.peers() | bit(own);
-        let regions = members | self.acquaintances(slot, members);
+        let regions = self.known_regions(slot);
         // This node has passed on the records of a region that is no member.
         let origin = all_of(if members & bit(region) == 0 { own } else { region });
         self.graveyard.forgotten.advance_slot(slot, origin, stamp.time);
         let table = self.table_mut(slot);
-        table.floor_regions |= regions;
+        table.count_floor_for(regions);
         if is_withheld {
             table.raise_withheld_floors([stamp.time, Time::ZERO]);
         }
@@ -139,19 +151,20 @@ impl Stripe {
     /// Notes that a collection has forgotten removed members. They may have ended writes of every region that the slot
     /// knows, and of any region if that was early.
     pub(super) fn note_purged(&mut self, slot: Slot, is_early: bool) {
-        let members = self.settings.peers() | bit(self.hlc.origin().region());
-        let regions = if is_early { u64::MAX } else { members | self.acquaintances(slot, members) };
-        self.count_floor_for(slot, regions);
+        let regions = if is_early { u64::MAX } else { self.known_regions(slot) };
+        self.count_floor_for(slot, regions, is_early);
     }
 
     /// Notes that what a slot and its collections have forgotten may have replaced records of these regions.
-    pub(crate) fn count_floor_for(&mut self, slot: Slot, regions: u64) {
-        self.table_mut(slot).floor_regions |= regions;
+    pub(crate) fn count_floor_for(&mut self, slot: Slot, regions: u64, is_traced: bool) {
+        let table = self.table_mut(slot);
+        if is_traced { table.floor_regions |= regions } else { table.count_floor_for(regions) }
     }
 
-    /// Returns the regions other than `members` of which a slot has had anything.
-    fn acquaintances(&self, slot: Slot, members: u64) -> u64 {
-        let mut regions = 0;
+    /// Returns this region, its peers, and the others of which a slot has had anything.
+    pub(super) fn known_regions(&self, slot: Slot) -> u64 {
+        let members = self.settings.peers() | bit(self.hlc.origin().region());
+        let mut regions = members;
         for table in [&self.seen, &self.heard] {
             let others = table.origins().filter(|origin| members & bit(origin.region()) == 0);
             others

@@ -10,7 +10,6 @@ use crate::{
     collection::Sharing,
     graveyard::Grave,
     memory::{Entry, Handle},
-    progress::Trace,
     records::{Address, Kind, Record, Sabotage, State},
 };
 
@@ -57,7 +56,13 @@ impl Stripe {
         }
         self.graveyard.take_in(at, stamp);
         self.publish();
-        while self.settings.has_too_many_graves() && self.graveyard.oldest().is_some() {
+        // The same change may go on with a key that it has deleted.
+        let spared = Some(stamp).filter(|_| self.settings.tombstone_bytes_max() > 0);
+        let is_older = |stripe: &Self, grave| {
+            stripe.buried(grave).is_none_or(|it| Some(Entry::at(&stripe.heap, it).newest()) != spared)
+        };
+        while self.settings.has_too_many_graves() && self.graveyard.oldest().is_some_and(|grave| is_older(self, grave))
+        {
             self.forget_oldest();
             self.publish();
         }
@@ -103,8 +108,7 @@ impl Stripe {
         let has_expired = || held.expiry().is_some_and(|expiry| expiry.has_passed(self.settings.frontier().unix_ms()));
         let may_live_on = held.is_collection() || is_shared && self.settings.has_known_peers() && !has_expired();
         let is_lost = may_live_on && (early || held.kind() != Kind::Tombstone);
-        let (writes, hash, trace) =
-            (self.writes_of(held), self.hash_of(handle), early.then(|| Trace::of_key(held.key())));
+        let (writes, hash, traces) = (self.writes_of(held), self.hash_of(handle), early.then(|| self.traces_of(held)));
         self.remove(slot, hash, handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
@@ -120,8 +124,8 @@ impl Stripe {
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.raise_floor(slot, stamp);
-            match trace {
-                Some(trace) => self.add_traces(slot, &[trace], stamp),
+            match traces {
+                Some(traces) => self.add_traces(slot, &traces, stamp),
                 None => self.note_untraced(slot, stamp),
             }
         }

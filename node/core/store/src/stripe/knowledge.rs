@@ -75,9 +75,12 @@ impl Knowledge<'_> {
         let is_after_last = |seen: &Seen| {
             self.sender.region == Some(origin.region()) && seen.listed(origin).is_some_and(|last| last < time)
         };
+        // A slot may also move to an earlier incarnation.
+        let is_early = Self::is_real(origin) && !self.is_settled(stamp) && here.at(origin) < time;
+        let is_at_source = |seen: &Seen| is_early && seen.listed(origin).is_some_and(|to| time <= to);
         origin.region() != self.stripe.hlc.origin().region()
             && !self.sender.seen.is_some_and(is_after_last)
-            && !Self::has_had(&here, stamp)
+            && (!Self::has_had(&here, stamp) || self.sender.seen.is_some_and(is_at_source))
             && here.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to)
     }
 
@@ -99,6 +102,29 @@ impl Knowledge<'_> {
     fn has_passed_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
         let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
         seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && is_later(other) && time <= to)
+    }
+
+    /// Returns the regions that the source has `seen` further than the receiver up to a time, with one bit for each id.
+    fn regions_ahead(&self, seen: &Seen, until: Time) -> u64 {
+        let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
+        let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
+        // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
+        let is_ahead = |&(origin, time): &(Origin, Time)| {
+            let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
+            let reached = reached.fold(here.at(origin), Time::max);
+            // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
+            let is_sender = Some(origin.region()) == self.sender.region;
+            let may_be_forgotten = if is_sender { !self.only_inherits } else { reached > Time::ZERO || !has_met };
+            origin.region() != own && reached < time.min(until) && may_be_forgotten
+        };
+        seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
+    }
+
+    /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key.
+    fn floor_at_source(&self, told: &Told, of: u64, gone: Stamp) -> Stamp {
+        let is_known = |_: &&Seen| !self.is_copy() && !self.has_missed(gone);
+        let writers = self.sender.seen.filter(is_known).map_or(u64::MAX, |seen| self.regions_ahead(seen, gone.time));
+        told.floor_of(Trace::of_key(self.key), [of, writers], gone)
     }
 
     fn are_siblings(other: Origin, origin: Origin) -> bool {
@@ -149,7 +175,7 @@ impl Witness for Knowledge<'_> {
         (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp) && !self.is_returned(stamp)
     }
 
-    fn source_knows(&self, last @ Stamp { time: until, .. }: Stamp) -> bool {
+    fn source_knows(&self, after: Time, last @ Stamp { time: until, .. }: Stamp) -> bool {
         let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
         if self.sender.source == Source::Replica && until > stripe.birth {
             // A former primary's watermark says nothing about the deletes of its successor.
@@ -171,7 +197,8 @@ impl Witness for Knowledge<'_> {
         // forgotten early, it is not enough that the source has seen a whole region.
         let is_early = |time| stripe.floor_counts_for_all(slot) && time > stripe.settings.frontier();
         let is_known = |stamp: Stamp| {
-            self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
+            after > Time::ZERO && stamp.time <= after
+                || self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
                 || !is_early(stamp.time) && self.source_has_seen(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
@@ -181,19 +208,8 @@ impl Witness for Knowledge<'_> {
     }
 
     fn is_behind(&self, until: Time) -> bool {
-        let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
-        let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
-        // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
-        let is_ahead = |(origin, time): (Origin, Time)| {
-            let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
-            let reached = reached.fold(here.at(origin), Time::max);
-            // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
-            let is_sender = Some(origin.region()) == self.sender.region;
-            let may_be_forgotten = if is_sender { !self.only_inherits } else { reached > Time::ZERO || !has_met };
-            origin.region() != own && reached < time.min(until) && may_be_forgotten
-        };
         match self.sender.seen {
-            Some(seen) => seen.iter().any(is_ahead),
+            Some(seen) => self.regions_ahead(seen, until) != 0,
             None => self.is_copy() && self.stripe.arrived(self.slot) < until,
         }
     }
@@ -224,7 +240,7 @@ impl Witness for Knowledge<'_> {
 
     fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
         let Self { stripe, slot, key, .. } = *self;
-        let is_vouched = |floor| can_vouch && self.source_knows(floor);
+        let is_vouched = |floor| can_vouch && self.source_knows(Time::ZERO, floor);
         if !stripe.floor_counts_for(slot, stamp.origin.region()) || is_vouched(floor) {
             return Verdict::Accepted;
         }
@@ -239,16 +255,21 @@ impl Witness for Knowledge<'_> {
         }
     }
 
+    fn doubted_until(&self, gone: Stamp) -> Stamp {
+        let told = self.sender.told.filter(|told| !told.traces.may_have_members());
+        let floor = told.map_or(gone, |told| self.floor_at_source(told, u64::MAX, gone));
+        if self.doubts(gone) && self.doubts(floor) { floor } else { Stamp::ZERO }
+    }
+
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
         if !self.doubts(gone) {
             return Verdict::Accepted;
         }
         let Some(told) = self.sender.told else { return Verdict::Unknown };
-        let key = Trace::of_key(self.key);
-        let of_key = told.floor_of(key, gone);
+        let of_key = self.floor_at_source(told, bit(stamp.origin.region()), gone);
         if stamp <= of_key && self.doubts(of_key) {
             Verdict::Unknown
-        } else if told.traces.has(key.of_member(name)) {
+        } else if told.traces.has(Trace::of_key(self.key).of_member(name)) {
             Verdict::Removed
         } else {
             Verdict::Accepted

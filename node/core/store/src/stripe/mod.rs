@@ -452,10 +452,16 @@ impl Stripe {
         match held.expiry().filter(|expiry| expiry.has_passed(now.unix_ms())) {
             None => Some(handle),
             Some(expiry) => {
-                if self.is_expired_for_good(at.slot, held, expiry, now.unix_ms()) {
-                    self.as_no_client(|stripe| stripe.expire_value(at, handle));
+                if !self.is_expired_for_good(at.slot, held, expiry, now.unix_ms()) {
+                    return None;
                 }
-                None
+                // The members that are later than the expiry stay.
+                let key = held.is_collection().then(|| held.key().to_vec());
+                self.as_no_client(|stripe| stripe.expire_value(at, handle));
+                self.find(at, &key?).filter(|rest| {
+                    let rest = Entry::at(&self.heap, *rest);
+                    rest.kind() == Kind::Value && rest.expiry().is_none()
+                })
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::{
     limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX},
     memory::{Entry, HeapFull, Item},
     progress::{Seen, Trace},
-    records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State},
+    records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State, bit},
 };
 
 impl Stripe {
@@ -84,7 +84,9 @@ impl Stripe {
             self.begin_counter(&mut open);
         }
         let collection = &mut *open.collection;
-        if found.is_none() && self.floor_for(at.slot, written) == Stamp::ZERO {
+        let floor =
+            || self.floor_by(at.slot, key, [bit(written.origin.region()), u64::MAX], self.floor_for(at.slot, written));
+        if found.is_none() && floor() == Stamp::ZERO {
             // What was forgotten here says nothing about the keys of a stranger.
             (collection.head.gone, collection.head.lost) = (Stamp::ZERO, Time::ZERO);
         }
@@ -114,6 +116,14 @@ impl Stripe {
             Some(staged) => collection.merge_staged(content, staged, &knowledge),
             None => collection.merge(content, &knowledge),
         };
+        if collection.head.is_lacking()
+            && self.fetches(key, now)
+            && collection.join_remainder(content, self.settings.frontier())
+        {
+            (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
+            // A region that has the older part sends it when it learns of the remainder.
+            merged.is_missed |= collection.head.dropped > content.head.dropped;
+        }
         // The source has forgotten removals that have not come here, and has not said of which members.
         let is_told = sender.told.is_some() || sender.source == Source::Original && !sender.is_scanning;
         if collection.head.gone > gone && !is_told && knowledge.is_behind(collection.head.gone.time) {
@@ -190,7 +200,7 @@ impl Stripe {
         self.counters.refused_news += u64::from(merged.has_refused && sender.source != Source::Original);
         let is_hidden = (merged.has_doubted || merged.has_lost && lacked.is_some()) && !has_passed(expiry);
         self.counters.dropped_in_doubt += u64::from(is_hidden && was_value && sender.source != Source::Original);
-        if merged.has_doubted && was_value || merged.has_lost {
+        if merged.has_lost || was_value && (merged.has_doubted || lacked.is_some() && !merged.has_new_lack) {
             self.log_reset(at.slot);
         }
         self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)

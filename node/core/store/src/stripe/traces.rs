@@ -10,8 +10,9 @@ use node_protocol::slot::{SLOTS, Slot};
 use super::Stripe;
 use crate::{
     collection::last_at,
+    memory::Entry,
     progress::{Told, Trace, Traces},
-    records::Sabotage,
+    records::{EARLY, Sabotage},
 };
 
 /// The traces of the slots that have any.
@@ -36,9 +37,25 @@ impl Stripe {
     /// Returns the part of a `floor` of a slot, or of one of its collections, that counts for all of a key.
     #[inline]
     pub(crate) fn floor_of(&self, slot: Slot, key: &[u8], floor: Stamp) -> Stamp {
-        let untraced = self.table(slot).untraced;
-        let has_none = || self.traces(slot).is_some_and(|traces| !traces.has(Trace::of_key(key)));
+        self.floor_by(slot, key, [u64::MAX; 2], floor)
+    }
+
+    /// As [`floor_of`](Self::floor_of), for a write by one of the regions `of`. Only traces of these `writers` count.
+    #[inline]
+    pub(crate) fn floor_by(&self, slot: Slot, key: &[u8], [of, writers]: [u64; 2], floor: Stamp) -> Stamp {
+        let table = self.table(slot);
+        let untraced = if table.untraced_regions & of == 0 { Stamp::ZERO } else { table.untraced };
+        let has_none = || self.traces(slot).is_some_and(|traces| !traces.has_key(Trace::of_key(key), writers));
         if untraced < floor && has_none() { untraced } else { floor }
+    }
+
+    /// Returns the traces that an entry leaves: one for each of its latest writes.
+    pub(super) fn traces_of(&self, entry: Entry<'_>) -> Vec<Trace> {
+        let (key, mut writes) = (Trace::of_key(entry.key()), self.writes_of(entry));
+        if writes.is_empty() {
+            writes.extend([entry.stamp(), entry.newest()]);
+        }
+        writes.iter().map(|write| key.by(write.origin.region())).collect()
     }
 
     /// Notes that a slot has forgotten something up to a stamp, and has no trace of it.
@@ -51,6 +68,7 @@ impl Stripe {
     pub(super) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
         if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
             self.note_lost(slot, self.table(slot).lost, false);
+            self.table_mut(slot).untraced_regions = u64::MAX;
             return self.note_untraced(slot, stamp);
         }
         let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
@@ -62,6 +80,7 @@ impl Stripe {
     /// Takes over the traces of another node. Returns whether any was new.
     pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told) -> bool {
         self.note_untraced(slot, told.untraced);
+        self.table_mut(slot).untraced_regions |= told.regions;
         let is_new = self.change_traces(slot, |held| held.join(&told.traces));
         self.shrink_traces();
         is_new
@@ -83,14 +102,15 @@ impl Stripe {
         }
         let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest));
         let (passed, others): (Vec<_>, Vec<_>) = slots.partition(|(slot, time)| self.is_forgettable(*slot, *time));
-        passed.into_iter().for_each(|(slot, _)| self.drop_traces(slot));
+        passed.into_iter().for_each(|(slot, _)| self.drop_traces(slot, self.known_regions(slot)));
         self.traces.due = others.into_iter().map(|(_, time)| time).min().unwrap_or(Time::MAX);
     }
 
-    /// Gives up the traces of a slot, so that its floor counts for all keys.
-    pub(super) fn drop_traces(&mut self, slot: Slot) {
+    /// Gives up the traces of a slot, so that its floor counts for all keys of these regions.
+    pub(super) fn drop_traces(&mut self, slot: Slot, regions: u64) {
         if let Some(traces) = self.traces.slots.remove(&slot) {
             self.note_untraced(slot, last_at(traces.latest));
+            self.count_floor_for(slot, regions, false);
             self.note_lost(slot, self.table(slot).lost, false);
             self.count_traces(traces.bytes(), 0);
         }
@@ -112,7 +132,8 @@ impl Stripe {
             let largest = self.traces.slots.iter().max_by_key(|(_, traces)| traces.bytes()).map(|(slot, _)| *slot);
             let Some(slot) = largest else { return };
             if !self.change_traces(slot, Traces::coarsen) {
-                self.drop_traces(slot);
+                self.drop_traces(slot, u64::MAX);
+                self.table_mut(slot).untraced_regions |= EARLY;
             }
         }
     }

@@ -23,7 +23,7 @@ use super::Stripe;
 use crate::{
     memory::{Entry, Handle, Item},
     progress::{Forgotten, Matrix, Seen, Told, Trace, all_of},
-    records::{Address, Kind, Part, Reach, Sabotage, bit},
+    records::{Address, EARLY, Kind, Part, Reach, Sabotage, bit},
 };
 
 /// What the source of a feed is to this node.
@@ -83,8 +83,12 @@ struct Judge<'a> {
     others: Doubts,
     /// The traces of the source, and the same two for the keys that have none.
     untraced: Option<(&'a Told, [Doubts; 2])>,
+    /// The regions of which the source has forgotten writes that have not come here, with one bit for each id.
+    unseen: u64,
     /// The regions whose entries can be in doubt, with one bit for each id.
     regions: u64,
+    /// Whether this node becomes a copy of the source.
+    is_copy: bool,
     /// Whether keys that never leave their region can be in doubt.
     has_local: bool,
     /// The source may only have evicted values up to this time, so another region may still have them.
@@ -94,7 +98,7 @@ struct Judge<'a> {
 impl Judge<'_> {
     /// Returns what counts for a key of which the source has no trace.
     fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
-        self.untraced.filter(|(told, _)| !told.traces.has(Trace::of_key(key)))
+        self.untraced.filter(|(told, _)| !told.traces.has_key(Trace::of_key(key), self.unseen))
     }
 }
 
@@ -114,13 +118,16 @@ impl Stripe {
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
         let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
-        let untraced =
-            |told: &Told| [&has_for_own, &has].map(|has| doubts_at(&forgotten.until(told.untraced.time), has));
+        let untraced = |told: &Told| {
+            [&has_for_own, &has].map(|has| doubts_at(&forgotten.untraced(told.untraced.time, told.regions), has))
+        };
         let judge = Judge {
             others: doubts_at(&forgotten, &has),
             own: doubts_at(&forgotten, &has_for_own),
             untraced: end.told.map(|told| (told, untraced(told))),
+            unseen: if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has) },
             regions: if source == Source::Original { u64::MAX } else { forgotten.regions },
+            is_copy: source == Source::Original,
             has_local: source != Source::Region,
             lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
         };
@@ -144,7 +151,14 @@ impl Stripe {
             self.inherit(slot, &forgotten, floor.time);
             // A region that gets the source's records through this node has the same doubt.
             has_changed |= source != Source::Original && self.forgotten(slot) != before;
-            self.note_untraced(slot, end.told.map_or(floor, |told| told.untraced.min(floor)));
+            match end.told {
+                Some(told) => has_changed |= self.inherit_traces(slot, told) && source != Source::Original,
+                None => {
+                    self.note_untraced(slot, floor);
+                    self.count_floor_for(slot, forgotten.regions, false);
+                    self.table_mut(slot).untraced_regions |= EARLY * u64::from(forgotten.is_early());
+                }
+            }
             if floor > self.floor(slot) {
                 has_changed = true;
                 self.raise_floor(slot, floor);
@@ -177,10 +191,12 @@ impl Stripe {
         let region = entry.stamp().origin.region();
         // Only a value can be wrong to keep. A stranger has forgotten nothing that replaces the others.
         let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
-        let [own, others] = judge.without_trace(entry.key()).map_or([judge.own, judge.others], |(_, doubts)| doubts);
+        let untraced = judge.without_trace(entry.key());
+        let [own, others] = untraced.map_or([judge.own, judge.others], |(_, doubts)| doubts);
+        let regions = untraced.filter(|_| !judge.is_copy).map_or(judge.regions, |(told, _)| told.regions);
         let doubts = if is_own { own } else { others };
         match self.prefixes.rule(entry.key()) {
-            _ if judge.regions & bit(region) == 0 => Time::ZERO,
+            _ if regions & bit(region) == 0 => Time::ZERO,
             rule if rule.is_withheld() => doubts.withheld,
             rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
             _ if entry.is_fill() || entry.is_collection() => doubts.fills,
@@ -206,9 +222,9 @@ impl Stripe {
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
                 let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
-                let trace = Trace::of_key(entry.key());
+                let traces = self.traces_of(entry);
                 self.note_lost(slot, stamp.time, true);
-                self.add_traces(slot, &[trace], stamp);
+                self.add_traces(slot, &traces, stamp);
                 // The writes of a stranger have replaced nothing in the other regions.
                 let is_known = |write: &Stamp| judge.regions & bit(write.origin.region()) != 0;
                 for write in writes.into_iter().filter(is_known).chain([stamp]) {

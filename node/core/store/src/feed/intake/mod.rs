@@ -319,7 +319,8 @@ impl Intake {
             }
             FeedItem::SlotForgotten { slot, forgotten } => {
                 if self.source == Source::Original {
-                    stripe.count_floor_for(*slot, forgotten.regions);
+                    let is_traced = self.scanning.get(slot).is_some_and(Option::is_some);
+                    stripe.count_floor_for(*slot, forgotten.regions, is_traced);
                 }
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }
@@ -470,7 +471,8 @@ impl Intake {
         let seen = self.source_seen.as_ref().filter(|(of, _)| *of == slot).map(|(_, seen)| seen);
         let (Self { source, region, .. }, scan) = (&*self, self.scanning.get(&slot));
         let sender = Sender {
-            source: *source,
+            // The new owner of a slot may have ended what the giver repeats.
+            source: if self.has_taken { Source::Replica } else { *source },
             region: *region,
             seen,
             overlapped_birth: seen.and(self.overlapped_birth),
@@ -539,7 +541,7 @@ impl Intake {
             return false;
         }
         // A copy holds what its original holds.
-        self.source == Source::Original
+        self.source == Source::Original && !self.has_taken
             || self.source_seen.as_ref().is_some_and(|(of, seen)| {
                 let is_news = record.stamp.origin != stripe.hlc.origin() && stripe.is_news(slot, record.stamp);
                 // Any other value was evicted here, and would only take the place of another.
@@ -550,8 +552,7 @@ impl Intake {
                 let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
                 let is_wanted =
                     is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
-                let forgotten = || stripe.forgotten(slot).until(stripe.floor_over(slot, record.key, record.stamp).time);
-                *of == slot && is_wanted && record.stamp.time > forgotten().doubt(seen)
+                *of == slot && is_wanted && record.stamp.time > stripe.doubt_at(seen, slot, record)
             })
     }
 
@@ -603,14 +604,16 @@ impl Intake {
 
 /// Prepares a copy for a record or a piece that lies behind the frontier.
 ///
-/// A copy forgets a newer tombstone that lies behind the frontier too, whatever it still waits for here. Its original has
+/// A copy forgets a newer tombstone or expired value that lies behind the frontier too, whatever it still waits for here. Its original has
 /// forgotten it already, and then accepted a stranger's older value.
 #[cold]
 fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
     let is_in_the_way = |handle: &Handle| {
         let held = Entry::at(&stripe.heap, *handle);
         let is_newer = stamp < held.stamp() && held.stamp().time <= stripe.settings.frontier();
-        held.kind() == Kind::Tombstone && !held.is_collection() && is_newer
+        let [written, settled] = [held.newest().time, stripe.settings.frontier()].map(Time::unix_ms);
+        let has_expired = held.expiry().is_some_and(|end| !end.has_passed(written) && end.has_passed(settled));
+        is_newer && (has_expired || held.kind() == Kind::Tombstone && !held.is_collection())
     };
     if let Some(handle) = stripe.find(at, key).filter(is_in_the_way) {
         stripe.forget_as(at.slot, handle, false);

@@ -124,3 +124,16 @@ fn write_on_a_miss_keeps_an_increment_that_is_not_sent_yet() {
     let ms = settle_and_ask(&regions.each_ref(), 16);
     assert_eq!(regions.each_ref().map(|store| run(store, "HMGET h old n", ms)), [["1", "10"]; 3]);
 }
+
+#[test]
+fn writes_that_are_later_than_a_lost_one_stay() {
+    let regions @ [large, small, _] = &regions(&["SADD {t}k old"]);
+    let many: Vec<_> = (0..2_000).map(|number| number.to_string()).collect();
+    run(small, &format!("SADD {{t}}k {}", many.join(" ")), 5);
+    evict(small, "{t}k", 6);
+    run(small, "SADD {t}k b", 7);
+    run(large, "SADD {t}k a", 8);
+    Link::new(small, large, 9).flow(9);
+    let ms = settle_and_ask(&regions.each_ref(), 10);
+    assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "b"]; 3]);
+}

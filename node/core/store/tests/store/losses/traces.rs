@@ -1,9 +1,9 @@
 //! What a region has to forget early costs no other key, and no other member.
 
-use node_store::{Sabotage, Store};
+use node_store::{FeedItem, Sabotage, Store};
 
-use super::{links, node, run, settle, settle_and_ask, tend};
-use crate::support::seeds::variable;
+use super::{Link, evict, forget_early, links, members, node, run, settle, settle_and_ask, tend};
+use crate::support::{at_ms, region, seeds::variable};
 
 /// The default budget has 6.7 bytes for each of 10 million keys, which are 610 in each slot.
 const KEYS_PER_SLOT: usize = 610;
@@ -162,4 +162,53 @@ fn removed_members_count_with_their_size() {
             tend(&us, 5 + number);
         }
     }
+}
+
+#[test]
+fn eviction_that_is_forgotten_early_puts_nothing_in_doubt_where_the_key_was_written() {
+    let regions @ [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    settle(&[us, eu], 0);
+    ["SET {t}session v", "SADD {t}k a"].iter().for_each(|line| _ = run(us, line, 5));
+    Link::new(us, eu, 6).flow(6);
+    ["{t}session", "{t}k"].iter().for_each(|key| evict(eu, key, 7));
+    run(eu, "DEL {t}other", 8);
+    forget_early(eu, 9);
+    let ms = settle_and_ask(&regions.each_ref(), 10);
+    assert_eq!((run(us, "GET {t}session", ms), members(us, ms)), (vec!["v".to_owned()], vec!["a".to_owned()]));
+}
+
+#[test]
+fn region_that_has_forgotten_early_takes_the_old_keys_of_one_that_joins() {
+    let (us, eu, asia) = (node(1, 2, 100), node(2, 2, 100), node(3, 3, 100));
+    ["SET {t}kept v", "SET {t}deleted v"].iter().for_each(|line| _ = run(&asia, line, 1));
+    settle(&[&us, &eu], 0);
+    run(&us, "DEL {t}settled", 2);
+    settle(&[&us, &eu], 3);
+    run(&us, "DEL {t}deleted", 10);
+    forget_early(&us, 11);
+    us.update_matrix(|matrix| matrix.set_member(region(3), true));
+    Link::new(&us, &asia, 12).flow(12);
+    Link::new(&asia, &us, 12).flow(12);
+    for store in [&us, &asia] {
+        assert_eq!(["kept", "deleted"].map(|key| run(store, &format!("EXISTS {{t}}{key}"), 13)), [[":1"], [":0"]]);
+    }
+}
+
+#[test]
+fn region_that_is_away_makes_no_slot_of_the_others_whole() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 1_000));
+    settle(&[&us, &eu, &asia], 0);
+    ["SET {t}old v", "DEL {t}other"].iter().for_each(|line| _ = run(&us, line, 10));
+    settle(&[&us, &eu], 11);
+    forget_early(&us, 20);
+    run(&us, "SET {t}new v", 21);
+    run(&us, "DEL {t}new", 22);
+    (0..2_000).for_each(|_| _ = run(&us, "SET {t}hot v", 23));
+    let mut has_sent_old = false;
+    let mut feed = Link::new(&us, &eu, 24).feed;
+    feed.poll(&us, at_ms(24), usize::MAX, |item| {
+        has_sent_old |= matches!(item, FeedItem::Record { record, .. } if record.key == b"{t}old");
+        1
+    });
+    assert!(!has_sent_old);
 }
