@@ -260,6 +260,8 @@ pub struct History {
     pub forgets_early: bool,
     /// The numbers of the keys in whose slots all keys may be in doubt: a node has gone back, or knows no traces.
     pub forgotten: BTreeSet<u32>,
+    /// When all faults and shortages were over and all regions had caught up, if that is known.
+    pub recovered: Option<Duration>,
     /// Regions that were removed for a while. The others forgot stamps without waiting for them.
     pub outsiders: Vec<RegionIndex>,
     /// A region that the others did not know at first, and when they all did. No delete has to cross before that.
@@ -403,6 +405,11 @@ impl History {
             regions.contains(absent) && at < time.end && losses.any(|it| it.from <= at && time.start <= it.until)
         });
         regions[0] != regions[1] && (is_new || is_forgotten)
+    }
+
+    /// Returns whether a region that has started empty may not know the absent one, which may hold what it ends now.
+    pub fn is_stranger_to_absent(&self, region: RegionIndex, at: Duration) -> bool {
+        self.absence.as_ref().is_some_and(|(absent, _)| self.are_strangers([region, *absent], at))
     }
 
     /// Returns whether a region may have lost an operation that it executed between these times.

@@ -5,12 +5,14 @@
 //! - Another region lacks such a key only if the first may have evicted a write before it was sent, or if the other has
 //!   had to copy the first.
 //! - Forgetting early concerns only keys that have ended at some time.
+//! - What is written after the last fault and shortage is missing nowhere.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     fields,
     history::{Action, History, Key, RegionIndex},
+    streams,
 };
 
 /// What the regions that evict may choose.
@@ -56,7 +58,10 @@ impl<'a> Misses<'a> {
             let empties = matches!(write.action, Action::Remove(..)) || write.key.is_typed;
             note(write.key, write.region, expires, empties || write.action == Action::Delete);
         }
-        history.streams.iter().for_each(|step| note(step.key, step.region, false, false));
+        for step in &history.streams {
+            // Consumers and trims remove members.
+            note(step.key, step.region, false, !matches!(step.what, streams::What::Add(..)));
+        }
         for step in history.fields.iter().filter(|step| !matches!(step.what, fields::What::Read(_))) {
             note(step.key, step.region, false, true);
         }
@@ -66,6 +71,16 @@ impl<'a> Misses<'a> {
     /// Returns whether a region may lack a key, or a part of it.
     pub fn may_lack(&self, region: RegionIndex, key: Key) -> bool {
         self.may_evict(region, key) || self.may_arrive_evicted(region, key) || self.may_be_in_doubt(key)
+    }
+
+    /// As [`may_lack`](Self::may_lack), for what was written at this time.
+    pub fn may_lack_write(&self, region: RegionIndex, key: Key, at: Duration) -> bool {
+        self.is_at_risk(at) && self.may_lack(region, key)
+    }
+
+    /// Returns whether a write of this time may meet an eviction or doubt.
+    pub fn is_at_risk(&self, at: Duration) -> bool {
+        self.history.recovered.is_none_or(|recovered| at <= recovered)
     }
 
     /// Returns whether a region may have evicted a key.

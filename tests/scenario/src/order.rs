@@ -130,6 +130,9 @@ impl<'a> Order<'a> {
             return false;
         }
         let are_strangers = self.history.are_strangers([first.region, second.region], second.called);
+        if has_members && self.history.is_stranger_to_absent(second.region, second.called) {
+            return false;
+        }
         let stamp = |write: &Operation| self.history.stamps.get(&(write.client, write.called));
         if has_members
             && !are_strangers

@@ -109,7 +109,10 @@ impl<'a> Writes<'a> {
         let life =
             self.lives.iter().find(|(set, value, _)| Found::Value(*value) == field.value && set.called <= reading.to);
         let Some((set, value, expiries)) = life else { return Err(format!("nobody has set {}", field.value)) };
-        if let Some(reset) = self.resets.iter().find(|it| self.is_before(set, it) && self.is_known(it, reading)) {
+        // A removal may be forgotten before its region first meets the value.
+        let ends =
+            |it: &Step| self.is_before(set, it) && !self.history.are_strangers([set.region, it.region], it.called);
+        if let Some(reset) = self.resets.iter().find(|it| ends(it) && self.is_known(it, reading)) {
             return Err(format!("{value} is there after {reset:?}"));
         }
         let started = || expiries.iter().filter(|(step, _)| step.called <= reading.to);
@@ -143,7 +146,12 @@ impl<'a> Writes<'a> {
             let is_due = |ttl| ttl < LONG && (step.called + ttl).saturating_sub(self.slack()) <= reading.to;
             ttl.is_some_and(is_due) && !is_replaced(step)
         };
-        self.resets.iter().any(is_later) || expiries.iter().any(may_have_passed)
+        // A lone node writes the whole field with a new expiry.
+        let is_rewrite = |it: &&Step| self.history.are_strangers([set.region, it.region], it.called);
+        let mut changes = self.lives.iter().flat_map(|(.., changes)| changes).map(|(step, _)| *step);
+        self.resets.iter().any(is_later)
+            || changes.any(|it| is_rewrite(&it) && is_later(&it))
+            || expiries.iter().any(may_have_passed)
     }
 
     /// Returns whether the first of two writes certainly has the lesser stamp.

@@ -216,7 +216,9 @@ impl<'a, 'o> Collection<'a, 'o> {
         }
         // A removal from a list takes what has arrived of a batch.
         let is_cut = type_of(batch.write) == Some(Type::List) && batch.removed.is_some();
-        if !(is_whole || self.is_in_steps(reading) || is_cut && self.steps_from < reading.at) {
+        // Doubt removes single members.
+        let is_doubted = self.history.forgets_early && batch.removed.is_some();
+        if !(is_whole || is_doubted || self.is_in_steps(reading) || is_cut && self.steps_from < reading.at) {
             return Err(("a part of a batch is served".to_owned(), vec![batch.write]));
         }
         Ok(())

@@ -43,9 +43,11 @@ impl<'a, 'o> Bystander<'a, 'o> {
     /// Returns whether a reason covers a miss in a region at this time, whatever the region had before.
     pub(super) fn may_be_dropped(self, region: RegionIndex, at: Duration) -> bool {
         let (history, key) = (self.history, self.write.key);
-        self.order.misses.may_evict(region, key)
-            || self.order.misses.may_be_in_doubt(key)
-            || history.joined.is_some() && key.is_typed && self.order.misses.may_be_evicted(key)
+        let misses = &self.order.misses;
+        let may_be_dropped = misses.may_evict(region, key)
+            || misses.may_be_in_doubt(key)
+            || history.joined.is_some() && key.is_typed && misses.may_be_evicted(key);
+        self.is_at_risk() && may_be_dropped
             || !key.is_everywhere() && history.outsiders.contains(&region)
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }
@@ -55,7 +57,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         let (history, write) = (self.history, self.write);
         // It may have arrived at any time since the write.
         self.may_be_dropped(read.region, read.returned)
-            || self.order.misses.may_be_evicted(write.key)
+            || self.is_at_risk() && self.order.misses.may_be_evicted(write.key)
             || history.may_be_lost(write.region, write.called, write.returned)
             || history.may_be_lost(read.region, write.called, read.returned)
     }
@@ -77,7 +79,8 @@ impl<'a, 'o> Bystander<'a, 'o> {
             return None;
         }
         let is_listed = key.prefix == Prefix::Listed && region == LISTED;
-        let is_sent = (key.is_everywhere() || is_listed) && !self.order.misses.may_arrive_evicted(region, key);
+        let may_be_evicted = self.is_at_risk() && self.order.misses.may_arrive_evicted(region, key);
+        let is_sent = (key.is_everywhere() || is_listed) && !may_be_evicted;
         let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
         [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))
     }
@@ -105,6 +108,10 @@ impl<'a, 'o> Bystander<'a, 'o> {
             let is_rival = rival.region != flush.region && rival.called < self.write.returned;
             is_rival && rival.returned + self.history.apart() > flush.called && !self.order.is_before(rival, flush)
         })
+    }
+
+    fn is_at_risk(self) -> bool {
+        self.order.misses.is_at_risk(self.write.called)
     }
 
     fn flushes(self) -> impl Iterator<Item = &'a Operation> {

@@ -16,15 +16,28 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
     for key in order.keys() {
         let Kind::Session(home) = key.kind else { continue };
+        // Only its own region writes a string, so early forgetting concerns it there only after a loss in that region.
+        let may_be_dropped = |former: &Operation, next: &Operation| {
+            let has_lost = || history.losses.iter().any(|loss| loss.region == home && loss.from <= next.returned);
+            let may_doubt =
+                history.forgotten.contains(&key.number) || history.forgets_early && (key.is_typed || has_lost());
+            order.misses.is_at_risk(former.called) && (may_doubt || order.misses.may_evict(home, key))
+        };
+        judge_touches(history, order.operations(key), home, may_be_dropped, &mut finding);
         if !order.misses.may_be_in_doubt(key) && !order.misses.may_evict(home, key) {
-            judge_touches(history, order.operations(key), home, &mut finding);
             judge_copies(history, order, key, home, &mut finding);
         }
     }
     finding
 }
 
-fn judge_touches(history: &History, operations: &[&Operation], home: RegionIndex, finding: &mut Finding) {
+fn judge_touches(
+    history: &History,
+    operations: &[&Operation],
+    home: RegionIndex,
+    may_be_dropped: impl Fn(&Operation, &Operation) -> bool,
+    finding: &mut Finding,
+) {
     let (flushes, touches): (Vec<&Operation>, Vec<_>) = operations.iter().partition(|one| one.action == Action::Flush);
     for pair in touches.windows(2) {
         let (former, next) = (pair[0], pair[1]);
@@ -32,6 +45,7 @@ fn judge_touches(history: &History, operations: &[&Operation], home: RegionIndex
         let is_due = matches!(former.outcome, Outcome::Done | Outcome::Was(true))
             && next.returned + history.apart() + limits::EXPIRY_SLACK < former.called + ttl
             && !history.may_be_lost(home, former.called, next.returned)
+            && !may_be_dropped(former, next)
             && flushes.iter().all(|flush| flush.called > next.returned);
         finding.judged += usize::from(is_due);
         if is_due && next.outcome == Outcome::Was(false) {

@@ -20,6 +20,11 @@ use crate::{
     streams::{Step, TAKEN_MAX, What},
 };
 
+/// After this many steps a stream may need several pieces.
+const LARGE: usize = 200;
+/// How long an entry of such a stream may take to become due.
+const ANNOUNCED: Duration = Duration::from_secs(1);
+
 /// Reports every stream that has broken one of these promises.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
@@ -43,7 +48,12 @@ fn judge_ids(history: &History, steps: &[&Step], finding: &mut Finding) {
     for step in steps {
         let entries = match &step.what {
             What::Add(value, Some(id)) => {
-                let is_earlier = |other: &Step| other.region == step.region && other.returned < step.called;
+                // A region that starts empty before its first link has only its clock.
+                let is_alone = history.joined.is_some_and(|(_, at)| step.called < at);
+                let is_earlier = |other: &Step| {
+                    let is_lost = || is_alone && history.may_be_forgotten(step.region, other.returned, step.called);
+                    other.region == step.region && other.returned < step.called && !is_lost()
+                };
                 if let Some((_, other)) = added.iter().find(|(earlier, other)| other >= id && is_earlier(earlier)) {
                     complain(history, step, format!("{id} was generated after {other}"), finding);
                 }
@@ -54,7 +64,7 @@ fn judge_ids(history: &History, steps: &[&Step], finding: &mut Finding) {
             What::Add(_, None) | What::Trim(_) | What::MayTake => continue,
         };
         for (id, value) in entries {
-            if value.is_none() || *values.entry(id).or_insert(value) != value {
+            if value.is_none() || *values.entry(id).or_insert(value) != value && !has_collided(history, steps, id) {
                 complain(history, step, format!("{id} has another value than it was given"), finding);
             }
         }
@@ -81,7 +91,8 @@ fn judge_deliveries(history: &History, steps: &[&Step], finding: &mut Finding) {
         let What::Take { taken, shown } = &step.what else { continue };
         let is_before = |other: &&Step| other.called <= step.returned;
         let is_skipped = |id: &&Id| deliveries.get(id).is_none_or(|steps| !steps.iter().any(is_before));
-        let skipped: Vec<_> = shown.iter().map(|(id, _)| id).filter(is_skipped).collect();
+        let is_due = |id: &&Id| !may_be_passed_over(history, steps, step, **id);
+        let skipped: Vec<_> = shown.iter().map(|(id, _)| id).filter(is_skipped).filter(is_due).collect();
         let unanswered = steps.iter().filter(|other| other.what == What::MayTake && is_before(other)).count();
         if taken.len() < TAKEN_MAX && skipped.len() > unanswered * TAKEN_MAX {
             complain(
@@ -98,16 +109,39 @@ fn judge_copies(history: &History, order: &Order<'_>, key: Key, steps: &[&Step],
     let trimmed = steps.iter().filter_map(|step| if let What::Trim(id) = step.what { Some(id) } else { None }).max();
     for step in steps.iter().filter(|step| history.judged.contains(&step.region)) {
         let What::Add(value, id @ Some(_)) = step.what else { continue };
-        if id < trimmed || history.may_be_forgotten(step.region, step.returned, Duration::MAX) {
+        if id < trimmed
+            || id.is_some_and(|id| has_collided(history, steps, id))
+            || history.may_be_forgotten(step.region, step.returned, Duration::MAX)
+        {
             continue;
         }
-        let owed = || order.copies(key).iter().filter(|last| !order.misses.may_lack(last.region, key));
+        let owed =
+            || order.copies(key).iter().filter(|last| !order.misses.may_lack_write(last.region, key, step.called));
         finding.judged += owed().count();
         let has_it = |found: &Option<Found>| matches!(found, Some(Found::Entries(values)) if values.contains(&value));
         for last in owed().filter(|last| !has_it(&last.found)) {
             complain(history, step, format!("at the end {} lacks {value}", history.place(last)), finding);
         }
     }
+}
+
+/// Returns whether a read of the group need not get an entry that it shows.
+fn may_be_passed_over(history: &History, steps: &[&Step], read: &Step, id: Id) -> bool {
+    let Some(add) = steps.iter().find(|step| matches!(step.what, What::Add(_, Some(it)) if it == id)) else {
+        return false;
+    };
+    // The group of a lone node has only a last id, as in Redis.
+    let is_before_join = history.joined.is_some_and(|(_, at)| add.called < at + history.apart());
+    // The pieces of a large copy are cut at different times, so an entry may be announced after its arrival.
+    let is_large = steps.iter().filter(|step| step.called < read.called).count() > LARGE;
+    is_before_join || is_large && add.region != read.region && read.called < add.returned + ANNOUNCED
+}
+
+/// Returns whether two regions have generated an id before they knew each other. A lone node has the ids of Redis.
+fn has_collided(history: &History, steps: &[&Step], id: Id) -> bool {
+    let adds = || steps.iter().filter(|step| matches!(step.what, What::Add(_, Some(it)) if it == id));
+    adds()
+        .any(|one| adds().any(|other| history.are_strangers([one.region, other.region], one.called.max(other.called))))
 }
 
 fn complain(history: &History, step: &Step, what: String, finding: &mut Finding) {

@@ -1,14 +1,20 @@
 //! The increments of all regions add up.
 //!
 //! At the end a counter on every node has counted each acknowledged increment, unless that was lost with its primary.
-//! `written` checks that it has counted no more. A counter is not judged after a flush, in a region that may lack it, or if
-//! a region has added to it before it knew of any other: that is a plain write.
+//! `written` checks that it has counted no more. A counter is not judged in a region that may lack it. A flush is a reset,
+//! and so is an increment in a region that knows no other. After a reset, only the increments of its region must count,
+//! until all regions have caught up.
+
+use std::time::Duration;
 
 use super::Finding;
 use crate::{
     history::{Action, Found, History, Kind, Operation},
     order::Order,
 };
+
+/// A reset has arrived when the regions have caught up, if it is older by this much.
+const ARRIVAL: Duration = Duration::from_millis(300);
 
 /// Reports every counter that has lost an increment.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
@@ -23,19 +29,24 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                 && others.all(|it| history.are_strangers([one.region, *it], one.called))
         };
         let resets = |one: &Operation| one.action == Action::Flush || one.action == Action::Increment && is_alone(one);
-        if all.iter().any(|one| resets(one)) {
-            continue;
-        }
+        let resets: Vec<_> = all.iter().filter(|one| resets(one) && one.may_be_done()).collect();
         let counts = |one: &&&Operation| {
             let is_sent = history.judged.contains(&one.region) && !history.outsiders.contains(&one.region);
             let is_kept = !history.may_be_lost(one.region, one.called, one.returned);
-            one.action == Action::Increment && one.is_done() && is_sent && is_kept
+            let is_before = |it: &&&Operation| {
+                let has_arrived = |at| it.returned + history.apart() + ARRIVAL < at && at < one.called;
+                it.is_done() && it.region == one.region && it.returned < one.called
+                    || history.recovered.is_some_and(has_arrived)
+            };
+            let is_later = resets.iter().all(is_before);
+            one.action == Action::Increment && one.is_done() && is_sent && is_kept && is_later
         };
-        let least = all.iter().filter(counts).count() as i64;
-        for last in order.copies(key).iter().filter(|last| !order.misses.may_lack(last.region, key)) {
-            finding.judged += 1;
+        for last in order.copies(key) {
+            let is_owed = |one: &&&Operation| !order.misses.may_lack_write(last.region, key, one.called);
+            let least = all.iter().filter(counts).filter(is_owed).count() as i64;
+            finding.judged += usize::from(least > 0);
             let sum = if let Some(Found::Number(sum)) = last.found { sum } else { 0 };
-            if sum < least {
+            if least > 0 && sum < least {
                 finding.complain(key, format!("{} has counted {sum} of {least} increments", history.place(last)), &[]);
             }
         }

@@ -527,6 +527,7 @@ impl World {
         self.outlast_cut()?;
         self.rest()?;
         self.pass(Duration::from_millis(300))?;
+        self.recover()?;
         self.end_load();
         self.pass(Duration::from_millis(500))?;
         let keys = self.settle()?;
@@ -720,7 +721,8 @@ impl World {
                 && self.is_linked()
                 && (self.is_plan_done() || !self.are_faults_suspended);
             // Each hand-over begins new streams. They may need longer to catch up than the operator pauses.
-            let is_late = !is_ready && self.now + REST / 2 > until;
+            // Beside a dead region, each new primary also waits for that region.
+            let is_late = !is_ready && (self.now + REST / 2 > until || self.has_dead_region());
             self.regions.iter_mut().for_each(|region| region.is_operator_waiting = is_late);
             if is_ready {
                 return Ok(());

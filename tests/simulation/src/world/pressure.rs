@@ -8,7 +8,7 @@ use rand::RngExt;
 use scenario::history::Key;
 
 use super::{Event, World};
-use crate::names::stored;
+use crate::{names::stored, region::Region};
 
 /// The tombstone budget of a node that forgets early, in bytes.
 const TOMBSTONE_BYTES: usize = 512;
@@ -17,6 +17,8 @@ const EVICTING_BYTES: usize = 4_096;
 const FULL_BYTES: usize = 24 * 1_024;
 /// The pause between two evictions of a settled key.
 const EVICTS_EVERY: Duration = Duration::from_millis(10);
+/// How long regions get to fetch what they have dropped, and how long clients work after that.
+const RECOVERY: Duration = Duration::from_millis(600);
 
 /// What a region is short of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,20 +91,32 @@ impl World {
     /// Gives full regions room, as consumers or an operator would. Beside a dead region, a budget that is full all the
     /// time makes more scans than the thin links of a world can carry.
     pub(super) fn make_room(&mut self) {
-        for region in &mut self.regions {
-            if region.fills() || self.options.has_dying_region && !region.evicts() {
-                region.has_room = true;
-                for settings in region.processes.iter().map(|process| process.store.settings()) {
-                    settings.set_max_memory(0);
-                    settings.set_tombstone_budget(usize::MAX);
-                }
-            }
+        let is_due = |region: &&mut Region| region.fills() || self.options.has_dying_region;
+        self.regions.iter_mut().filter(is_due).for_each(lift_limits);
+    }
+
+    /// Ends all shortages, and lets clients work on. Oracles excuse no loss of what they write from then on.
+    pub(super) fn recover(&mut self) -> Result<(), String> {
+        if self.regions.iter().any(|region| region.make.pressure.is_some() && !region.has_room) {
+            self.regions.iter_mut().for_each(lift_limits);
+            self.pass(RECOVERY * self.options.pace())?;
+            self.rest()?;
         }
+        self.journal.history.borrow_mut().recovered = Some(self.now).filter(|_| !self.options.has_older_peer);
+        self.pass(RECOVERY * self.options.pace())
     }
 
     /// Returns the versions of the protocol that a link may use.
     pub(super) const fn versions(&self, from: usize, to: usize) -> RangeInclusive<u16> {
         let is_older = self.options.has_older_peer && (from == 0 || to == 0);
         PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION - is_older as u16
+    }
+}
+
+fn lift_limits(region: &mut Region) {
+    region.has_room = true;
+    for settings in region.processes.iter().map(|process| process.store.settings()) {
+        settings.set_max_memory(0);
+        settings.set_tombstone_budget(usize::MAX);
     }
 }

@@ -11,7 +11,7 @@ use super::{
     super::{NAMES, members::Plan},
     World,
 };
-use crate::region::{Region, Written};
+use crate::region::{Process, Region, Written};
 
 /// What primaries are owed until they are complete, by the indexes of their region and process: the time of their
 /// start, and a stamp for each key.
@@ -30,7 +30,7 @@ impl World {
         let is_judged =
             (is_empty || !self.options.is_stormy) && self.plan == Plan::Stays && !self.regions[region].fills();
         let least = |written: &Written| {
-            let held = |other: &Region| other.owner(&written.name).map(|process| self.held(process, written));
+            let held = |other: &Region| other.owner(&written.name).map(|process| Self::stamp_at(process, written));
             Some((written.clone(), self.others(region).map(held).min()??))
         };
         let owed = self.invariants.seen.writes().filter(|_| is_judged).filter_map(least).collect();
@@ -59,6 +59,13 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Returns the stamp of the string or the tombstone that a node holds. A floor may stem from any key of the slot.
+    fn stamp_at(process: &Process, Written { name, address: at, .. }: &Written) -> Stamp {
+        let mut stripe = process.store.lock(process.store.stripe_of(at.slot));
+        let is_string = stripe.holds_collection(*at, name) == Some(false);
+        stripe.record(*at, name).filter(|_| is_string).map_or(Stamp::ZERO, |record| record.stamp)
     }
 
     fn others(&self, region: usize) -> impl Iterator<Item = &Region> {
