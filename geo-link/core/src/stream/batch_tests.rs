@@ -122,7 +122,7 @@ fn items() -> impl Strategy<Value = Owned> {
             }
         ),
     ];
-    let traces = (slots(), stamps(), proptest::collection::vec(1..128_u8, 2..40))
+    let traces = (slots(), stamps(), proptest::collection::vec(1..128_u8, 4..40))
         .prop_map(|(slot, untraced, numbers)| Owned::Traces(slot, [&[0][..], &untraced.to_bytes(), &numbers].concat()));
     prop_oneof![30 => record, 10 => other.prop_map(Owned::Other), 1 => traces]
 }

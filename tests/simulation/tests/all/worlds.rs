@@ -115,8 +115,9 @@ fn bystanders_detects_doubt_of_a_whole_slot() {
 }
 
 #[test]
-fn members_detects_a_write_that_ends_what_was_evicted() {
-    shows(Broken::EndsDropped, "members", WorldOptions::with_pressure, 96);
+fn streams_detects_a_write_that_ends_what_was_evicted() {
+    // These worlds are calm, have streams, and evict only what all regions have.
+    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 2);
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 1);
 }
 
 #[test]
@@ -283,7 +284,7 @@ shows! {
     frontier_detects_waiting_for_a_removed_region: WaitsForTheRemoved to "frontier" false 5,
     finality_detects_a_flush_of_one_stripe: FlushesOneStripe to "finality" false 14,
     equality_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "equality" false 1,
-    winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 2,
+    winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 1,

@@ -34,8 +34,9 @@ impl Content<'_> {
         // What is held stands in for its new value. Otherwise a whole copy would say that the member was removed.
         let kept = self.leaf.members().filter_map(|sent| if adds(&sent) { held(&sent) } else { Some(sent) });
         kept.for_each(|member| leaf::append(leaf, &member));
-        // A copy also shows which removals its source has forgotten. It cannot complete what lacks a part here.
-        let is_complete = head.is_some_and(|head| !head.is_partial());
+        // A copy also shows which removals its source has forgotten. It cannot complete what lacks a part here,
+        // or will after this piece.
+        let is_complete = head.is_some_and(|head| !head.is_partial()) && !self.head.is_partial();
         let extent = if is_complete && self.is_whole() { self.extent.clone() } else { Extent::Partial };
         let head = Head { born: Stamp::ZERO, named: Stamp::ZERO, ..self.head.clone() };
         Some(Content { extent, head, leaf: Leaf(leaf), ..*self })

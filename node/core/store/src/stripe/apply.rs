@@ -393,7 +393,7 @@ mod tests {
                     _ if time % 3 == 0 => State::Tombstone,
                     _ => VALUE,
                 };
-                let (absent, floor) = (stripe.find(at, &key).is_none(), stripe.floor_of(at.slot, &key, stripe.floor(at.slot)));
+                let (absent, floor) = (stripe.find(at, &key).is_none(), stripe.floor_over(at.slot, &key, stamp));
                 let outcome = stripe.apply(at, &Record { key: &key, stamp, state }, &Seen::new(), Time::ZERO).unwrap();
                 prop_assert_eq!(outcome == Outcome::Refused, absent && stamp <= floor);
             }

@@ -60,12 +60,12 @@ fn no_value_ever_comes_back_and_regions_agree_at_rest() {
 
 #[test]
 fn detects_a_missing_floor() {
-    shows(Broken::Rule(Sabotage::NoFloor), 19);
+    shows(Broken::Rule(Sabotage::NoFloor), 4);
 }
 
 #[test]
 fn detects_missing_transfers_of_whole_slots() {
-    shows(Broken::Rule(Sabotage::NoReset), 19);
+    shows(Broken::Rule(Sabotage::NoReset), 4);
 }
 
 #[test]

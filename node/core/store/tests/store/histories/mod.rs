@@ -138,7 +138,7 @@ fn check(events: [Event; TURNS], broken: Option<Sabotage>) -> BTreeMap<(&'static
 }
 
 /// Sequences of events that have revealed a bug.
-const ONCE_FAILED: [[Event; TURNS]; 10] = {
+const ONCE_FAILED: [[Event; TURNS]; 11] = {
     use Event::{Failover, ForgetEarly, Full, Join, Nothing, Restart, Send, Settle, Wait};
     [
         [Send(0, 1), Send(1, 0), Wait],
@@ -151,6 +151,7 @@ const ONCE_FAILED: [[Event; TURNS]; 10] = {
         [Send(1, 0), ForgetEarly(1), Wait],
         [Send(1, 2), ForgetEarly(1), Send(1, 2)],
         [Wait, Settle, Full],
+        [ForgetEarly(1), Join, Full],
     ]
 };
 
