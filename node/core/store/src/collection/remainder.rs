@@ -9,6 +9,7 @@
 //! - A region that has dropped the collection as well takes over the remainder, and so does a replica.
 //!
 //! A remainder has no member from before its time. A dropped write may have removed it, and the node would not know.
+//! The exception is a sum that an eviction has kept whole.
 
 use clock::{Stamp, Time};
 

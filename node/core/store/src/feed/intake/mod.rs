@@ -604,8 +604,8 @@ impl Intake {
 
 /// Prepares a copy for a record or a piece that lies behind the frontier.
 ///
-/// A copy forgets a newer tombstone or expired value that lies behind the frontier too, whatever it still waits for here. Its original has
-/// forgotten it already, and then accepted a stranger's older value.
+/// A copy forgets a newer tombstone or expired value that lies behind the frontier too, whatever it still waits for
+/// here. Its original has forgotten it already, and then accepted a stranger's older value.
 #[cold]
 fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
     let is_in_the_way = |handle: &Handle| {
