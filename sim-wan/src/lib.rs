@@ -42,10 +42,14 @@
 
 pub mod limits;
 pub mod model;
+#[cfg(feature = "proxy")]
+mod ports;
 pub mod presets;
 #[cfg(feature = "proxy")]
 mod proxy;
 pub mod topology;
 
+#[cfg(feature = "proxy")]
+pub use ports::free_address;
 #[cfg(feature = "proxy")]
 pub use proxy::{BoundRoute, StartError, Wan};

@@ -11,7 +11,6 @@
 use std::{
     env, fs,
     io::{BufRead, BufReader},
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -24,6 +23,7 @@ use meridian_tests::{ChildProcess, meridian, terminate, until};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use redis::{Connection, Pipeline};
+use sim_wan::free_address;
 use tempfile::TempDir;
 
 const KEYS: u64 = 5_000_000;
@@ -253,7 +253,7 @@ impl Server {
 
     /// Starts a server. `PORT` in an argument stands for a free port.
     fn start(program: &Path, arguments: &str) -> Result<Self> {
-        let (port, dir) = (TcpListener::bind("127.0.0.1:0")?.local_addr()?.port(), tempfile::tempdir()?);
+        let (port, dir) = (free_address()?.port(), tempfile::tempdir()?);
         fs::write(dir.path().join("node.toml"), "[node]\ndir = 'state'\n")?;
         let arguments: Vec<_> = arguments.split(' ').map(|word| word.replace("PORT", &port.to_string())).collect();
         let process = launch(program, &arguments, dir.path())?;

@@ -1,9 +1,10 @@
 //! A node without a lab around it, for benches.
 
-use std::{fs, net::TcpListener, process::Command};
+use std::{fs, process::Command};
 
 use anyhow::{Context, Result};
 use redis::{Connection, InfoDict};
+use sim_wan::free_address;
 use tempfile::TempDir;
 
 use crate::{ChildProcess, meridian, until};
@@ -33,7 +34,7 @@ impl LoneNode {
     /// # Errors
     /// If it cannot be started.
     pub fn with_workers(workers: usize, wrapper: &[&str], configuration: &str) -> Result<Self> {
-        let (dir, port) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
+        let (dir, port) = (tempfile::tempdir()?, free_address()?.port());
         fs::write(dir.path().join("node.toml"), configuration)?;
         let mut command = Command::new("env");
         command.args(wrapper).arg(meridian()?).arg("--until-stdin-closes").current_dir(&dir);

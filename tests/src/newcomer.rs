@@ -1,11 +1,9 @@
 //! A new node next to those of the lab, added as an operator would add it: with a configuration file and a process.
 
-use std::{
-    fs,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
-};
+use std::{fs, net::SocketAddr};
 
 use anyhow::{Context, Result};
+use sim_wan::free_address;
 use toml::{Table, Value};
 
 use crate::{Lab, Node, meridian, until};
@@ -33,7 +31,7 @@ impl Lab {
         let first = &self.regions[region].nodes[0];
         let dir = self.dir.path().to_owned();
         let mut config: Table = fs::read_to_string(dir.join(format!("{}.toml", first.name)))?.parse()?;
-        let [redis, admin, bus] = free_addresses()?;
+        let [redis, admin, bus] = [free_address()?, free_address()?, free_address()?];
         let first_bus = config["cluster"]["listen"].clone();
         set(&mut config, "node", "listen", redis.to_string().into())?;
         set(&mut config, "node", "admin", admin.to_string().into())?;
@@ -66,12 +64,4 @@ fn set(config: &mut Table, section: &str, key: &str, value: Value) -> Result<()>
         config.get_mut(section).and_then(Value::as_table_mut).context("the node's file has no such section")?;
     section.insert(key.to_owned(), value);
     Ok(())
-}
-
-/// Returns free ports of this machine. All three are held until all are found, so that they differ.
-fn free_addresses() -> Result<[SocketAddr; 3]> {
-    let listener = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let listeners = [listener()?, listener()?, listener()?];
-    let [one, two, three] = listeners.each_ref().map(TcpListener::local_addr);
-    Ok([one?, two?, three?])
 }

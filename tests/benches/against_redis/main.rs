@@ -20,7 +20,7 @@ mod values;
 use std::{
     env,
     io::{Read, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::{Path, PathBuf},
     process::{self, Command, Stdio},
     time::Duration,
@@ -30,6 +30,7 @@ use anyhow::Result;
 use flood::{CONNECTIONS, Flood, Request};
 use meridian_tests::{ChildProcess, CpuTime, info, meridian, pin, until};
 use redis::Connection;
+use sim_wan::free_address;
 
 /// The core of the servers, and the core of the client.
 const CORES: [usize; 2] = [0, 1];
@@ -251,7 +252,7 @@ struct Server {
 impl Server {
     /// Starts a server. `PORT` in an argument stands for a free port.
     fn start(program: &Path, arguments: &[&str]) -> Result<Self> {
-        let (port, log) = (TcpListener::bind("127.0.0.1:0")?.local_addr()?.port(), tempfile::NamedTempFile::new()?);
+        let (port, log) = (free_address()?.port(), tempfile::NamedTempFile::new()?);
         let mut command = Command::new("taskset");
         command.args(["-c", &CORES[0].to_string()]).arg(program).stdout(Stdio::null());
         command.args(arguments.iter().map(|argument| argument.replace("PORT", &port.to_string())));

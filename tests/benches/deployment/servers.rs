@@ -3,7 +3,6 @@
 use std::{
     collections::HashMap,
     env, fs,
-    net::TcpListener,
     path::PathBuf,
     process::{Command, Stdio},
     sync::Arc,
@@ -12,6 +11,7 @@ use std::{
 use anyhow::{Context, Result};
 use meridian_tests::{ChildProcess, Lab, until};
 use rustls::{ClientConfig, RootCertStore};
+use sim_wan::free_address;
 use tempfile::TempDir;
 
 const MAXMEMORY: &str = "64mb";
@@ -79,7 +79,7 @@ impl Servers {
     pub(crate) fn peer(tls: Option<&Tls>) -> Result<Self> {
         let program = env::var_os("VALKEY_SERVER").and_then(|paths| env::split_paths(&paths).next());
         let program = program.unwrap_or_else(|| PathBuf::from("redis-server"));
-        let free = || anyhow::Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
+        let free = || anyhow::Ok(free_address()?.port());
         let (plain, port, folder) = (free()?, free()?, tempfile::tempdir()?);
         let port = if tls.is_some() { port } else { plain };
         let mut servers =

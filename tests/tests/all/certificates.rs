@@ -9,7 +9,7 @@
 
 use std::{
     fs,
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -21,6 +21,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
+use sim_wan::free_address;
 
 use crate::prometheus::pages::monitored;
 
@@ -113,7 +114,7 @@ fn tls_clients_see_the_renewed_certificate() -> Result<()> {
     let [former, new] = [authority()?, authority()?];
     let [cert, key, ca] = ["cert.pem", "key.pem", "ca.pem"].map(|name| files.path().join(name));
     certify_host(&former, [&cert, &key], year(2041))?;
-    let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    let port = free_address()?;
     let listen = format!("--node-set=us-east:tls.listen={port}");
     let [set_cert, set_key] = [("cert", &cert), ("key", &key)]
         .map(|(name, file)| format!("--node-set=us-east:tls.{name}={}", file.display()));

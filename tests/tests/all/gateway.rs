@@ -2,15 +2,12 @@
 //! hangs or returns. The gateways here have a peer region that does not exist; other tests cover the streams through
 //! them.
 
-use std::{
-    fs,
-    net::{Ipv4Addr, SocketAddr, TcpListener},
-    process::Command,
-};
+use std::{fs, net::SocketAddr, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{ChildProcess, Frozen, Lab, Node, kill, meridian, read_json, until, with_lab};
 use serde_json::Value;
+use sim_wan::free_address;
 
 /// The name of the gateway that the lab starts itself.
 const LABS: &str = "gateway-1";
@@ -101,7 +98,7 @@ impl Gateway {
         let (region, dir) = (&lab.regions[0], lab.dir.path());
         let node: toml::Table = fs::read_to_string(dir.join(format!("{}.toml", region.nodes[0].name)))?.parse()?;
         let seed = node["cluster"]["listen"].as_str().context("a node has no bus")?.to_owned();
-        let [bus, admin, unused] = free_addresses()?;
+        let [bus, admin, unused] = [free_address()?, free_address()?, free_address()?];
         let files = format!("cert = \"certs/{0}.pem\"\nkey = \"certs/{0}.key\"\nca = \"certs/ca.pem\"\n", region.name);
         let config = format!(
             "region = {{ name = \"{}\", id = {} }}\n\
@@ -148,12 +145,4 @@ fn until_known(lab: &Lab, names: &[&str]) -> Result<()> {
         }
         Ok(Some(()))
     })
-}
-
-/// Returns free addresses of this machine. All three are held until all are found, so that they differ.
-fn free_addresses() -> Result<[SocketAddr; 3]> {
-    let listener = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let listeners = [listener()?, listener()?, listener()?];
-    let [one, two, three] = listeners.each_ref().map(TcpListener::local_addr);
-    Ok([one?, two?, three?])
 }

@@ -11,7 +11,7 @@
 mod inhibition;
 pub(crate) mod pages;
 
-use std::{collections::BTreeSet, net::TcpListener, path::Path, process::Command};
+use std::{collections::BTreeSet, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{Alert, ChildProcess, Lab, Prometheus, of_one_node, until, with_lab};
@@ -89,10 +89,6 @@ fn every_panel_of_the_dashboard_has_data() {
 fn watching(lab: &Lab) -> Result<Prometheus> {
     let address = lab.prometheus.as_ref().context("the lab does not say where its Prometheus is")?;
     Ok(Prometheus::at(address))
-}
-
-fn free_address() -> Result<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
 }
 
 /// Starts Prometheus or Alertmanager in a folder. A shell ends it when its standard input closes.

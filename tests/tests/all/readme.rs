@@ -6,10 +6,11 @@
 //! commands. `cargo run --release --` becomes the program under test. Blocks marked `sh` are about a region of
 //! several nodes, and run in a lab of one region; `DIR` stands for its folder.
 
-use std::{fs, net::TcpListener, path::Path, process::Command};
+use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context, Result, bail, ensure};
 use meridian_tests::{ChildProcess, Lab, meridian, note, until, with_lab};
+use sim_wan::free_address;
 
 /// The page with more to try in the lab of the README.
 const LAB: &str = "docs/lab.md";
@@ -165,7 +166,7 @@ fn in_place(lab: &Lab, command: &str) -> Result<String> {
 /// Starts the single node of the README on free ports, and checks that it answers.
 fn run_node(command: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let [redis, admin] = [free_port()?, free_port()?];
+    let [redis, admin] = [free_address()?.port(), free_address()?.port()];
     let arguments = command.split_once("-- node ").context("the command starts no node")?.1;
     let arguments = arguments.replace("6380", &redis.to_string()).replace("9380", &admin.to_string());
     let mut node = Command::new(meridian()?);
@@ -176,10 +177,6 @@ fn run_node(command: &str) -> Result<()> {
         let client = redis::Client::open(format!("redis://127.0.0.1:{redis}"))?;
         Ok(client.get_connection().ok().and_then(|mut connection| redis::cmd("PING").exec(&mut connection).ok()))
     })
-}
-
-fn free_port() -> Result<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
 /// Returns the commands in the blocks marked `console`, with their expected output.

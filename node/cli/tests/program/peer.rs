@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{SocketAddr, TcpListener},
+    net::SocketAddr,
     path::Path,
     process::{Child, Command, Stdio},
     thread,
@@ -20,7 +20,7 @@ pub(crate) struct Peer {
 impl Peer {
     /// Starts a server that keeps its files in a folder. Returns `None` if it is not installed.
     pub(crate) fn start(program: &str, folder: &Path, options: &[&str]) -> Option<Self> {
-        let address = free_address();
+        let address = sim_wan::free_address().unwrap();
         let mut command = Command::new(program);
         command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", ""]);
         command.args(["--repl-diskless-sync-delay", "0"]).args(options).current_dir(folder).stdout(Stdio::null());
@@ -109,10 +109,6 @@ impl Client {
         let replies = ["PEXPIRETIME #"].iter().chain(reads).map(|read| self.ask(&read.replace('#', key)));
         format!("{:?}", replies.collect::<Vec<redis::Value>>())
     }
-}
-
-pub(crate) fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
 /// Checks that two servers have the same keys.

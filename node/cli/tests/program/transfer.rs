@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::{
-    peer::{Client, Peer, assert_same, free_address, until},
+    peer::{Client, Peer, assert_same, until},
     server::{Server, options},
 };
 
@@ -69,7 +69,7 @@ fn second_full_copy_removes_what_was_deleted_during_the_break() {
 #[test]
 fn import_follows_the_shards_of_a_cluster_while_a_slot_moves() {
     let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
-    let buses = [(); 2].map(|()| free_address().port().to_string());
+    let buses = [(); 2].map(|()| sim_wan::free_address().unwrap().port().to_string());
     let start = |bus: &String| {
         let options = ["--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", bus];
         Peer::start("redis-server", folder.path(), &options)

@@ -17,6 +17,7 @@ use node_cluster::{
 };
 use node_protocol::slot::{Slot, SlotRange};
 use redis::Connection;
+use sim_wan::free_address;
 
 use crate::node::Node;
 
@@ -46,11 +47,6 @@ fn start(dir: &Path, redis: SocketAddr, bus: SocketAddr) -> (Node, SocketAddr) {
     let node = Node::start(config, None).expect("a node starts on free ports");
     let redis = node.addresses().redis.expect("the node listens for clients");
     (node, redis)
-}
-
-fn free_port() -> SocketAddr {
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    socket.local_addr().unwrap()
 }
 
 /// Sends a request to a node on its bus.
@@ -92,8 +88,8 @@ impl Region {
     pub(super) fn found(shards: u16, replicas: u16) -> Self {
         let members = (0..shards * (1 + replicas)).map(|_| {
             let dir = tempfile::tempdir().unwrap();
-            let bus = free_port();
-            let (node, redis) = start(dir.path(), free_port(), bus);
+            let bus = free_address().unwrap();
+            let (node, redis) = start(dir.path(), free_address().unwrap(), bus);
             let id = introduce(bus).node.id;
             TestNode { node: Some(node), _dir: dir, redis, bus, id }
         });

@@ -1,6 +1,6 @@
 //! Regions end where one Redis would have ended, had it received all writes in the order of their stamps.
 
-use std::{net::TcpListener, process::Command, thread, time::Duration};
+use std::{process::Command, thread, time::Duration};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
@@ -10,6 +10,7 @@ use meridian_tests::{
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 use redis::{Cmd, Connection, cmd};
+use sim_wan::free_address;
 
 /// Each key begins with the letter of its type.
 const TYPES: [char; 4] = ['h', 's', 'z', 'l'];
@@ -27,7 +28,7 @@ fn regions_equal_a_redis_that_got_all_writes_in_order() {
     seed.announce("regions_equal_a_redis");
     let settings = ["--node-set=cluster.lease=10s", "--node-set=cluster.proxy=127.0.0.1:0"];
     with_lab(&[["--primaries=2", "--replicas=1"], settings].concat(), |lab| {
-        let (lab, port): (&Lab, _) = (lab, TcpListener::bind("127.0.0.1:0")?.local_addr()?.port());
+        let (lab, port): (&Lab, _) = (lab, free_address()?.port());
         let mut server = Command::new(program);
         server
             .args(["--bind", "127.0.0.1", "--save", "", "--logfile", "redis.log", "--port", &port.to_string()])

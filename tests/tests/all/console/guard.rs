@@ -1,14 +1,11 @@
 //! The admin port of a node requires TLS and a log-in on request, and never names a key without a log-in.
 
-use std::{
-    fs,
-    net::{TcpListener, TcpStream},
-    process::Command,
-};
+use std::{fs, net::TcpStream, process::Command};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{ChildProcess, is_installed, meridian, until};
 use redis::Connection;
+use sim_wan::free_address;
 use tempfile::TempDir;
 
 use super::curl;
@@ -88,9 +85,7 @@ impl Guarded {
         if !is_installed("curl") {
             return Ok(None);
         }
-        let (dir, free) =
-            (tempfile::tempdir()?, [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?]);
-        let [port, admin] = free.map(|free| free.local_addr().unwrap().port());
+        let (dir, port, admin) = (tempfile::tempdir()?, free_address()?.port(), free_address()?.port());
         certify(&dir)?;
         let file = format!(
             "[node]\nlisten = '127.0.0.1:{port}'\nadmin = '127.0.0.1:{admin}'\nworkers = 1\n{settings}\n\

@@ -91,6 +91,11 @@ fn crowd_out(lab: &Lab, keys: &[String]) -> Result<()> {
         numbers.by_ref().take(2_000).for_each(|number| _ = fillers.set(format!("filler:{number}"), job(0)));
         fillers.exec(&mut connection)?;
         Ok((redis::cmd("EXISTS").arg(keys).query::<usize>(&mut connection)? == 0).then_some(()))
+    })?;
+    // LRU counts whole seconds. Within the same one, it may evict a key that has just come back instead of a filler.
+    small.run::<()>(&["SET", "last", "filler"])?;
+    until("the fillers are older than what comes next", || {
+        Ok((small.run::<u64>(&["OBJECT", "IDLETIME", "last"])? > 0).then_some(()))
     })
 }
 

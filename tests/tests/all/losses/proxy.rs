@@ -1,11 +1,12 @@
 //! The proxy port answers as one server does: in every database, in both protocols, and while slots move.
 
-use std::{collections::BTreeSet, fs, net::TcpListener, thread};
+use std::{collections::BTreeSet, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, LoneNode, Release, fail_over, operate, until, until_follows, with_lab, with_released_lab};
 use node_protocol::resp::Value;
 use redis::{Connection, cmd};
+use sim_wan::free_address;
 
 use crate::wire::Wire;
 
@@ -166,7 +167,7 @@ fn region_of_one_shard_runs_what_a_lone_node_runs() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn proxy_works_with_nodes_and_regions_of_the_released_version() {
-    let proxy = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).unwrap().to_string();
+    let proxy = free_address().unwrap().to_string();
     with_released_lab(Release::Second, &["--regions=us-east,eu-west", LAB[1], "--wan=none"], |lab, builds| {
         let entry = &mut lab.regions[0].nodes[3];
         let file = lab.dir.path().join(format!("{}.toml", entry.name));

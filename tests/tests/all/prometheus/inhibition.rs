@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{ChildProcess, is_installed, of_one_node, read_json, until};
 use serde_json::{Value, json};
+use sim_wan::free_address;
 use tempfile::TempDir;
 
-use super::{free_address, pages::monitored, start_server};
+use super::{pages::monitored, start_server};
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
@@ -65,7 +66,7 @@ struct Alertmanager {
 
 impl Alertmanager {
     fn start() -> Result<Self> {
-        let (dir, address) = (tempfile::tempdir()?, free_address()?);
+        let (dir, address) = (tempfile::tempdir()?, free_address()?.to_string());
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../config/prometheus/alertmanager.example.yml");
         // Without a cluster address it opens no other port.
         let arguments = ["--config.file", file, "--storage.path=data", "--cluster.listen-address="];

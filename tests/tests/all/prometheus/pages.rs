@@ -20,8 +20,9 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
 use scenario::rules;
 use serde_json::json;
+use sim_wan::free_address;
 
-use super::{free_address, start_server, watching};
+use super::{start_server, watching};
 use crate::container::container;
 
 /// Starts a Prometheus in the lab, with rules that are ten times as fast as the shipped ones.
@@ -293,7 +294,7 @@ fn page_of_a_job_with_another_name_helps() -> Result<()> {
     fs::write(dir.path().join("rules.yml"), rules::faster(config::ALERT_RULES, 20)?)?;
     let start = |job: &str| -> Result<_> {
         // Prometheus is its own target: the alert asks only whether there is one.
-        let address = free_address()?;
+        let address = free_address()?.to_string();
         let scraping = rules::scraping([("a", &address)], 20).replace("job_name: meridian", job);
         fs::write(dir.path().join("prometheus.yml"), scraping)?;
         let process = start_server("prometheus", &address, dir.path(), &ARGUMENTS)?;

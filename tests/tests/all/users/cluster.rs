@@ -1,11 +1,12 @@
 //! Users in a region of several nodes.
 
-use std::{fs, net::TcpListener};
+use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
     Lab, Region, Release, key_of, members, operate, until, until_members, with_lab, with_released_lab,
 };
+use sim_wan::free_address;
 
 use super::{TWO_SHARDS, Wire};
 
@@ -84,7 +85,7 @@ fn proxy_serves_users_without_the_default_user_and_follows_their_changes() {
 #[ignore = "slow; runs with --include-ignored"]
 fn released_node_runs_no_script_of_a_restricted_user_and_gets_the_users_when_it_is_upgraded() {
     with_released_lab(Release::Second, &TWO_SHARDS[..3], |lab, builds| {
-        let proxy = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let proxy = free_address()?.to_string();
         let region = &mut lab.regions[0];
         let far =
             members(region)?.into_iter().find(|member| member.addr != region.addr).context("there is one node")?;

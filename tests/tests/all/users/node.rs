@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    net::TcpListener,
     os::unix::fs::PermissionsExt,
     path::Path,
     process::{Command, Stdio},
@@ -12,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use meridian_tests::{LoneNode, is_installed, kill, meridian, until};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use rustix::process::{Pid, Signal, kill_process};
+use sim_wan::free_address;
 
 use super::Wire;
 
@@ -126,7 +126,7 @@ fn certificate_logs_a_client_in_as_the_user_that_it_names() -> Result<()> {
     }
     fs::write(path("users.acl"), "user app on +acl\nuser spiffe://shop/app on +acl\nuser disabled off +acl")?;
     for (field, user) in [("CN", "app"), ("URI", "spiffe://shop/app"), ("off", "NOAUTH")] {
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
+        let port = free_address()?.port().to_string();
         let (users, own, ca) = (path("users.acl"), path("node"), path("ca.pem"));
         let auth = format!("[auth]\nrequirepass = 'pw'\naclfile = {users:?}");
         let tls = format!("listen = '127.0.0.1:{port}'\ncert = {own:?}\nkey = {own:?}\nca = {ca:?}");

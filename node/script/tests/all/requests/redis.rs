@@ -2,7 +2,7 @@
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs},
+    net::{SocketAddr, TcpStream, ToSocketAddrs},
     process::{Child, Command, Stdio},
     thread,
     time::{Duration, Instant},
@@ -24,8 +24,7 @@ pub(crate) struct Redis {
 impl Redis {
     /// Starts the server. `None`, with a note on standard error, if this machine has no Redis 7.0.
     pub(crate) fn start() -> Option<Self> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-        let address = port.expect("the loopback has a free port");
+        let address = sim_wan::free_address().expect("the loopback has a free port");
         let process = Command::new("redis-server")
             .args(["--port", &address.port().to_string(), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .current_dir(std::env::temp_dir())
