@@ -100,6 +100,10 @@ pub enum Broken {
     OwnersNeverEnd,
     /// A primary does not relay the records of a region that its peer cannot hear.
     RelaysNothing,
+    /// A primary sends watermarks beyond its lease, and while another node takes its slots over.
+    PromisesWithoutLease,
+    /// A successor stamps by its own clock, whatever its predecessor has promised.
+    IgnoresPromises,
 
     // Shortages of memory. The store itself breaks these.
     /// What is forgotten early puts all keys of its slot in doubt.
@@ -139,6 +143,7 @@ impl Broken {
             Self::DoubtsSlot => Some(Sabotage::DoubtsSlot),
             Self::EndsDropped => Some(Sabotage::EndsDropped),
             Self::SkipsAdditions => Some(Sabotage::SkipsAdditions),
+            Self::IgnoresPromises => Some(Sabotage::IgnoresPromises),
             _ => None,
         }
     }

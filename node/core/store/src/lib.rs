@@ -78,7 +78,7 @@ pub use self::{
     },
     memory::{BufferedValue, Census, Counters, HeapFull, LogPosition, Share},
     node::{OutOfMemory, ParseTokenError, Reached, Store, StoreOptions, StripeGuard, Token, Wait},
-    progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable, are_traces},
+    progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable, Succession, are_traces},
     records::{
         Address, Change, Clash, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,
         Prefixes, Reach, Record, Rule, Sabotage, State, Terms, Version, merge, merge_part, merge_where_partial,

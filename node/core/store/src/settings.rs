@@ -17,7 +17,10 @@ use super::{
     memory::News,
     records::{Sabotage, bit},
 };
-use crate::limits::{BUDGET_SHARES, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN};
+use crate::{
+    limits::{BUDGET_SHARES, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
+    progress::Succession,
+};
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -129,6 +132,8 @@ pub struct Settings {
     pub(super) lacking: AtomicUsize,
     /// Whether another node is about to take slots over.
     is_leaving: AtomicBool,
+    /// The limits on what is promised to other regions.
+    pub succession: Succession,
     /// Whether expired values stay.
     keeps_expired: AtomicBool,
     /// The consumers that cannot hold collections, and those that know no remainders.
@@ -174,6 +179,7 @@ impl Default for Settings {
             sweeping: AtomicUsize::new(0),
             lacking: AtomicUsize::new(0),
             is_leaving: AtomicBool::new(false),
+            succession: Succession::default(),
             keeps_expired: AtomicBool::new(false),
             without_collections: Older::default(),
             without_remainders: Older::default(),

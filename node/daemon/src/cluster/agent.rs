@@ -209,6 +209,7 @@ impl NodeAgent {
             // Done by `take_slots`.
             Effect::StampAbove(_) => {}
             Effect::Leave(is_leaving) => store.settings().set_leaving(is_leaving),
+            Effect::Promise(until) => store.settings().succession.promise_until(until),
             other => return Some(other),
         }
         None
@@ -216,7 +217,7 @@ impl NodeAgent {
 
     fn carry_out(&self, effect: Effect) {
         match effect {
-            Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) | Effect::Leave(_) => {}
+            Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) | Effect::Leave(_) | Effect::Promise(_) => {}
             Effect::Assign(next) => {
                 _ = self.parts.replication.assignments.send_if_modified(|current| {
                     let is_news = *current != *next;

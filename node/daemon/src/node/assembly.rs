@@ -311,6 +311,7 @@ fn build_store(
     }
     let (settings, memory) = (store.settings(), &config.memory);
     settings.set_max_memory(max_memory);
+    settings.succession.set_max_drift(config.clock.max_drift);
     settings.set_compress_from(memory.compress_from.as_usize());
     settings.set_policy(policy(memory.maxmemory_policy));
     settings.set_samples(memory.maxmemory_samples as usize);

@@ -354,6 +354,7 @@ fn store(make: &Make) -> Store {
         log_records: make.log_records,
         hash_seed: HASH_SEED,
     });
+    store.settings().succession.set_max_drift(DRIFT_MAX);
     make.broken.and_then(Broken::in_store).into_iter().for_each(|rule| store.settings().sabotage(rule));
     if let Load::Mixed { journal, .. } = &make.load
         && make.broken != Some(Broken::IgnoresReach)

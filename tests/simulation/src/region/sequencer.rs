@@ -68,6 +68,8 @@ impl Process {
             Effect::Own(slots, epoch) => self.store.set_owned(slots, epoch.0),
             Effect::StampAbove(slots) => self.store.stamp_above_slots(&slots),
             Effect::Leave(is_leaving) => self.store.settings().set_leaving(is_leaving),
+            Effect::Promise(_) if self.broken == Some(Broken::PromisesWithoutLease) => {}
+            Effect::Promise(until) => self.store.settings().succession.promise_until(until),
             other => return Some(other),
         }
         None
@@ -135,7 +137,12 @@ impl Region {
             }
             Effect::Tell(news) => note!(self, "{index}: {news:?}"),
             // Feeds are polled often enough here.
-            Effect::Hurry(_) | Effect::OwnAtMost(_) | Effect::Own(..) | Effect::StampAbove(_) | Effect::Leave(_) => {}
+            Effect::Hurry(_)
+            | Effect::OwnAtMost(_)
+            | Effect::Own(..)
+            | Effect::StampAbove(_)
+            | Effect::Leave(_)
+            | Effect::Promise(_) => {}
         }
     }
 

@@ -278,6 +278,8 @@ shows! {
     seen_detects_lost_records: LosesRecords to "seen" false 1,
     primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 16,
     stamps_detects_a_primary_that_stamps_by_wall_clock: StampsByTheWall to "stamps" true 1,
+    succession_detects_promises_without_a_lease: PromisesWithoutLease to "succession" true 1,
+    succession_detects_a_successor_that_ignores_promises: IgnoresPromises to "succession" false 1,
     lag_detects_a_lag_that_is_reported_too_small: ReportsNoLag to "lag" true 2,
     bounds_detects_a_sender_without_a_window: NoWindow to "bounds" true 9,
     greatest_detects_lost_records: LosesRecords to "greatest" false 2,

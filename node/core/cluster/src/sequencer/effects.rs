@@ -19,7 +19,7 @@ pub struct RequestId(pub u64);
 
 /// Something that the shell does for a sequencer.
 ///
-/// The first four concern the store, and take effect before any client is routed in the new way.
+/// The first five concern the store, and take effect before any client is routed in the new way.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// The node owns at most these slots.
@@ -32,6 +32,9 @@ pub enum Effect {
     /// Whether another node is about to take slots over, or is the shard's primary. Batches of other regions wait
     /// meanwhile: that node would lack them, although this one had reported them as seen.
     Leave(bool),
+    /// Watermarks promise other regions nothing beyond this moment of monotonic time: see
+    /// [`Succession`](node_store::Succession).
+    Promise(Duration),
     /// Replication carries out this assignment from here on.
     Assign(Box<Assignment>),
     /// Feeds hurry until they have sent what the log contained at this moment of monotonic time.

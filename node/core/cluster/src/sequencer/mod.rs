@@ -94,6 +94,10 @@ pub struct Sequencer {
     is_rerouted: bool,
     /// What the last [`Effect::Leave`] has said.
     is_leaving: bool,
+    /// Whether another primary may have taken slots that the map still assigns to this shard.
+    has_slots_in_doubt: bool,
+    /// What the last [`Effect::Promise`] has said.
+    promised: Option<Duration>,
     holds: Holds,
     transfers: Transfers,
     tenure: Tenure,
@@ -123,6 +127,8 @@ impl Sequencer {
             routing: Arc::new(Routing::new(&map, me)),
             is_rerouted: false,
             is_leaving: false,
+            has_slots_in_doubt: false,
+            promised: None,
             map,
             holds: Holds::default(),
             transfers: Transfers::new(me, run),
@@ -214,6 +220,8 @@ impl Sequencer {
         let ended = self.map.moves().map(|(slot, _)| slot).filter(|slot| map.target(*slot).is_none());
         self.holds.forget(&ended.collect());
         self.transfers.follow(&self.map, &map);
+        let shard = map.shard_of(self.me).map(|(id, _)| id);
+        self.has_slots_in_doubt = map.moving_slots().any(|(slot, it)| it.is_in_doubt() && map.owner(slot) == shard);
         self.map = map;
         self.effects.push_back(Effect::OwnAtMost(self.transfers.own(&self.map)));
         self.is_rerouted = true;
@@ -257,6 +265,7 @@ impl Sequencer {
             }
         }
         self.reroute();
+        self.promise(node.now);
     }
 
     /// Returns the next report to the leader. The node has `held` of its shard in memory, and `saved` in a snapshot.
@@ -325,6 +334,15 @@ impl Sequencer {
             if std::mem::replace(&mut self.is_leaving, is_leaving) != is_leaving {
                 self.effects.push_back(Effect::Leave(is_leaving));
             }
+        }
+    }
+
+    /// Tells the store how long no other node can stamp in its slots.
+    fn promise(&mut self, now: Duration) {
+        let is_alone = self.lease_until() > now && !self.is_leaving && !self.has_slots_in_doubt;
+        let until = if is_alone { self.lease_until() } else { self.promised.unwrap_or_default().min(now) };
+        if self.promised.replace(until) != Some(until) {
+            self.effects.push_back(Effect::Promise(until));
         }
     }
 

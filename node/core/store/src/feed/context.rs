@@ -12,6 +12,7 @@ use super::{Scope, Vocabulary, pieces::Jobs, watermarks::Cover};
 use crate::{
     progress::{Matrix, Seen, SeenTable},
     records::Flush,
+    stripe::Stripe,
 };
 
 /// Returns whether a consumer stamps as `origin`, and therefore has all of its records. A consumer without an
@@ -32,6 +33,8 @@ pub(super) struct Context<'a> {
     pub(super) consumer: Origin,
     pub(super) vocabulary: Vocabulary,
     pub(super) now: Now,
+    /// The [limit](crate::Succession) on promises when the poll began.
+    pub(super) promise_limit: Time,
     /// The collections of which only the first piece was sent, until their lane takes them over.
     pub(super) begun: RefCell<Jobs>,
 }
@@ -47,6 +50,13 @@ impl Context<'_> {
     /// Returns the region of the consumer, unless it is this one.
     pub(super) fn other_region(&self) -> Option<RegionId> {
         Some(self.consumer.region()).filter(|region| *region != self.own)
+    }
+
+    /// Returns the watermark of a stripe, as far as it may be promised to the consumer.
+    pub(super) fn promise(&self, stripe: &mut Stripe) -> Time {
+        let watermark = stripe.watermark(self.now.wall);
+        let limit = || self.promise_limit.min(stripe.settings.succession.limit(self.now));
+        if self.other_region().is_some() { watermark.min(limit()) } else { watermark }
     }
 
     /// Returns whether the consumer gets all fills: it is a replica, or the slots move to it.

@@ -136,6 +136,8 @@ pub struct Feed {
     minima: Option<Seen>,
     /// The slots that the watermarks are about, where that is not all slots.
     covers: BTreeMap<Origin, Cover>,
+    /// The [limit](crate::Succession) on promises when the current poll began.
+    promise_limit: Time,
     /// The greatest watermark of any stripe so far.
     reached: Time,
     /// Whether something was emitted since the last watermark.
@@ -189,6 +191,7 @@ impl Feed {
             told: Seen::new(),
             minima: None,
             covers: BTreeMap::new(),
+            promise_limit: Time::MAX,
             reached: Time::ZERO,
             is_watermark_due: false,
             has_begun: false,

@@ -61,7 +61,7 @@ impl Feed {
         if polled != Polled::Idle {
             return polled;
         }
-        self.emit_watermarks(store.origin(), &mut emit);
+        self.emit_watermarks(store, now, &mut emit);
         Polled::Drained
     }
 
@@ -86,7 +86,7 @@ impl Feed {
                 Polled::More
             }
             (true, true) => {
-                self.emit_watermarks(store.origin(), &mut emit);
+                self.emit_watermarks(store, now, &mut emit);
                 Polled::Drained
             }
             (true, false) => Polled::Idle,
@@ -132,6 +132,8 @@ impl Feed {
         emit: &mut dyn FnMut(&FeedItem<'_>) -> usize,
     ) -> bool {
         self.has_begun = true;
+        // Slots leave before the limit rises again, so it is read before them.
+        self.promise_limit = store.settings().succession.limit(now);
         let (matrix, owned_changes) = (store.matrix(), store.owned_changes.load(Relaxed));
         let checksum = store.settings().prefixes_checksum();
         if self.vocabulary >= Vocabulary::Parts && self.prefixes != checksum {
@@ -155,6 +157,7 @@ impl Feed {
             consumer: self.consumer,
             vocabulary: self.vocabulary,
             now,
+            promise_limit: self.promise_limit,
             begun: RefCell::default(),
         };
         let (settings, region) = (store.settings(), context.other_region());

@@ -63,7 +63,9 @@ impl Feed {
         if self.ended_as_of != Some(store.matrix().changes()) {
             return self.queue_orphans(store);
         }
-        if let Some(least) = self.least_watermark().filter(|it| it.origin == own && it.time > self.told.at(own)) {
+        if let Some(least) =
+            self.least_watermark(store, now).filter(|it| it.origin == own && it.time > self.told.at(own))
+        {
             self.tell(least, emit);
             self.behind_since = Some(now.monotonic);
         }

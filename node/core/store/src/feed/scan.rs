@@ -132,11 +132,7 @@ impl Lane {
             }
         }
         if has_forgotten {
-            let mut forgotten = stripe.forgotten(slot);
-            if context.other_region().is_some_and(|region| context.matrix.retired(region).is_some()) {
-                forgotten.widen_for(&seen.of(slot), &claimed, context.matrix);
-            }
-            emit(&FeedItem::SlotForgotten { slot, forgotten });
+            emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
         }
         seen.join(slot, &claimed);
         emit(&FeedItem::SlotEnd { slot, floor: whole.then(|| stripe.floor(slot)), seen: claimed });
@@ -164,7 +160,7 @@ impl Scan {
         if context.scope.claims(own) && context.covers.get(&own).is_none_or(|cover| cover.slots.contains(slot)) {
             // In a slot that this node does not own, a replica may still hold records from before this origin gave the
             // slot away.
-            seen.advance(own, stripe.watermark(context.now.wall));
+            seen.advance(own, context.promise(stripe));
         }
         // For a silent origin, records heard ahead of its last watermark count as well: they may already be forgotten
         // here.

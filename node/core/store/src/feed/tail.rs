@@ -8,7 +8,7 @@
 //! - If one was forgotten, or the end of the log is too far, the slot is scanned instead. The same holds for a record
 //!   of an origin that has ended: it may have arrived in one run with records that the tail does not carry.
 //! - Another region accepts a record under its floor only from a scan, which says what this node has seen. The last
-//!   records of an ended origin may lie there, and the first ones of a successor with a clock that is behind.
+//!   records of an ended origin may lie there, and the first ones of a successor whose clock is wrong.
 //!
 //! A run that exceeds [`RUN_BYTES_MAX`] is sent in pieces.
 

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use clock::{Incarnation, Origin, Stamp, Time};
+use clock::{Incarnation, Now, Origin, Stamp, Time};
 use node_protocol::slot::{SlotRange, SlotSet};
 
 use super::{Feed, FeedItem, Scope, context::is_stamped_by};
@@ -38,7 +38,8 @@ impl Feed {
 
     /// Emits the watermarks that hold for all stripes: always for the own origin, since that is the heartbeat, and for
     /// others if they have advanced.
-    pub(super) fn emit_watermarks(&mut self, own: Origin, emit: &mut impl FnMut(&FeedItem<'_>) -> usize) {
+    pub(super) fn emit_watermarks(&mut self, store: &Store, now: Now, emit: &mut impl FnMut(&FeedItem<'_>) -> usize) {
+        let own = store.origin();
         let [first, others @ ..] = &self.lanes[..] else { return };
         let minima = self.minima.get_or_insert_with(|| {
             let mut minima = first.minima.1.clone();
@@ -47,7 +48,7 @@ impl Feed {
         });
         let mut settled = minima.clone();
         // This also holds if the node owns no slot: it tells the consumer that it has everything.
-        let least = self.least_watermark().filter(|_| self.scope.claims(own));
+        let least = self.least_watermark(store, now).filter(|_| self.scope.claims(own));
         least.into_iter().for_each(|Stamp { time, origin }| settled.advance(origin, time));
         let consumer = self.consumer;
         let is_said = |(origin, time): &(Origin, Time)| !is_stamped_by(consumer, *origin) && *time < Time::MAX;
@@ -59,12 +60,17 @@ impl Feed {
         }
     }
 
-    /// Returns the watermark of this node's own origin that holds for all stripes.
-    pub(super) fn least_watermark(&self) -> Option<Stamp> {
-        self.lanes.iter().map(|lane| lane.watermark).reduce(|least, next| {
+    /// Returns the watermark of this node's own origin that holds for all stripes, as far as it may be promised.
+    pub(super) fn least_watermark(&self, store: &Store, now: Now) -> Option<Stamp> {
+        let least = self.lanes.iter().map(|lane| lane.watermark).reduce(|least, next| {
             // The stripes begin a new incarnation one after the other.
             least.zip(next).and_then(|(one, other)| (one.origin == other.origin).then(|| one.min(other)))
-        })?
+        })??;
+        if self.consumer.region() == least.origin.region() {
+            return Some(least);
+        }
+        let limit = self.promise_limit.min(store.settings().succession.limit(now));
+        Some(Stamp { time: least.time.min(limit), ..least })
     }
 
     /// Emits a watermark.

@@ -23,7 +23,7 @@
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
-use super::{frontier::Matrix, seen::Seen};
+use super::seen::Seen;
 use crate::records::EARLY;
 
 /// What a node has forgotten in a slot.
@@ -53,20 +53,6 @@ impl Forgotten {
         let times = seen.iter().chain([(floor.origin, floor.time)]).filter(|(_, time)| *time > Time::ZERO);
         let latest = times.map(|(origin, time)| (all_of(origin.region()), time.min(floor.time))).collect();
         Self { latest, withheld: floor.time, withheld_early: floor.time, regions: u64::MAX, lost: floor.time }
-    }
-
-    /// Raises entries of regions above what a node that was removed has `seen` of them, where it may lack their record
-    /// nevertheless: the first stamps of an origin may lie under the last watermark of its predecessor. `here` is what
-    /// this node has seen of the slot.
-    pub(crate) fn widen_for(&mut self, seen: &Seen, here: &Seen, matrix: &Matrix) {
-        self.latest = self.latest.with(|of, time| {
-            let is_of = |(origin, _): &(Origin, Time)| all_of(origin.region()) == of;
-            let reached = seen.iter().filter(is_of).map(|(_, time)| time).max().unwrap_or_default();
-            let is_missed = |(origin, until)| matrix.birth(origin).max(seen.at(origin)) < time && time <= until;
-            let is_close = (time..time.after(matrix.forgetting().after)).contains(&reached);
-            let may_lack = is_close && here.iter().filter(is_of).any(is_missed);
-            Some(if may_lack { Time::from_ntp64(reached.ntp64() + 1) } else { time })
-        });
     }
 
     /// Returns the time up to which values are in doubt at a node that has `seen` this; zero if none is.

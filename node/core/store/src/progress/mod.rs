@@ -6,6 +6,7 @@ mod frontier;
 pub(super) mod incarnations;
 mod relayed;
 mod seen;
+mod succession;
 mod traces;
 
 pub use self::{
@@ -13,6 +14,7 @@ pub use self::{
     frontier::{Claim, Matrix},
     incarnations::Forgetting,
     seen::{Seen, SeenTable},
+    succession::Succession,
     traces::are_traces,
 };
 pub(super) use self::{

@@ -64,4 +64,6 @@ pub enum Sabotage {
     SilentDrop,
     /// A consumer under the floor of a key gets only its changes.
     NoWhole,
+    /// A node stamps by its own clock, whatever its predecessor has promised.
+    IgnoresPromises,
 }

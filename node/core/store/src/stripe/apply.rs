@@ -272,8 +272,6 @@ impl Stripe {
         if origin.incarnation() != Incarnation::UNBORN {
             self.pass_on_regained();
         }
-        // The frontier of a predecessor whose clock was ahead lies above the first stamps of this incarnation.
-        self.note_unsent(self.hlc.last());
         // Another node may have served these keys in the meantime.
         self.fills.tokens = Default::default();
     }
@@ -281,6 +279,19 @@ impl Stripe {
     /// Issues only stamps above `start` from this call on.
     pub(crate) fn stamp_above(&mut self, start: Time) {
         self.hlc.observe(start);
+    }
+
+    /// Issues only stamps above a watermark from this call on, if it is one of this region: see
+    /// [`Succession`](crate::Succession).
+    #[inline]
+    pub(crate) fn succeed(&mut self, Stamp { time, origin }: Stamp, now: Time) {
+        let is_of_region = origin.region() == self.hlc.origin().region() && time > self.hlc.last();
+        if is_of_region
+            && self.settings.succession.is_plausible(time, now)
+            && !self.settings.is_sabotaged(Sabotage::IgnoresPromises)
+        {
+            self.hlc.observe(time);
+        }
     }
 
     /// Issues only stamps above every time that a slot holds or has held from this call on.

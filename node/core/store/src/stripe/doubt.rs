@@ -82,21 +82,6 @@ impl Stripe {
         seen
     }
 
-    /// Returns the earliest birth of an origin of a slot that another region has never `seen`, although it has passed
-    /// that birth by the last watermark of a predecessor. The region may lack any write of the origin.
-    pub(crate) fn overlapped_birth(&self, slot: Slot, seen: &Seen, matrix: &Matrix) -> Option<Time> {
-        let (here, own) = (self.seen.of(slot), self.hlc.origin());
-        let overlapped = |(origin, reached): (Origin, Time)| {
-            let birth = matrix.birth(origin);
-            let is_sibling = |of: Origin| of.region() == origin.region() && of != all_of(of.region());
-            let (last, watermark) = seen.iter().filter(|(of, _)| is_sibling(*of)).max_by_key(|(_, time)| *time)?;
-            let is_unmet = seen.at(origin) <= birth && origin.incarnation().is_after(last.incarnation());
-            let is_passed = birth < watermark && watermark < birth.after(matrix.forgetting().after);
-            (Time::ZERO < birth && birth < reached && is_unmet && is_passed).then_some(birth)
-        };
-        here.iter().chain([(own, self.hlc.last())]).filter_map(overlapped).min()
-    }
-
     /// Returns what a slot has seen of what another node has `forgotten`: as far as the entries of other regions are
     /// concerned, and as far as those of this region are.
     pub(super) fn seen_against(&self, slot: Slot, forgotten: &Forgotten, matrix: &Matrix) -> [Seen; 2] {

@@ -18,8 +18,6 @@ pub(crate) struct Sender<'a> {
     pub(crate) region: Option<RegionId>,
     /// What it has seen of the slot, if it has said so.
     pub(crate) seen: Option<&'a Seen>,
-    /// The [birth](Stripe::overlapped_birth) of an origin that it only seems to have seen.
-    pub(crate) overlapped_birth: Option<Time>,
     /// What it has reported to have seen of all slots. That may be later than the piece, so it vouches for nothing.
     pub(crate) row: &'a Seen,
     /// Whether the piece belongs to a scan of its slot.
@@ -32,7 +30,7 @@ impl<'a> Sender<'a> {
     /// Returns the sender of a string that is merged into a counter.
     pub(super) const fn of_string(row: &'a Seen) -> Self {
         let source = Source::Region;
-        Self { source, region: None, seen: None, overlapped_birth: None, row, is_scanning: false, told: None }
+        Self { source, region: None, seen: None, row, is_scanning: false, told: None }
     }
 }
 
@@ -58,30 +56,6 @@ pub(super) struct Knowledge<'a> {
 impl Knowledge<'_> {
     fn is_real(origin: Origin) -> bool {
         origin.incarnation() != Incarnation::UNBORN
-    }
-
-    /// Returns whether the source has passed a stamp only by the last watermark of its origin's predecessor. The first
-    /// stamps of an origin may lie under that.
-    fn is_overlapped(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
-        let passes = |seen: &Seen| seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to);
-        self.sender.seen.is_some_and(|seen| !Self::has_had(seen, stamp) && passes(seen))
-            && !Self::has_passed_successor(&self.stripe.seen.of(self.slot), stamp)
-    }
-
-    /// As [`is_overlapped`](Self::is_overlapped), for the receiver and a write of another region.
-    fn has_missed(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
-        let here = self.stripe.seen.of(self.slot);
-        // The stamp of an expiry may lie after the last write of its origin, which the origin's own region knows.
-        let is_after_last = |seen: &Seen| {
-            self.sender.region == Some(origin.region()) && seen.listed(origin).is_some_and(|last| last < time)
-        };
-        // A slot may also move to an earlier incarnation.
-        let is_early = Self::is_real(origin) && !self.is_settled(stamp) && here.at(origin) < time;
-        let is_at_source = |seen: &Seen| is_early && seen.listed(origin).is_some_and(|to| time <= to);
-        origin.region() != self.stripe.hlc.origin().region()
-            && !self.sender.seen.is_some_and(is_after_last)
-            && (!Self::has_had(&here, stamp) || self.sender.seen.is_some_and(is_at_source))
-            && here.iter().any(|(other, to)| Self::are_siblings(other, origin) && time <= to)
     }
 
     /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
@@ -122,8 +96,8 @@ impl Knowledge<'_> {
 
     /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key.
     fn floor_at_source(&self, told: &Told, of: u64, gone: Stamp) -> Stamp {
-        let is_known = |_: &&Seen| !self.is_copy() && !self.has_missed(gone);
-        let writers = self.sender.seen.filter(is_known).map_or(u64::MAX, |seen| self.regions_ahead(seen, gone.time));
+        let writers =
+            self.sender.seen.filter(|_| !self.is_copy()).map_or(u64::MAX, |seen| self.regions_ahead(seen, gone.time));
         told.floor_of(Trace::of_key(self.key), [of, writers], gone)
     }
 
@@ -172,16 +146,13 @@ impl Witness for Knowledge<'_> {
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
         let has_arrived = time <= self.arrived && self.unknown & bit(origin.region()) == 0;
-        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_overlapped(stamp) && !self.is_returned(stamp)
+        (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_returned(stamp)
     }
 
-    fn source_knows(&self, after: Time, last @ Stamp { time: until, .. }: Stamp) -> bool {
+    fn source_knows(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
         let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
         if self.sender.source == Source::Replica && until > stripe.birth {
             // A former primary's watermark says nothing about the deletes of its successor.
-            return false;
-        }
-        if self.is_overlapped(last) || self.sender.overlapped_birth.is_some_and(|birth| birth < until) {
             return false;
         }
         let reached = |origin| {
@@ -193,16 +164,13 @@ impl Witness for Knowledge<'_> {
         let is_stranger = |origin| {
             until == stripe.floor(slot).time && stripe.floor_for(slot, Stamp { time: until, origin }) == Stamp::ZERO
         };
-        // The first stamps of an origin may lie under the last watermark of its predecessor. So for what was
-        // forgotten early, it is not enough that the source has seen a whole region.
-        let is_early = |time| stripe.floor_counts_for_all(slot) && time > stripe.settings.frontier();
         let is_known = |stamp: Stamp| {
             after > Time::ZERO && stamp.time <= after
                 || self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
-                || !is_early(stamp.time) && self.source_has_seen(stamp)
+                || self.source_has_seen(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
-        until <= self.arrived && !is_early(until)
+        until <= self.arrived
             || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
             || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
     }
@@ -220,10 +188,9 @@ impl Witness for Knowledge<'_> {
         let knows_region = |seen: &Seen| {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
-        let is_behind = || self.is_behind(gone.time) || !self.only_inherits && self.has_missed(gone);
         // It has seen this region by now, but may have forgotten a stamp from the future before that.
         let was_stranger = !self.is_concerned && self.sender.region == Some(gone.origin.region());
-        self.sender.seen.map_or(self.is_copy(), |seen| is_behind() && knows_region(seen) && !was_stranger)
+        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(gone.time) && knows_region(seen) && !was_stranger)
     }
 
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {

@@ -10,6 +10,7 @@
 //! | [`complete`] | a primary that is complete has what all other regions had when it started |
 //! | [`primaries`] | a slot never has two primaries in a region |
 //! | [`stamps`] | stamps increase, also across failovers and when clocks are set back |
+//! | [`succession`] | a primary stamps above the watermarks of its predecessors |
 //! | [`lag`] | no missing record is older than the reported lag, and at rest the lag is low |
 //! | [`bounds`] | everything has a bound |
 //! | [`frontier`] | only current regions hold the frontier back |
@@ -25,6 +26,7 @@ mod primaries;
 mod replicas;
 mod seen;
 mod stamps;
+mod succession;
 
 use std::collections::BTreeMap;
 
@@ -60,6 +62,7 @@ impl World {
             self.invariants.greatest.note(region, &one);
             let broken = self.invariants.stamps.note(&self.regions[region], (region, index), &one);
             self.asks("stamps", || broken)?;
+            self.asks("succession", || self.check_succession(region, &one))?;
         }
         Ok(())
     }

@@ -54,8 +54,6 @@ pub struct Intake {
     behind: SlotSet,
     /// The slot of which the source has last said what it has seen, and that.
     source_seen: Option<(Slot, Seen)>,
-    /// The [birth](Stripe::overlapped_birth) of an origin that the source only seems to have seen in that slot.
-    overlapped_birth: Option<Time>,
     /// The slots that are accepted; `None` means all.
     slots: Option<SlotSet>,
     /// The stamp of the last record, until another item of a key arrives.
@@ -154,7 +152,7 @@ impl Intake {
                 if is_waiting && matches!(item, FeedItem::Watermark { .. }) {
                     self.before_watermark(store, sender_seen, now)?;
                 }
-                self.take_of_node(store, item);
+                self.take_of_node(store, item, now.wall);
             }
             Ok(())
         } else if is_waiting
@@ -243,7 +241,7 @@ impl Intake {
 
     /// Processes an item that is not about a single slot.
     #[inline(never)]
-    fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>) {
+    fn take_of_node(&mut self, store: &Store, item: &FeedItem<'_>, now: Time) {
         match item {
             FeedItem::Prefixes { checksum } => self.prefixes = Some(*checksum),
             FeedItem::Owed { slots } if self.source == Source::Original => {
@@ -285,7 +283,9 @@ impl Intake {
                 let all = [SlotRange::ALL];
                 for slots in applied.as_ref().or(about).map_or(&all[..], SlotSet::ranges) {
                     for index in store.stripes_of(slots) {
-                        store.lock(index).advance_seen(slots, *origin, *time);
+                        let mut stripe = store.lock(index);
+                        stripe.advance_seen(slots, *origin, *time);
+                        stripe.succeed(watermark, now);
                     }
                 }
             }
@@ -311,12 +311,7 @@ impl Intake {
                     stripe.reset_fills(*slot);
                 }
             }
-            FeedItem::SlotSeen { slot, seen } => {
-                self.source_seen = Some((*slot, seen.clone()));
-                if self.source == Source::Region {
-                    self.overlapped_birth = stripe.overlapped_birth(*slot, seen, &store.matrix());
-                }
-            }
+            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, seen.clone())),
             FeedItem::SlotForgotten { slot, forgotten } => {
                 if self.source == Source::Original {
                     let is_traced = self.scanning.get(slot).is_some_and(Option::is_some);
@@ -337,6 +332,7 @@ impl Intake {
                     }
                 }
                 told.inspect(|told| stripe.finish_traces(*slot, told, self.source, seen));
+                seen.iter().for_each(|(origin, time)| stripe.succeed(Stamp { time, origin }, now.wall));
                 let nothing = Seen::new();
                 stripe.finish_slot(*slot, if self.behind.contains(*slot) { &nothing } else { seen });
                 if self.is_move() {
@@ -475,7 +471,6 @@ impl Intake {
             source: if self.has_taken { Source::Replica } else { *source },
             region: *region,
             seen,
-            overlapped_birth: seen.and(self.overlapped_birth),
             row: sender_seen,
             is_scanning: scan.is_some(),
             told: scan.and_then(Option::as_ref),
