@@ -1,6 +1,6 @@
 //! The receiving end of a feed inside a region. `outflow` is the other end.
 
-use clock::{Now, Origin};
+use clock::{Now, Origin, Time};
 use node_protocol::slot::SlotRange;
 use node_store::{Intake, Seen, SeenTable, Store};
 
@@ -23,6 +23,8 @@ pub struct Inflow {
     feed: Option<u64>,
     /// How many drops had begun when this replica told its primary what it needs.
     drops: Option<u64>,
+    /// The frontier that the giver of slots has last reported.
+    frontier: Time,
 }
 
 /// What a node needs of a feed.
@@ -51,7 +53,7 @@ impl Inflow {
         let incarnation =
             if let Assignment::Replica { incarnation, .. } = assignment { Some(*incarnation) } else { None };
         let intake = assignment.expects(from, &purpose).then(|| purpose.intake(assignment))?;
-        Some(Self { purpose, intake, from, incarnation, waiting: None, feed: None, drops: None })
+        Some(Self { purpose, intake, from, incarnation, waiting: None, feed: None, drops: None, frontier: Time::ZERO })
     }
 
     /// Handles the greeting of a sender that has carried out the map of `epoch`. Returns whether it is accepted. If
@@ -113,9 +115,15 @@ impl Inflow {
     }
 
     /// Handles the [report](super::Outflow::report) in a batch.
-    pub fn handle_report(&self, store: &Store, report: &Seen) {
-        if let Some(incarnation) = self.incarnation {
-            store.settings().set_frontier(report.at(incarnation.origin));
+    pub fn handle_report(&mut self, store: &Store, report: &Seen) {
+        let frontier = report.iter().map(|(_, time)| time).max().unwrap_or_default();
+        match (&self.purpose, self.incarnation) {
+            (_, Some(incarnation)) => store.settings().set_frontier(report.at(incarnation.origin)),
+            (Purpose::Move(moving), _) if frontier > self.frontier => {
+                self.frontier = frontier;
+                store.note_giver_frontier(&moving.slots, frontier);
+            }
+            _ => {}
         }
     }
 

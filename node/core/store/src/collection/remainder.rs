@@ -16,6 +16,7 @@ use clock::{Stamp, Time};
 use super::{
     Collection,
     head::{Head, just_before, last_at},
+    leaf::Member,
     merge::{Merged, Witness},
     piece::{Content, Extent},
 };
@@ -98,10 +99,15 @@ impl Collection {
         // The creation is sent once. The changes that follow it are many.
         // A source that has got a copy since, and could not take it, asks for another one.
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
+        // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
+        let lacks_sum = || {
+            let is_older = |member: Member<'_>| member.oldest().time <= head.dropped;
+            let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
+            is_level && self.members.has_any_until(head.dropped) && !piece.leaf.members().any(is_older)
+        };
         merged.is_missed |= !has_got_copy
             && sent.born > Stamp::ZERO
-            && head.dropped_by(sent) > head.dropped
-            && holds_older(sent.dropped);
+            && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_sum());
         // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
         merged.is_missed |= was_completed && !piece.is_resent(witness);

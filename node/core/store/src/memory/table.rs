@@ -73,6 +73,8 @@ pub(crate) struct SlotTable {
     pub(crate) lost: Time,
     /// The same for keys without a trace.
     pub(crate) lost_untraced: Time,
+    /// The frontier of the node that has last given the slot to this one.
+    pub(crate) giver_frontier: Time,
     /// The greatest stamp that was forgotten in this slot or in one of its collections, and has left no trace.
     pub(crate) untraced: Stamp,
     /// The time of the latest fill that is gone here without a record in its place.
@@ -105,6 +107,7 @@ impl SlotTable {
             untraced_regions: 0,
             lost: Time::ZERO,
             lost_untraced: Time::ZERO,
+            giver_frontier: Time::MAX,
             untraced: Stamp::ZERO,
             fills_dropped: Time::ZERO,
             has_early_drops: false,

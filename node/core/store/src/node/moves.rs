@@ -39,6 +39,11 @@ impl Store {
         self.moves().gives
     }
 
+    /// Notes the frontier of the node that is giving these slots to this one.
+    pub fn note_giver_frontier(&self, slots: &SlotSet, frontier: Time) {
+        slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).table_mut(slot).giver_frontier = frontier);
+    }
+
     /// Locks the moves. Lock no stripe meanwhile.
     pub(super) fn moves(&self) -> MutexGuard<'_, Moves> {
         self.moves.lock().unwrap_or_else(PoisonError::into_inner)

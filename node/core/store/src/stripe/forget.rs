@@ -34,7 +34,7 @@ impl Stripe {
             }
             self.graveyard.take_oldest();
             match buried {
-                Some(handle) if self.serve_if_begun(grave.slot, handle) => {}
+                Some(handle) if self.stop_hiding(grave.slot, handle) => {}
                 Some(handle) if waits && self.is_awaited(grave.slot, handle) => {}
                 Some(handle) if waits => self.forget(grave.slot, handle),
                 Some(handle) => self.forget_as(grave.slot, handle, false),
@@ -83,7 +83,7 @@ impl Stripe {
         let key = held.key().to_vec();
         if held.is_collection() {
             let is_shared = self.sharing(&key) == Sharing::Regions;
-            let settled = if is_shared { self.settings.frontier().min(self.arrived(at.slot)) } else { Time::ZERO };
+            let settled = if is_shared { self.settled(at.slot) } else { Time::ZERO };
             return self.change_collection(at, &key, |collection| collection.evict(settled));
         }
         let marker = Record { key: &key, stamp: held.stamp(), state: State::Evicted };
@@ -135,10 +135,20 @@ impl Stripe {
     /// Returns whether every region, and this slot itself, has seen everything up to `time`.
     pub(crate) fn is_behind_frontier(&self, slot: Slot, time: Time) -> bool {
         let frontier = self.settings.frontier();
-        let is_covered = || self.owns(slot) && self.graveyard.taken(frontier).is_none_or(|taken| !taken.contains(slot));
-        let is_sent = || self.settings.peers() == 0 || self.graveyard.is_sent(time, frontier) && is_covered();
+        let is_sent = || self.settings.peers() == 0 || self.graveyard.is_sent(time, frontier) && self.is_covered(slot);
         let has_arrived = || is_sent() && time <= self.arrived(slot);
         time <= frontier && (has_arrived() || self.settings.is_sabotaged(Sabotage::ForgetsWhileCopied))
+    }
+
+    /// Returns whether the frontier is about a slot. It is not while the slot moves here, and for a while after that.
+    fn is_covered(&self, slot: Slot) -> bool {
+        self.owns(slot) && self.graveyard.taken(self.settings.frontier()).is_none_or(|taken| !taken.contains(slot))
+    }
+
+    /// Returns a time up to which every region has seen a slot.
+    fn settled(&self, slot: Slot) -> Time {
+        let of_giver = if self.is_covered(slot) { Time::MAX } else { self.table(slot).giver_frontier };
+        self.settings.frontier().min(of_giver).min(self.arrived(slot))
     }
 
     /// Notes that other regions may lack records above a time, whatever the frontier says. Feeds send these before

@@ -125,9 +125,18 @@ impl Stripe {
             merged.is_missed |= collection.head.dropped > content.head.dropped;
         }
         // The source has forgotten removals that have not come here, and has not said of which members.
-        let is_told = sender.told.is_some() || sender.source == Source::Original && !sender.is_scanning;
-        if collection.head.gone > gone && !is_told && knowledge.is_behind(collection.head.gone.time) {
-            self.add_traces(at.slot, &[Trace::of_key(key)], collection.head.gone);
+        if collection.head.gone > gone && sender.told.is_none() && knowledge.is_behind(collection.head.gone.time) {
+            match (sender.is_scanning, sender.source) {
+                // A scan would have brought their traces.
+                (true, _) => {
+                    self.note_untraced(at.slot, collection.head.gone);
+                    if sender.source == Source::Original {
+                        self.note_purged(at.slot, false);
+                    }
+                }
+                (false, Source::Original) => {}
+                (false, _) => self.add_traces(at.slot, &[Trace::of_key(key)], collection.head.gone),
+            }
         }
         // The source has forgotten a removal, and older writes may still come: a third region adds a member, the source
         // removes it and forgets that, and the member arrives here. So the floor has to count for that region.

@@ -130,18 +130,20 @@ impl Stripe {
         self.stored(entry).is_some_and(|stored| stored.head().cleared < flushed() && flushed() < entry.stamp())
     }
 
-    /// Lets readers see a collection whose creation has turned out to be over. Returns whether there was one.
-    pub(super) fn serve_if_begun(&mut self, slot: Slot, handle: Handle) -> bool {
+    /// Stores a hidden collection again if it no longer has to wait: its creation has turned out to be over, or its
+    /// expiry has ended the older members for good, and with them what it lacks of those. Returns whether it was.
+    pub(super) fn stop_hiding(&mut self, slot: Slot, handle: Handle) -> bool {
         let held = Entry::at(&self.heap, handle);
-        let has_begun = self.stored(held).filter(|_| held.kind() == Kind::Evicted).is_some_and(|stored| {
-            let head = stored.head();
-            !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named))
-        });
-        if has_begun {
+        let Some(head) = self.stored(held).filter(|_| held.kind() == Kind::Evicted).map(|it| it.head()) else {
+            return false;
+        };
+        let end = head.end().filter(|end| *end < head.written() && self.is_behind_frontier(slot, end.time));
+        let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
+        if is_due {
             let key = held.key().to_vec();
-            self.change_collection(self.address(slot, &key), &key, |_| {});
+            self.change_collection(self.address(slot, &key), &key, |it| it.clear(end.unwrap_or(Stamp::ZERO)));
         }
-        has_begun
+        is_due
     }
 
     /// Gives a new stamp to what a collection has beyond `horizon`.

@@ -478,8 +478,8 @@ impl Intake {
         let (content, staged) = (removals.as_ref().unwrap_or(&content), staged.filter(|_| takes_additions));
         let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
-        // that lacks a collection cannot tell what it has lost of it.
-        let is_kept = || self.source == Source::Original || !piece.is_unsure();
+        // that lacks a collection cannot tell what it has lost of it, unless that was before it knew this region.
+        let is_kept = || self.source == Source::Original || !piece.is_unsure() || !content.is_concerned;
         if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
             self.note_kept(slot, piece.key);
         }

@@ -138,7 +138,7 @@ fn check(events: [Event; TURNS], broken: Option<Sabotage>) -> BTreeMap<(&'static
 }
 
 /// Sequences of events that have revealed a bug.
-const ONCE_FAILED: [[Event; TURNS]; 11] = {
+const ONCE_FAILED: [[Event; TURNS]; 14] = {
     use Event::{Failover, ForgetEarly, Full, Join, Nothing, Restart, Send, Settle, Wait};
     [
         [Send(0, 1), Send(1, 0), Wait],
@@ -152,6 +152,9 @@ const ONCE_FAILED: [[Event; TURNS]; 11] = {
         [Send(1, 2), ForgetEarly(1), Send(1, 2)],
         [Wait, Settle, Full],
         [ForgetEarly(1), Join, Full],
+        [Restart, Send(1, 0), Send(1, 2)],
+        [Settle, Restart, ForgetEarly(1)],
+        [Join, Send(1, 0), Failover],
     ]
 };
 

@@ -142,7 +142,14 @@ impl Faults<'_> {
             } else if self.turns[turn].has_worked {
                 // A region keeps its latest changes of a collection that all regions had.
                 let keeps = self.is_shared_collection() && knows_frontier[at];
-                writes.iter_mut().for_each(|write| write.held[at] &= keeps && write.by == Some(at));
+                let has_evicted = |region| self.evictions().any(|(then, by)| then < turn && by == region);
+                for write in &mut writes {
+                    write.held[at] &= keeps && write.by == Some(at);
+                    if self.is_shared_collection() && !keeps && write.by == Some(at) {
+                        // A region that lacks the rest of a collection cannot bring back the change.
+                        (0..3).for_each(|region| write.held[region] &= !has_evicted(region));
+                    }
+                }
             }
             for write in &mut writes {
                 match event {

@@ -2,7 +2,7 @@
 
 use node_store::Store;
 
-use super::{Link, members, node, run, send_all, settle, settle_first};
+use super::{Link, members, node, run, send_all, settle, settle_first, tend};
 
 /// Returns two regions after the first has emptied a set while the second gave it an expiry. The first has forgotten
 /// that, and has created the set again.
@@ -41,4 +41,17 @@ fn member_after_an_expiry_that_arrives_late_stays_while_a_third_region_is_cut_of
     settle(&[&us, &eu], 60_000);
     settle(&[&us, &eu, &asia], 70_000);
     assert_eq!([&us, &eu, &asia].map(|store| members(store, 80_000)), [["new"]; 3]);
+}
+
+#[test]
+fn member_after_an_expiry_stays_although_the_other_side_of_a_cut_has_dropped_its_own_write() {
+    let [us, eu] = [1, 2].map(|id| node(id, 2, 100));
+    run(&us, "SADD {t}k old", 1);
+    settle(&[&us, &eu], 2);
+    run(&eu, "SADD {t}k brief", 4);
+    run(&eu, "PEXPIRE {t}k 10", 5);
+    tend(&eu, 60_000);
+    run(&us, "SADD {t}k new", 60_001);
+    settle(&[&us, &eu], 70_000);
+    assert_eq!([&us, &eu].map(|store| members(store, 80_000)), [["new"]; 2]);
 }

@@ -123,3 +123,26 @@ fn report_covers_a_slot_that_its_giver_still_claims() {
     assert_eq!(run(&eu, "EXISTS {t}k", 4), [":0"]);
     assert!(eu.seen_minima(at_ms(4)).at(giver.origin()) < at_ms(2).wall);
 }
+
+#[test]
+fn new_owner_that_evicts_a_counter_hides_it_in_no_region_that_is_behind_in_its_slot() {
+    let (giver, taker, eu) = (primary(1, 0, 2), primary(1, 1, 2), node(2, 2, 100));
+    run(&giver, "INCR {t}k", 1);
+    settle(&[&giver, &eu], 2);
+    run(&giver, "INCR {t}k", 20);
+    let mut rest = SlotSet::all();
+    rest.subtract(&the_slot());
+    taker.set_owned(rest, 0);
+    taker.advance_frontier(at_ms(21));
+    Link::new(&eu, &giver, 21).flow(21);
+    move_slot(&giver, &taker, 22);
+    taker.note_giver_frontier(&the_slot(), giver.settings().frontier());
+    taker.set_owned(SlotSet::all(), 1);
+    taker.advance_frontier(at_ms(22));
+    // The other regions are up to date in its other slots.
+    taker.settings().set_frontier(at_ms(15).wall);
+    evict(&taker, "{t}k", 23);
+    announce(&taker, SlotSet::all(), &eu);
+    Link::new(&taker, &eu, 24).flow(24);
+    assert_eq!(run(&eu, "GET {t}k", 25), ["2"]);
+}
