@@ -3,7 +3,7 @@
 
 #![allow(unsafe_code, reason = "a function that runs before `main` is named in a section of the program's file")]
 
-use meridian_node::memory;
+use meridian_node::server::memory;
 
 // SAFETY: the C library calls each function in this section once. This one ignores its arguments, and needs nothing
 // that Rust's runtime sets up.

@@ -19,7 +19,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use lab::{LabArgs, leash};
-use meridian_node::memory::allow_huge_pages;
+use meridian_node::server::memory::allow_huge_pages;
 use operator::{USAGE, cluster, cluster::ClusterCommand, region, region::RegionCommand};
 use transfer::{ExportArgs, ImportArgs};
 

@@ -7,7 +7,9 @@ mod raw;
 mod up;
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     net::SocketAddr,
     process::{Child, Command},
     thread,

@@ -16,7 +16,7 @@ use std::{
 
 use config::{TlsFiles, text};
 use geo_link::tls;
-use meridian_node::names;
+use meridian_node::parts::names;
 use metrics::{counter, gauge};
 
 /// Applies renewed certificates. It reads the files itself; if they change in between, the next check notices that.

@@ -1,7 +1,7 @@
 //! Checks of what a process's configuration names outside its file, before the process depends on it.
 
 use config::{Problem, Problems, Process};
-use meridian_node::{server::tls::Handshakes, users};
+use meridian_node::{parts::users, serving::tls::Handshakes};
 use node_acl::User;
 
 /// Reports problems with the certificates, passwords and users that a process's configuration names.

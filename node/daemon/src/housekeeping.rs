@@ -20,7 +20,10 @@ use std::{
 };
 
 use clock::{Correction, limits::REANCHOR_INTERVAL};
-use meridian_node::{pause::Paused, rates::Traffic, server::Server};
+use meridian_node::{
+    parts::{pause::Paused, rates::Traffic},
+    server::Server,
+};
 
 pub(crate) use self::disk::Disk;
 use self::{lone::Lone, sweeper::Sweeper};

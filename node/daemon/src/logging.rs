@@ -12,7 +12,9 @@
 pub(crate) mod words;
 
 use std::{
-    io::{self, IsTerminal},
+    io::{
+        IsTerminal, {self},
+    },
     sync::OnceLock,
 };
 

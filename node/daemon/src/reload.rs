@@ -11,7 +11,10 @@ use std::{
 };
 
 use config::{EventClasses, NodeConfig, Report};
-use meridian_node::{links, notifications, server::Server};
+use meridian_node::{
+    parts::notifications,
+    server::{Server, links},
+};
 use serde::Serialize;
 use serde_json::Value;
 

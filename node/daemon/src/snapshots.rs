@@ -11,8 +11,12 @@ mod kept;
 
 use std::{
     fmt::Display,
-    fs::{self, File},
-    io::{self, BufReader, Write},
+    fs::{
+        File, {self},
+    },
+    io::{
+        BufReader, Write, {self},
+    },
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
     thread,
@@ -21,9 +25,11 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use clock::{Now, State, limits::MARK_ABOVE_STAMPS};
 use meridian_node::{
-    cluster::replication::Shared,
+    parts::{
+        cluster::replication::Shared,
+        snapshots::{GivenUp, NOT_CAUGHT_UP, Saved},
+    },
     server::Server,
-    snapshots::{GivenUp, NOT_CAUGHT_UP, Saved},
 };
 use node_cluster::{ClusterMap, Warm};
 use snapshot::{Block, Header, Loader, PARTS, ReadError, Reader, Schedule, Start, Unserved, Writer};

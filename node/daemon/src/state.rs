@@ -27,8 +27,12 @@
 //! disk. So the file is still replaced every [`REPLACE_INTERVAL`]: a node has to know before a failover needs the disk.
 
 use std::{
-    fs::{self, File, TryLockError},
-    io::{self, Write},
+    fs::{
+        File, TryLockError, {self},
+    },
+    io::{
+        Write, {self},
+    },
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     thread,

@@ -138,7 +138,9 @@ pub(super) async fn ask(address: SocketAddr, words: &[&str]) -> Option<Value> {
 #[cfg(test)]
 pub(super) mod tests {
     use node_cluster::{Addresses, ClusterMap, Founder, Id, NodeId, Run};
-    use operator::cluster::testing::{self, Region};
+    use operator::cluster::testing::{
+        Region, {self},
+    };
     use tokio::net::TcpListener;
 
     use super::{Caller, Cluster, FoundingError};

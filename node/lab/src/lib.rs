@@ -45,8 +45,12 @@ mod scenario;
 mod view;
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs::{
+        File, {self},
+    },
+    io::{
+        Write, {self},
+    },
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -72,7 +76,9 @@ use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     sync::mpsc,
     task::JoinSet,
-    time::{self, Instant},
+    time::{
+        Instant, {self},
+    },
 };
 
 /// Runs a lab until it is told to end.

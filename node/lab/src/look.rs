@@ -20,7 +20,9 @@ use serde::{Deserialize, de::DeserializeOwned};
 use tokio::{net::TcpStream, time};
 
 use super::{
-    cluster::{self, Cluster},
+    cluster::{
+        Cluster, {self},
+    },
     limits,
     link::Link,
     plan::{NodePlan, Plan, RegionPlan},

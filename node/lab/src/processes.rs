@@ -11,7 +11,9 @@ use std::{
     collections::BTreeMap,
     env,
     ffi::OsString,
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     io::{Read, Seek, SeekFrom},
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
@@ -22,7 +24,9 @@ use anyhow::Context;
 use tokio::{
     process::{Child, ChildStdin, Command},
     task::JoinSet,
-    time::{self, Instant},
+    time::{
+        Instant, {self},
+    },
 };
 use tokio_util::sync::CancellationToken;
 

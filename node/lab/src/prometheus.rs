@@ -5,7 +5,9 @@
 
 use std::{
     cmp::Reverse,
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     net::SocketAddr,
     process::Stdio,
 };

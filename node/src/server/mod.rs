@@ -1,42 +1,26 @@
-//! The server: the state that all threads of a node share, and the path of a request.
-//!
-//! ```text
-//! acceptor -> worker -> connection: read, parse -> execute -> call -> command or node_commands -> reply, write
-//! ```
-//!
-//! The acceptor hands each connection to the next worker in turn, and the connection stays there. A worker is an OS
-//! thread with a current-thread runtime. Workers share no data that a command writes, except the stripes of the store.
+//! The [`Server`]: the [parts](crate::parts) of a node put together, and the work that takes several of them.
 
-pub mod acceptor;
-pub mod aside;
-mod backlog;
-pub(crate) mod call;
-mod connection;
-pub(crate) mod execute;
-pub(crate) mod proxy;
-mod requests;
-#[cfg_attr(not(target_os = "linux"), path = "ring/absent.rs")]
-mod ring;
-mod routed;
-pub(crate) mod session;
-mod socket;
-mod stand_in;
-#[cfg(test)]
-pub(crate) mod testing;
-pub mod tls;
-pub(crate) mod wait;
-pub mod worker;
+mod interests;
+pub mod links;
+pub mod memory;
+mod messages;
+mod prefixes;
+pub mod status;
 
 use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
 use clock::{Now, OsClock};
 use config::{NodeConfig, Secret};
+use node_cluster::Place;
 use node_commands::swap::Swap;
 use node_store::{
     Store,
@@ -49,29 +33,31 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    channels::Channels,
-    clients::Clients,
-    cluster::Cluster,
-    functions::Functions,
-    hot_keys::HotKeys,
-    interests::Interests,
-    latency::LatencyMonitor,
     limits::{MARK_OVERDUE, TURN_CHECKS, TURN_PAUSE, WAIT_CHECK_INTERVAL},
-    links::Links,
-    mark::{Failure, Mark},
-    monitor::Monitors,
-    notifications,
-    parameters::Parameters,
-    pause::Pause,
-    process,
-    rates::Rates,
-    regions::OtherRegions,
-    scripts::Scripts,
-    slowlog::Slowlog,
-    snapshots::Snapshots,
-    stats::Stats,
-    tracking::Tracking,
-    users::Users,
+    machine::process,
+    parts::{
+        channels::Channels,
+        clients::Clients,
+        cluster::Cluster,
+        copies::Copies,
+        functions::Functions,
+        hot_keys::HotKeys,
+        latency::LatencyMonitor,
+        mark::{Failure, Mark},
+        monitor::Monitors,
+        notifications,
+        parameters::Parameters,
+        pause::Pause,
+        rates::Rates,
+        regions::OtherRegions,
+        scripts::Scripts,
+        slowlog::Slowlog,
+        snapshots::Snapshots,
+        stats::Stats,
+        tracking::Tracking,
+        users::Users,
+    },
+    server::{interests::Interests, links::Links},
 };
 
 /// State that all threads of a node share.
@@ -86,7 +72,7 @@ pub struct Server {
     /// The node's state in its cluster.
     pub cluster: Arc<Cluster>,
     /// Which workers are inside a turn.
-    turns: Turns,
+    pub(crate) turns: Turns,
     /// The settings that can change at run time.
     pub parameters: Parameters,
     /// The open connections.
@@ -126,7 +112,7 @@ pub struct Server {
     /// The keys that are used most.
     pub hot_keys: HotKeys,
     /// The proxy's copies of hot keys.
-    copies: proxy::Copies,
+    pub(crate) copies: Copies,
     /// The highest memory use of entries, tables and tombstones so far.
     pub peak_bytes: AtomicU64,
     /// How many files the process may open; `None` if there is no limit.
@@ -192,7 +178,7 @@ impl Server {
             stats: Stats::new(config.node.worker_count() + 2),
             turns: Turns::new(config.node.worker_count() + 2),
             hot_keys: HotKeys::new(config.node.worker_count() + 2),
-            copies: proxy::Copies::default(),
+            copies: Copies::default(),
             started: clock.now(),
             prefixes: Default::default(),
             run_id: random_digits(),
@@ -274,6 +260,25 @@ impl Server {
         let reason = known.unwrap_or_else(|| format!("it has not responded for {} s", MARK_OVERDUE.as_secs()));
         if self.mark.fail(Failure { reason, refuses: true }) {
             tracing::error!("the disk of the state directory does not respond: this node refuses writes until it does");
+        }
+    }
+
+    /// Returns whether clients are served from the store, apart from a [merge](crate::parts::snapshots::Merge).
+    pub fn serves_its_store(&self) -> bool {
+        self.ready.load(SeqCst) && !self.cluster.is_loaded()
+    }
+
+    /// Checks whether this node can write a snapshot. Returns its place, in a cluster. Locks no stripe.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn may_save(&self) -> Result<Option<Place>, &'static str> {
+        if self.config.node.dir.is_none() {
+            Err("this node has no state directory, see dir in its file")
+        } else if self.cluster.is_enabled {
+            self.cluster.place(self.clock.now().wall).map(Some).ok_or("this node does not have the data of a shard")
+        } else {
+            Ok(None)
         }
     }
 

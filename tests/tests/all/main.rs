@@ -22,6 +22,7 @@ mod first_deployment;
 mod gateway;
 mod kubernetes;
 mod late_writes;
+mod layers;
 mod libraries;
 mod linearizable;
 mod linked_clusters;

@@ -8,14 +8,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use meridian_node::users::sha256;
+use meridian_node::parts::users::sha256;
 use operator::authority::{Authority, write_secret};
 
 use super::{
     certificates::AuthorityError,
     files::{TLS, USERS},
     fleet::Region,
-    folder::{self, folders},
+    folder::{
+        folders, {self},
+    },
 };
 
 /// The user of applications.

@@ -15,7 +15,9 @@ use super::{
     access,
     files::{BUS, LINKS},
     fleet::Region,
-    folder::{self, folders, write},
+    folder::{
+        folders, write, {self},
+    },
 };
 
 /// The folder of the certificate authorities. Anyone who has it can create a region.

@@ -8,7 +8,9 @@ use std::{
 use anyhow::{Context, ensure};
 
 use super::{
-    files::{self, GATEWAY, NODE},
+    files::{
+        GATEWAY, NODE, {self},
+    },
     fleet::{Fleet, Region},
 };
 

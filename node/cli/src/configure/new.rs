@@ -12,9 +12,13 @@ use operator::authority::write_secret;
 
 use super::{
     access, certificates,
-    files::{self, GATEWAY, NODE, PASSWORD, PROMETHEUS},
+    files::{
+        GATEWAY, NODE, PASSWORD, PROMETHEUS, {self},
+    },
     fleet::{Fleet, Region, Wanted},
-    folder::{self, folders, read_fleet, write},
+    folder::{
+        folders, read_fleet, write, {self},
+    },
     refuse, steps,
 };
 

@@ -13,9 +13,13 @@ use clap::Args;
 
 use super::{
     access,
-    files::{self, BUS, GATEWAY, LINKS, NODE, PASSWORD, USERS, quoted},
+    files::{
+        BUS, GATEWAY, LINKS, NODE, PASSWORD, USERS, quoted, {self},
+    },
     fleet::{Fleet, Region, Replacement, Wanted, bus},
-    folder::{self, folders, read_fleet, write},
+    folder::{
+        folders, read_fleet, write, {self},
+    },
     refuse, steps,
 };
 

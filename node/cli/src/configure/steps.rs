@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use config::PeerAddress;
 
 use super::{
-    access::{self, APP, OPERATOR},
+    access::{
+        APP, OPERATOR, {self},
+    },
     certificates::AUTHORITIES,
     files::{GATEWAY, NODE, PASSWORD},
     fleet::{Fleet, Region, Replacement, bus},

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use crate::{
-    raw::{self, Raw},
+    raw::{
+        Raw, {self},
+    },
     server::{Server, options},
 };
 

@@ -1,7 +1,9 @@
 //! Tests of a node, as a separate process, when its disk fills up, files run out, or signals arrive.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     io::Write,
     net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
@@ -15,7 +17,9 @@ use tempfile::TempDir;
 use crate::{
     raw::Raw,
     server::admin_get,
-    up::{self, PATIENCE, until},
+    up::{
+        PATIENCE, until, {self},
+    },
 };
 
 /// A node as a separate process, which ends with the test.

@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use meridian_node::status::Overview;
+use meridian_node::server::status::Overview;
 use serde_json::{Value, json};
 
 use super::{limits::TOLERANCE, listener::Caller, region::Region};

@@ -13,9 +13,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use meridian_node::{
-    server::Server,
-    status::access::{self, Denied, Reading},
+use meridian_node::server::{
+    Server,
+    status::access::{
+        Denied, Reading, {self},
+    },
 };
 use serde_json::json;
 

@@ -19,7 +19,7 @@ use axum::{
     extract::connect_info::Connected,
     serve::{IncomingStream, Listener},
 };
-use meridian_node::{limits::ACCEPT_REST, server::tls::Handshakes};
+use meridian_node::{limits::ACCEPT_REST, serving::tls::Handshakes};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},

@@ -8,13 +8,19 @@
 //! replica or region remains.
 
 use std::{
-    fmt::{self, Write as _},
+    fmt::{
+        Write as _, {self},
+    },
     sync::{Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 
 use clock::Now;
-use meridian_node::{container, names, process, server::Server, status::ClusterStatus};
+use meridian_node::{
+    machine::{container, process},
+    parts::names,
+    server::{Server, status::ClusterStatus},
+};
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;

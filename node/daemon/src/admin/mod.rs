@@ -38,9 +38,9 @@ use axum::{
 use config::TlsFiles;
 use meridian_node::{
     limits::FILES_FOR_NODE,
-    process,
-    server::{Server, tls::Handshakes},
-    status::Status,
+    machine::process,
+    server::{Server, status::Status},
+    serving::tls::Handshakes,
 };
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -10,8 +10,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use meridian_node::{
-    server::Server,
+use meridian_node::server::{
+    Server,
     status::{KeyList, Overview, Summary, inspect_other},
 };
 use node_cluster::{NodeId, control::Response};

@@ -21,12 +21,14 @@ use std::{
 use bus::{Bus, ticks::ticks};
 use clock::{Incarnation, Time};
 use meridian_node::{
-    cluster::{
-        Cluster,
-        gateways::Gateways,
-        replication::{Followers, Handle, Shared},
+    parts::{
+        cluster::{
+            Cluster,
+            gateways::Gateways,
+            replication::{Followers, Handle, Shared},
+        },
+        names,
     },
-    names,
     server::Server,
 };
 use metrics::{counter, histogram};

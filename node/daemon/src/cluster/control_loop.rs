@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use bus::ticks::{next_tick, ticks};
 use clock::OsClock;
-use meridian_node::cluster::gateways::Gateways;
+use meridian_node::parts::cluster::gateways::Gateways;
 use node_cluster::{Controller, MapCommand, NodeId, Report, ReportReply, Run, Term};
 use raft::{ControlPlane, Proposed};
 use tokio::{

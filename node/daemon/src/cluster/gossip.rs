@@ -8,7 +8,7 @@ use std::{
 
 use bus::Bus;
 use clock::OsClock;
-use meridian_node::cluster::Cluster;
+use meridian_node::parts::cluster::Cluster;
 use node_cluster::{
     ClusterMap, NodeId, Run,
     gossip::{Gossip, Liveness},

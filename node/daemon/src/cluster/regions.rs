@@ -3,7 +3,7 @@
 //! This file proposes the changes that clients of this node request. Every node reads the agreed changes from the map
 //! by which it routes.
 
-use meridian_node::regions::OperatorRequest;
+use meridian_node::parts::regions::OperatorRequest;
 use node_cluster::{MapCommand, RegionChange, sequencer::limits::CHANGE_MAX};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

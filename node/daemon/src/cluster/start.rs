@@ -18,11 +18,15 @@
 mod newcomer;
 
 use std::{
-    net::{self, SocketAddr},
+    net::{
+        SocketAddr, {self},
+    },
     num::NonZeroU16,
     path::Path,
     sync::{Arc, mpsc as blocking},
-    thread::{self, JoinHandle},
+    thread::{
+        JoinHandle, {self},
+    },
 };
 
 use anyhow::Context as _;
@@ -30,7 +34,7 @@ use bus::{Arrival, Bus, Handlers, Malformed};
 use config::{Announced, Cluster as Config};
 use geo_link::tls::Credentials;
 use meridian_node::{
-    cluster::{
+    parts::cluster::{
         Cluster,
         gateways::Gateways,
         replication::{Handle, Links, Replication},
@@ -48,7 +52,9 @@ use tokio_util::{bytes::Bytes, sync::CancellationToken};
 
 use self::newcomer::Newcomer;
 use super::{
-    agent::{self, AgentParts, NodeAgent},
+    agent::{
+        AgentParts, NodeAgent, {self},
+    },
     control_loop::ControlLoop,
     gossip::{Gossiping, Suspects},
 };
@@ -160,7 +166,8 @@ async fn assemble(
     let plane = Arc::new(ControlPlane::start(dir, server.config.node.disk_delay, founder.id, bus.clone()).await?);
     let (store, clock, mark) = (server.store.clone(), server.clock.clone(), server.mark.clone());
     let gateways = Arc::new(Gateways::new(founder.id, server.config.region.id, bus.clone(), clock.clone()));
-    let links = server.links.streams().map(|streams| Links::new(server, streams, gateways.clone()));
+    let redial = meridian_node::server::links::Links::settings(server).reconnect_max;
+    let links = server.links.streams().map(|streams| Links::new(&server.snapshots, streams, gateways.clone(), redial));
     let (replication, feeds) =
         Replication::new(founder.id, store, clock, mark, bus.clone(), cluster.share_sequencer(), links);
     if let Some(warm) = snapshot.as_ref().and_then(Found::warm) {

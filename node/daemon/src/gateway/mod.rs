@@ -36,7 +36,9 @@ mod status;
 mod tests;
 
 use std::{
-    net::{self, SocketAddr},
+    net::{
+        SocketAddr, {self},
+    },
     sync::Arc,
 };
 
@@ -46,14 +48,19 @@ use clock::{Offset, OsClock};
 use config::{Announced, GatewayConfig, Listen, Report};
 use geo_link::{
     LinkOptions, Peer, Splitter,
-    tls::{self, Credentials},
+    tls::{
+        Credentials, {self},
+    },
     tunnel::{TunnelOptions, Tunnels},
 };
 use meridian_node::{
-    gateway_streams::{self, Reach, Receiving},
     limits::FEEDS_WAITING,
-    links, process,
-    server::acceptor,
+    machine::process,
+    parts::gateway_streams::{
+        Reach, Receiving, {self},
+    },
+    server::links,
+    serving::acceptor,
 };
 use node_cluster::{
     Addresses as Reached, Id, NodeId,
@@ -75,13 +82,17 @@ use tokio_util::{
 
 use self::{attaching::Attaching, status::Looks};
 use crate::{
-    admin::{self, Subject},
+    admin::{
+        Subject, {self},
+    },
     certificates::Certificates,
     limits::{CERTIFICATES_INTERVAL, SERVICE_CHECK_INTERVAL},
     logging,
     node::StopSignals,
     reload,
-    service::{self, Service},
+    service::{
+        Service, {self},
+    },
 };
 
 /// A running gateway.

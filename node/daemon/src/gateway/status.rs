@@ -7,7 +7,7 @@ use geo_link::{
     SplitStatus, Splitter,
     tunnel::{Tunnels, TunnelsStatus},
 };
-use meridian_node::{gateway_streams::Reach, names};
+use meridian_node::parts::{gateway_streams::Reach, names};
 use metrics::gauge;
 use serde::Serialize;
 use serde_json::{Value, json};

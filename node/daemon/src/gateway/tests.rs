@@ -2,7 +2,9 @@
 //! are reduced to the bus and the handling of gateways; the other regions echo what they receive.
 
 use std::{
-    net::{self, SocketAddr},
+    net::{
+        SocketAddr, {self},
+    },
     path::Path,
     sync::Arc,
     time::Duration,
@@ -16,8 +18,8 @@ use geo_link::{
     tunnel::{PROTOCOL, TunnelRefusal, greeting},
 };
 use meridian_node::{
-    cluster::gateways::{Gateways, NoRoute, Obstacle},
-    server::acceptor,
+    parts::cluster::gateways::{Gateways, NoRoute, Obstacle},
+    serving::acceptor,
 };
 use node_cluster::{
     Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run,

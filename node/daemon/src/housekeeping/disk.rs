@@ -6,7 +6,7 @@ use std::{
 };
 
 use clock::{HighWater, State, Time};
-use meridian_node::{mark::Failure, process::SpareFiles, server::Server};
+use meridian_node::{machine::process::SpareFiles, parts::mark::Failure, server::Server};
 
 use crate::state::{StateDir, StateDirError};
 

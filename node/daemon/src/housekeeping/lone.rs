@@ -5,7 +5,10 @@
 use std::sync::Arc;
 
 use clock::{Origin, State, limits::MARK_ABOVE_STAMPS};
-use meridian_node::{links::Links, regions::OperatorRequest, server::Server};
+use meridian_node::{
+    parts::regions::OperatorRequest,
+    server::{Server, links::Links},
+};
 use node_cluster::{RegionChange, limits::RESTAMP_DRIFTS};
 use node_store::{Ahead, Restamping};
 use tokio::sync::mpsc;

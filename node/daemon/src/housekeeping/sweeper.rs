@@ -22,9 +22,13 @@ use std::{
 
 use clock::{Now, Time};
 use meridian_node::{
-    memory::{self, MemoryLimiter},
-    rests::Rests,
-    server::Server,
+    machine::rests::Rests,
+    server::{
+        Server,
+        memory::{
+            MemoryLimiter, {self},
+        },
+    },
 };
 use node_store::limits::{COLLECT_ITEMS, SWEEP_VISITS};
 
@@ -53,7 +57,7 @@ impl Sweeper {
     pub(crate) fn run(mut self) {
         while !self.server.stopping.is_cancelled() {
             self.tend_store(self.server.clock.now());
-            self.server.tracking.tend(&self.server);
+            self.server.tracking.tend(&self.server.store, self.server.parameters.tracked_keys_max());
             self.server.links.follow_refill(&self.server, self.server.clock.now());
             if let Some(lone) = &mut self.lone {
                 lone.decide();

@@ -13,15 +13,18 @@ use clock::{Incarnation, Offset, Origin, OsClock, State, Time};
 use config::{Listen, NodeConfig};
 use geo_link::tls::Credentials;
 use meridian_node::{
-    cluster::Cluster,
-    links::{self, Links},
-    mark::Mark,
-    memory,
-    parameters::Parameters,
-    regions::OtherRegions,
+    parts::{cluster::Cluster, mark::Mark, parameters::Parameters, regions::OtherRegions},
     server::{
         Server, ServerParts,
-        acceptor::{self, Listening},
+        links::{
+            Links, {self},
+        },
+        memory,
+    },
+    serving::{
+        acceptor::{
+            Listening, {self},
+        },
         aside::Aside,
         tls,
         worker::Worker,
@@ -42,7 +45,9 @@ use crate::{
     cluster::start,
     housekeeping::Housekeeping,
     limits::ACCEPT_QUEUE,
-    snapshots::{self, Fate, Found, Kept},
+    snapshots::{
+        Fate, Found, Kept, {self},
+    },
     state::StateDir,
 };
 

@@ -26,12 +26,19 @@ use std::{
     fmt, io,
     net::SocketAddr,
     sync::{Arc, atomic::Ordering::Relaxed},
-    thread::{self, JoinHandle},
+    thread::{
+        JoinHandle, {self},
+    },
 };
 
 use anyhow::{Context as _, ensure};
 use config::{NodeConfig, Report};
-use meridian_node::{limits::FAREWELL, links::Links, process, server::Server, snapshots::GivenUp};
+use meridian_node::{
+    limits::FAREWELL,
+    machine::process,
+    parts::snapshots::GivenUp,
+    server::{Server, links::Links},
+};
 use node_protocol::slot::SlotSet;
 use tokio::{
     runtime::Builder,
@@ -47,7 +54,9 @@ use crate::{
     housekeeping::Disk,
     limits::{CERTIFICATES_INTERVAL, LEAVE_MAX, SERVICE_CHECK_INTERVAL, STOP_MAX},
     reload::Reloading,
-    service::{self, Service},
+    service::{
+        Service, {self},
+    },
     snapshots,
 };
 

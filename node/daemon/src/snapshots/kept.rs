@@ -1,14 +1,16 @@
 //! The files `snapshot.kept.N`, and the thread that merges them. [`KeptStep`] says when, and why.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     path::{Path, PathBuf},
     thread,
 };
 
 use anyhow::Context as _;
 use clock::Incarnation;
-use meridian_node::{limits::CATCH_UP_CHECK_INTERVAL, server::Server, snapshots::NOT_CAUGHT_UP};
+use meridian_node::{limits::CATCH_UP_CHECK_INTERVAL, parts::snapshots::NOT_CAUGHT_UP, server::Server};
 use snapshot::{KeptStep, Loader, ReadError, Unfit};
 
 use super::{FILE, count_refused, open_verified, set_aside};

@@ -10,7 +10,9 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     io,
-    net::{self, SocketAddr},
+    net::{
+        SocketAddr, {self},
+    },
     sync::Arc,
 };
 
@@ -19,13 +21,15 @@ use axum::{
     Json, Router,
     extract::{Request, State},
     http::{Method, StatusCode, header::HOST, uri::Authority},
-    middleware::{self, Next},
+    middleware::{
+        Next, {self},
+    },
     response::{IntoResponse, Response},
     routing::{get, post},
 };
 use daemon::admin::console;
 use futures_util::future::join_all;
-use meridian_node::status::KeyList;
+use meridian_node::server::status::KeyList;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{

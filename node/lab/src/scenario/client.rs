@@ -21,7 +21,9 @@ use scenario::{history::Key, load::Failure, members::is_answer};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::{self, Instant},
+    time::{
+        Instant, {self},
+    },
 };
 
 use super::limits;

@@ -29,7 +29,9 @@ use super::{
     claims, commands, flush, limits, losses,
     run::Run,
     slowness::Slowed,
-    targets::{self, Process},
+    targets::{
+        Process, {self},
+    },
     wan, watch,
 };
 use crate::look::Snapshot;

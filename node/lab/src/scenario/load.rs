@@ -11,7 +11,9 @@ use scenario::{
     History,
     history::RegionIndex,
     limits::OPERATIONS_MAX,
-    load::{self, Door, Failure, Node, Reply, Request, Route},
+    load::{
+        Door, Failure, Node, Reply, Request, Route, {self},
+    },
 };
 use tokio::time;
 

@@ -16,7 +16,9 @@ use scenario::history::{History, Key, RegionIndex};
 use super::{
     load::tag,
     run::Run,
-    targets::{self, Process},
+    targets::{
+        Process, {self},
+    },
 };
 
 /// Records what may be lost with these processes, which ended at this time, or are about to.

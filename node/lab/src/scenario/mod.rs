@@ -56,10 +56,14 @@ use super::{
     args::{ClockOffset, LabArgs, NodeSetting},
     cluster::Cluster,
     description::Pids,
-    machines::{self, Machines},
+    machines::{
+        Machines, {self},
+    },
     plan::Plan,
     processes::Processes,
-    prometheus::{self, Prometheus},
+    prometheus::{
+        Prometheus, {self},
+    },
     start, until_ready,
 };
 

@@ -10,8 +10,12 @@
 //! has the same load and the same faults, but not the same race.
 
 use std::{
-    fs::{self, File},
-    io::{self, BufWriter, Write},
+    fs::{
+        File, {self},
+    },
+    io::{
+        BufWriter, Write, {self},
+    },
     path::Path,
 };
 

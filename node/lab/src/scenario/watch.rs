@@ -4,12 +4,16 @@ use std::{net::SocketAddr, time::Duration};
 
 use operator::terminal::Style;
 use scenario::history::RegionIndex;
-use tokio::time::{self, Instant, MissedTickBehavior};
+use tokio::time::{
+    Instant, MissedTickBehavior, {self},
+};
 
 use super::{
     super::{
         link::Link,
-        look::{self, Snapshot, Status},
+        look::{
+            Snapshot, Status, {self},
+        },
         plan::NodePlan,
         prometheus::Prometheus,
     },

@@ -8,7 +8,6 @@ mod forgetting;
 mod histories;
 mod interleavings;
 mod laws;
-mod layers;
 mod losses;
 mod news;
 mod parts;

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{MethodRouter, get},
 };
-use meridian_node::status::{KeyList, access::Reading};
+use meridian_node::server::status::{KeyList, access::Reading};
 use serde_json::{Value, json};
 
 use super::{guard, limits::TOLERANCE, listener::Caller, region::Region};

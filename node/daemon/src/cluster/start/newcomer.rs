@@ -17,7 +17,7 @@ use std::{
 use bus::{Bus, CallError};
 use clock::{OsClock, RegionId};
 use config::NodeConfig;
-use meridian_node::cluster::Cluster;
+use meridian_node::parts::cluster::Cluster;
 use node_cluster::{
     ClusterMap, Founder, Health, Joins, MapCommand, NodeId, Refused,
     control::{Request, Response},

@@ -1,0 +1,6 @@
+//! What the process knows of its machine, and asks of it.
+
+pub(crate) mod allocator;
+pub mod container;
+pub mod process;
+pub mod rests;
