@@ -123,7 +123,8 @@ impl Lane {
         }
         let Scan { slot, whole, seen: claimed, .. } = scan;
         self.reset.remove(&slot);
-        if context.vocabulary >= Vocabulary::Collections && context.scope == Scope::Everything {
+        let is_copied = context.vocabulary >= Vocabulary::Collections && context.scope == Scope::Everything;
+        if is_copied {
             // A node that may take the slot over has to ask for the same keys. Those with a marker were sent already.
             for part in stripe.lacking_parts(slot) {
                 // A marker would admit the value under the floor, even from a region that has missed its delete.
@@ -131,7 +132,8 @@ impl Lane {
                 emit(&if part.life == part.stamp { lack } else { FeedItem::Part { slot, part } });
             }
         }
-        if has_forgotten {
+        // A copy also has to know against which regions the forgotten members of collections count.
+        if has_forgotten || is_copied && stripe.table(slot).floor_regions != 0 {
             emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
         }
         seen.join(slot, &claimed);

@@ -128,12 +128,7 @@ impl Stripe {
         if collection.head.gone > gone && sender.told.is_none() && knowledge.is_behind(collection.head.gone.time) {
             match (sender.is_scanning, sender.source) {
                 // A scan would have brought their traces.
-                (true, _) => {
-                    self.note_untraced(at.slot, collection.head.gone);
-                    if sender.source == Source::Original {
-                        self.note_purged(at.slot, false);
-                    }
-                }
+                (true, _) => self.note_untraced(at.slot, collection.head.gone),
                 (false, Source::Original) => {}
                 (false, _) => self.add_traces(at.slot, &[Trace::of_key(key)], collection.head.gone),
             }

@@ -62,7 +62,7 @@ impl World {
             self.invariants.greatest.note(region, &one);
             let broken = self.invariants.stamps.note(&self.regions[region], (region, index), &one);
             self.asks("stamps", || broken)?;
-            self.asks("succession", || self.check_succession(region, &one))?;
+            self.asks("succession", || self.check_succession((region, index), &one))?;
         }
         Ok(())
     }
