@@ -10,11 +10,11 @@
 //!
 //! # Where a new primary's clock begins
 //! The stamps of a new primary must be later than all that its predecessor issued. If the new primary has all of the
-//! predecessor's writes (the map says so when the predecessor resigned in its favour), the stamp of each key ensures
-//! that. Otherwise the predecessor may have stamped writes that no other node has received, by a clock that is ahead of
-//! this one by up to the allowed drift. Such writes may come back one day, and would win over later ones. So the clock
-//! begins [past](Start::Past) them. The replica itself must not decide this from a resignation that it remembers, since
-//! that may have been taken back.
+//! predecessor's writes (the map says so when the predecessor resigned in its favour), it also has its last watermark,
+//! and [stamps above it](node_store::Succession). Otherwise the predecessor may have stamped writes that no other node
+//! has received, by a clock that is ahead of this one by up to the allowed drift. Such writes may come back one day,
+//! and would win over later ones. So the clock begins [past](Start::Past) them. The replica itself must not decide this
+//! from a resignation that it remembers, since that may have been taken back.
 //!
 //! An incarnation that begins by restamping begins further on: past every stamp that any region may have issued by a
 //! correct clock, including a primary that was just promoted.

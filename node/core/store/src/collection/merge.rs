@@ -24,18 +24,19 @@ pub(crate) trait Witness {
     fn is_settled(&self, stamp: Stamp) -> bool;
     /// Returns whether this write, or what has replaced it, has arrived at the receiver.
     fn has_seen(&self, stamp: Stamp) -> bool;
-    /// As [`has_seen`](Self::has_seen), unless only the base says so. That also passes regions that are unknown here.
-    fn has_seen_by_name(&self, stamp: Stamp) -> bool;
+    /// Returns whether a watermark of the stamp's own origin has covered it. Unlike [`has_seen`](Self::has_seen), this
+    /// ignores the base, which also covers regions that are unknown here.
+    fn has_origin_watermark(&self, stamp: Stamp) -> bool;
     /// Returns whether this is a write of the receiver's region that no other region than the source's can have.
     fn is_only_at_source(&self, stamp: Stamp) -> bool;
-    /// Returns whether the receiver has seen the region of a write beyond it, perhaps in a later origin.
-    fn has_passed(&self, stamp: Stamp) -> bool;
+    /// Returns whether a watermark of the stamp's region has covered it, from any origin of that region.
+    fn has_region_watermark(&self, stamp: Stamp) -> bool;
     /// Returns whether all that other regions have written up to a time has arrived at the receiver.
     fn has_all_until(&self, time: Time) -> bool;
     /// As [`has_seen`](Self::has_seen), for the source.
     fn source_has_seen(&self, stamp: Stamp) -> bool;
     /// Returns whether the source has seen all that has arrived at the receiver, after a time and up to a stamp.
-    fn source_knows(&self, after: Time, until: Stamp) -> bool;
+    fn source_is_as_current(&self, after: Time, until: Stamp) -> bool;
     /// Returns whether the source has seen some region further than the receiver, up to a time.
     fn is_behind(&self, until: Time) -> bool;
     /// Returns whether the source may have forgotten something up to a stamp that has ended a write of the receiver, and
@@ -350,7 +351,7 @@ impl Collection {
         let is_dropped = head.is_lacking() || theirs.time <= head.dropped;
         let is_old = theirs <= head.gone && !witness.is_copy() && !is_dropped && witness.has_seen(theirs);
         if sent.expiry_stamp <= head.cleared
-            || is_old && !(piece.can_vouch() && witness.source_knows(Time::ZERO, head.gone))
+            || is_old && !(piece.can_vouch() && witness.source_is_as_current(Time::ZERO, head.gone))
         {
             return;
         }
@@ -381,7 +382,7 @@ impl Collection {
             is_old && member.value.is_some() && view.member(&member.name).is_none()
         };
         if let Some(missing) =
-            piece.leaf.members().find(is_missing).filter(|_| witness.source_knows(Time::ZERO, head.gone))
+            piece.leaf.members().find(is_missing).filter(|_| witness.source_is_as_current(Time::ZERO, head.gone))
         {
             head.lost = head.lost.max(missing.stamp.time);
         }
@@ -417,10 +418,10 @@ impl Collection {
             // A creation arrives with all that its origin has written before.
             let is_born = stamp.origin == before.born.origin && stamp <= before.born;
             // A write that has arrived has left a trace, or else a floor.
-            let may_have_come = !before.is_hollow() || stamp <= before.gone || witness.has_seen_by_name(stamp);
+            let may_have_come = !before.is_hollow() || stamp <= before.gone || witness.has_origin_watermark(stamp);
             witness.has_seen(stamp) && may_have_come
                 || is_born
-                || before.latest.covers(stamp) && witness.has_passed(stamp)
+                || before.latest.covers(stamp) && witness.has_region_watermark(stamp)
         };
         // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
         let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
@@ -459,7 +460,7 @@ impl Collection {
             // What a remainder leaves out stays missing.
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
-            lacks.all(|lacked| witness.source_has_seen(lacked)) && witness.source_knows(dropped, until)
+            lacks.all(|lacked| witness.source_has_seen(lacked)) && witness.source_is_as_current(dropped, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
         // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
@@ -650,8 +651,8 @@ impl Collection {
                     let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
                     is_old
                         && held.stamp.origin.region() != member.stamp.origin.region()
-                        && witness.has_seen_by_name(member.stamp)
-                        && !(can_vouch && witness.source_knows(Time::ZERO, gone))
+                        && witness.has_origin_watermark(member.stamp)
+                        && !(can_vouch && witness.source_is_as_current(Time::ZERO, gone))
                 };
                 let is_later = (member.stamp, member.value.is_none()) > (held.stamp, held.value.is_none());
                 is_undone(held) || is_later && !is_outlived()

@@ -165,7 +165,7 @@ impl Stripe {
     }
 
     /// Returns whether a slot has seen a stamp by the watermark of its origin. The base may also pass lost writes.
-    pub(super) fn has_seen_by_name(&self, slot: Slot, stamp: Stamp) -> bool {
+    pub(super) fn has_origin_watermark(&self, slot: Slot, stamp: Stamp) -> bool {
         let seen = self.seen.at(slot, stamp.origin);
         stamp.time <= seen && seen > self.seen.at(slot, self.rest())
     }
@@ -177,7 +177,7 @@ impl Stripe {
         write <= self.floor_for(slot, write)
             && held < write
             && held.origin.region() != write.origin.region()
-            && self.has_seen_by_name(slot, write)
+            && self.has_origin_watermark(slot, write)
     }
 
     /// Returns whether a write that is `held` and one that is `sent` were made in two regions without knowing of each

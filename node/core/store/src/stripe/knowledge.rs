@@ -62,18 +62,18 @@ impl Knowledge<'_> {
     /// the successor has passed it before it was returned.
     fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && to < time);
-        let lacks = |seen: &Seen| ends_before(seen) && Self::has_passed_successor(seen, stamp);
+        let lacks = |seen: &Seen| ends_before(seen) && Self::is_covered_by_successor(seen, stamp);
         self.sender.source == Source::Region
             && self.sender.seen.is_some_and(lacks)
-            && self.stripe.has_seen_by_name(self.slot, stamp)
+            && self.stripe.has_origin_watermark(self.slot, stamp)
     }
 
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
-    fn has_had(seen: &Seen, stamp: Stamp) -> bool {
-        stamp.time <= seen.at(stamp.origin) || Self::has_passed_successor(seen, stamp)
+    fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
+        stamp.time <= seen.at(stamp.origin) || Self::is_covered_by_successor(seen, stamp)
     }
 
-    fn has_passed_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
+    fn is_covered_by_successor(seen: &Seen, Stamp { time, origin }: Stamp) -> bool {
         let is_later = |other: Origin| other.incarnation().is_after(origin.incarnation());
         seen.iter().any(|(other, to)| Self::are_siblings(other, origin) && is_later(other) && time <= to)
     }
@@ -124,8 +124,8 @@ impl Witness for Knowledge<'_> {
         if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
     }
 
-    fn has_seen_by_name(&self, stamp: Stamp) -> bool {
-        stamp.origin == self.stripe.hlc.origin() || self.stripe.has_seen_by_name(self.slot, stamp)
+    fn has_origin_watermark(&self, stamp: Stamp) -> bool {
+        stamp.origin == self.stripe.hlc.origin() || self.stripe.has_origin_watermark(self.slot, stamp)
     }
 
     fn is_only_at_source(&self, stamp: Stamp) -> bool {
@@ -133,7 +133,7 @@ impl Witness for Knowledge<'_> {
         is_only_peer && stamp.origin.region() == self.stripe.hlc.origin().region()
     }
 
-    fn has_passed(&self, Stamp { time, origin }: Stamp) -> bool {
+    fn has_region_watermark(&self, Stamp { time, origin }: Stamp) -> bool {
         let (stripe, region) = (self.stripe, origin.region());
         let is_heir = region == stripe.hlc.origin().region() && self.sender.source == Source::Region;
         is_heir || time <= stripe.seen.least_of_regions(self.slot, bit(region))
@@ -149,7 +149,7 @@ impl Witness for Knowledge<'_> {
         (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_returned(stamp)
     }
 
-    fn source_knows(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
+    fn source_is_as_current(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
         let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
         if self.sender.source == Source::Replica && until > stripe.birth {
             // A former primary's watermark says nothing about the deletes of its successor.
@@ -166,7 +166,7 @@ impl Witness for Knowledge<'_> {
         };
         let is_known = |stamp: Stamp| {
             after > Time::ZERO && stamp.time <= after
-                || self.sender.seen.is_some_and(|seen| Self::has_had(seen, stamp))
+                || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
@@ -201,13 +201,13 @@ impl Witness for Knowledge<'_> {
         let Self { stripe, slot, sender, .. } = *self;
         let is_repeated = sender.source == Source::Region
             && sender.seen.is_none()
-            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_seen_by_name(slot, stamp));
+            && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_origin_watermark(slot, stamp));
         if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
     }
 
     fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
         let Self { stripe, slot, key, .. } = *self;
-        let is_vouched = |floor| can_vouch && self.source_knows(Time::ZERO, floor);
+        let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
         if !stripe.floor_counts_for(slot, stamp.origin.region()) || is_vouched(floor) {
             return Verdict::Accepted;
         }

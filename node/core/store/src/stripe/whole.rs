@@ -144,7 +144,8 @@ impl Stripe {
             let skew = if is_empty { Duration::ZERO } else { matrix.forgetting().after };
             has_changed |= self.drop_doubtful_fills(slot, whole, &judge, skew);
         }
-        // A predecessor that has started empty has passed on nothing of the incarnations before it.
+        // Finality: this region deletes a key, all regions forget that, and this region starts again empty. Unless it
+        // takes over the floor with its refill, it accepts the old value from a region that returns later.
         let is_refilled = is_empty && source == Source::Region && forgotten.latest.at(all_of(own)) > Time::ZERO;
         if doubts.records > Time::ZERO || is_refilled {
             let before = self.forgotten(slot);
