@@ -102,7 +102,8 @@ impl World {
     /// Waits until all regions and replicas hold the same data and the frontiers are recent, at most for [`SETTLE`].
     /// Returns all keys.
     pub(super) fn settle(&mut self) -> Result<Box<Keys>, String> {
-        let until = self.now + SETTLE;
+        // In a slow world, fields go on expiring for longer, each at another moment on each node.
+        let until = self.now + self.options.leisurely(SETTLE);
         while self.now < until && !self.have_workers_ended() {
             self.pass(Duration::from_millis(50))?;
         }
