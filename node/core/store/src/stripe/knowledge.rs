@@ -5,9 +5,9 @@ use node_protocol::slot::Slot;
 
 use super::{Source, Stripe};
 use crate::{
-    collection::{Head, Verdict, Witness, last_at},
+    collection::{Content, Head, Verdict, Witness, last_at},
     progress::{Seen, Told, Trace, all_of},
-    records::{Sabotage, bit},
+    records::{Address, Sabotage, bit},
 };
 
 /// Where a piece comes from.
@@ -34,26 +34,39 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// What a stripe knows about a slot, and about the sender of a piece.
-#[derive(Clone, Copy)]
-pub(super) struct Knowledge<'a> {
-    pub(super) stripe: &'a Stripe,
-    pub(super) slot: Slot,
+/// A piece that has arrived.
+pub(super) struct Arrival<'a> {
+    pub(super) at: Address,
     pub(super) key: &'a [u8],
+    pub(super) content: &'a Content<'a>,
     pub(super) sender: Sender<'a>,
-    /// The time up to which the sender has seen all regions.
-    pub(super) arrived: Time,
-    /// The peers that the sender did not know then, with one bit for each id.
-    pub(super) unknown: u64,
-    /// Whether the sender's region has forgotten nothing in the slot itself.
-    pub(super) only_inherits: bool,
-    /// Whether what it has forgotten there may have ended writes of this region.
-    pub(super) is_concerned: bool,
-    /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
-    pub(super) is_absent: bool,
+    pub(super) now: Time,
 }
 
-impl Knowledge<'_> {
+impl Arrival<'_> {
+    /// Returns the stamp of the latest write or delete that the piece names.
+    pub(super) fn written(&self) -> Stamp {
+        self.content.head.top.max(self.content.head.cleared)
+    }
+}
+
+/// What a stripe knows about a slot, and about the sender of a piece.
+pub(super) struct Knowledge<'a> {
+    stripe: &'a Stripe,
+    slot: Slot,
+    key: &'a [u8],
+    sender: Sender<'a>,
+    content: &'a Content<'a>,
+    /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
+    is_absent: bool,
+}
+
+impl<'a> Knowledge<'a> {
+    pub(super) const fn new(stripe: &'a Stripe, arrival: &Arrival<'a>, is_absent: bool) -> Self {
+        let &Arrival { at, key, content, sender, .. } = arrival;
+        Self { stripe, slot: at.slot, key, sender, content, is_absent }
+    }
+
     fn is_real(origin: Origin) -> bool {
         origin.incarnation() != Incarnation::UNBORN
     }
@@ -88,7 +101,8 @@ impl Knowledge<'_> {
             let reached = reached.fold(here.at(origin), Time::max);
             // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
             let is_sender = Some(origin.region()) == self.sender.region;
-            let may_be_forgotten = if is_sender { !self.only_inherits } else { reached > Time::ZERO || !has_met };
+            let may_be_forgotten =
+                if is_sender { !self.content.only_inherits } else { reached > Time::ZERO || !has_met };
             origin.region() != own && reached < time.min(until) && may_be_forgotten
         };
         seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
@@ -145,12 +159,13 @@ impl Witness for Knowledge<'_> {
 
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
         let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
-        let has_arrived = time <= self.arrived && self.unknown & bit(origin.region()) == 0;
+        let has_arrived = time <= self.content.arrived
+            && self.stripe.settings.peers() & !self.content.regions & bit(origin.region()) == 0;
         (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_returned(stamp)
     }
 
     fn source_is_as_current(&self, after: Time, Stamp { time: until, .. }: Stamp) -> bool {
-        let (Self { stripe, slot, .. }, own) = (*self, self.stripe.hlc.origin());
+        let (&Self { stripe, slot, .. }, own) = (self, self.stripe.hlc.origin());
         if self.sender.source == Source::Replica && until > stripe.birth {
             // A former primary's watermark says nothing about the deletes of its successor.
             return false;
@@ -171,7 +186,7 @@ impl Witness for Knowledge<'_> {
         };
         let has_no_doubt =
             |seen: &Seen| stripe.doubt_of_key(seen, slot, self.key, (u64::MAX, stripe.floor(slot))) == Time::ZERO;
-        until <= self.arrived
+        until <= self.content.arrived
             || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
             || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
     }
@@ -190,7 +205,7 @@ impl Witness for Knowledge<'_> {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
         // It has seen this region by now, but may have forgotten a stamp from the future before that.
-        let was_stranger = !self.is_concerned && self.sender.region == Some(gone.origin.region());
+        let was_stranger = !self.content.is_concerned && self.sender.region == Some(gone.origin.region());
         self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(gone.time) && knows_region(seen) && !was_stranger)
     }
 

@@ -30,6 +30,7 @@ mod knowledge;
 pub(super) mod lacks;
 mod large;
 mod lookup;
+mod merged;
 mod pieces;
 mod resend;
 mod restamp;

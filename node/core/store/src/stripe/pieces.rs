@@ -3,13 +3,18 @@
 use clock::{Incarnation, Stamp, Time};
 use node_protocol::slot::Slot;
 
-use super::{Sender, Source, Stripe, WholeEnd, collections::shape_of, knowledge::Knowledge};
+use super::{
+    Sender, Source, Stripe, WholeEnd,
+    collections::{Open, shape_of},
+    knowledge::{Arrival, Knowledge},
+    merged::Before,
+};
 use crate::{
-    collection::{Collection, Content, Head, Merged, Shape, Staged, Stored, Witness},
-    limits::{COLLECTION_ORIGINS_MAX, COPY_PAUSE_MAX},
-    memory::{Entry, HeapFull, Item},
+    collection::{Collection, Content, Head, Shape, Staged, Stored, Witness},
+    limits::COLLECTION_ORIGINS_MAX,
+    memory::{Entry, Handle, HeapFull, Item},
     progress::{Seen, Trace},
-    records::{Address, Clash, Expiry, Kind, Outcome, Record, Sabotage, State, bit},
+    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State, bit},
 };
 
 impl Stripe {
@@ -65,149 +70,85 @@ impl Stripe {
         now: Time,
     ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
-        let (found, written) = (self.find(at, key), content.head.top.max(content.head.cleared));
+        let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
         let conflict =
             found.and_then(|held| self.conflict_of_keys(at.slot, Entry::at(&self.heap, held), content, sender, now));
         conflict.into_iter().for_each(|conflict| self.note_conflict(key, conflict, now));
-        let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
-        let has_ended =
-            |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
-        let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
-        let is_repeated = sender.source == Source::Region && found.is_some_and(is_repeated);
-        if record.is_some_and(has_ended) || is_repeated || self.has_flushed(at.slot, key, written) {
-            self.disturb_fill(at, key, written, Outcome::Stale);
+        if self.has_ended(&arrival, found) {
+            self.disturb_fill(at, key, arrival.written(), Outcome::Stale);
             return Ok(Outcome::Stale);
         }
         let was_value = found.is_some_and(|handle| Entry::at(&self.heap, handle).kind() == Kind::Value);
-        let mut open = self.open(at.slot, key, found);
-        if content.shape == Shape::Counter {
-            self.begin_counter(&mut open);
-        }
+        let mut open = self.open_for_piece(&arrival, found);
         let collection = &mut *open.collection;
-        let floor =
-            || self.floor_by(at.slot, key, [bit(written.origin.region()), u64::MAX], self.floor_for(at.slot, written));
-        if found.is_none() && floor() == Stamp::ZERO {
-            // What was forgotten here says nothing about the keys of a stranger.
-            (collection.head.gone, collection.head.lost) = (Stamp::ZERO, Time::ZERO);
-        }
-        let head = &mut collection.head;
-        if found.is_none() && content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
-            head.lost = head.lost.max(head.gone.time);
-        }
-        // The items of this piece come next in the log.
-        collection.members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
-        let (before, expiry) = (collection.head.greatest(), collection.head.expiry);
-        let (&Content { arrived, only_inherits, is_concerned, .. }, is_absent) = (content, found.is_none());
-        let unknown = self.settings.peers() & !content.regions;
-        let knowledge = Knowledge {
-            stripe: self,
-            slot: at.slot,
-            key,
-            sender,
-            arrived,
-            unknown,
-            only_inherits,
-            is_concerned,
-            is_absent,
-        };
-        let was_lacking = found.is_some() && collection.head.is_lacking();
-        let gone = collection.head.gone;
+        let before = Before::of(&collection.head, found.is_some(), was_value);
+        let knowledge = Knowledge::new(self, &arrival, found.is_none());
         let mut merged = match staged {
             Some(staged) => collection.merge_staged(content, staged, &knowledge),
             None => collection.merge(content, &knowledge),
         };
-        if collection.head.is_lacking()
-            && self.fetches(key, now)
-            && collection.join_remainder(content, self.settings.frontier())
-        {
-            (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
-            // A region that has the older part sends it when it learns of the remainder.
-            merged.is_missed |= collection.head.dropped > content.head.dropped;
+        if collection.head.gone > before.gone {
+            let is_behind = sender.told.is_none() && knowledge.is_behind(collection.head.gone.time);
+            self.note_raised_floor(&arrival, collection.head.gone, is_behind);
         }
-        // The source has forgotten removals that have not come here, and has not said of which members.
-        if collection.head.gone > gone && sender.told.is_none() && knowledge.is_behind(collection.head.gone.time) {
-            match (sender.is_scanning, sender.source) {
-                // A scan would have brought their traces.
-                (true, _) => self.note_untraced(at.slot, collection.head.gone),
-                (false, Source::Original) => {}
-                (false, _) => self.add_traces(at.slot, &[Trace::of_key(key)], collection.head.gone),
+        merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
+        self.finish_merge(&arrival, open, &before, &mut merged)
+    }
+
+    /// Returns whether a later write or a flush has ended all that a piece has. `found` is the entry of its key.
+    fn has_ended(&self, arrival @ &Arrival { at, key, sender, .. }: &Arrival<'_>, found: Option<Handle>) -> bool {
+        let written = arrival.written();
+        let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
+        let is_later =
+            |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
+        let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
+        record.is_some_and(is_later)
+            || sender.source == Source::Region && found.is_some_and(is_repeated)
+            || self.has_flushed(at.slot, key, written)
+    }
+
+    /// Opens the collection that a piece is merged into.
+    fn open_for_piece(&mut self, arrival: &Arrival<'_>, found: Option<Handle>) -> Open {
+        let (&Arrival { at, key, content, now, .. }, written) = (arrival, arrival.written());
+        let mut open = self.open(at.slot, key, found);
+        if content.shape == Shape::Counter {
+            self.begin_counter(&mut open);
+        }
+        let Collection { head, members } = &mut *open.collection;
+        if found.is_none() {
+            let regions = [bit(written.origin.region()), u64::MAX];
+            if self.floor_by(at.slot, key, regions, self.floor_for(at.slot, written)) == Stamp::ZERO {
+                // What was forgotten here says nothing about the keys of a stranger.
+                (head.gone, head.lost) = (Stamp::ZERO, Time::ZERO);
+            }
+            if content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
+                head.lost = head.lost.max(head.gone.time);
             }
         }
-        // The source has forgotten a removal, and older writes may still come: a third region adds a member, the source
-        // removes it and forgets that, and the member arrives here. So the floor has to count for that region.
-        // Until all regions were heard, one of them may be a stranger.
-        let is_early = |gone: Time| (Time::ZERO.next()..gone).contains(&self.arrived(at.slot));
-        if is_concerned && collection.head.gone > gone && is_early(collection.head.gone.time) {
+        // The items of this piece come next in the log.
+        members.touched += 2 * COLLECTION_ORIGINS_MAX as u64;
+        open
+    }
+
+    /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has forgotten
+    /// removals that have not come here, and has not said of which members.
+    fn note_raised_floor(
+        &mut self,
+        &Arrival { at, key, content, sender, .. }: &Arrival<'_>,
+        gone: Stamp,
+        is_behind: bool,
+    ) {
+        if is_behind && sender.is_scanning {
+            // A scan would have brought their traces.
+            self.note_untraced(at.slot, gone);
+        } else if is_behind && sender.source != Source::Original {
+            self.add_traces(at.slot, &[Trace::of_key(key)], gone);
+        }
+        // Finality: a third region adds a member, the source removes it and forgets that, and the member arrives here.
+        // So the floor has to count for that region. Until all regions were heard, one of them may be a stranger.
+        if content.is_concerned && (Time::ZERO.next()..gone.time).contains(&self.arrived(at.slot)) {
             self.note_purged(at.slot, false);
         }
-        // Copies of this node have been told of the lack.
-        merged.is_regained |= was_lacking && !collection.head.is_lacking();
-        // They may have forgotten a remainder that had no member.
-        merged.is_regained |= !was_value && collection.head.dropped > Time::ZERO && !merged.stamps.is_empty();
-        // They may also have dropped it at its former expiry, and cannot ask for it.
-        let has_passed = |expiry: Option<Expiry>| expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()));
-        merged.is_regained |= was_value && has_passed(expiry) && !has_passed(collection.head.expiry);
-        merged.is_regained |= was_value && expiry.is_some() && self.protects(collection.head.expiry);
-        merged.conflict.into_iter().filter(|_| conflict.is_none()).for_each(|it| self.note_conflict(key, it, now));
-        let is_old = |(held, sent): (Stamp, Stamp)| {
-            held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
-        };
-        let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
-        if sender.source == Source::Region && (has_ended_old || merged.is_missed) && self.may_stamp(at.slot) {
-            // A stranger's member has lost against a removal that some regions have forgotten by now, or the sender
-            // would never ask for what it lacks.
-            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
-            collection.resend(stamp);
-            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
-            merged.has_changed = true;
-        }
-        if !merged.unsettled.is_empty() && !collection.head.is_lacking() && self.may_stamp(at.slot) {
-            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
-            collection.rewrite(&merged.unsettled, stamp);
-            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
-        }
-        if merged.has_lost && was_value && collection.head.is_lacking() && self.has_begun_anew(at.slot, collection) {
-            let stamp = self.issue(at.slot, collection.head.greatest(), Time::ZERO);
-            collection.begin_anew(collection.head.lost, stamp, self.settings.takes_remainders(now));
-            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
-            merged.has_lost = false;
-        }
-        if merged.wants_copy {
-            self.ask_for(at.slot, key, collection.head.top, now);
-        }
-        if merged.is_copying {
-            self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
-        }
-        let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
-        if !merged.has_changed && !has_ended_copy {
-            self.leave_open(open);
-            return Ok(Outcome::Stale);
-        }
-        let head = &mut collection.head;
-        head.late = if head.greatest() == before { head.late.wrapping_add(1) } else { 0 };
-        let lacked = Some(head.top).filter(|_| head.is_lacking());
-        let goes_on_asking = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
-        self.disturb_fill(at, key, written, Outcome::Applied);
-        self.note_merged(at, &merged, lacked.is_none(), now);
-        match lacked {
-            Some(top) if (merged.shows_use || merged.has_lost || was_value) && !merged.is_copying => {
-                self.ask_for(at.slot, key, top, now);
-            }
-            Some(top) if merged.has_new_lack => {
-                let own = self.hlc.origin().region();
-                self.note_marker(at.slot, key, top, sender.region.unwrap_or(own), now);
-            }
-            None if !goes_on_asking => self.end_lack(at.slot, key),
-            _ => {}
-        }
-        // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
-        self.counters.refused_news += u64::from(merged.has_refused && sender.source != Source::Original);
-        let is_hidden = (merged.has_doubted || merged.has_lost && lacked.is_some()) && !has_passed(expiry);
-        self.counters.dropped_in_doubt += u64::from(is_hidden && was_value && sender.source != Source::Original);
-        if merged.has_lost || was_value && (merged.has_doubted || lacked.is_some() && !merged.has_new_lack) {
-            self.log_reset(at.slot);
-        }
-        self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
     }
 
     /// Returns whether a collection that has ended here by all that is known may still live elsewhere.
@@ -219,13 +160,6 @@ impl Stripe {
             && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
         // A region that may not have the key may have reported it as seen.
         is_extended && self.has_seen(slot, named) || self.prefixes.rule(key).lists(self.hlc.origin().region())
-    }
-
-    /// Returns whether this region has created a collection after all that other regions have lost of it.
-    fn has_begun_anew(&self, slot: Slot, Collection { head, members }: &Collection) -> bool {
-        let is_own = head.born.origin.region() == self.hlc.origin().region();
-        let is_later = head.born.time > head.lost && !members.has_any_until(head.lost);
-        is_own && is_later && head.lacks.iter().all(|it| it.time <= head.dropped) && self.may_stamp(slot)
     }
 
     pub(super) fn may_stamp(&self, slot: Slot) -> bool {
@@ -252,19 +186,6 @@ impl Stripe {
         let is_ended =
             is_anew && sender.source == Source::Region && self.stored(held).map_or(own <= cleared, has_until);
         is_ended.then_some((Clash::Eviction, own, top))
-    }
-
-    /// Logs what a merge has changed.
-    fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
-        let is_old = merged.stamps.iter().any(|[least, _]| self.has_seen(at.slot, *least));
-        for &[least, greatest] in &merged.stamps {
-            for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {
-                self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
-            }
-        }
-        if is_whole && (merged.has_dropped_old || !merged.is_copying && (merged.is_regained || is_old)) {
-            self.note_regained(at, now);
-        }
     }
 
     /// Returns what another region's record means for the collection of its key.

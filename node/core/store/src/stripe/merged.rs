@@ -1,0 +1,183 @@
+//! What follows when a piece has been merged: what other nodes have to be sent, what is asked of them, and what is counted.
+
+use clock::{Stamp, Time};
+
+use super::{Source, Stripe, collections::Open, knowledge::Arrival};
+use crate::{
+    collection::{Collection, Head, Merged},
+    limits::COPY_PAUSE_MAX,
+    memory::{HeapFull, Item},
+    records::{Address, Expiry, Outcome},
+};
+
+/// A collection before a merge.
+pub(super) struct Before {
+    pub(super) gone: Stamp,
+    greatest: Stamp,
+    expiry: Option<Expiry>,
+    /// Whether readers saw it.
+    was_value: bool,
+    was_lacking: bool,
+}
+
+impl Before {
+    /// Returns the state of a collection with this head. Its key may have had no entry.
+    pub(super) fn of(head: &Head, has_entry: bool, was_value: bool) -> Self {
+        let was_lacking = has_entry && head.is_lacking();
+        Self { gone: head.gone, greatest: head.greatest(), expiry: head.expiry, was_value, was_lacking }
+    }
+}
+
+impl Stripe {
+    /// Stores a collection after a merge, if that has changed it.
+    pub(super) fn finish_merge(
+        &mut self,
+        arrival @ &Arrival { at, key, content, now, .. }: &Arrival<'_>,
+        mut open: Open,
+        before: &Before,
+        merged: &mut Merged,
+    ) -> Result<Outcome, HeapFull> {
+        let collection = &mut *open.collection;
+        if collection.head.is_lacking()
+            && self.fetches(key, now)
+            && collection.join_remainder(content, self.settings.frontier())
+        {
+            (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
+            // A region that has the older part sends it when it learns of the remainder.
+            merged.is_missed |= collection.head.dropped > content.head.dropped;
+        }
+        merged.is_regained |= self.may_copies_lack(&collection.head, before, merged, now);
+        if self.may_stamp(at.slot) {
+            self.correct_others(arrival, collection, before, merged);
+        }
+        if merged.wants_copy {
+            self.ask_for(at.slot, key, collection.head.top, now);
+        }
+        if merged.is_copying {
+            self.collections.copying.insert(at, now.after(COPY_PAUSE_MAX));
+        }
+        let has_ended_copy = !merged.is_copying && content.is_whole() && self.collections.copying.remove(&at).is_some();
+        if !merged.has_changed && !has_ended_copy {
+            self.leave_open(open);
+            return Ok(Outcome::Stale);
+        }
+        let head = &mut collection.head;
+        head.late = if head.greatest() == before.greatest { head.late.wrapping_add(1) } else { 0 };
+        self.disturb_fill(at, key, arrival.written(), Outcome::Applied);
+        self.note_merged(at, merged, !head.is_lacking(), now);
+        self.follow_lack(arrival, head, before, merged);
+        self.note_hidden(arrival, head.is_lacking(), before, merged);
+        self.store_open(at, key, open, Some(now)).map(|()| Outcome::Applied)
+    }
+
+    /// Returns whether the nodes that copy this one may have dropped a collection that is served here now. They cannot
+    /// ask for it.
+    fn may_copies_lack(&self, head: &Head, before: &Before, merged: &Merged, now: Time) -> bool {
+        let is_kept_longer = || {
+            has_passed(before.expiry, now) && !has_passed(head.expiry, now)
+                || before.expiry.is_some() && self.protects(head.expiry)
+        };
+        // They forget a remainder that has no member.
+        let has_first_member = || head.dropped > Time::ZERO && !merged.stamps.is_empty();
+        before.was_lacking && !head.is_lacking() || if before.was_value { is_kept_longer() } else { has_first_member() }
+    }
+
+    /// Stamps what other regions have to get for agreement, although no client has written it.
+    fn correct_others(
+        &mut self,
+        arrival: &Arrival<'_>,
+        collection: &mut Collection,
+        before: &Before,
+        merged: &mut Merged,
+    ) {
+        let &Arrival { at, sender, now, .. } = arrival;
+        // A stranger's member has lost against a removal that some regions have forgotten by now.
+        let is_old = |(held, sent): (Stamp, Stamp)| {
+            held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
+        };
+        let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
+        if sender.source == Source::Region && (has_ended_old || merged.is_missed) {
+            collection.resend(self.issue_correction(at, &collection.head));
+            merged.has_changed = true;
+        }
+        if !merged.unsettled.is_empty() && !collection.head.is_lacking() {
+            collection.rewrite(&merged.unsettled, self.issue_correction(at, &collection.head));
+        }
+        if merged.has_lost && before.was_value && collection.head.is_lacking() && self.has_begun_anew(collection) {
+            let stamp = self.issue_correction(at, &collection.head);
+            collection.begin_anew(collection.head.lost, stamp, self.settings.takes_remainders(now));
+            merged.has_lost = false;
+        }
+    }
+
+    /// Returns a stamp above a collection, under which the log names its key.
+    fn issue_correction(&mut self, at: Address, head: &Head) -> Stamp {
+        let stamp = self.issue(at.slot, head.greatest(), Time::ZERO);
+        self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+        stamp
+    }
+
+    /// Returns whether this region has created a collection after all that other regions have lost of it.
+    fn has_begun_anew(&self, Collection { head, members }: &Collection) -> bool {
+        let is_own = head.born.origin.region() == self.hlc.origin().region();
+        let is_later = head.born.time > head.lost && !members.has_any_until(head.lost);
+        is_own && is_later && head.lacks.iter().all(|it| it.time <= head.dropped)
+    }
+
+    /// Logs what a merge has changed.
+    fn note_merged(&mut self, at: Address, merged: &Merged, is_whole: bool, now: Time) {
+        let is_old = merged.stamps.iter().any(|[least, _]| self.has_seen(at.slot, *least));
+        for &[least, greatest] in &merged.stamps {
+            for stamp in [least].into_iter().chain((greatest != least).then_some(greatest)) {
+                self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            }
+        }
+        if is_whole && (merged.has_dropped_old || !merged.is_copying && (merged.is_regained || is_old)) {
+            self.note_regained(at, now);
+        }
+    }
+
+    /// Begins or stops to ask other regions for a collection.
+    fn follow_lack(
+        &mut self,
+        &Arrival { at, key, sender, now, .. }: &Arrival<'_>,
+        head: &Head,
+        before: &Before,
+        merged: &Merged,
+    ) {
+        let is_used = merged.shows_use || merged.has_lost || before.was_value;
+        if !head.is_lacking() {
+            let goes_on_asking = head.dropped > Time::ZERO && (merged.wants_copy || !merged.has_adopted);
+            if !goes_on_asking {
+                self.end_lack(at.slot, key);
+            }
+        } else if is_used && !merged.is_copying {
+            self.ask_for(at.slot, key, head.top, now);
+        } else if merged.has_new_lack {
+            self.note_marker(at.slot, key, head.top, sender.region.unwrap_or(self.hlc.origin().region()), now);
+        }
+    }
+
+    /// Counts what a merge has refused or hidden, and makes the copies of this node hide it as well.
+    fn note_hidden(
+        &mut self,
+        &Arrival { at, sender, now, .. }: &Arrival<'_>,
+        is_lacking: bool,
+        before: &Before,
+        merged: &Merged,
+    ) {
+        // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
+        if sender.source != Source::Original {
+            let is_hidden = (merged.has_doubted || merged.has_lost && is_lacking) && !has_passed(before.expiry, now);
+            self.counters.refused_news += u64::from(merged.has_refused);
+            self.counters.dropped_in_doubt += u64::from(is_hidden && before.was_value);
+        }
+        if merged.has_lost || before.was_value && (merged.has_doubted || is_lacking && !merged.has_new_lack) {
+            self.log_reset(at.slot);
+        }
+    }
+}
+
+fn has_passed(expiry: Option<Expiry>, now: Time) -> bool {
+    expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms()))
+}
