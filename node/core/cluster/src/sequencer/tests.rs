@@ -10,8 +10,8 @@ use super::{
     limits::{FOLLOWER_MAX, HAND_OVER_MAX, HOLD_BUDGET, QUIET_MAX, SUCCESSION_MAX},
 };
 use crate::{
-    Access, Addresses, Assignment, ClusterMap, Epoch, Followers, FoundShard, Founder, Id, MapCommand, NodeId, Route,
-    Run, Settled, ShardId, control::Request,
+    Access, Addresses, Assignment, ClusterMap, Epoch, Followers, FoundShard, Founder, Id, MapCommand, NodeId,
+    ReportReply, Route, Run, Settled, ShardId, control::Request, controller::Moment,
 };
 
 const RUN: Run = Run(1);
@@ -129,6 +129,22 @@ impl Node {
         })
     }
 
+    /// Gets a lease, and returns the new end of promises, if that has changed.
+    fn get_lease(&mut self) -> Option<Duration> {
+        let (asked, lease) = (self.now, self.serving);
+        let answer =
+            ReportReply { epoch: map().epoch(), lease, moment: Moment::for_tests(1, asked), loading: Vec::new() };
+        self.call(|sequencer, node| sequencer.handle_answer(node, asked, &answer));
+        self.promises_until()
+    }
+
+    fn promises_until(&mut self) -> Option<Duration> {
+        self.effects().into_iter().rev().find_map(|effect| match effect {
+            Effect::Promise(until) => Some(until),
+            _ => None,
+        })
+    }
+
     fn routes(&self) -> Route<'_> {
         self.sequencer.routing().route(Slot::of(b"key"), WRITE)
     }
@@ -187,6 +203,20 @@ fn primary_hands_over_when_its_replica_has_everything() {
     node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(promoted())));
     assert_eq!(node.after(Duration::ZERO), Some(Ok(())));
     assert!(matches!(node.routes(), Route::Moved(_)));
+}
+
+#[test]
+fn primary_promises_nothing_beyond_its_lease_or_the_start_of_a_hand_over() {
+    let mut node = Node::primary();
+    assert_eq!(node.get_lease(), Some(node.now + Duration::from_secs(1)));
+    node.now += Duration::from_millis(100);
+    node.call(|sequencer, node| sequencer.handle_hand_over(node, REQUEST, id(1)));
+    assert_eq!(node.promises_until(), Some(node.now));
+    node.now += Duration::from_millis(100);
+    assert_eq!(node.get_lease(), None, "the replica is about to take over");
+    assert_eq!(node.after(Duration::from_secs(1)), Some(Err(Declined::Busy)));
+    node.now += Duration::from_millis(1);
+    assert_eq!(node.get_lease(), Some(node.now + Duration::from_secs(1)));
 }
 
 #[test]

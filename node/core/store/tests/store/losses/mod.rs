@@ -19,6 +19,7 @@ mod replacements;
 mod restamps;
 mod strangers;
 mod streams;
+mod succession;
 mod traces;
 
 use crate::support::nodes::{

@@ -1,0 +1,55 @@
+//! A new owner stamps above every watermark that its predecessor has sent to other regions.
+
+use std::time::Duration;
+
+use clock::Time;
+use node_protocol::slot::Slot;
+use node_store::Store;
+
+use super::{Link, copies::move_slot, node, replica_of, send_all};
+use crate::support::{at_ms, origin, write};
+
+const KEY: &[u8] = b"{t}key";
+
+fn watermark_at(receiver: &Store, sender: &Store) -> Time {
+    receiver.lock(receiver.stripe_of(Slot::of(KEY))).seen().at(Slot::of(KEY), sender.origin())
+}
+
+#[test]
+fn only_replicas_get_watermarks_beyond_the_lease() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    let replica = replica_of(&us);
+    us.settings().succession.promise_until(at_ms(1_000).monotonic);
+    let seen_at = |ms| {
+        send_all(&us, &eu, ms);
+        Link::new(&us, &replica, ms).flow(ms);
+        [&eu, &replica].map(|store| watermark_at(store, &us).unix_ms() - at_ms(0).wall.unix_ms())
+    };
+    assert_eq!([seen_at(500), seen_at(5_000)], [[500, 500], [1_000, 5_000]]);
+    us.settings().succession.promise_until(at_ms(7_000).monotonic);
+    assert_eq!(seen_at(6_000), [6_000, 6_000]);
+}
+
+/// Returns the first stamps of a promoted replica and of a new owner, whose clocks show 1 s while that of their
+/// predecessor shows `former_ms`.
+fn first_stamps(former_ms: u64) -> [Time; 2] {
+    let former = node(1, 2, 100);
+    let (heir, taker) = (replica_of(&former), replica_of(&former));
+    former.stamp_above(at_ms(former_ms).wall);
+    [&heir, &taker].iter().for_each(|store| store.settings().succession.set_max_drift(Duration::from_millis(500)));
+    taker.begin_incarnation(origin(1, 2), at_ms(1).wall, Time::ZERO);
+    Link::new(&former, &heir, 1_000).flow(1_000);
+    heir.begin_incarnation(origin(1, 1), at_ms(1_000).wall, Time::ZERO);
+    move_slot(&former, &taker, 1_000);
+    [&heir, &taker].map(|store| write(store, KEY, b"v", None, at_ms(1_001)).time)
+}
+
+#[test]
+fn successor_with_a_slower_clock_stamps_above_the_last_watermark() {
+    assert!(first_stamps(1_400).iter().all(|time| *time > at_ms(1_400).wall));
+}
+
+#[test]
+fn successor_does_not_follow_a_clock_that_is_wrong() {
+    assert!(first_stamps(3_600_000).iter().all(|time| *time < at_ms(1_002).wall));
+}
