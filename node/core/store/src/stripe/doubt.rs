@@ -56,14 +56,10 @@ impl Stripe {
 
     /// Returns the time up to which the key of a record is in doubt, if it comes from a node that has `seen` this.
     pub(crate) fn doubt_at(&self, seen: &Seen, slot: Slot, record: &Record<'_>) -> Time {
-        let floor = self.floor_for(slot, record.stamp);
-        self.doubt_of_key(seen, slot, record.key, (bit(record.stamp.origin.region()), floor))
-    }
-
-    /// As [`doubt_at`](Self::doubt_at), for the writes of the regions `of`, for which the slot has this `whole` floor.
-    pub(super) fn doubt_of_key(&self, seen: &Seen, slot: Slot, key: &[u8], (of, whole): (u64, Stamp)) -> Time {
         let forgotten = self.forgotten(slot);
-        let floor = self.floor_by(slot, key, [of, forgotten.unseen_regions(seen)], whole);
+        let regions = [bit(record.stamp.origin.region()), forgotten.unseen_regions(seen)];
+        let whole = self.floor_for(slot, record.stamp);
+        let floor = self.floor_by(slot, record.key, regions, whole);
         let regions = if floor < whole { self.table(slot).untraced_regions } else { u64::MAX };
         forgotten.untraced(floor.time, regions).doubt(seen)
     }

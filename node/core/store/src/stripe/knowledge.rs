@@ -184,8 +184,7 @@ impl Witness for Knowledge<'_> {
                 || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
         };
-        let has_no_doubt =
-            |seen: &Seen| stripe.doubt_of_key(seen, slot, self.key, (u64::MAX, stripe.floor(slot))) == Time::ZERO;
+        let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
         until <= self.content.arrived
             || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
             || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
