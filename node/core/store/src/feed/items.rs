@@ -154,7 +154,7 @@ impl Context<'_> {
         if self.scope == Scope::Everything && self.other_region().is_none() {
             // A copy of this node accepts the records in any case. It only needs the regions that the floors of keys
             // concern. A slot with a floor of its own names them when it is sent whole.
-            let is_untold = stripe.table(slot).floor_regions != 0 && stripe.floor(slot) == Stamp::ZERO;
+            let is_untold = stripe.table(slot).floor.regions() != 0 && stripe.floor(slot) == Stamp::ZERO;
             return if is_untold {
                 emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) })
             } else {

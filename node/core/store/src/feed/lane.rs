@@ -233,7 +233,7 @@ impl Lane {
     /// The records that were dropped on arrival left only a reset item in the log, and the ring may have dropped that.
     pub(super) fn queue_under_floor(&mut self, stripe: &Stripe, is_sent: impl Fn(Origin) -> bool, seen: &SeenTable) {
         let minima = seen.minima_in(stripe.slots());
-        let highest = stripe.tables.iter().map(|table| table.floor.time).max().unwrap_or_default();
+        let highest = stripe.tables.iter().map(|table| table.floor.stamp().time).max().unwrap_or_default();
         for origin in stripe.seen().origins().filter(|origin| is_sent(*origin) && minima.at(*origin) < highest) {
             let is_under = |slot| seen.at(slot, origin) < stripe.floor(slot).time;
             self.queue_newer(stripe.seen(), seen, &minima, origin, is_under);

@@ -143,7 +143,7 @@ impl Context<'_> {
         }
         // A region has joined, so the time up to which all are seen does not vouch for a creation.
         let creates = || stripe.stored(entry).is_some_and(|stored| stored.head().born.time >= from);
-        let is_unvouched = stripe.arrived(slot) == Time::ZERO && (stripe.table(slot).floor > Stamp::ZERO || creates());
+        let is_unvouched = stripe.arrived(slot) == Time::ZERO && (stripe.floor(slot) > Stamp::ZERO || creates());
         let bytes = if is_unvouched { self.emit_seen(stripe, slot, emit) } else { 0 };
         bytes + self.emit_collection(stripe, slot, entry, (Wanted::Recent { from, touched }, Standing::Unknown), emit)
     }
@@ -200,7 +200,7 @@ impl Context<'_> {
             only_inherits: stripe.only_inherits(slot),
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
-            knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).lost,
+            knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).floor.lost(),
             knows_remainders: self.vocabulary == Vocabulary::All,
             settled: self.settled(stripe).min(entry.stamp().time),
             arrived: &|| stripe.arrived(slot).min(self.now.wall.max(entry.stamp().time)),

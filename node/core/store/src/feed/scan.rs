@@ -34,7 +34,7 @@ use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
-    progress::{Seen, SeenTable, Traces},
+    progress::{Seen, SeenTable, Traces, Untraced},
     records::{Address, Sabotage},
     stripe::{ScanPosition, Stretch, Stripe},
 };
@@ -57,7 +57,7 @@ pub(super) struct Scan {
     /// What this node had seen when the scan began.
     seen: Seen,
     /// The version of the traces that the consumer was told, and what has left none.
-    told: Option<(u64, (Stamp, u64), Time)>,
+    told: Option<(u64, Untraced)>,
 }
 
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Lane {
             }
         }
         // A copy also has to know against which regions the forgotten members of collections count.
-        if has_forgotten || is_copied && stripe.table(slot).floor_regions != 0 {
+        if has_forgotten || is_copied && stripe.table(slot).floor.regions() != 0 {
             emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
         }
         seen.join(slot, &claimed);
@@ -202,7 +202,7 @@ impl Scan {
         let table = stripe.table(self.slot);
         let lacks_fills = context.copies_fills() && self.low < table.fills_dropped;
         let is_resent = context.other_region().is_some() && self.low < stripe.resends.due(self.slot);
-        (is_reset || self.low < table.floor.time || lacks_fills || is_resent)
+        (is_reset || self.low < table.floor.stamp().time || lacks_fills || is_resent)
             && !stripe.settings.is_sabotaged(Sabotage::NoReset)
     }
 
@@ -292,20 +292,23 @@ impl Scan {
 }
 
 fn tell_traces(
-    told: &mut Option<(u64, (Stamp, u64), Time)>,
+    told: &mut Option<(u64, Untraced)>,
     (stripe, slot): (&Stripe, Slot),
     context: &Context<'_>,
     bytes_max: usize,
     emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
 ) {
     // Traces that were given up are replaced by none. Without them, the consumer would take this node for an older one.
-    let (none, table) = (Traces::default(), stripe.table(slot));
+    let (none, floor) = (Traces::default(), &stripe.table(slot).floor);
     let has_had_some = || told.is_some() || stripe.floor_counts_for_all(slot) && stripe.forgotten(slot).is_early();
     let Some(traces) = stripe.traces(slot).or_else(|| has_had_some().then_some(&none)) else { return };
-    let untraced = if stripe.traces(slot).is_some() { table.untraced } else { table.untraced.max(table.floor) };
-    let state @ (_, untraced, lost) = (traces.version, (untraced, table.untraced_regions), table.lost_untraced);
+    let mut untraced = floor.untraced();
+    if stripe.traces(slot).is_none() {
+        untraced.stamp = untraced.stamp.max(floor.stamp());
+    }
+    let state = (traces.version, untraced);
     if context.vocabulary == Vocabulary::All && traces.bytes() <= bytes_max && told.replace(state) != Some(state) {
-        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, lost) });
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced) });
     }
 }
 

@@ -11,17 +11,14 @@
 //! would not be harmless. So the count has 32 bits and does not wrap around while a walk pauses, and segments are
 //! walked in the order of hashes, in which a split or joined segment keeps its place.
 
-use clock::{Stamp, Time};
+use clock::Time;
 
 use super::{
     entry::Entry,
     heap::{Handle, Heap},
     segments::{PREFIX_BITS, Segment, Segments},
 };
-use crate::{
-    cpu,
-    records::{EARLY, KeyHash},
-};
+use crate::{cpu, progress::Floor, records::KeyHash};
 
 /// The bits of a place that number the buckets of a segment. Together with those of a prefix they are 31, which is what
 /// SCAN has room for.
@@ -55,28 +52,13 @@ impl Bucket {
 #[repr(C)]
 pub(crate) struct SlotTable {
     entries: Segments,
-
-    /// The greatest stamp that was ever forgotten in this slot.
-    pub(crate) floor: Stamp,
     /// The greatest time of any stamp that was ever applied in this slot.
     pub(crate) newest: Time,
     /// No write may be stamped at or before this time, since a flush would end it.
     pub(crate) flushed: Time,
-    /// The part of the floor that is due to keys whose values do not reach all regions, and what of that was early.
-    pub(crate) withheld_floors: [Time; 2],
-    /// The regions for whose records the floor counts, with one bit for each id.
-    pub(crate) floor_regions: u64,
-    /// Those of them for which it counts even without a trace of the key, and perhaps [`EARLY`].
-    pub(crate) untraced_regions: u64,
-    /// The part of the floor that is due to values which other nodes may still have. An absent key may lack what
-    /// was written up to this time.
-    pub(crate) lost: Time,
-    /// The same for keys without a trace.
-    pub(crate) lost_untraced: Time,
+    pub(crate) floor: Floor,
     /// The frontier of the node that has last given the slot to this one.
     pub(crate) giver_frontier: Time,
-    /// The greatest stamp that was forgotten in this slot or in one of its collections, and has left no trace.
-    pub(crate) untraced: Stamp,
     /// The time of the latest fill that is gone here without a record in its place.
     pub(crate) fills_dropped: Time,
     /// How many of the entries are values.
@@ -99,16 +81,10 @@ impl SlotTable {
             values: 0,
             others: 0,
             databases: 0,
-            floor: Stamp::ZERO,
+            floor: Floor::NONE,
             newest: Time::ZERO,
             flushed: Time::ZERO,
-            withheld_floors: [Time::ZERO; 2],
-            floor_regions: 0,
-            untraced_regions: 0,
-            lost: Time::ZERO,
-            lost_untraced: Time::ZERO,
             giver_frontier: Time::MAX,
-            untraced: Stamp::ZERO,
             fills_dropped: Time::ZERO,
             has_early_drops: false,
             is_unswept: false,
@@ -118,22 +94,12 @@ impl SlotTable {
     /// Returns the time above which every write has to be stamped, even that of an absent key.
     #[inline(always)]
     pub(crate) fn bound(&self) -> Time {
-        self.floor.time.max(self.flushed)
+        self.floor.stamp().time.max(self.flushed)
     }
 
     /// Returns the latest time of anything that the slot holds, has forgotten or has flushed.
     pub(crate) fn latest(&self) -> Time {
         self.newest.max(self.bound())
-    }
-
-    /// Makes the floor count for the records of these regions, whatever their keys.
-    pub(crate) const fn count_floor_for(&mut self, regions: u64) {
-        self.floor_regions |= regions;
-        self.untraced_regions |= regions & !EARLY;
-    }
-
-    pub(crate) fn raise_withheld_floors(&mut self, times: [Time; 2]) {
-        self.withheld_floors.iter_mut().zip(times).for_each(|(floor, time)| *floor = time.max(*floor));
     }
 
     /// Returns the entry with the record of `key`.

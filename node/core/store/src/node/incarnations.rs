@@ -74,7 +74,7 @@ impl Store {
                 stripe.resends.note_base(stripe.seen.base_maximum());
                 stripe.seen.withdraw_base();
             }
-            stripe.tables.iter_mut().for_each(|table| table.count_floor_for(returning));
+            stripe.tables.iter_mut().for_each(|table| table.floor.count_for(returning, false));
         }
     }
 

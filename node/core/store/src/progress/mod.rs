@@ -2,6 +2,7 @@
 
 mod column;
 pub(super) mod doubt;
+mod floor;
 mod frontier;
 pub(super) mod incarnations;
 mod relayed;
@@ -19,5 +20,6 @@ pub use self::{
 };
 pub(super) use self::{
     doubt::all_of,
+    floor::{Floor, Untraced},
     traces::{Told, Trace, Traces},
 };

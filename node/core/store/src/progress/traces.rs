@@ -16,6 +16,8 @@ use clock::{RegionId, Stamp, Time};
 use integer_encoding::VarInt;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::floor::Untraced;
+
 /// The bits of a hash before it has lost any, and how many it loses at a time.
 const BITS: u8 = 48;
 const STEP: u8 = 4;
@@ -77,12 +79,7 @@ struct Page {
 #[derive(Debug)]
 pub(crate) struct Told {
     pub(crate) traces: Traces,
-    /// It may have forgotten any name up to this stamp.
-    pub(crate) untraced: Stamp,
-    /// The regions against whose writes that counts, with one bit for each id.
-    pub(crate) regions: u64,
-    /// It may have dropped any key that was written up to this time.
-    pub(crate) lost: Time,
+    pub(crate) untraced: Untraced,
 }
 
 impl Traces {
@@ -146,10 +143,10 @@ impl Traces {
     }
 
     /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
-    pub(crate) fn write(&self, (untraced, regions): (Stamp, u64), lost: Time) -> Vec<u8> {
+    pub(crate) fn write(&self, Untraced { stamp, regions, lost }: Untraced) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes);
         out.push(self.lost_bits);
-        out.extend(untraced.to_bytes());
+        out.extend(stamp.to_bytes());
         [lost.ntp64(), self.latest.ntp64(), regions, self.writers]
             .into_iter()
             .for_each(|number| put_number(&mut out, number));
@@ -190,7 +187,7 @@ impl Told {
         let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;
         let (untraced, mut bytes) = bytes.split_first_chunk()?;
         let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
-        let (untraced, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?);
+        let (stamp, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?);
         let regions = take_number(&mut bytes)?;
         let mut traces = Traces { lost_bits, latest, writers: take_number(&mut bytes)?, ..Traces::default() };
         let (mut hash, mut is_valid) = (0_u64, true);
@@ -201,14 +198,13 @@ impl Told {
             hash = next.filter(|_| is_valid)?;
             Some(hash)
         }));
-        is_valid.then_some(Self { traces, untraced, regions, lost })
+        is_valid.then_some(Self { traces, untraced: Untraced { stamp, regions, lost } })
     }
 
     /// Returns the part of a floor of that node which counts for a write to a key by one of the regions `of`. Only
     /// traces of these `writers` count.
     pub(crate) fn floor_of(&self, key: Trace, [of, writers]: [u64; 2], floor: Stamp) -> Stamp {
-        let untraced = if self.regions & of == 0 { Stamp::ZERO } else { self.untraced };
-        if self.traces.has_key(key, writers) { floor } else { floor.min(untraced) }
+        if self.traces.has_key(key, writers) { floor } else { self.untraced.part_of(floor, of) }
     }
 }
 
@@ -289,6 +285,7 @@ mod tests {
     };
 
     use super::{Told, Trace, Traces, are_traces};
+    use crate::progress::Floor;
 
     fn of(hashes: &[u64]) -> Traces {
         let mut traces = Traces::default();
@@ -303,7 +300,7 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write((Stamp::ZERO, 0), Time::ZERO)).unwrap();
+            let told = Told::read(&other.write(Floor::NONE.untraced())).unwrap();
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
             let has = |&hash| traces.has(Trace { hash, writer: 0 });
@@ -323,7 +320,7 @@ mod tests {
         traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write((Stamp::ZERO, 0), Time::ZERO)).unwrap().traces;
+        let told = Told::read(&traces.write(Floor::NONE.untraced())).unwrap().traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
     }

@@ -13,7 +13,7 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use super::Stripe;
 use crate::{
     memory::{End, Entry, Handle, HeapFull, Item, entry},
-    progress::{Seen, Trace},
+    progress::{Floor, Seen, Trace},
     records::{
         Address, Change, Clash, Expiry, Kind, Outcome, Part, PartOutcome, Record, Sabotage, State, merge, merge_part,
         merge_where_partial,
@@ -243,9 +243,7 @@ impl Stripe {
         self.resends.clear(slot);
         self.drop_traces(slot, 0);
         let table = self.table_mut(slot);
-        (table.floor, table.untraced, table.untraced_regions) = (Stamp::ZERO, Stamp::ZERO, 0);
-        (table.newest, table.fills_dropped, table.lost_untraced) = (Time::ZERO, Time::ZERO, Time::ZERO);
-        (table.withheld_floors, table.floor_regions, table.lost) = ([Time::ZERO; 2], 0, Time::ZERO);
+        (table.floor, table.newest, table.fills_dropped) = (Floor::NONE, Time::ZERO, Time::ZERO);
         self.graveyard.forgotten.clear(slot);
         self.fills.tokens.void_slot(slot);
         self.seen.clear(slot);

@@ -252,9 +252,9 @@ impl Stripe {
     }
 
     fn first_head(&self, slot: Slot, key: &[u8], held: Option<Entry<'_>>) -> Head {
-        let (table, mut head) = (self.table(slot), Head::EMPTY);
-        let floor = self.floor_of(slot, key, table.floor);
-        let lost = if floor < table.floor { table.lost_untraced.min(floor.time) } else { table.lost };
+        let (whole, mut head) = (&self.table(slot).floor, Head::EMPTY);
+        let floor = self.floor_of(slot, key, whole.stamp());
+        let lost = if floor < whole.stamp() { whole.untraced().lost.min(floor.time) } else { whole.lost() };
         match held.map(Entry::version) {
             None => (head.gone, head.lost) = (floor, lost),
             // The marker may stand for a collection.

@@ -13,25 +13,23 @@ use crate::{
 impl Stripe {
     /// Returns what a slot has forgotten.
     pub(crate) fn forgotten(&self, slot: Slot) -> Forgotten {
-        let table = self.table(slot);
         let latest = self.graveyard.forgotten.of(slot).with(|_, time| Some(time).filter(|time| *time > Time::ZERO));
-        let [withheld, withheld_early] = table.withheld_floors;
-        Forgotten { latest, withheld, withheld_early, regions: table.floor_regions, lost: table.lost }
+        self.table(slot).floor.forgotten(latest)
     }
 
     /// Returns whether the floor of a slot counts even for the records of strangers.
     pub fn floor_counts_for_all(&self, slot: Slot) -> bool {
-        self.table(slot).floor_regions == u64::MAX
+        self.table(slot).floor.regions() == u64::MAX
     }
 
     /// Returns whether what a slot has forgotten may have replaced records of a region.
     pub fn floor_counts_for(&self, slot: Slot, region: RegionId) -> bool {
-        self.table(slot).floor_regions & bit(region) != 0
+        self.table(slot).floor.counts_for(region)
     }
 
     /// Returns whether a slot has taken over what other regions have forgotten, and has forgotten nothing itself.
     pub(crate) fn only_inherits(&self, slot: Slot) -> bool {
-        self.table(slot).floor_regions != 0 && !self.floor_counts_for(slot, self.hlc.origin().region())
+        self.table(slot).floor.regions() != 0 && !self.floor_counts_for(slot, self.hlc.origin().region())
     }
 
     /// Returns whether a slot has seen anything of a region.
@@ -43,8 +41,8 @@ impl Stripe {
     /// Returns the floor that counts for a record with this stamp.
     #[inline]
     pub(super) fn floor_for(&self, slot: Slot, stamp: Stamp) -> Stamp {
-        let table = self.table(slot);
-        if table.floor_regions & bit(stamp.origin.region()) == 0 { Stamp::ZERO } else { table.floor }
+        let floor = &self.table(slot).floor;
+        if floor.counts_for(stamp.origin.region()) { floor.stamp() } else { Stamp::ZERO }
     }
 
     /// As [`floor_for`](Self::floor_for), without what was forgotten of other keys, if that decides about the record.
@@ -60,7 +58,7 @@ impl Stripe {
         let regions = [bit(record.stamp.origin.region()), forgotten.unseen_regions(seen)];
         let whole = self.floor_for(slot, record.stamp);
         let floor = self.floor_by(slot, record.key, regions, whole);
-        let regions = if floor < whole { self.table(slot).untraced_regions } else { u64::MAX };
+        let regions = if floor < whole { self.table(slot).floor.untraced().regions } else { u64::MAX };
         forgotten.untraced(floor.time, regions).doubt(seen)
     }
 
@@ -115,10 +113,10 @@ impl Stripe {
         // This node has passed on the records of a region that is no member.
         let origin = all_of(if members & bit(region) == 0 { own } else { region });
         self.graveyard.forgotten.advance_slot(slot, origin, stamp.time);
-        let table = self.table_mut(slot);
-        table.count_floor_for(regions);
+        let floor = self.floor_mut(slot);
+        floor.count_for(regions, false);
         if is_withheld {
-            table.raise_withheld_floors([stamp.time, Time::ZERO]);
+            floor.note_withheld([stamp.time, Time::ZERO]);
         }
     }
 
@@ -126,10 +124,10 @@ impl Stripe {
     /// of these `regions`.
     pub(super) fn note_unseen(&mut self, slot: Slot, stamp: Stamp, is_withheld: bool, regions: u64) {
         self.graveyard.forgotten.advance_slot(slot, stamp.origin, stamp.time);
-        let table = self.table_mut(slot);
-        table.floor_regions |= regions;
+        let floor = self.floor_mut(slot);
+        floor.count_for(regions, true);
         if is_withheld {
-            table.raise_withheld_floors([stamp.time; 2]);
+            floor.note_withheld([stamp.time; 2]);
         }
     }
 
@@ -137,13 +135,7 @@ impl Stripe {
     /// knows, and of any region if that was early.
     pub(super) fn note_purged(&mut self, slot: Slot, is_early: bool) {
         let regions = if is_early { u64::MAX } else { self.known_regions(slot) };
-        self.count_floor_for(slot, regions, is_early);
-    }
-
-    /// Notes that what a slot and its collections have forgotten may have replaced records of these regions.
-    pub(crate) fn count_floor_for(&mut self, slot: Slot, regions: u64, is_traced: bool) {
-        let table = self.table_mut(slot);
-        if is_traced { table.floor_regions |= regions } else { table.count_floor_for(regions) }
+        self.floor_mut(slot).count_for(regions, is_early);
     }
 
     /// Returns this region, its peers, and the others of which a slot has had anything.
@@ -167,9 +159,8 @@ impl Stripe {
     /// Notes that a slot lacks what another node has forgotten, as if it had been forgotten here.
     pub(super) fn inherit(&mut self, slot: Slot, forgotten: &Forgotten, floor: Time) {
         forgotten.latest.iter().for_each(|(origin, time)| self.graveyard.forgotten.advance_slot(slot, origin, time));
-        let table = self.table_mut(slot);
-        table.raise_withheld_floors([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
-        table.floor_regions |= forgotten.regions;
+        self.floor_mut(slot).note_withheld([forgotten.withheld, forgotten.withheld_early].map(|time| time.min(floor)));
+        self.floor_mut(slot).count_for(forgotten.regions, true);
     }
 
     /// Notes what was forgotten early under its region instead of its origin, once all regions have seen it: up

@@ -29,7 +29,7 @@ impl Stripe {
             self.reset_eviction();
         }
         if prefixes.checksum != self.prefixes.checksum {
-            self.tables.iter_mut().for_each(|table| table.withheld_floors = [table.floor.time; 2]);
+            self.tables.iter_mut().for_each(|table| table.floor.withhold_all());
         }
         self.prefixes = prefixes;
     }

@@ -135,7 +135,8 @@ impl Stripe {
             (latest.stamps[index], latest.fills[index], latest.version) = (stamp, fills, version);
             table.flushed = table.flushed.max(stamp.time).max(fills);
             if database.is_none() {
-                (table.floor, table.untraced) = (table.floor.max(stamp), table.untraced.max(stamp));
+                table.floor.raise(stamp);
+                table.floor.note_untraced(stamp);
             }
             self.fills.tokens.void_slot(slot);
             changed.insert(slot);

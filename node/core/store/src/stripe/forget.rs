@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use clock::{Incarnation, Stamp, Time};
+use clock::{Incarnation, Time};
 use node_protocol::slot::{Slot, SlotSet};
 
 use super::Stripe;
@@ -10,6 +10,7 @@ use crate::{
     collection::Sharing,
     graveyard::Grave,
     memory::{Entry, Handle},
+    progress::Floor,
     records::{Address, Kind, Record, Sabotage, State},
 };
 
@@ -123,10 +124,10 @@ impl Stripe {
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
-            self.raise_floor(slot, stamp);
+            self.floor_mut(slot).raise(stamp);
             match traces {
                 Some(traces) => self.add_traces(slot, &traces, stamp),
-                None => self.note_untraced(slot, stamp),
+                None => self.floor_mut(slot).note_untraced(stamp),
             }
         }
         writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, early));
@@ -176,11 +177,7 @@ impl Stripe {
     /// Notes that other nodes may have values of a slot, written up to this time, of which nothing is left here.
     pub(super) fn note_lost(&mut self, slot: Slot, time: Time, is_traced: bool) {
         if !self.settings.is_sabotaged(Sabotage::NoLost) {
-            let table = self.table_mut(slot);
-            table.lost = table.lost.max(time);
-            if !is_traced {
-                table.lost_untraced = table.lost_untraced.max(time);
-            }
+            self.floor_mut(slot).note_lost(time, is_traced);
         }
     }
 
@@ -200,10 +197,8 @@ impl Stripe {
         self.owned = owned;
     }
 
-    /// The caller adds traces of what was forgotten, or [notes that there are none](Self::note_untraced).
-    pub(super) fn raise_floor(&mut self, slot: Slot, stamp: Stamp) {
-        let table = self.table_mut(slot);
-        table.floor = table.floor.max(stamp);
+    pub(crate) fn floor_mut(&mut self, slot: Slot) -> &mut Floor {
+        &mut self.table_mut(slot).floor
     }
 
     fn forget_oldest(&mut self) {

@@ -237,7 +237,7 @@ impl Stripe {
 
     /// Returns the greatest stamp that was ever forgotten in a slot.
     pub fn floor(&self, slot: Slot) -> Stamp {
-        self.table(slot).floor
+        self.table(slot).floor.stamp()
     }
 
     /// Returns the bytes that a key's entry costs, including its share of the table; `None` if the key has no value.

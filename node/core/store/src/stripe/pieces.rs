@@ -140,7 +140,7 @@ impl Stripe {
     ) {
         if is_behind && sender.is_scanning {
             // A scan would have brought their traces.
-            self.note_untraced(at.slot, gone);
+            self.floor_mut(at.slot).note_untraced(gone);
         } else if is_behind && sender.source != Source::Original {
             self.add_traces(at.slot, &[Trace::of_key(key)], gone);
         }

@@ -115,9 +115,10 @@ impl Stripe {
         let ahead: Vec<_> = slots.iter().copied().filter(|slot| self.floor(*slot).time > horizon).collect();
         for slot in ahead {
             let table = self.table_mut(slot);
-            let is_withheld = table.withheld_floors[0] > horizon;
-            (table.floor, table.withheld_floors) = (floor, table.withheld_floors.map(|time| time.min(floor.time)));
-            (table.lost, table.untraced) = (table.lost.min(floor.time), floor);
+            let is_withheld = table.floor.withheld() > horizon;
+            table.floor.lower_to(floor);
+            table.floor.lower_untraced(floor);
+            table.floor.note_untraced(floor);
             self.note_forgotten(slot, floor, is_withheld, true);
             // The item names a record that does not exist, just as a floor stands for records that do not exist any
             // more.
@@ -133,7 +134,7 @@ impl Stripe {
         entries.sort_unstable_by_key(|(stamp, slot, _)| (*stamp, *slot));
         for slot in slots {
             let table = self.table_mut(*slot);
-            table.newest = limit.max(table.floor.time);
+            table.newest = limit.max(table.floor.stamp().time);
         }
         let mut collections = Vec::new();
         for (_, slot, mut handle) in entries {
@@ -177,9 +178,8 @@ impl Stripe {
             }
             let table = self.table_mut(slot);
             // The primary's floor is above everything that this slot has refused, and is sent with the slot.
-            table.floor.time = if table.floor.time > horizon { birth } else { table.floor.time };
-            table.withheld_floors = table.withheld_floors.map(|time| time.min(table.floor.time));
-            table.lost = table.lost.min(table.floor.time);
+            let floor = table.floor.stamp();
+            table.floor.lower_to(Stamp { time: if floor.time > horizon { birth } else { floor.time }, ..floor });
         }
         self.lower_flushes(horizon, |stamp| Stamp { time: birth, ..stamp });
         self.publish();
@@ -213,7 +213,7 @@ impl Stripe {
             dropped += before - self.table(slot).handles().count();
             let newest = self.entries_ahead(slot, Time::ZERO).map(|(stamp, _)| stamp.time).max();
             let table = self.table_mut(slot);
-            table.newest = newest.unwrap_or_default().max(table.floor.time);
+            table.newest = newest.unwrap_or_default().max(table.floor.stamp().time);
         }
         self.publish();
         dropped
@@ -236,7 +236,7 @@ impl Stripe {
     /// Returns the latest time under the horizon that was stamped here or heard of.
     pub(crate) fn latest_under(&self, horizon: Time) -> Time {
         let tables = self.slots.iter().map(|slot| self.table(slot));
-        let of_tables = tables.flat_map(|table| [table.newest, table.floor.time, table.flushed]);
+        let of_tables = tables.flat_map(|table| [table.newest, table.floor.stamp().time, table.flushed]);
         // In these slots the newest time lies in the future, and hides all others.
         let hidden = self.slots_ahead(horizon);
         let hidden = hidden.iter().flat_map(|slot| self.entries_ahead(*slot, Time::ZERO)).map(|(stamp, _)| stamp.time);

@@ -69,7 +69,7 @@ impl Stripe {
                 self.add_traces(at.slot, &traces, greatest);
                 self.publish();
             } else {
-                self.note_untraced(at.slot, greatest);
+                self.floor_mut(at.slot).note_untraced(greatest);
             }
         }
         is_more_due

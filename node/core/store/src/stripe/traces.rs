@@ -1,6 +1,4 @@
 //! The [traces](crate::progress::Traces) of a stripe, and the floor that they leave for each key.
-//!
-//! Invariant: whatever a slot has forgotten lies at or under its `untraced` stamp, or has a trace.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
@@ -12,7 +10,7 @@ use crate::{
     collection::last_at,
     memory::Entry,
     progress::{Told, Trace, Traces},
-    records::{EARLY, Sabotage},
+    records::Sabotage,
 };
 
 /// The traces of the slots that have any.
@@ -43,8 +41,7 @@ impl Stripe {
     /// As [`floor_of`](Self::floor_of), for a write by one of the regions `of`. Only traces of these `writers` count.
     #[inline]
     pub(crate) fn floor_by(&self, slot: Slot, key: &[u8], [of, writers]: [u64; 2], floor: Stamp) -> Stamp {
-        let table = self.table(slot);
-        let untraced = if table.untraced_regions & of == 0 { Stamp::ZERO } else { table.untraced };
+        let untraced = self.table(slot).floor.untraced().part_of(floor, of);
         let has_none = || self.traces(slot).is_some_and(|traces| !traces.has_key(Trace::of_key(key), writers));
         if untraced < floor && has_none() { untraced } else { floor }
     }
@@ -58,18 +55,11 @@ impl Stripe {
         writes.iter().map(|write| key.by(write.origin.region())).collect()
     }
 
-    /// Notes that a slot has forgotten something up to a stamp, and has no trace of it.
-    pub(super) fn note_untraced(&mut self, slot: Slot, stamp: Stamp) {
-        let table = self.table_mut(slot);
-        table.untraced = table.untraced.max(stamp);
-    }
-
     /// Notes that a slot has forgotten these keys or members, which were written up to a stamp.
     pub(super) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
         if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
-            self.note_lost(slot, self.table(slot).lost, false);
-            self.table_mut(slot).untraced_regions = u64::MAX;
-            return self.note_untraced(slot, stamp);
+            self.note_lost(slot, self.table(slot).floor.lost(), false);
+            return self.floor_mut(slot).inherit_untraced(stamp, u64::MAX);
         }
         let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
         let traces = traces.iter().map(|trace| if are_wrong { trace.of_member(b"other") } else { *trace });
@@ -79,8 +69,7 @@ impl Stripe {
 
     /// Takes over the traces of another node. Returns whether any was new.
     pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told) -> bool {
-        self.note_untraced(slot, told.untraced);
-        self.table_mut(slot).untraced_regions |= told.regions;
+        self.floor_mut(slot).inherit_untraced(told.untraced.stamp, told.untraced.regions);
         let is_new = self.change_traces(slot, |held| held.join(&told.traces));
         self.shrink_traces();
         is_new
@@ -109,9 +98,9 @@ impl Stripe {
     /// Gives up the traces of a slot, so that its floor counts for all keys of these regions.
     pub(super) fn drop_traces(&mut self, slot: Slot, regions: u64) {
         if let Some(traces) = self.traces.slots.remove(&slot) {
-            self.note_untraced(slot, last_at(traces.latest));
-            self.count_floor_for(slot, regions, false);
-            self.note_lost(slot, self.table(slot).lost, false);
+            self.floor_mut(slot).note_untraced(last_at(traces.latest));
+            self.floor_mut(slot).count_for(regions, false);
+            self.note_lost(slot, self.table(slot).floor.lost(), false);
             self.count_traces(traces.bytes(), 0);
         }
     }
@@ -119,7 +108,7 @@ impl Stripe {
     /// Lowers the times of all that was forgotten to `limit` at most.
     pub(super) fn lower_traces(&mut self, limit: Time) {
         self.traces.slots.values_mut().for_each(|traces| traces.latest = traces.latest.min(limit));
-        self.tables.iter_mut().for_each(|table| table.untraced = table.untraced.min(last_at(limit)));
+        self.tables.iter_mut().for_each(|table| table.floor.lower_untraced(last_at(limit)));
         self.traces.due = Time::ZERO;
     }
 
@@ -133,7 +122,7 @@ impl Stripe {
             let Some(slot) = largest else { return };
             if !self.change_traces(slot, Traces::coarsen) {
                 self.drop_traces(slot, u64::MAX);
-                self.table_mut(slot).untraced_regions |= EARLY;
+                self.floor_mut(slot).note_untraced_early();
             }
         }
     }

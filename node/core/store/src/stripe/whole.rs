@@ -23,7 +23,7 @@ use super::Stripe;
 use crate::{
     memory::{Entry, Handle, Item},
     progress::{Forgotten, Matrix, Seen, Told, Trace, all_of},
-    records::{Address, EARLY, Kind, Part, Reach, Sabotage, bit},
+    records::{Address, Kind, Part, Reach, Sabotage, bit},
 };
 
 /// What the source of a feed is to this node.
@@ -119,7 +119,8 @@ impl Stripe {
         };
         let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
         let untraced = |told: &Told| {
-            [&has_for_own, &has].map(|has| doubts_at(&forgotten.untraced(told.untraced.time, told.regions), has))
+            [&has_for_own, &has]
+                .map(|has| doubts_at(&forgotten.untraced(told.untraced.stamp.time, told.untraced.regions), has))
         };
         let judge = Judge {
             others: doubts_at(&forgotten, &has),
@@ -155,14 +156,16 @@ impl Stripe {
             match end.told {
                 Some(told) => has_changed |= self.inherit_traces(slot, told) && source != Source::Original,
                 None => {
-                    self.note_untraced(slot, floor);
-                    self.count_floor_for(slot, forgotten.regions, false);
-                    self.table_mut(slot).untraced_regions |= EARLY * u64::from(forgotten.is_early());
+                    self.floor_mut(slot).note_untraced(floor);
+                    self.floor_mut(slot).count_for(forgotten.regions, false);
+                    if forgotten.is_early() {
+                        self.floor_mut(slot).note_untraced_early();
+                    }
                 }
             }
             if floor > self.floor(slot) {
                 has_changed = true;
-                self.raise_floor(slot, floor);
+                self.floor_mut(slot).raise(floor);
                 let table = self.table_mut(slot);
                 table.newest = table.newest.max(floor.time);
                 // The source may have forgotten records before all regions had seen them.
@@ -194,7 +197,7 @@ impl Stripe {
         let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
         let untraced = judge.without_trace(entry.key());
         let [own, others] = untraced.map_or([judge.own, judge.others], |(_, doubts)| doubts);
-        let regions = untraced.filter(|_| !judge.is_copy).map_or(judge.regions, |(told, _)| told.regions);
+        let regions = untraced.filter(|_| !judge.is_copy).map_or(judge.regions, |(told, _)| told.untraced.regions);
         let doubts = if is_own { own } else { others };
         match self.prefixes.rule(entry.key()) {
             _ if regions & bit(region) == 0 => Time::ZERO,
@@ -255,14 +258,14 @@ impl Stripe {
     /// have not come here. Returns whether any has changed.
     fn doubt_collections(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>, lost: Time) -> bool {
         self.note_lost(slot, lost, true);
-        self.note_lost(slot, end.told.map_or(lost, |told| told.lost.min(lost)), false);
+        self.note_lost(slot, end.told.map_or(lost, |told| told.untraced.lost.min(lost)), false);
         let unsent = self.handles_where(slot, |entry| entry.is_collection() && !kept.contains(entry.key()));
         let doubtful = unsent.into_iter().map(|handle| Entry::at(&self.heap, handle)).filter_map(|entry| {
             let doubt = self.doubt_of(entry, judge).min(end.floor.time);
             let is_shared = self.prefixes.rule(entry.key()).is_everywhere();
             let lost = judge
                 .without_trace(entry.key())
-                .map_or(lost, |(told, [_, others])| told.lost.min(lost).min(others.fills));
+                .map_or(lost, |(told, [_, others])| told.untraced.lost.min(lost).min(others.fills));
             // Any string that the source has forgotten may be the base of a counter in a third region.
             let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };

@@ -315,7 +315,7 @@ impl Intake {
             FeedItem::SlotForgotten { slot, forgotten } => {
                 if self.source == Source::Original {
                     let is_traced = self.scanning.get(slot).is_some_and(Option::is_some);
-                    stripe.count_floor_for(*slot, forgotten.regions, is_traced);
+                    stripe.floor_mut(*slot).count_for(forgotten.regions, is_traced);
                 }
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }

@@ -1,0 +1,144 @@
+//! The floor of a slot: all that is left of its forgotten entries, beside their [traces](super::traces).
+//!
+//! Invariant: whatever a slot has forgotten lies at or under its floor. It also lies at or under the untraced part of
+//! that floor, or else has a trace.
+
+use clock::{RegionId, Stamp, Time};
+
+use super::{doubt::Forgotten, seen::Seen};
+use crate::records::{EARLY, bit};
+
+/// See the module documentation. Every write reads the first field.
+#[derive(Clone, Copy, Debug)]
+#[repr(C)]
+pub(crate) struct Floor {
+    /// The greatest stamp that was ever forgotten.
+    stamp: Stamp,
+    /// The regions for whose records it counts, with one bit for each id.
+    regions: u64,
+    /// The part that is due to keys whose values do not reach all regions, and what of that was early.
+    withheld: [Time; 2],
+    /// The part that is due to values which other nodes may still have. An absent key may lack what was written up to
+    /// this time.
+    lost: Time,
+    untraced: Untraced,
+}
+
+/// The part of a floor that counts for keys without a trace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Untraced {
+    /// Any key or member may have been forgotten up to this stamp.
+    pub(crate) stamp: Stamp,
+    /// The regions against whose writes that counts, with one bit for each id, and perhaps [`EARLY`].
+    pub(crate) regions: u64,
+    /// Any key that was written up to this time may have been dropped.
+    pub(crate) lost: Time,
+}
+
+impl Untraced {
+    /// Returns the part of a `floor` that counts for a key without a trace, and a write by one of the regions `of`.
+    #[inline]
+    pub(crate) fn part_of(&self, floor: Stamp, of: u64) -> Stamp {
+        if self.regions & of == 0 { Stamp::ZERO } else { self.stamp.min(floor) }
+    }
+}
+
+impl Floor {
+    /// The floor of a slot that has forgotten nothing.
+    pub(crate) const NONE: Self = Self {
+        stamp: Stamp::ZERO,
+        regions: 0,
+        withheld: [Time::ZERO; 2],
+        lost: Time::ZERO,
+        untraced: Untraced { stamp: Stamp::ZERO, regions: 0, lost: Time::ZERO },
+    };
+
+    #[inline(always)]
+    pub(crate) const fn stamp(&self) -> Stamp {
+        self.stamp
+    }
+
+    pub(crate) const fn regions(&self) -> u64 {
+        self.regions
+    }
+
+    pub(crate) const fn withheld(&self) -> Time {
+        self.withheld[0]
+    }
+
+    pub(crate) const fn lost(&self) -> Time {
+        self.lost
+    }
+
+    pub(crate) const fn untraced(&self) -> Untraced {
+        self.untraced
+    }
+
+    /// Returns whether something that was forgotten may have replaced records of a region.
+    #[inline]
+    pub(crate) const fn counts_for(&self, region: RegionId) -> bool {
+        self.regions & bit(region) != 0
+    }
+
+    /// Returns what other nodes are told, with the `latest` forgotten record of each origin.
+    pub(crate) fn forgotten(&self, latest: Seen) -> Forgotten {
+        let [withheld, withheld_early] = self.withheld;
+        Forgotten { latest, withheld, withheld_early, regions: self.regions, lost: self.lost }
+    }
+
+    /// The caller adds traces of what was forgotten, or [notes that there are none](Self::note_untraced).
+    pub(crate) fn raise(&mut self, stamp: Stamp) {
+        self.stamp = self.stamp.max(stamp);
+    }
+
+    /// Notes that something was forgotten up to a stamp, and has left no trace.
+    pub(crate) fn note_untraced(&mut self, stamp: Stamp) {
+        self.untraced.stamp = self.untraced.stamp.max(stamp);
+    }
+
+    /// Notes that some of what has left no trace was forgotten early.
+    pub(crate) const fn note_untraced_early(&mut self) {
+        self.untraced.regions |= EARLY;
+    }
+
+    /// Takes over what another node has forgotten without a trace.
+    pub(crate) fn inherit_untraced(&mut self, stamp: Stamp, regions: u64) {
+        self.note_untraced(stamp);
+        self.untraced.regions |= regions;
+    }
+
+    /// Makes the floor count for the records of these regions. Unless it `is_traced`, that holds for all their keys.
+    pub(crate) const fn count_for(&mut self, regions: u64, is_traced: bool) {
+        self.regions |= regions;
+        self.untraced.regions |= if is_traced { 0 } else { regions & !EARLY };
+    }
+
+    /// Notes that other nodes may have values, written up to this time, of which nothing is left here.
+    pub(crate) fn note_lost(&mut self, time: Time, is_traced: bool) {
+        self.lost = self.lost.max(time);
+        if !is_traced {
+            self.untraced.lost = self.untraced.lost.max(time);
+        }
+    }
+
+    /// Notes forgotten keys whose values do not reach all regions: up to the first time, and early up to the second.
+    pub(crate) fn note_withheld(&mut self, times: [Time; 2]) {
+        self.withheld.iter_mut().zip(times).for_each(|(held, time)| *held = time.max(*held));
+    }
+
+    /// Takes all that was forgotten for such keys, since the rules for prefixes have changed.
+    pub(crate) const fn withhold_all(&mut self) {
+        self.withheld = [self.stamp.time; 2];
+    }
+
+    /// Replaces a floor that lies in the future.
+    pub(crate) fn lower_to(&mut self, stamp: Stamp) {
+        self.stamp = stamp;
+        (self.withheld, self.lost) = (self.withheld.map(|time| time.min(stamp.time)), self.lost.min(stamp.time));
+    }
+
+    /// Lowers the stamp of the untraced part to `limit` at most.
+    pub(crate) fn lower_untraced(&mut self, limit: Stamp) {
+        self.untraced.stamp = self.untraced.stamp.min(limit);
+    }
+}
