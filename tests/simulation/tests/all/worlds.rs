@@ -117,7 +117,7 @@ fn bystanders_detects_doubt_of_a_whole_slot() {
 #[test]
 fn streams_detects_a_write_that_ends_what_was_evicted() {
     // These worlds are calm, have streams, and evict only what all regions have.
-    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 2);
+    shows(Broken::EndsDropped, "streams", |seed| WorldOptions::with_pressure(420 * seed + 117), 51);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 1);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
 }
 
 #[test]
@@ -276,9 +276,9 @@ shows! {
     winner_detects_winning_by_arrival: ArrivalDecides to "winner" false 1,
     ledger_detects_lost_records: LosesRecords to "ledger" false 3,
     seen_detects_lost_records: LosesRecords to "seen" false 1,
-    primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 16,
+    primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 5,
     stamps_detects_a_primary_that_stamps_by_wall_clock: StampsByTheWall to "stamps" true 1,
-    succession_detects_promises_without_a_lease: PromisesWithoutLease to "succession" true 1,
+    succession_detects_promises_without_a_lease: PromisesWithoutLease to "succession" true 3,
     succession_detects_a_successor_that_ignores_promises: IgnoresPromises to "succession" false 1,
     lag_detects_a_lag_that_is_reported_too_small: ReportsNoLag to "lag" true 2,
     bounds_detects_a_sender_without_a_window: NoWindow to "bounds" true 9,
@@ -289,9 +289,9 @@ shows! {
     winner_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "winner" false 1,
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
-    seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 1,
+    seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
     seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 2,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 98,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 4,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 195,
