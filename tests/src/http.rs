@@ -15,7 +15,8 @@ fn agent() -> &'static Agent {
     // are not kept: the process at the other end may be killed between two requests.
     AGENT.get_or_init(|| {
         let config = Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None).max_idle_connections(0);
-        config.build().new_agent()
+        // Each request fills new buffers with zeros, and the default size takes a millisecond without optimisation.
+        config.input_buffer_size(16 << 10).output_buffer_size(4 << 10).build().new_agent()
     })
 }
 

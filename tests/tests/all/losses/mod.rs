@@ -5,6 +5,7 @@ mod copies;
 mod expiries;
 mod far_links;
 mod flushes;
+mod leases;
 mod long_scripts;
 mod memory;
 mod old_disks;
