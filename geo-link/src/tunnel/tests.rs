@@ -65,7 +65,7 @@ async fn closing_the_remote_end_closes_the_primary_stream() {
 async fn next_gateway_is_dialled_if_one_is_unavailable() {
     let regions = Authority::new();
     let eu = Echo::start(&regions.region("eu-west")).await;
-    let gone = unused_address().await;
+    let gone = unused_address();
     let running = Running::start(&regions.region("us-east"), &[&gone, &eu.address, &gone]);
     for _ in 0..4 {
         let mut primary = running.connect();
@@ -78,7 +78,7 @@ async fn next_gateway_is_dialled_if_one_is_unavailable() {
 #[tokio::test]
 async fn unreachable_region_is_reported() {
     let regions = Authority::new();
-    let running = Running::start(&regions.region("us-east"), &[&unused_address().await, &unused_address().await]);
+    let running = Running::start(&regions.region("us-east"), &[&unused_address(), &unused_address()]);
     let refusal = greeting::hear(&mut running.connect()).await.unwrap().unwrap_err();
     assert!(matches!(&refusal, TunnelRefusal::Unreachable(reason) if reason.contains("cannot connect")), "{refusal}");
     let status = &running.tunnels.status().peers[0];
@@ -204,8 +204,8 @@ fn carried() -> Carried {
 }
 
 /// Returns an address without a listener.
-async fn unused_address() -> String {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string()
+fn unused_address() -> String {
+    sim_wan::free_address().unwrap().to_string()
 }
 
 async fn echoed(stream: &mut DuplexStream, bytes: &[u8]) -> Vec<u8> {

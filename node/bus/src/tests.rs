@@ -212,7 +212,7 @@ async fn calls_work_again_after_a_peer_has_restarted() {
 #[tokio::test]
 async fn posts_arrive_in_order_and_undeliverable_ones_are_lost() {
     let (mut node, bus) = (Node::start(None).await, Bus::new(None));
-    let unused = net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let unused = sim_wan::free_address().unwrap();
     bus.peer(unused.to_string()).post(Bytes::from_static(b"lost"));
     let peer = bus.peer(node.at());
     for number in 0..limits::POSTS_QUEUED {

@@ -141,7 +141,6 @@ pub(super) mod tests {
     use operator::cluster::testing::{
         Region, {self},
     };
-    use tokio::net::TcpListener;
 
     use super::{Caller, Cluster, FoundingError};
     use crate::plan::{NodePlan, RegionPlan};
@@ -181,7 +180,7 @@ pub(super) mod tests {
     #[tokio::test]
     async fn no_cluster_is_founded_while_a_node_is_missing() {
         let region = Region::start(3).await;
-        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let silent = sim_wan::free_address().unwrap();
         let addresses = region.addresses().into_iter().chain([silent.to_string()]).collect();
         let error = cluster(addresses).found().await.unwrap_err();
         assert!(matches!(error, FoundingError::Operate(_)), "{error}");
