@@ -25,9 +25,6 @@ const LARGE: usize = 200;
 /// How long an entry of such a stream may take to become due.
 const ANNOUNCED: Duration = Duration::from_secs(1);
 
-/// How far the clocks of a region may differ.
-const DRIFT_MS: u64 = 500;
-
 /// Reports every stream that has broken one of these promises.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
@@ -54,7 +51,8 @@ fn judge_ids(history: &History, steps: &[&Step], finding: &mut Finding) {
                 // A region that starts empty before its first link has only its clock. And no successor can begin
                 // above a lost entry if the clocks were set back by more than the drift.
                 let is_alone = history.joined.is_some_and(|(_, at)| step.called < at);
-                let may_repeat = is_alone || history.skew(step.region).back_ms > DRIFT_MS;
+                let may_repeat =
+                    is_alone || Duration::from_millis(history.skew(step.region).back_ms) > history.max_drift;
                 let is_earlier = |other: &Step| {
                     let is_lost = || may_repeat && history.may_be_forgotten(step.region, other.returned, step.called);
                     other.region == step.region && other.returned < step.called && !is_lost()
