@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 /// Wakes a blocked client.
 #[derive(Debug, Default)]
 pub(crate) struct Signal {
-    pub(crate) changed: Notify,
+    changed: Notify,
     /// Set by CLIENT UNBLOCK: whether the client gets an error.
     unblocked: OnceLock<bool>,
     /// The request, if it waits at another node.
@@ -38,10 +38,15 @@ impl Signal {
         self.unblocked.get().copied()
     }
 
+    /// Sleeps until the client is woken or the wait is ended.
+    pub(crate) async fn until_woken(&self) {
+        self.changed.notified().await;
+    }
+
     /// Sleeps until the wait is ended.
     pub(crate) async fn until_unblocked(&self) {
         while self.unblocked().is_none() {
-            self.changed.notified().await;
+            self.until_woken().await;
         }
     }
 }

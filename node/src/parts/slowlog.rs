@@ -70,14 +70,10 @@ impl Slowlog {
     ) {
         let (address, name) = (client.address.to_string(), client.labels().name);
         let (unix_seconds, arguments) = (now.unix_ms() / 1_000, shorten(command, args));
-        self.push(Entry { id: 0, unix_seconds, took, arguments, address, name }, max);
-    }
-
-    fn push(&self, entry: Entry, max: usize) {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let id = entries.next_id;
         entries.next_id += 1;
-        entries.newest_first.push_front(Entry { id, ..entry });
+        entries.newest_first.push_front(Entry { id, unix_seconds, took, arguments, address, name });
         entries.newest_first.truncate(max);
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Blocked {
 impl Blocked {
     /// Sleeps until a key has changed, or the pause is over.
     pub(crate) async fn until_changed(&self) {
-        _ = timeout(self.pause, self.signal.changed.notified()).await;
+        _ = timeout(self.pause, self.signal.until_woken()).await;
     }
 }
 
