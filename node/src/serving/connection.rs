@@ -24,9 +24,9 @@
 //!
 //! # Ends
 //! A connection ends when the client closes it, breaks the protocol or quits, or when another part of the node
-//! [closes](crate::parts::clients::Client::close) it. After an error the node drops what the client still sends, since a
-//! socket that is closed with unread bytes would take the error with it. A panic in a command ends the task; the worker
-//! notices and counts it. If the lease of a primary has expired since a write, the connection ends without
+//! [closes](crate::parts::clients::Client::close) it. After an error the node drops what the client still sends, since
+//! a socket that is closed with unread bytes would take the error with it. A panic in a command ends the task; the
+//! worker notices and counts it. If the lease of a primary has expired since a write, the connection ends without
 //! [acknowledging](Worker::may_acknowledge) the write. Each of these affects only this connection.
 
 use std::{

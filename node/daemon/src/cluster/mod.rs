@@ -7,7 +7,8 @@
 //! control_loop  the leader's loop: takes in reports, sends answers and proposes commands
 //! gossip        finds nodes that have failed
 //! ```
-//! They publish what commands need in a [`Cluster`](meridian_node::parts::cluster::Cluster). A lone node runs none of them.
+//! They publish what commands need in a [`Cluster`](meridian_node::parts::cluster::Cluster). A lone node runs none of
+//! them.
 
 mod agent;
 mod clocks;

@@ -1,4 +1,5 @@
-//! SAVE, BGSAVE and LASTSAVE. Another thread writes the [snapshot](crate::parts::snapshots), so SAVE delays only its client.
+//! SAVE, BGSAVE and LASTSAVE. Another thread writes the [snapshot](crate::parts::snapshots), so SAVE delays only its
+//! client.
 
 use super::{Context, Done, Failure, words::is};
 use crate::{server::Server, serving::wait::Asked};

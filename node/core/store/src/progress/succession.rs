@@ -50,8 +50,8 @@ impl Succession {
         }
     }
 
-    /// Returns whether a watermark of this region stems from a correct clock, which may have followed another one that is
-    /// ahead. To stamp above any other would spread the fault.
+    /// Returns whether a watermark of this region stems from a correct clock, which may have followed another one that
+    /// is ahead. To stamp above any other would spread the fault.
     pub(crate) fn is_plausible(&self, watermark: Time, now: Time) -> bool {
         watermark <= now.after(Duration::from_nanos(self.max_drift.load(SeqCst)).saturating_mul(2))
     }

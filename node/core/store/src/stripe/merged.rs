@@ -1,4 +1,5 @@
-//! What follows when a piece has been merged: what other nodes have to be sent, what is asked of them, and what is counted.
+//! What follows when a piece has been merged: what other nodes have to be sent, what is asked of them, and what is
+//! counted.
 
 use clock::{Stamp, Time};
 

@@ -130,8 +130,8 @@ impl Stripe {
         open
     }
 
-    /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has forgotten
-    /// removals that have not come here, and has not said of which members.
+    /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has
+    /// forgotten removals that have not come here, and has not said of which members.
     fn note_raised_floor(
         &mut self,
         &Arrival { at, key, content, sender, .. }: &Arrival<'_>,

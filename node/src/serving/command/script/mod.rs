@@ -7,8 +7,8 @@
 //! SCRIPT LOAD | EXISTS | FLUSH | KILL | DEBUG
 //! ```
 //!
-//! The crate `script` interprets Lua, [`host`] executes the commands of scripts, and [`crate::parts::scripts`] knows the
-//! scripts. As in Redis, a script is known to the node that it was sent to; clients send it again when they get
+//! The crate `script` interprets Lua, [`host`] executes the commands of scripts, and [`crate::parts::scripts`] knows
+//! the scripts. As in Redis, a script is known to the node that it was sent to; clients send it again when they get
 //! NOSCRIPT, for example after a failover.
 
 pub(super) mod functions;
