@@ -267,7 +267,7 @@ pub struct History {
     /// A region that the others did not know at first, and when they all did. No delete has to cross before that.
     #[serde(skip)]
     pub joined: Option<(RegionIndex, Duration)>,
-    /// A region that was removed and added again, and for which time.
+    /// A region that was removed and added again, from its first write that had not arrived until all knew it again.
     #[serde(skip)]
     pub absence: Option<(RegionIndex, Range<Duration>)>,
     /// How many new values the nodes of each region have refused, and how many they have dropped in doubt.
@@ -407,9 +407,31 @@ impl History {
         regions[0] != regions[1] && (is_new || is_forgotten)
     }
 
+    /// Returns whether the region of a `later` operation may have forgotten it before a `write` could arrive.
+    pub fn may_be_unknown(&self, write: &Operation, later: &Operation) -> bool {
+        self.may_not_know((write.region, write.returned), (later.region, later.called))
+    }
+
+    /// As [`may_be_unknown`](Self::may_be_unknown), for the regions and times of two steps.
+    pub fn may_not_know(
+        &self,
+        (writer, written): (RegionIndex, Duration),
+        (region, at): (RegionIndex, Duration),
+    ) -> bool {
+        let is_absent = |(absent, time): &(RegionIndex, Range<Duration>)| {
+            writer == *absent && region != *absent && time.start <= written && at < time.end
+        };
+        self.absence.as_ref().is_some_and(is_absent) || self.are_strangers([writer, region], at)
+    }
+
     /// Returns whether a region that has started empty may not know the absent one, which may hold what it ends now.
     pub fn is_stranger_to_absent(&self, region: RegionIndex, at: Duration) -> bool {
         self.absence.as_ref().is_some_and(|(absent, _)| self.are_strangers([region, *absent], at))
+    }
+
+    /// Returns the last moment at which a removed region was absent.
+    pub fn absence_end(&self) -> Duration {
+        self.absence.as_ref().map_or(Duration::ZERO, |(_, time)| time.end.saturating_sub(Duration::from_nanos(1)))
     }
 
     /// Returns whether a region may have lost an operation that it executed between these times.

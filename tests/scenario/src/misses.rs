@@ -70,7 +70,10 @@ impl<'a> Misses<'a> {
 
     /// Returns whether a region may lack a key, or a part of it.
     pub fn may_lack(&self, region: RegionIndex, key: Key) -> bool {
-        self.may_evict(region, key) || self.may_arrive_evicted(region, key) || self.may_be_in_doubt(key)
+        self.may_evict(region, key)
+            || self.may_pass_for_deleted(region, key)
+            || self.may_arrive_evicted(region, key)
+            || self.may_be_in_doubt(key)
     }
 
     /// As [`may_lack`](Self::may_lack), for what was written at this time.
@@ -91,6 +94,11 @@ impl<'a> Misses<'a> {
     /// Returns whether any region may have evicted a key.
     pub fn may_be_evicted(&self, key: Key) -> bool {
         self.history.evicted.iter().any(|region| self.may_evict(*region, key))
+    }
+
+    /// Returns whether a region may drop a key at its return, because another one has evicted it in its absence.
+    pub fn may_pass_for_deleted(&self, region: RegionIndex, key: Key) -> bool {
+        self.history.outsiders.contains(&region) && self.may_be_evicted(key)
     }
 
     /// Returns whether a region may have got a key only from one that had evicted it.

@@ -115,8 +115,8 @@ impl<'a> Order<'a> {
         let whole = |(value, count): (ValueId, usize)| self.write(value).filter(|_| count == value.members());
         let &[one, other] = batches else { return None };
         let (one, other) = (whole(one)?, whole(other)?);
-        let later = if one.called > other.called { one } else { other };
-        let are_strangers = self.history.are_strangers([one.region, other.region], later.called);
+        let (earlier, later) = if one.called > other.called { (other, one) } else { (one, other) };
+        let are_strangers = self.history.may_be_unknown(earlier, later);
         (one.key == other.key && one.key.is_typed && are_strangers).then_some(later)
     }
 
@@ -129,7 +129,7 @@ impl<'a> Order<'a> {
         {
             return false;
         }
-        let are_strangers = self.history.are_strangers([first.region, second.region], second.called);
+        let are_strangers = self.history.may_be_unknown(first, second);
         if has_members && self.history.is_stranger_to_absent(second.region, second.called) {
             return false;
         }
@@ -141,9 +141,16 @@ impl<'a> Order<'a> {
             return first < second;
         }
         // A flush promises to remove what its region has seen, however late it is called. So does a delete in a region
-        // that was never linked with the other one, and a write that it may have evicted before they met.
-        let may_leave_no_trace =
-            second.action == Action::Delete || has_members || self.history.evicted.contains(&second.region);
+        // that was never linked with the other one, and a write that may have ended before they met.
+        let ends = |it: &&Operation| {
+            matches!(it.action, Action::Delete | Action::Set(_, Some(_)) | Action::Expire(_))
+                && it.may_have_written()
+                && it.returned >= second.called
+                && self.history.may_be_unknown(first, it)
+        };
+        let may_leave_no_trace = are_strangers && self.operations(first.key).iter().any(ends)
+            || has_members
+            || self.history.evicted.contains(&second.region);
         let ends_only_seen = second.action == Action::Flush || are_strangers && may_leave_no_trace;
         let is_earlier = || !ends_only_seen && self.is_earlier_by_clocks(first, second);
         self.is_before_in_region(first, second) || self.was_seen_before(first, second) || is_earlier()

@@ -2,7 +2,7 @@
 //! returns starts a new incarnation.
 //!
 //! The returning region must not bring back keys that were deleted in its absence. Their tombstones may already be
-//! forgotten, because they wait only for regions that are linked.
+//! forgotten, because they wait only for regions that are linked. What it has written meanwhile must arrive.
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
@@ -28,6 +28,10 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
     let name = |word: &str| (0..KEYS).map(|number| format!("{word}-{number}")).collect::<Vec<_>>();
     let (kept, deleted, away, meanwhile) = (name("kept"), name("deleted"), name("away"), name("meanwhile"));
     write(&lab.regions[0], kept.iter().chain(&deleted))?;
+    for key in ["queue", "drained"] {
+        lab.regions[0].client().run::<()>(key, redis::cmd("RPUSH").arg(key).arg(&["first", "second"]))?;
+        until_list(lab, key, &["first", "second"])?;
+    }
     until_same_entries(&lab.regions, &[&kept[..], &deleted[..]].concat())?;
     let origins = origins(&lab.regions[2])?;
     note(&operate_regions(&lab.regions[..2], &["remove", "ap-south", "--yes"])?);
@@ -42,6 +46,16 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
     }
     // The removed region still serves clients, but does not receive these writes.
     write(&lab.regions[2], &away)?;
+    for (region, key, words) in [
+        (2, "queue", ["RPUSH", "away"]),
+        (2, "drained", ["RPUSH", "away"]),
+        (0, "queue", ["LPOP", "1"]),
+        (0, "drained", ["LPOP", "2"]),
+    ] {
+        lab.regions[region].client().run::<()>(key, redis::cmd(words[0]).arg(key).arg(words[1]))?;
+    }
+    // Each of these keys has a later delete in its slot.
+    remove(&lab.regions[0], &away.iter().map(|key| format!("{{{key}}}beside")).collect::<Vec<_>>())?;
     remove(&lab.regions[0], &deleted)?;
     write(&lab.regions[1], &meanwhile)?;
     until_same_entries(&lab.regions[..2], &[&kept[..], &deleted[..], &meanwhile[..]].concat())?;
@@ -64,14 +78,26 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
     ensure!(said.verified()?.agree, "{said:?}");
     let values = entries(&lab.regions[0], &deleted)?;
     ensure!(values.iter().all(|entry| entry.value.is_none()), "deleted keys are back: {values:?}");
-    let values = entries(&lab.regions[2], &meanwhile)?;
+    let values = entries(&lab.regions[2], &[meanwhile, away].concat())?;
     ensure!(
         values.iter().all(|entry| entry.value.is_some()),
         "keys that were written in the meantime are missing: {values:?}"
     );
+    until_list(lab, "queue", &["second", "away"])?;
+    until_list(lab, "drained", &["away"])?;
     let now = self::origins(&lab.regions[2])?;
     ensure!(now.iter().all(|origin| !origins.contains(origin)), "{now:?} repeats an origin of {origins:?}");
     Ok(())
+}
+
+fn until_list(lab: &Lab, key: &str, expected: &[&str]) -> Result<()> {
+    lab.regions.iter().try_for_each(|region| {
+        until(&format!("{} has the right {key}", region.name), || {
+            let list: Vec<String> = region.client().run(key, redis::cmd("LRANGE").arg(key).arg(0).arg(-1))?;
+            ensure!(list == expected, "{list:?}");
+            Ok(Some(()))
+        })
+    })
 }
 
 fn write<'a>(region: &Region, keys: impl IntoIterator<Item = &'a String>) -> Result<()> {

@@ -61,6 +61,8 @@ pub(super) struct Graveyard {
     pub(super) entry_bytes: usize,
     /// Per slot, the latest forgotten stamps: see [`doubt`](crate::progress::doubt).
     pub(super) forgotten: SeenTable,
+    /// Per slot, how far it has had the regions that were no members: see [`known`](crate::progress::Known).
+    pub(super) absent: SeenTable,
     /// Other regions may lack records above the first time, until the frontier has passed the second.
     unsent: (Time, Time),
     /// Slots that were taken over. The frontier says nothing about them until it has passed this time.
@@ -72,7 +74,8 @@ impl Graveyard {
         Self {
             queue: VecDeque::new(),
             entry_bytes: 0,
-            forgotten: SeenTable::new(slots),
+            forgotten: SeenTable::new(slots.clone()),
+            absent: SeenTable::new(slots),
             unsent: (Time::MAX, Time::ZERO),
             taken: (SlotSet::new(), Time::ZERO),
         }
@@ -86,6 +89,7 @@ impl Graveyard {
     /// Lowers all times to `limit` at most.
     pub(super) fn lower(&mut self, limit: Time) {
         self.forgotten.lower(limit);
+        self.absent.lower(limit);
         self.unsent.1 = self.unsent.1.min(limit);
         self.taken.1 = self.taken.1.min(limit);
     }

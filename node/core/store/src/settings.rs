@@ -453,7 +453,12 @@ impl Settings {
 
     /// Returns whether a region is removed. The frontier does not wait for it, but it may return.
     pub(super) fn has_absent_peers(&self) -> bool {
-        self.former_peers.load(Relaxed) & !self.peers() != 0
+        self.former_peers() & !self.peers() != 0
+    }
+
+    /// Returns the regions that were ever removed, with one bit for each id.
+    pub(super) fn former_peers(&self) -> u64 {
+        self.former_peers.load(Relaxed)
     }
 
     /// Returns the other regions, with one bit for each id.

@@ -110,8 +110,9 @@ impl<'a> Writes<'a> {
             self.lives.iter().find(|(set, value, _)| Found::Value(*value) == field.value && set.called <= reading.to);
         let Some((set, value, expiries)) = life else { return Err(format!("nobody has set {}", field.value)) };
         // A removal may be forgotten before its region first meets the value.
-        let ends =
-            |it: &Step| self.is_before(set, it) && !self.history.are_strangers([set.region, it.region], it.called);
+        let ends = |it: &Step| {
+            self.is_before(set, it) && !self.history.may_not_know((set.region, set.returned), (it.region, it.called))
+        };
         if let Some(reset) = self.resets.iter().find(|it| ends(it) && self.is_known(it, reading)) {
             return Err(format!("{value} is there after {reset:?}"));
         }

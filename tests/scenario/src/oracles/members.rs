@@ -146,7 +146,7 @@ impl<'a, 'o> Collection<'a, 'o> {
         let stays = |it: &&Operation| it.is_done() && !history.may_be_lost(it.region, it.called, it.returned);
         let successors = later.iter().copied().filter(|other| !is_expiry(other) && order.is_before(write, other));
         // What a region has ended and forgotten says nothing about the writes of a stranger.
-        let is_linked = |it: &&Operation| !history.are_strangers([write.region, it.region], it.called);
+        let is_linked = |it: &&Operation| !history.may_be_unknown(write, it);
         let successors: Vec<_> = successors.filter(stays).filter(is_linked).collect();
         let first =
             |is_one: &dyn Fn(&Operation) -> bool| later.iter().filter(|it| is_one(it)).map(|it| it.called).min();
@@ -257,6 +257,7 @@ impl<'a, 'o> Collection<'a, 'o> {
         let may_lack = self.order.misses.may_lack(reading.region, self.key);
         if reading.found.is_none() && (may_lack || is_refilled)
             || may_lack && is_due(batch.dropped)
+            || may_lack && history.outsiders.iter().any(|it| self.order.misses.may_pass_for_deleted(*it, self.key))
             || self.may_await_creation(reading)
             || is_due(batch.cleared)
             || self.order.misses.may_be_in_doubt(self.key)
@@ -284,7 +285,7 @@ impl<'a, 'o> Collection<'a, 'o> {
         if let Some(read) = reading.read {
             return self.is_known(operation, read);
         }
-        let is_sent = history.judged.contains(&region) && !history.outsiders.contains(&region);
+        let is_sent = history.judged.contains(&region);
         let is_kept = !history.may_be_forgotten(region, operation.returned, Duration::MAX);
         reading.is_final() && is_sent && is_kept
     }

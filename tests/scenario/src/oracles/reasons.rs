@@ -45,10 +45,16 @@ impl<'a, 'o> Bystander<'a, 'o> {
         let (history, key) = (self.history, self.write.key);
         let misses = &self.order.misses;
         let may_be_dropped = misses.may_evict(region, key)
+            || misses.may_pass_for_deleted(region, key)
             || misses.may_be_in_doubt(key)
             || history.joined.is_some() && key.is_typed && misses.may_be_evicted(key);
+        // A region that has started empty in the absence of another cannot tell its old keys from deleted ones.
+        let is_disowned = history.is_stranger_to_absent(self.write.region, history.absence_end());
         self.is_at_risk() && may_be_dropped
-            || !key.is_everywhere() && history.outsiders.contains(&region)
+            || is_disowned
+            || history.outsiders.contains(&self.write.region)
+                && history.may_be_lost(self.write.region, self.write.called, self.write.returned)
+            || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }
 
@@ -81,7 +87,7 @@ impl<'a, 'o> Bystander<'a, 'o> {
         let is_listed = key.prefix == Prefix::Listed && region == LISTED;
         let may_be_evicted = self.is_at_risk() && self.order.misses.may_arrive_evicted(region, key);
         let is_sent = (key.is_everywhere() || is_listed) && !may_be_evicted;
-        let senders = history.judged.iter().filter(|other| is_sent && !history.outsiders.contains(other));
+        let senders = history.judged.iter().filter(|_| is_sent);
         [region].iter().chain(senders).find_map(|keeper| self.kept_by(*keeper, Duration::MAX))
     }
 

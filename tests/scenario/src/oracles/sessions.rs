@@ -15,7 +15,11 @@ use crate::{
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
     for key in order.keys() {
+        // A session that has expired in the absence of its region passes for deleted.
         let Kind::Session(home) = key.kind else { continue };
+        if history.outsiders.contains(&home) {
+            continue;
+        }
         // Only its own region writes a string, so early forgetting concerns it there only after a loss in that region.
         let may_be_dropped = |former: &Operation, next: &Operation| {
             let has_lost = || history.losses.iter().any(|loss| loss.region == home && loss.from <= next.returned);

@@ -31,7 +31,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         let resets = |one: &Operation| one.action == Action::Flush || one.action == Action::Increment && is_alone(one);
         let resets: Vec<_> = all.iter().filter(|one| resets(one) && one.may_be_done()).collect();
         let counts = |one: &&&Operation| {
-            let is_sent = history.judged.contains(&one.region) && !history.outsiders.contains(&one.region);
+            let is_sent = history.judged.contains(&one.region);
             let is_kept = !history.may_be_lost(one.region, one.called, one.returned);
             let is_before = |it: &&&Operation| {
                 let has_arrived = |at| it.returned + history.apart() + ARRIVAL < at && at < one.called;

@@ -24,7 +24,7 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     for view in history.views.iter().chain(&last_views(history, order)) {
         // A value that a relay has evicted arrives later than the rest of its change.
         let may_lack = |key| order.misses.may_be_evicted(key) || order.misses.may_be_in_doubt(key);
-        let may_lack = view.key.set().into_iter().chain([view.key]).any(may_lack) || !history.outsiders.is_empty();
+        let may_lack = view.key.set().into_iter().chain([view.key]).any(may_lack);
         // A full region takes the removals of a change before its additions.
         let may_lack = may_lack || history.has_full_region && view.at < Duration::MAX;
         match view.key.kind {

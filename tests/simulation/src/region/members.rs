@@ -8,10 +8,7 @@ use clock::{Incarnation, RegionId};
 use node_cluster::{MapCommand, Peer, RegionChange, Regions};
 
 use super::{Event, Process, Region, raft::Proposer};
-use crate::{
-    Broken,
-    names::{SLOTS, slot},
-};
+use crate::Broken;
 
 /// Returns a region as configuration files name it.
 fn peer(id: RegionId) -> Peer {
@@ -32,8 +29,6 @@ impl Process {
         }
         let is_gone = |former: &&Peer| peers.iter().all(|peer| peer.id != former.id);
         let gone = self.peers.iter().filter(is_gone).filter(|_| self.broken != Some(Broken::WaitsForTheRemoved));
-        let mut new = peers.iter().filter(|peer| self.peers.iter().all(|former| former.id != peer.id));
-        self.has_met_outsider |= new.any(|peer| self.has_not_waited_for(peer.id));
         self.store.update_matrix(|matrix| {
             gone.for_each(|peer| matrix.set_member(peer.id, false));
             for peer in &peers {
@@ -43,14 +38,6 @@ impl Process {
         });
         self.peers = peers;
         true
-    }
-
-    /// Returns whether a slot has had records of a region that is no peer, and has forgotten stamps since.
-    fn has_not_waited_for(&self, region: RegionId) -> bool {
-        (0..SLOTS).map(slot).any(|slot| {
-            let stripe = self.store.lock(self.store.stripe_of(slot));
-            stripe.floor_counts_for(slot, region) && !stripe.floor_counts_for_all(slot)
-        })
     }
 }
 

@@ -84,8 +84,6 @@ pub(crate) struct Process {
     pub(crate) offered: Option<Epoch>,
     /// The other regions that the process knows.
     pub(crate) peers: Vec<Peer>,
-    /// Whether it has learned of a region only after it had got its records, and had forgotten stamps.
-    pub(crate) has_met_outsider: bool,
     /// When the process began to hold taken slots that the map has not confirmed.
     pub(crate) taken_at: Option<Duration>,
     /// The incarnation that the process has begun as a primary, if any.
@@ -189,7 +187,6 @@ impl Process {
             requests: 0,
             offered: None,
             peers: peers(&make.peers, &Regions::new()),
-            has_met_outsider: false,
             taken_at: None,
             speaks: None,
             has_news,

@@ -6,22 +6,16 @@
 
 use std::time::Duration;
 
-use clock::RegionId;
+use clock::{Incarnation, RegionId};
 use geo_link_core::stream::Refusal;
 use node_cluster::Peer;
 use rand::RngExt;
 
 use super::{EndId, Event, NAMES, World, faults::Fault};
-use crate::{
-    names::{SLOTS, slot},
-    region::{PossibleLoss, Process},
-};
+use crate::region::PossibleLoss;
 
 /// The pause between two looks of the operator.
 const LOOK: Duration = Duration::from_millis(80);
-/// A region that only some of the others know for more looks than this is an outsider to the rest: they get its
-/// records, but do not wait for it.
-const LOOKS_IN_PART_MAX: u32 = 10;
 /// The pause before each step of the plan.
 const PAUSE_MS: std::ops::Range<u64> = 200..1_200;
 
@@ -96,12 +90,10 @@ impl World {
             }
         }
         if !is_done {
-            self.looks_in_part += u32::from((0..place).any(|other| self.regions[other].knows(subject)));
             return self.after(LOOK, Event::Membership(step));
         }
         self.note(|| format!("all others know whether {} is a member: {is_member}", NAMES[place]));
         self.steps_done = step + 1;
-        self.joined_a_base = self.regions[..place].iter().flat_map(|region| &region.processes).any(has_had_base);
         self.joined = (self.plan == Plan::Joins).then_some(now);
         self.absence.iter_mut().for_each(|absence| absence.end = now);
         let pause = if self.are_faults_suspended { 1..2 } else { PAUSE_MS };
@@ -110,11 +102,8 @@ impl World {
     }
 
     /// Returns whether some region has forgotten stamps without waiting for the last one, after it had records of it.
-    pub(super) fn has_outsider(&self) -> bool {
+    pub(super) const fn has_outsider(&self) -> bool {
         matches!(self.plan, Plan::Leaves | Plan::Returns)
-            || self.looks_in_part > LOOKS_IN_PART_MAX
-            || self.joined_a_base
-            || self.regions.iter().flat_map(|region| &region.processes).any(|process| process.has_met_outsider)
     }
 
     /// Returns whether all steps are done.
@@ -127,20 +116,44 @@ impl World {
     /// the region does not send it again.
     fn remove_by_declaration(&mut self, place: usize) {
         let may_lose_more = self.options.is_stormy && matches!(self.plan, Plan::Leaves | Plan::Dies);
+        // A full region passes over additions, and still takes later changes.
+        let may_lose_more = may_lose_more || self.regions.iter().any(|region| region.fills());
         let from = if may_lose_more { Duration::ZERO } else { self.oldest_lacking(place).unwrap_or(self.now) };
         self.faults += 1;
         self.note(|| format!("{} is removed, and its writes since {from:?} may be lost", NAMES[place]));
         self.regions[place].is_removed = true;
-        self.absence = (self.plan == Plan::Returns).then_some(self.now..self.now);
+        self.absence = (self.plan == Plan::Returns).then_some(from..self.now);
+        self.removal = (self.plan == Plan::Returns).then_some(self.regions[place].injuries.len());
         self.regions[place].injuries.push(PossibleLoss { from, until: None, whole: false });
     }
 
     /// Ends the losses of a removal, once the region is linked again.
     pub(super) fn look_at_removed(&mut self) {
         let place = self.regions.len() - 1;
+        if let Some(loss) = self.removal.filter(|_| self.is_shut_out(place) || self.is_plan_done()) {
+            self.regions[place].injuries[loss].until.get_or_insert(self.now);
+            self.removal = None;
+        }
+        let id = self.regions[place].make.id;
+        let mut others = self.regions[..place].iter().flat_map(|region| &region.processes);
+        if others.any(|it| {
+            it.is_up
+                && it.store.origin().incarnation() != Incarnation::UNBORN
+                && it.peers.iter().all(|peer| peer.id != id)
+        }) {
+            // A primary may carry out the map long after it was decided.
+            self.joined = self.joined.map(|_| self.now);
+            self.absence.iter_mut().for_each(|absence| absence.end = self.now);
+        }
         if self.regions[place].is_removed && self.is_plan_done() && self.is_member(place) && self.is_linked() {
             self.regions[place].is_removed = false;
         }
+    }
+
+    /// Returns whether no running node of another region has a region as its peer.
+    fn is_shut_out(&self, place: usize) -> bool {
+        let mut others = self.regions[..place].iter().flat_map(|region| &region.processes).filter(|it| it.is_up);
+        others.all(|process| process.peers.iter().all(|peer| place_of(peer.id) != place))
     }
 
     /// Returns whether the last region is cut off for good by now.
@@ -188,11 +201,6 @@ impl World {
             let new: Vec<RegionId> =
                 process.peers.iter().filter(|peer| !stays(peer, &former)).map(|peer| peer.id).collect();
             let incarnation = inbound.incarnation;
-            if !new.is_empty() {
-                // A primary may carry out the map long after it was decided.
-                self.joined = self.joined.map(|_| self.now);
-                self.absence.iter_mut().for_each(|absence| absence.end = self.now);
-            }
             for id in gone {
                 self.end_links_at(region, index, place_of(id));
             }
@@ -230,13 +238,6 @@ impl World {
         let ends: Vec<EndId> = self.splits.iter().filter(|(_, split)| is_unknown(split)).map(|(id, _)| *id).collect();
         ends.into_iter().for_each(|id| self.refuse_split(id, no_peer()));
     }
-}
-
-/// Returns whether a process has a floor that counts for every region: it has forgotten incarnations, and so cannot
-/// tell a new region from one that it has met.
-fn has_had_base(process: &Process) -> bool {
-    let store = &process.store;
-    (0..SLOTS).map(slot).any(|slot| store.lock(store.stripe_of(slot)).floor_counts_for_all(slot))
 }
 
 /// Returns the refusal for a removed region.

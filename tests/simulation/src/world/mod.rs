@@ -328,10 +328,8 @@ pub struct World {
     joined: Option<Duration>,
     /// From its removal until the others knew it again, if it returns.
     absence: Option<std::ops::Range<Duration>>,
-    /// How often the operator has found that only some of the others know it.
-    looks_in_part: u32,
-    /// Whether the others had forgotten incarnations by then.
-    joined_a_base: bool,
+    /// The index of the loss that its removal may cause, while some of its writes still arrive.
+    removal: Option<usize>,
 }
 
 /// The id of one end of a stream. Ids are never reused.
@@ -502,8 +500,7 @@ impl World {
             steps_done: 0,
             joined: None,
             absence: None,
-            looks_in_part: 0,
-            joined_a_base: false,
+            removal: None,
             regions,
             journal,
             workers: Workers::default(),

@@ -234,8 +234,7 @@ impl World {
         let has_outsider = self.has_outsider();
         let reasons = || self.regions.iter().map(|region| &region.reasons);
         let mut forgotten: BTreeSet<u32> = reasons().flat_map(|reasons| &reasons.forgotten).copied().collect();
-        if has_outsider || !forgotten.is_empty() {
-            // For a region that returns, all that was forgotten in its absence was forgotten early.
+        if !forgotten.is_empty() {
             forgotten.extend(reasons().flat_map(|reasons| &reasons.doubted));
         }
         if self.options.has_older_peer && (forgets_early || !evicted.is_empty()) {

@@ -42,7 +42,7 @@ pub(crate) trait Witness {
     /// Returns whether the source may have forgotten something up to a stamp that has ended a write of the receiver, and
     /// has not arrived there.
     fn doubts(&self, gone: Stamp) -> bool;
-    /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a stranger
+    /// Returns the floor of the slot if all writes of a piece have arrived before, and else zero. A key that a newcomer
     /// has created does not have that floor itself.
     fn floor_if_repeated(&self, sent: &Head) -> Stamp;
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
@@ -92,7 +92,7 @@ pub(crate) struct Merged {
     pub(crate) has_lost: bool,
     /// The stamps of a removal or a delete that was held, and of a new member that it has ended on arrival.
     pub(crate) ended: Option<(Stamp, Stamp)>,
-    /// Whether a removal or a delete that had arrived before has ended a member. That was a stranger's.
+    /// Whether a removal or a delete that had arrived before has ended a member. That was a newcomer's.
     pub(crate) has_ended_again: bool,
     /// Whether the source has missed a write or an expiry, and would not get it in any other way.
     pub(crate) is_missed: bool,
@@ -394,7 +394,7 @@ impl Collection {
         let (sent, born) = (&piece.head, self.head.born);
         let is_awaited = match piece.extent {
             Extent::Whole { to: Some(_), .. } => {
-                let may_be_deleted = piece.is_concerned && born <= sent.gone && self.may_have_removed(sent.gone);
+                let may_be_deleted = born <= sent.gone && self.may_have_removed(sent.gone);
                 let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
                 may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone)
             }
@@ -535,7 +535,7 @@ impl Collection {
         }
     }
 
-    /// Takes back a delete in a copy, if the original has forgotten it and then accepted a stranger's older members.
+    /// Takes back a delete in a copy, if the original has forgotten it and then accepted a newcomer's older members.
     /// The delete may also be an expiry that the original has not carried out yet, so call this before merging that.
     fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
@@ -604,7 +604,7 @@ impl Collection {
         }
         let is_copied = witness.is_copy() && can_vouch;
         merged.shows_use |= member.value.is_some();
-        // The original has forgotten the removal, and then accepted a stranger's older member.
+        // The original has forgotten the removal, and then accepted a newcomer's older member.
         let is_undone = |held: Member<'_>| {
             let is_old = held.stamp <= piece.head.gone || member.stamp < held.stamp && witness.is_settled(held.stamp);
             is_copied && held.value.is_none() && member.value.is_some() && is_old
@@ -646,7 +646,7 @@ impl Collection {
                 let are_removals = held.value.is_none() && member.value.is_none();
                 let clash = if are_removals { Clash::Removal } else { Clash::Member };
                 merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
-                // A stranger's older member has taken the place of this one, whose removal is forgotten.
+                // A newcomer's older member has taken the place of this one, whose removal is forgotten.
                 let is_outlived = || {
                     let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
                     is_old

@@ -7,8 +7,7 @@
 //!        | 2 and two places, or 3 and one: all members from the first place to the second, or to the end;
 //!          then the time up to which the sender has seen all regions, and those regions
 //! ```
-//! The extent is 8 more if the sender's region has forgotten nothing in the slot itself, and 16 more if all that it
-//! has forgotten there was before it knew the receiver's region.
+//! The extent is 16 more if the sender has forgotten nothing early in the slot. Nodes before 0.4.0 may add 8.
 
 use std::fmt;
 
@@ -44,10 +43,8 @@ pub struct Piece<'a> {
 pub(crate) struct Content<'a> {
     pub(crate) shape: Shape,
     pub(super) extent: Extent,
-    /// See [`Cut::only_inherits`].
-    pub(crate) only_inherits: bool,
-    /// See [`Cut::is_concerned`].
-    pub(crate) is_concerned: bool,
+    /// See [`Cut::ends_only_seen`].
+    pub(crate) ends_only_seen: bool,
     /// The time up to which the sender of a whole copy has seen all regions; zero in other pieces.
     pub(crate) arrived: Time,
     /// The regions that this is about, with one bit for each id.
@@ -93,14 +90,14 @@ impl<'a> Piece<'a> {
     /// Returns whether the piece belongs to a whole copy that has more pieces.
     #[inline]
     pub(crate) fn is_continued(&self) -> bool {
-        self.bytes.get(1).is_some_and(|extent| extent & !(ONLY_INHERITS | UNCONCERNED) == 2)
+        self.bytes.get(1).is_some_and(|extent| extent & !(UNUSED | ENDS_ONLY_SEEN) == 2)
     }
 
     pub(crate) fn content(&self) -> Option<Content<'a>> {
         let bytes = &mut Reader(self.bytes);
         let shape = Shape::from_number(bytes.byte()?)?;
         let number = bytes.byte()?;
-        let extent = match number & !(ONLY_INHERITS | UNCONCERNED) {
+        let extent = match number & !(UNUSED | ENDS_ONLY_SEEN) {
             0 => Extent::Changes,
             1 => Extent::Unsure,
             4 => Extent::Partial,
@@ -110,9 +107,8 @@ impl<'a> Piece<'a> {
         };
         let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
         let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
-        let (only_inherits, head) = (number & ONLY_INHERITS != 0, Head::read_sent(bytes, self.stamp)?);
-        let is_concerned = number & UNCONCERNED == 0;
-        Some(Content { shape, extent, only_inherits, is_concerned, arrived, regions, head, leaf: Leaf(bytes.0) })
+        let (ends_only_seen, head) = (number & ENDS_ONLY_SEEN != 0, Head::read_sent(bytes, self.stamp)?);
+        Some(Content { shape, extent, ends_only_seen, arrived, regions, head, leaf: Leaf(bytes.0) })
     }
 }
 
@@ -143,12 +139,17 @@ impl<'a> Content<'a> {
         Self::of_counter(head, Leaf::default())
     }
 
+    /// Returns the whole copy of a collection that has no member, and has forgotten all up to `gone`.
+    pub(crate) fn of_ended(shape: Shape, top: Stamp, gone: Stamp) -> Self {
+        let (extent, head) = (Extent::Whole { from: Place::default(), to: None }, Head { top, gone, ..Head::EMPTY });
+        Self { shape, extent, ends_only_seen: true, ..Self::of_counter(head, Leaf::default()) }
+    }
+
     const fn of_counter(head: Head, leaf: Leaf<'a>) -> Self {
         Self {
             shape: Shape::Counter,
             extent: Extent::Changes,
-            only_inherits: false,
-            is_concerned: true,
+            ends_only_seen: false,
             arrived: Time::ZERO,
             regions: 0,
             head,
@@ -252,9 +253,8 @@ pub(crate) struct Cut<'a> {
     pub(crate) is_whole: bool,
     /// Whether anything that was forgotten in the slot may have ended a write of the consumer's region.
     pub(crate) is_concerned: bool,
-    /// Whether this region has forgotten nothing in the slot itself. Its floor, and what it has lost, then concern only
-    /// the writes of the regions from which it has them.
-    pub(crate) only_inherits: bool,
+    /// Whether the slot has forgotten nothing early, so that its floors end only writes that it has seen.
+    pub(crate) ends_only_seen: bool,
     /// Returns whether the feed answers for the origin of a stamp.
     pub(crate) speaks_for: &'a dyn Fn(Stamp) -> bool,
     /// Returns whether the consumer is told of another write that is missing here, by its time alone.
@@ -306,9 +306,7 @@ impl Cut<'_> {
             (true, true) => 2 + u8::from(taken.next.is_none()),
             (false, false) => 4,
         };
-        out.push(
-            extent | (ONLY_INHERITS * u8::from(self.only_inherits)) | (UNCONCERNED * u8::from(!self.is_concerned)),
-        );
+        out.push(extent | (ENDS_ONLY_SEEN * u8::from(self.ends_only_seen)));
         if is_copy {
             [self.from].into_iter().chain(&taken.next).for_each(|place| write_place(out, place));
             put_number(out, (self.arrived)().ntp64());
@@ -372,11 +370,9 @@ impl Cut<'_> {
     }
 }
 
-/// The bit of [`Cut::only_inherits`] in the extent.
-const ONLY_INHERITS: u8 = 8;
-/// The bit that is set unless the consumer [is concerned](Cut::is_concerned).
-const UNCONCERNED: u8 = 16;
-
+/// The bits that may be added to the extent: one that only nodes before 0.4.0 read, and [`Cut::ends_only_seen`].
+const UNUSED: u8 = 8;
+const ENDS_ONLY_SEEN: u8 = 16;
 /// Most pieces have no more members than fit into this, and their heads take less than half of it.
 const USUAL_BYTES: usize = 256;
 

@@ -43,6 +43,19 @@ impl Collection {
         self.head.serve_after(self.head.missing().min(just_before(stamp.time)));
     }
 
+    /// Drops the members up to a time, whose removal another node may have forgotten up to `gone`. With a `stamp`, the
+    /// later ones are served and sent as a remainder.
+    pub(crate) fn drop_older(&mut self, time: Time, gone: Stamp, stamp: Option<Stamp>) {
+        let head = &mut self.head;
+        head.latest.clone().iter().for_each(|write| head.lack(Stamp { time: write.time.min(time), ..write }));
+        head.gone = head.gone.max(gone);
+        self.drop_until(self.head.missing());
+        if let Some(stamp) = stamp.filter(|_| !self.members.view().is_empty()) {
+            self.head.serve_after(self.head.missing());
+            self.resend(stamp);
+        }
+    }
+
     /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
     pub(super) fn meet_remainder(&mut self, piece: &Content<'_>, dropped: Time, witness: &impl Witness) {
         if witness.is_copy() && dropped > self.head.dropped {

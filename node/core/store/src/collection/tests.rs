@@ -44,7 +44,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             is_whole: true,
             speaks_for: &|_| true,
             is_concerned: true,
-            only_inherits: false,
+            ends_only_seen: false,
             regions: u64::MAX,
             is_lost: &|_| true,
             knows_forgotten: false,

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::{FeedItem, Scope, Vocabulary, context::Context, pieces::Standing};
 use crate::{
     collection::Wanted,
     memory::Entry,
-    progress::{Seen, all_of},
+    progress::Seen,
     records::{Address, Kind, Reach, Record, State},
     stripe::{LATE_EXTENSION_MAX, News, Stripe},
 };
@@ -148,30 +148,12 @@ impl Context<'_> {
         slot: Slot,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> usize {
-        if self.vocabulary < Vocabulary::Collections {
+        // A copy of this node accepts the records in any case.
+        let is_copy = self.scope == Scope::Everything && self.other_region().is_none();
+        if is_copy || self.vocabulary < Vocabulary::Collections {
             return 0;
         }
-        if self.scope == Scope::Everything && self.other_region().is_none() {
-            // A copy of this node accepts the records in any case. It only needs the regions that the floors of keys
-            // concern. A slot with a floor of its own names them when it is sent whole.
-            let is_untold = stripe.table(slot).floor.regions() != 0 && stripe.floor(slot) == Stamp::ZERO;
-            return if is_untold {
-                emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) })
-            } else {
-                0
-            };
-        }
-        let mut seen = stripe.seen_in_full(slot, self.matrix);
-        // A region of which nothing is seen takes this node for a stranger, whose removals do not concern it.
-        if let Some(region) = self.other_region().filter(|region| self.concerns(stripe, slot, *region)) {
-            seen.advance(all_of(region), Time::ZERO.next());
-        }
-        emit(&FeedItem::SlotSeen { slot, seen })
-    }
-
-    /// Returns whether anything that was forgotten in a slot may have ended a write of a region.
-    pub(super) fn concerns(&self, stripe: &Stripe, slot: Slot, region: RegionId) -> bool {
-        stripe.floor_counts_for(slot, region) || self.matrix.retired(region).is_some()
+        emit(&FeedItem::SlotSeen { slot, seen: stripe.seen_in_full(slot, self.matrix) })
     }
 
     /// Returns whether the fill that an item of the log names was dropped before it was sent, and the consumer may hold

@@ -191,13 +191,14 @@ impl Context<'_> {
         job: Job,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) -> (usize, Option<Job>) {
+        let has_forgotten_early = stripe.has_forgotten_early(slot);
         let cut = Cut {
             wanted: &job.wanted,
             from: &job.next,
             is_whole: job.began.is_whole,
-            is_concerned: self.other_region().is_none_or(|region| self.concerns(stripe, slot, region)),
+            is_concerned: has_forgotten_early || stripe.known_of(slot, self.consumer.region()) > Time::ZERO,
             regions: stripe.settings.peers() | bit(self.own),
-            only_inherits: stripe.only_inherits(slot),
+            ends_only_seen: !has_forgotten_early && self.vocabulary == Vocabulary::All,
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),
             is_lost: &|stamp| job.standing == Standing::Blank && stamp.origin.region() != self.consumer.region(),
             knows_forgotten: job.standing == Standing::Abreast && stored.head().lost <= stripe.table(slot).floor.lost(),

@@ -34,7 +34,7 @@ use super::{FeedItem, Scope, Vocabulary, context::Context, lane::Lane};
 use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
-    progress::{Seen, SeenTable, Traces, Untraced},
+    progress::{Known, Seen, SeenTable, Traces, Untraced},
     records::{Address, Sabotage},
     stripe::{ScanPosition, Stretch, Stripe},
 };
@@ -56,6 +56,16 @@ pub(super) struct Scan {
     low: Time,
     /// What this node had seen when the scan began.
     seen: Seen,
+    telling: Telling,
+}
+
+/// What a scan tells the consumer about the names that its slot has forgotten.
+#[derive(Debug)]
+struct Telling {
+    /// What the slot had of each region when the scan began.
+    known: Known,
+    /// Whether the consumer needs that even if there are no traces.
+    is_due: bool,
     /// The version of the traces that the consumer was told, and what has left none.
     told: Option<(u64, Untraced)>,
 }
@@ -132,8 +142,7 @@ impl Lane {
                 emit(&if part.life == part.stamp { lack } else { FeedItem::Part { slot, part } });
             }
         }
-        // A copy also has to know against which regions the forgotten members of collections count.
-        if has_forgotten || is_copied && stripe.table(slot).floor.regions() != 0 {
+        if has_forgotten {
             emit(&FeedItem::SlotForgotten { slot, forgotten: stripe.forgotten(slot) });
         }
         seen.join(slot, &claimed);
@@ -186,8 +195,12 @@ impl Scan {
             Stage::Surveying(Survey { began: stripe.log.end(), keys: BTreeSet::new(), bytes: 0 })
         };
         let position = stripe.scan_start(slot);
-        let mut scan = Self { slot, stage, position, whole: false, since: sent_since, low, seen, told: None };
+        let known = stripe.known(slot);
+        let is_due = known.absent().next().is_some() || stripe.has_forgotten_early(slot);
+        let telling = Telling { known, is_due, told: None };
+        let mut scan = Self { slot, stage, position, whole: false, since: sent_since, low, seen, telling };
         scan.whole = scan.must_be_whole(stripe, context, is_reset);
+        scan.telling.is_due |= scan.whole && floor > Time::ZERO;
         scan
     }
 
@@ -214,7 +227,7 @@ impl Scan {
         bytes_max: usize,
         emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
     ) {
-        tell_traces(&mut self.told, (stripe, self.slot), context, bytes_max, emit);
+        tell_traces(&mut self.telling, (stripe, self.slot), context, bytes_max, emit);
     }
 
     /// Does what fits into one hold of the lock. Returns whether all records are sent.
@@ -263,7 +276,7 @@ impl Scan {
                 }
                 if stopped.is_none() {
                     emit(&FeedItem::SlotBegin { slot, whole });
-                    tell_traces(&mut self.told, (stripe, slot), context, usize::MAX, emit);
+                    tell_traces(&mut self.telling, (stripe, slot), context, usize::MAX, emit);
                     for entry in survey.keys.iter().flat_map(|at| stripe.entries_at(*at)) {
                         *looks += 1;
                         send(entry, emit);
@@ -273,11 +286,11 @@ impl Scan {
             }
             Stage::Beginning { is_run } => {
                 emit(&FeedItem::SlotBegin { slot, whole });
-                tell_traces(&mut self.told, (stripe, slot), context, usize::MAX, emit);
+                tell_traces(&mut self.telling, (stripe, slot), context, usize::MAX, emit);
                 if *is_run { RUN } else { PIECE }
             }
             Stage::Sending => {
-                tell_traces(&mut self.told, (stripe, slot), context, RETOLD_TRACE_BYTES_MAX, emit);
+                tell_traces(&mut self.telling, (stripe, slot), context, RETOLD_TRACE_BYTES_MAX, emit);
                 PIECE
             }
             Stage::Ending => return true,
@@ -292,23 +305,22 @@ impl Scan {
 }
 
 fn tell_traces(
-    told: &mut Option<(u64, Untraced)>,
+    Telling { known, is_due, told }: &mut Telling,
     (stripe, slot): (&Stripe, Slot),
     context: &Context<'_>,
     bytes_max: usize,
     emit: &mut impl FnMut(&FeedItem<'_>) -> usize,
 ) {
-    // Traces that were given up are replaced by none. Without them, the consumer would take this node for an older one.
+    // Traces that were given up are replaced by none.
     let (none, floor) = (Traces::default(), &stripe.table(slot).floor);
-    let has_had_some = || told.is_some() || stripe.floor_counts_for_all(slot) && stripe.forgotten(slot).is_early();
-    let Some(traces) = stripe.traces(slot).or_else(|| has_had_some().then_some(&none)) else { return };
+    let Some(traces) = stripe.traces(slot).or_else(|| (*is_due || told.is_some()).then_some(&none)) else { return };
     let mut untraced = floor.untraced();
     if stripe.traces(slot).is_none() {
         untraced.stamp = untraced.stamp.max(floor.stamp());
     }
     let state = (traces.version, untraced);
     if context.vocabulary == Vocabulary::All && traces.bytes() <= bytes_max && told.replace(state) != Some(state) {
-        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced) });
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known) });
     }
 }
 

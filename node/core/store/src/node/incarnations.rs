@@ -63,9 +63,9 @@ impl Store {
     }
 
     /// Withdraws what the base has claimed, since regions were added, and takes no base from other nodes until the
-    /// frontier has passed `until`. Floors count against those that are `returning`, even if this process never met
-    /// them. Forgetting waits for the new regions, too: the frontier so far says nothing about them.
-    pub(super) fn welcome(&self, returning: u64, until: Time) {
+    /// frontier has passed `until`. Forgetting waits for the new regions, too: the frontier so far says nothing
+    /// about them.
+    pub(super) fn welcome(&self, until: Time) {
         for index in 0..self.stripes() {
             let stripe = &mut *self.lock(index);
             stripe.welcomes_until = Some(until);
@@ -74,7 +74,6 @@ impl Store {
                 stripe.resends.note_base(stripe.seen.base_maximum());
                 stripe.seen.withdraw_base();
             }
-            stripe.tables.iter_mut().for_each(|table| table.floor.count_for(returning, false));
         }
     }
 

@@ -425,11 +425,11 @@ impl Store {
         let added = matrix_now.peers() & !self.settings.peers();
         self.settings.set_peers(matrix_now.peers() & !added);
         self.settings.has_known_peers.fetch_or(matrix_now.former_peers() != 0, Relaxed);
-        let (returning, after) = (added & matrix_now.former_peers(), matrix_now.forgetting().after);
+        let after = matrix_now.forgetting().after;
         drop(matrix);
         if added != 0 {
-            self.welcome(returning, self.settings.frontier().after(after));
-            // From here on, what is forgotten counts against the new regions.
+            self.welcome(self.settings.frontier().after(after));
+            // From here on, forgetting waits for the new regions.
             let matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
             self.settings.set_peers(matrix.peers());
         }

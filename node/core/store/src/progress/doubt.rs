@@ -15,16 +15,11 @@
 //! only at a node that has fallen behind that region as a whole: one that was promoted with less data, or was removed
 //! for a while. So in a healthy deployment neither a floor nor a whole slot costs a key.
 //!
-//! # Strangers
-//! Two regions may have data before they are linked for the first time. What one has forgotten until then says nothing
-//! about the writes of the other, which it could not have had. So a slot notes the regions that it knew of when it
-//! forgot something, and its floor counts only for their records. Once incarnations were forgotten, a slot no longer
-//! knows which regions it has met, and its floor counts for all.
+//! A record behind the frontier causes no doubt about writes that had not arrived: see [`known`](super::known).
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
 
-use super::seen::Seen;
-use crate::records::EARLY;
+use super::{floor::Untraced, seen::Seen};
 
 /// What a node has forgotten in a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,7 +31,8 @@ pub struct Forgotten {
     pub withheld: Time,
     /// The latest of those that was forgotten early.
     pub withheld_early: Time,
-    /// The regions whose records may have been replaced by forgotten ones, with one bit for each id.
+    /// The regions whose records may have been replaced by forgotten ones, with one bit for each id. Only nodes before
+    /// 0.4.0 rely on it.
     pub regions: u64,
     /// The latest write of a value that was dropped, and not deleted.
     pub lost: Time,
@@ -71,12 +67,11 @@ impl Forgotten {
         unseen.fold(0, |regions, (origin, _)| regions | 1 << origin.region().number())
     }
 
-    /// Returns what was forgotten without a trace: up to a time, and for these `regions`. That includes what was
-    /// forgotten early only if they have the bit [`EARLY`].
-    pub(crate) fn untraced(&self, limit: Time, regions: u64) -> Self {
-        let counts = |origin: Origin| regions & EARLY != 0 || origin == all_of(origin.region());
-        let latest = self.latest.with(|origin, time| counts(origin).then_some(time.min(limit)));
-        Self { latest, lost: self.lost.min(limit), regions, ..*self }
+    /// Returns what was forgotten without a trace.
+    pub(crate) fn untraced(&self, Untraced { stamp, early, .. }: Untraced) -> Self {
+        let limit = |origin: Origin| if origin == all_of(origin.region()) { stamp.time } else { stamp.time.min(early) };
+        let latest = self.latest.with(|origin, time| Some(time.min(limit(origin))));
+        Self { latest, lost: self.lost.min(stamp.time), ..*self }
     }
 
     /// As [`doubt`](Self::doubt), for keys whose values do not reach all regions.

@@ -3,10 +3,9 @@
 //! Invariant: whatever a slot has forgotten lies at or under its floor. It also lies at or under the untraced part of
 //! that floor, or else has a trace.
 
-use clock::{RegionId, Stamp, Time};
+use clock::{Stamp, Time};
 
 use super::{doubt::Forgotten, seen::Seen};
-use crate::records::{EARLY, bit};
 
 /// See the module documentation. Every write reads the first field.
 #[derive(Clone, Copy, Debug)]
@@ -14,8 +13,6 @@ use crate::records::{EARLY, bit};
 pub(crate) struct Floor {
     /// The greatest stamp that was ever forgotten.
     stamp: Stamp,
-    /// The regions for whose records it counts, with one bit for each id.
-    regions: u64,
     /// The part that is due to keys whose values do not reach all regions, and what of that was early.
     withheld: [Time; 2],
     /// The part that is due to values which other nodes may still have. An absent key may lack what was written up to
@@ -29,17 +26,22 @@ pub(crate) struct Floor {
 pub(crate) struct Untraced {
     /// Any key or member may have been forgotten up to this stamp.
     pub(crate) stamp: Stamp,
-    /// The regions against whose writes that counts, with one bit for each id, and perhaps [`EARLY`].
-    pub(crate) regions: u64,
+    /// Up to this time, that may have ended writes which the slot has not [had](super::known).
+    pub(crate) early: Time,
     /// Any key that was written up to this time may have been dropped.
     pub(crate) lost: Time,
 }
 
 impl Untraced {
-    /// Returns the part of a `floor` that counts for a key without a trace, and a write by one of the regions `of`.
+    /// Returns the part of a `floor` that counts for a key without a trace, and a write that the slot `has_had` or not.
     #[inline]
-    pub(crate) fn part_of(&self, floor: Stamp, of: u64) -> Stamp {
-        if self.regions & of == 0 { Stamp::ZERO } else { self.stamp.min(floor) }
+    pub(crate) fn part_of(&self, floor: Stamp, has_had: bool) -> Stamp {
+        let part = self.stamp.min(floor);
+        match self.early {
+            _ if has_had => part,
+            Time::ZERO => Stamp::ZERO,
+            early => Stamp { time: part.time.min(early), ..part },
+        }
     }
 }
 
@@ -47,19 +49,14 @@ impl Floor {
     /// The floor of a slot that has forgotten nothing.
     pub(crate) const NONE: Self = Self {
         stamp: Stamp::ZERO,
-        regions: 0,
         withheld: [Time::ZERO; 2],
         lost: Time::ZERO,
-        untraced: Untraced { stamp: Stamp::ZERO, regions: 0, lost: Time::ZERO },
+        untraced: Untraced { stamp: Stamp::ZERO, early: Time::ZERO, lost: Time::ZERO },
     };
 
     #[inline(always)]
     pub(crate) const fn stamp(&self) -> Stamp {
         self.stamp
-    }
-
-    pub(crate) const fn regions(&self) -> u64 {
-        self.regions
     }
 
     pub(crate) const fn withheld(&self) -> Time {
@@ -74,16 +71,10 @@ impl Floor {
         self.untraced
     }
 
-    /// Returns whether something that was forgotten may have replaced records of a region.
-    #[inline]
-    pub(crate) const fn counts_for(&self, region: RegionId) -> bool {
-        self.regions & bit(region) != 0
-    }
-
     /// Returns what other nodes are told, with the `latest` forgotten record of each origin.
-    pub(crate) fn forgotten(&self, latest: Seen) -> Forgotten {
+    pub(crate) fn forgotten(&self, latest: Seen, regions: u64) -> Forgotten {
         let [withheld, withheld_early] = self.withheld;
-        Forgotten { latest, withheld, withheld_early, regions: self.regions, lost: self.lost }
+        Forgotten { latest, withheld, withheld_early, regions, lost: self.lost }
     }
 
     /// The caller adds traces of what was forgotten, or [notes that there are none](Self::note_untraced).
@@ -96,21 +87,9 @@ impl Floor {
         self.untraced.stamp = self.untraced.stamp.max(stamp);
     }
 
-    /// Notes that some of what has left no trace was forgotten early.
-    pub(crate) const fn note_untraced_early(&mut self) {
-        self.untraced.regions |= EARLY;
-    }
-
-    /// Takes over what another node has forgotten without a trace.
-    pub(crate) fn inherit_untraced(&mut self, stamp: Stamp, regions: u64) {
-        self.note_untraced(stamp);
-        self.untraced.regions |= regions;
-    }
-
-    /// Makes the floor count for the records of these regions. Unless it `is_traced`, that holds for all their keys.
-    pub(crate) const fn count_for(&mut self, regions: u64, is_traced: bool) {
-        self.regions |= regions;
-        self.untraced.regions |= if is_traced { 0 } else { regions & !EARLY };
+    /// Notes that something was forgotten early up to a time, and has left no trace.
+    pub(crate) fn note_untraced_early(&mut self, time: Time) {
+        self.untraced.early = self.untraced.early.max(time);
     }
 
     /// Notes that other nodes may have values, written up to this time, of which nothing is left here.
@@ -137,8 +116,9 @@ impl Floor {
         (self.withheld, self.lost) = (self.withheld.map(|time| time.min(stamp.time)), self.lost.min(stamp.time));
     }
 
-    /// Lowers the stamp of the untraced part to `limit` at most.
+    /// Lowers the untraced part to `limit` at most.
     pub(crate) fn lower_untraced(&mut self, limit: Stamp) {
         self.untraced.stamp = self.untraced.stamp.min(limit);
+        self.untraced.early = self.untraced.early.min(limit.time);
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod doubt;
 mod floor;
 mod frontier;
 pub(super) mod incarnations;
+mod known;
 mod relayed;
 mod seen;
 mod succession;
@@ -21,5 +22,6 @@ pub use self::{
 pub(super) use self::{
     doubt::all_of,
     floor::{Floor, Untraced},
+    known::Known,
     traces::{Told, Trace, Traces},
 };

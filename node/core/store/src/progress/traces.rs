@@ -5,7 +5,8 @@
 //! they lose their low bits. That makes them smaller, and lets more names match by chance.
 //!
 //! ```text
-//! traces = lost bits, untraced stamp (10 bytes), lost time, latest time, regions, writers,
+//! traces = lost bits, untraced stamp (10 bytes), early time, lost time, latest time, writers,
+//!          number of known regions, and for each twice its id (plus 1 if it is absent) and its time,
 //!          and for each hash its difference from the previous one
 //! ```
 //! All numbers are varints. A trace has the high 48 bits of an xxh3 hash. The hash of a key is the seed for the names of
@@ -16,7 +17,8 @@ use clock::{RegionId, Stamp, Time};
 use integer_encoding::VarInt;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::floor::Untraced;
+use super::{floor::Untraced, known::Known};
+use crate::records::regions_in;
 
 /// The bits of a hash before it has lost any, and how many it loses at a time.
 const BITS: u8 = 48;
@@ -80,6 +82,8 @@ struct Page {
 pub(crate) struct Told {
     pub(crate) traces: Traces,
     pub(crate) untraced: Untraced,
+    /// What it had of each region when its scan began.
+    pub(crate) known: Known,
 }
 
 impl Traces {
@@ -91,9 +95,12 @@ impl Traces {
 
     /// Returns whether a write to a key by one of these regions, or by an unknown one, has a trace.
     pub(crate) fn has_key(&self, key: Trace, regions: u64) -> bool {
-        let writers = self.writers & regions & !UNKNOWN;
-        let ids = (1..=writers.checked_ilog2().unwrap_or(0) as u8).filter(|id| writers >> id & 1 == 1);
-        self.writers & UNKNOWN != 0 && self.has(key) || ids.flat_map(RegionId::new).any(|id| self.has(key.by(id)))
+        self.writers & UNKNOWN != 0 && self.has(key)
+            || regions_in(self.writers & regions).any(|region| self.has(key.by(region)))
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.pages.is_empty()
     }
 
     /// Returns whether a member of any key may have a trace.
@@ -143,12 +150,16 @@ impl Traces {
     }
 
     /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
-    pub(crate) fn write(&self, Untraced { stamp, regions, lost }: Untraced) -> Vec<u8> {
+    pub(crate) fn write(&self, Untraced { stamp, early, lost }: Untraced, known: &Known) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes);
         out.push(self.lost_bits);
         out.extend(stamp.to_bytes());
-        [lost.ntp64(), self.latest.ntp64(), regions, self.writers]
+        let regions = known.iter().flat_map(|(region, time, is_absent)| {
+            [u64::from(region.number()) << 1 | u64::from(is_absent), time.ntp64()]
+        });
+        [early.ntp64(), lost.ntp64(), self.latest.ntp64(), self.writers, known.iter().len() as u64]
             .into_iter()
+            .chain(regions)
             .for_each(|number| put_number(&mut out, number));
         self.hashes_with(self.lost_bits).fold(0, |previous, hash| (put_number(&mut out, hash - previous), hash).1);
         out
@@ -187,9 +198,13 @@ impl Told {
         let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;
         let (untraced, mut bytes) = bytes.split_first_chunk()?;
         let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
-        let (stamp, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?);
-        let regions = take_number(&mut bytes)?;
+        let (stamp, early, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?, time()?);
         let mut traces = Traces { lost_bits, latest, writers: take_number(&mut bytes)?, ..Traces::default() };
+        let mut known = Known::default();
+        for _ in 0..take_number(&mut bytes)? {
+            let number = u8::try_from(take_number(&mut bytes)?).ok()?;
+            known.note(RegionId::new(number >> 1).ok()?, Time::from_ntp64(take_number(&mut bytes)?), number & 1 == 1);
+        }
         let (mut hash, mut is_valid) = (0_u64, true);
         traces.fill(std::iter::from_fn(|| {
             bytes.first()?;
@@ -198,13 +213,7 @@ impl Told {
             hash = next.filter(|_| is_valid)?;
             Some(hash)
         }));
-        is_valid.then_some(Self { traces, untraced: Untraced { stamp, regions, lost } })
-    }
-
-    /// Returns the part of a floor of that node which counts for a write to a key by one of the regions `of`. Only
-    /// traces of these `writers` count.
-    pub(crate) fn floor_of(&self, key: Trace, [of, writers]: [u64; 2], floor: Stamp) -> Stamp {
-        if self.traces.has_key(key, writers) { floor } else { self.untraced.part_of(floor, of) }
+        is_valid.then_some(Self { traces, untraced: Untraced { stamp, early, lost }, known })
     }
 }
 
@@ -284,7 +293,7 @@ mod tests {
         prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, proptest},
     };
 
-    use super::{Told, Trace, Traces, are_traces};
+    use super::{Known, Told, Trace, Traces, are_traces};
     use crate::progress::Floor;
 
     fn of(hashes: &[u64]) -> Traces {
@@ -300,7 +309,7 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(Floor::NONE.untraced())).unwrap();
+            let told = Told::read(&other.write(Floor::NONE.untraced(), &Known::default())).unwrap();
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
             let has = |&hash| traces.has(Trace { hash, writer: 0 });
@@ -320,7 +329,7 @@ mod tests {
         traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write(Floor::NONE.untraced())).unwrap().traces;
+        let told = Told::read(&traces.write(Floor::NONE.untraced(), &Known::default())).unwrap().traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
     }

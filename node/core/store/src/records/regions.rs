@@ -7,5 +7,8 @@ pub(crate) const fn bit(region: RegionId) -> u64 {
     1 << region.number()
 }
 
-/// In the regions for which an untraced floor counts: a record was forgotten early without a trace. No region has this bit.
-pub(crate) const EARLY: u64 = 1;
+/// Returns the regions of a set that has one bit for each id.
+pub(crate) fn regions_in(regions: u64) -> impl Iterator<Item = RegionId> {
+    let ids = 1..=regions.checked_ilog2().unwrap_or(0) as u8;
+    ids.filter(move |id| regions >> id & 1 == 1).flat_map(RegionId::new)
+}

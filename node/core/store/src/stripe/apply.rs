@@ -100,7 +100,7 @@ impl Stripe {
                 }
             }
             Outcome::Refused => {
-                let is_news = record.stamp.origin != self.hlc.origin() && self.is_news(at.slot, record.stamp);
+                let is_news = !self.has_seen(at.slot, record.stamp);
                 let is_value = match record.state {
                     State::Value { expiry, .. } => !expiry.is_some_and(|expiry| expiry.has_passed(now.unix_ms())),
                     State::Tombstone | State::Evicted => false,
@@ -170,11 +170,11 @@ impl Stripe {
         stamp.time <= seen && seen > self.seen.at(slot, self.rest())
     }
 
-    /// Returns whether an entry is older than a write that has arrived and was forgotten. The entry is a stranger's
+    /// Returns whether an entry is older than a write that has arrived and was forgotten. The entry is a newcomer's
     /// then, and the write must not come back through it.
     pub(super) fn has_outlived(&self, slot: Slot, held: Handle, write: Stamp) -> bool {
         let held = Entry::at(&self.heap, held).stamp();
-        write <= self.floor_for(slot, write)
+        write <= self.floor(slot)
             && held < write
             && held.origin.region() != write.origin.region()
             && self.has_origin_watermark(slot, write)
@@ -216,7 +216,7 @@ impl Stripe {
     /// before all regions had seen what was forgotten. So the consumer gets the slot whole, and drops that older
     /// version. A record that was seen before only matters if something was dropped early since the last refusal.
     fn note_refused(&mut self, slot: Slot, key: &[u8], stamp: Stamp) {
-        let is_news = self.is_news(slot, stamp) && stamp.origin != self.hlc.origin();
+        let is_news = !self.has_seen(slot, stamp);
         if is_news {
             self.note_forgotten(slot, stamp, self.prefixes.rule(key).is_withheld(), true);
             self.note_lost(slot, stamp.time, true);
@@ -241,10 +241,11 @@ impl Stripe {
         self.clear_flushes(slot);
         self.clear_lacks(slot);
         self.resends.clear(slot);
-        self.drop_traces(slot, 0);
+        self.drop_traces(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Floor::NONE, Time::ZERO, Time::ZERO);
         self.graveyard.forgotten.clear(slot);
+        self.graveyard.absent.clear(slot);
         self.fills.tokens.void_slot(slot);
         self.seen.clear(slot);
         self.heard.clear(slot);

@@ -252,9 +252,9 @@ impl Stripe {
     }
 
     fn first_head(&self, slot: Slot, key: &[u8], held: Option<Entry<'_>>) -> Head {
-        let (whole, mut head) = (&self.table(slot).floor, Head::EMPTY);
-        let floor = self.floor_of(slot, key, whole.stamp());
-        let lost = if floor < whole.stamp() { whole.untraced().lost.min(floor.time) } else { whole.lost() };
+        let (untraced, mut head) = (self.untraced_for(slot, key, u64::MAX), Head::EMPTY);
+        let floor = untraced.part_of(self.floor(slot), true);
+        let lost = if floor < self.floor(slot) { untraced.lost.min(floor.time) } else { untraced.lost };
         match held.map(Entry::version) {
             None => (head.gone, head.lost) = (floor, lost),
             // The marker may stand for a collection.
@@ -351,7 +351,7 @@ impl Stripe {
 
     /// Returns whether a write, or what has replaced it, is known to have arrived.
     pub(crate) fn has_seen(&self, slot: Slot, stamp: Stamp) -> bool {
-        stamp.origin == self.hlc.origin() || !self.is_news(slot, stamp)
+        stamp.origin == self.hlc.origin() || !self.is_news(slot, stamp) || self.was_under_base(slot, stamp)
     }
 
     fn write_collection(

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use clock::{Incarnation, Origin, Time};
 
 use super::Stripe;
-use crate::progress::Seen;
+use crate::{
+    progress::{Seen, all_of},
+    records::bit,
+};
 
 impl Stripe {
     /// Returns the origin that stands for all unlisted origins. No record uses it.
@@ -20,7 +23,7 @@ impl Stripe {
 
     /// Returns what another node has seen, without what only its base claims while this one
     /// [welcomes](Self::is_welcoming) a region.
-    pub(super) fn believe(&self, seen: Seen) -> Seen {
+    pub(crate) fn believe(&self, seen: Seen) -> Seen {
         if self.is_welcoming() {
             seen.with(|_, time| (time > seen.base()).then_some(time)).without_base()
         } else {
@@ -64,6 +67,9 @@ impl Stripe {
     fn fold(&mut self, origin: Origin) {
         if let Some(times) = self.heard.unlist(origin) {
             self.heard.join_column(self.rest(), &times);
+            if self.members() & bit(origin.region()) == 0 {
+                self.graveyard.absent.join_column(all_of(origin.region()), &times);
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use node_protocol::slot::Slot;
 
 use super::{Source, Stripe};
 use crate::{
-    collection::{Content, Head, Verdict, Witness, last_at},
+    collection::{Content, Head, Stamps, Verdict, Witness, last_at},
     progress::{Seen, Told, Trace, all_of},
     records::{Address, Sabotage, bit},
 };
@@ -57,14 +57,31 @@ pub(super) struct Knowledge<'a> {
     key: &'a [u8],
     sender: Sender<'a>,
     content: &'a Content<'a>,
+    /// Whether the key may have come here from a third region.
+    has_foreign: bool,
+    /// The floor of the key here, and its latest writes.
+    gone: Stamp,
+    held: Stamps,
     /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
     is_absent: bool,
 }
 
 impl<'a> Knowledge<'a> {
-    pub(super) const fn new(stripe: &'a Stripe, arrival: &Arrival<'a>, is_absent: bool) -> Self {
+    pub(super) fn new(stripe: &'a Stripe, arrival: &Arrival<'a>, held: &Head, is_absent: bool) -> Self {
+        let has_third = stripe.settings.peers() & !arrival.sender.region.map_or(0, bit) != 0;
+        let has_foreign = has_third && held.latest.iter().any(|it| it.origin.region() != stripe.hlc.origin().region());
         let &Arrival { at, key, content, sender, .. } = arrival;
-        Self { stripe, slot: at.slot, key, sender, content, is_absent }
+        Self {
+            stripe,
+            slot: at.slot,
+            key,
+            sender,
+            content,
+            has_foreign,
+            gone: held.gone,
+            held: held.latest.clone(),
+            is_absent,
+        }
     }
 
     fn is_real(origin: Origin) -> bool {
@@ -74,7 +91,7 @@ impl<'a> Knowledge<'a> {
     /// Returns whether a write has come back from a failed primary, and has not reached the source. The watermark of
     /// the successor has passed it before it was returned.
     fn is_returned(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
-        let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && to < time);
+        let ends_before = |seen: &Seen| seen.iter().any(|(of, to)| of == origin && Time::ZERO < to && to < time);
         let lacks = |seen: &Seen| ends_before(seen) && Self::is_covered_by_successor(seen, stamp);
         self.sender.source == Source::Region
             && self.sender.seen.is_some_and(lacks)
@@ -92,27 +109,48 @@ impl<'a> Knowledge<'a> {
     }
 
     /// Returns the regions that the source has `seen` further than the receiver up to a time, with one bit for each id.
-    fn regions_ahead(&self, seen: &Seen, until: Time) -> u64 {
+    fn regions_ahead(&self, seen: &Seen, until: Time, is_early: bool) -> u64 {
         let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
         let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
-        // An origin sends the records of its predecessors before its own watermark, so regions count as a whole.
         let is_ahead = |&(origin, time): &(Origin, Time)| {
-            let reached = here.iter().filter(|(of, _)| of.region() == origin.region()).map(|(_, time)| time);
-            let reached = reached.fold(here.at(origin), Time::max);
-            // Nothing of a region that has just joined is forgotten before it has arrived here, except by itself.
-            let is_sender = Some(origin.region()) == self.sender.region;
-            let may_be_forgotten =
-                if is_sender { !self.content.only_inherits } else { reached > Time::ZERO || !has_met };
-            origin.region() != own && reached < time.min(until) && may_be_forgotten
+            let reached = self.stripe.known_of(self.slot, origin.region());
+            let counts = if self.stripe.members() & bit(origin.region()) == 0 {
+                // The source has passed on the last writes of a removed region before its own watermark.
+                is_early && time > seen.base()
+            } else {
+                // Nothing of a newcomer is forgotten before it has arrived here, unless this node has started empty.
+                let is_early = is_early && Some(origin.region()) == self.sender.region;
+                let is_copied = !has_met && (self.has_foreign || self.is_absent);
+                !self.stripe.is_newcomer(self.slot, origin.region()) || is_early || is_copied
+            };
+            counts && reached < time.min(until)
         };
         seen.iter().filter(is_ahead).fold(0, |regions, (origin, _)| regions | bit(origin.region()))
     }
 
-    /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key.
-    fn floor_at_source(&self, told: &Told, of: u64, gone: Stamp) -> Stamp {
-        let writers =
-            self.sender.seen.filter(|_| !self.is_copy()).map_or(u64::MAX, |seen| self.regions_ahead(seen, gone.time));
-        told.floor_of(Trace::of_key(self.key), [of, writers], gone)
+    /// Returns the part of the source's floor `gone` up to which it may have forgotten the end of the whole key, and
+    /// which has not arrived here. The source `has_had` the writes in question or not.
+    fn doubt_of_key(&self, told: &Told, has_had: bool, gone: Stamp) -> Stamp {
+        let seen = self.sender.seen.filter(|_| !self.is_copy());
+        let ahead =
+            |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
+        if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(last_at(told.traces.latest)), true)) {
+            return gone;
+        }
+        let floor = told.untraced.part_of(gone, has_had);
+        let is_early = told.untraced.early > Time::ZERO;
+        if self.doubts(floor) && ahead(floor, is_early) != 0 && (is_early || !self.is_level(floor)) {
+            floor
+        } else {
+            Stamp::ZERO
+        }
+    }
+
+    /// Returns whether this node has itself forgotten up to a stamp behind the frontier, and so has had all removals.
+    fn is_level(&self, gone: Stamp) -> bool {
+        let untraced = self.stripe.table(self.slot).floor.untraced();
+        let of_key = if self.stripe.has_forgotten_early(self.slot) { Stamp::ZERO } else { self.gone };
+        !self.is_copy() && (gone <= of_key || untraced.early == Time::ZERO && gone <= untraced.stamp)
     }
 
     fn are_siblings(other: Origin, origin: Origin) -> bool {
@@ -158,9 +196,12 @@ impl Witness for Knowledge<'_> {
     }
 
     fn source_has_seen(&self, stamp @ Stamp { time, origin }: Stamp) -> bool {
+        if self.sender.source == Source::Replica && origin == self.stripe.hlc.origin() {
+            // A former primary's watermark says nothing about the writes of its successor.
+            return self.sender.seen.is_some_and(|seen| time <= seen.at(origin));
+        }
         let is_seen = |seen: &Seen| time <= seen.at(origin).max(seen.at(all_of(origin.region())));
-        let has_arrived = time <= self.content.arrived
-            && self.stripe.settings.peers() & !self.content.regions & bit(origin.region()) == 0;
+        let has_arrived = time <= self.content.arrived && self.content.regions & bit(origin.region()) != 0;
         (has_arrived || self.sender.seen.is_some_and(is_seen)) && !self.is_returned(stamp)
     }
 
@@ -170,42 +211,41 @@ impl Witness for Knowledge<'_> {
             // A former primary's watermark says nothing about the deletes of its successor.
             return false;
         }
-        let reached = |origin| {
-            let of_others = stripe.seen.at(slot, origin).max(stripe.heard.at(slot, origin));
+        let is_forgotten_early = stripe.untraced_for(slot, self.key, u64::MAX).early > Time::ZERO;
+        let reached = |origin: Origin| {
+            let of_key = self.held.iter().find(|write| write.origin == origin).map_or(Time::ZERO, |write| write.time);
+            let is_member = stripe.members() & bit(origin.region()) != 0;
+            // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
+            let heard = if is_member && !is_forgotten_early { of_key } else { stripe.heard.at(slot, origin) };
+            let of_others = stripe.seen.at(slot, origin).max(heard);
             Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
         };
         let origins = stripe.seen.origins().chain(stripe.heard.origins()).chain([own]);
-        // The slot has forgotten nothing of a region that has joined since.
-        let is_stranger = |origin| {
-            until == stripe.floor(slot).time && stripe.floor_for(slot, Stamp { time: until, origin }) == Stamp::ZERO
-        };
         let is_known = |stamp: Stamp| {
             after > Time::ZERO && stamp.time <= after
                 || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
         };
-        let has_no_doubt = |seen: &Seen| stripe.forgotten(slot).doubt(seen) == Time::ZERO;
+        let has_no_doubt = |seen: &Seen| stripe.doubt_at(seen, slot, self.key) == Time::ZERO;
         until <= self.content.arrived
             || self.is_absent && until <= stripe.floor(slot).time && self.sender.seen.is_some_and(has_no_doubt)
-            || origins.filter(|origin| Self::is_real(*origin) && !is_stranger(*origin)).all(|it| is_known(reached(it)))
+            || origins.filter(|origin| Self::is_real(*origin)).all(|it| is_known(reached(it)))
     }
 
     fn is_behind(&self, until: Time) -> bool {
         match self.sender.seen {
-            Some(seen) => self.regions_ahead(seen, until) != 0,
+            Some(seen) => self.regions_ahead(seen, until, !self.content.ends_only_seen) != 0,
             None => self.is_copy() && self.stripe.arrived(self.slot) < until,
         }
     }
 
     fn doubts(&self, gone: Stamp) -> bool {
         let own = self.stripe.hlc.origin().region();
-        // What a stranger has forgotten says nothing about the writes of this region.
         let knows_region = |seen: &Seen| {
             seen.base() > Time::ZERO || seen.iter().any(|(origin, time)| origin.region() == own && time > Time::ZERO)
         };
-        // It has seen this region by now, but may have forgotten a stamp from the future before that.
-        let was_stranger = !self.content.is_concerned && self.sender.region == Some(gone.origin.region());
-        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(gone.time) && knows_region(seen) && !was_stranger)
+        let is_concerned = |seen: &Seen| knows_region(seen) || !self.content.ends_only_seen;
+        self.sender.seen.map_or(self.is_copy(), |seen| self.is_behind(gone.time) && is_concerned(seen))
     }
 
     fn are_concurrent(&self, held: Stamp, sent: Stamp) -> bool {
@@ -217,17 +257,22 @@ impl Witness for Knowledge<'_> {
         let is_repeated = sender.source == Source::Region
             && sender.seen.is_none()
             && sent.latest.iter().chain([sent.top]).all(|stamp| stripe.has_origin_watermark(slot, stamp));
-        if is_repeated { stripe.floor_for(slot, sent.top) } else { Stamp::ZERO }
+        if is_repeated { stripe.floor(slot) } else { Stamp::ZERO }
     }
 
     fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
         let Self { stripe, slot, key, .. } = *self;
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
-        if !stripe.floor_counts_for(slot, stamp.origin.region()) || is_vouched(floor) {
+        if is_vouched(floor) {
             return Verdict::Accepted;
         }
-        let settled = last_at(stripe.settings.frontier()).min(floor);
-        let of_key = stripe.floor_of(slot, key, floor).max(settled);
+        let (has_had, region) = (stripe.has_had(slot, stamp), bit(stamp.origin.region()));
+        if has_had && stamp.time > stripe.seen.least_of_regions(slot, region) {
+            // It has come without a watermark, before its region was removed.
+            return Verdict::Removed;
+        }
+        let settled = if has_had { last_at(stripe.settings.frontier()).min(floor) } else { Stamp::ZERO };
+        let of_key = stripe.floor_of(slot, key, has_had, floor).max(settled);
         if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
             if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }
         } else if stripe.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
@@ -238,18 +283,23 @@ impl Witness for Knowledge<'_> {
     }
 
     fn doubted_until(&self, gone: Stamp) -> Stamp {
+        if self.content.ends_only_seen && self.is_level(gone) || !self.doubts(gone) {
+            return Stamp::ZERO;
+        }
         let told = self.sender.told.filter(|told| !told.traces.may_have_members());
-        let floor = told.map_or(gone, |told| self.floor_at_source(told, u64::MAX, gone));
-        if self.doubts(gone) && self.doubts(floor) { floor } else { Stamp::ZERO }
+        told.map_or(gone, |told| self.doubt_of_key(told, true, gone))
     }
 
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
         if !self.doubts(gone) {
             return Verdict::Accepted;
         }
-        let Some(told) = self.sender.told else { return Verdict::Unknown };
-        let of_key = self.floor_at_source(told, bit(stamp.origin.region()), gone);
-        if stamp <= of_key && self.doubts(of_key) {
+        let of_region = |seen: &Seen| seen.at(all_of(stamp.origin.region())).max(seen.at(stamp.origin));
+        let has_had = self.sender.seen.is_none_or(|seen| stamp.time <= of_region(seen));
+        let Some(told) = self.sender.told else {
+            return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
+        };
+        if stamp <= self.doubt_of_key(told, has_had, gone) {
             Verdict::Unknown
         } else if told.traces.has(Trace::of_key(self.key).of_member(name)) {
             Verdict::Removed

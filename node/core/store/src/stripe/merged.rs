@@ -92,9 +92,9 @@ impl Stripe {
         merged: &mut Merged,
     ) {
         let &Arrival { at, sender, now, .. } = arrival;
-        // A stranger's member has lost against a removal that some regions have forgotten by now.
+        // A newcomer's member has lost against a removal that some regions have forgotten by now.
         let is_old = |(held, sent): (Stamp, Stamp)| {
-            held.time <= self.settings.frontier() || !self.has_seen_region(at.slot, sent.origin.region())
+            held.time <= self.settings.frontier() || self.is_newcomer(at.slot, sent.origin.region())
         };
         let has_ended_old = merged.has_ended_again || merged.ended.is_some_and(is_old);
         if sender.source == Source::Region && (has_ended_old || merged.is_missed) {

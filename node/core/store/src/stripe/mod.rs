@@ -27,6 +27,7 @@ pub(super) mod flush;
 mod forget;
 mod incarnations;
 mod knowledge;
+mod known;
 pub(super) mod lacks;
 mod large;
 mod lookup;

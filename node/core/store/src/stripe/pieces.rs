@@ -13,8 +13,8 @@ use crate::{
     collection::{Collection, Content, Head, Shape, Staged, Stored, Witness},
     limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
-    progress::{Seen, Trace},
-    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State, bit},
+    progress::{Known, Seen, Trace},
+    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State},
 };
 
 impl Stripe {
@@ -82,7 +82,7 @@ impl Stripe {
         let mut open = self.open_for_piece(&arrival, found);
         let collection = &mut *open.collection;
         let before = Before::of(&collection.head, found.is_some(), was_value);
-        let knowledge = Knowledge::new(self, &arrival, found.is_none());
+        let knowledge = Knowledge::new(self, &arrival, &collection.head, found.is_none());
         let mut merged = match staged {
             Some(staged) => collection.merge_staged(content, staged, &knowledge),
             None => collection.merge(content, &knowledge),
@@ -116,9 +116,10 @@ impl Stripe {
         }
         let Collection { head, members } = &mut *open.collection;
         if found.is_none() {
-            let regions = [bit(written.origin.region()), u64::MAX];
-            if self.floor_by(at.slot, key, regions, self.floor_for(at.slot, written)) == Stamp::ZERO {
-                // What was forgotten here says nothing about the keys of a stranger.
+            let has_had_any = self.known_of(at.slot, written.origin.region()) > Time::ZERO
+                && self.has_had(at.slot, content.head.named);
+            if self.floor_of(at.slot, key, has_had_any, self.floor(at.slot)) == Stamp::ZERO {
+                // Nothing that was forgotten here can have been of this key.
                 (head.gone, head.lost) = (Stamp::ZERO, Time::ZERO);
             }
             if content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
@@ -132,22 +133,12 @@ impl Stripe {
 
     /// Notes in the slot that a piece has raised the floor of its key. If this node `is_behind`, the source has
     /// forgotten removals that have not come here, and has not said of which members.
-    fn note_raised_floor(
-        &mut self,
-        &Arrival { at, key, content, sender, .. }: &Arrival<'_>,
-        gone: Stamp,
-        is_behind: bool,
-    ) {
+    fn note_raised_floor(&mut self, &Arrival { at, key, sender, .. }: &Arrival<'_>, gone: Stamp, is_behind: bool) {
         if is_behind && sender.is_scanning {
             // A scan would have brought their traces.
             self.floor_mut(at.slot).note_untraced(gone);
         } else if is_behind && sender.source != Source::Original {
             self.add_traces(at.slot, &[Trace::of_key(key)], gone);
-        }
-        // Finality: a third region adds a member, the source removes it and forgets that, and the member arrives here.
-        // So the floor has to count for that region. Until all regions were heard, one of them may be a stranger.
-        if content.is_concerned && (Time::ZERO.next()..gone.time).contains(&self.arrived(at.slot)) {
-            self.note_purged(at.slot, false);
         }
     }
 
@@ -248,6 +239,34 @@ impl Stripe {
             self.note_regained(at, now);
         }
         Ok(Outcome::Applied)
+    }
+
+    /// Deals with a collection that the source of a whole slot did not send, and of which it has `known` only the writes
+    /// up to a time. These may be deleted, or else `is_lost`. The later ones stay.
+    pub(super) fn doubt_part(
+        &mut self,
+        at: Address,
+        key: &[u8],
+        end: WholeEnd<'_>,
+        (known, until): (&Known, Time),
+        is_lost: bool,
+    ) {
+        let held = self.find(at, key).and_then(|handle| self.stored(Entry::at(&self.heap, handle)));
+        let Some((shape, head)) = held.map(|stored| (stored.shape(), stored.head().into_owned())) else { return };
+        // A third region may still hold what the source has only evicted.
+        if is_lost && self.settings.peers().count_ones() > 1 {
+            let fetches = self.fetches(key, end.now);
+            let stamp = (fetches && self.may_stamp(at.slot)).then(|| self.issue(at.slot, head.greatest(), Time::ZERO));
+            self.change_collection(at, key, |collection| collection.drop_older(until, end.floor, stamp));
+            stamp.into_iter().for_each(|stamp| self.log_change(at.slot, Item::key(at.slot, at.hash, stamp)));
+            self.counters.dropped_in_doubt += 1;
+            self.ask_for(at.slot, key, head.top, end.now);
+        } else {
+            let seen = Some(known.as_seen());
+            let sender = Sender { source: end.source, seen, told: end.told, ..Sender::of_string(known.as_seen()) };
+            // If the heap is full, the collection stays as it is.
+            _ = self.apply_content(at, key, &Content::of_ended(shape, head.top, end.floor), None, sender, end.now);
+        }
     }
 
     /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.

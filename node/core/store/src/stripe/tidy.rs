@@ -64,12 +64,12 @@ impl Stripe {
         if greatest > Stamp::ZERO {
             let is_early = !is_due && !self.is_behind_frontier(at.slot, greatest.time);
             self.counters.forgotten_early += u64::from(is_early);
-            self.note_purged(at.slot, is_early);
             if is_early {
                 self.add_traces(at.slot, &traces, greatest);
                 self.publish();
             } else {
                 self.floor_mut(at.slot).note_untraced(greatest);
+                self.note_absent(at.slot);
             }
         }
         is_more_due

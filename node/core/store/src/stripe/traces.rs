@@ -9,7 +9,7 @@ use super::Stripe;
 use crate::{
     collection::last_at,
     memory::Entry,
-    progress::{Told, Trace, Traces},
+    progress::{Told, Trace, Traces, Untraced},
     records::Sabotage,
 };
 
@@ -32,18 +32,23 @@ impl Stripe {
         self.traces.slots.get(&slot)
     }
 
-    /// Returns the part of a `floor` of a slot, or of one of its collections, that counts for all of a key.
+    /// Returns the part of a `floor` of a slot, or of one of its collections, that counts for a write to a key which the
+    /// slot `has_had` or not.
     #[inline]
-    pub(crate) fn floor_of(&self, slot: Slot, key: &[u8], floor: Stamp) -> Stamp {
-        self.floor_by(slot, key, [u64::MAX; 2], floor)
+    pub(crate) fn floor_of(&self, slot: Slot, key: &[u8], has_had: bool, floor: Stamp) -> Stamp {
+        self.untraced_for(slot, key, u64::MAX).part_of(floor, has_had)
     }
 
-    /// As [`floor_of`](Self::floor_of), for a write by one of the regions `of`. Only traces of these `writers` count.
+    /// Returns the part of a slot's floor that counts for a key. If it has a trace of these `writers`, that is all.
     #[inline]
-    pub(crate) fn floor_by(&self, slot: Slot, key: &[u8], [of, writers]: [u64; 2], floor: Stamp) -> Stamp {
-        let untraced = self.table(slot).floor.untraced().part_of(floor, of);
-        let has_none = || self.traces(slot).is_some_and(|traces| !traces.has_key(Trace::of_key(key), writers));
-        if untraced < floor && has_none() { untraced } else { floor }
+    pub(super) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
+        let floor = &self.table(slot).floor;
+        let all = Untraced { stamp: last_at(Time::MAX), early: Time::MAX, lost: floor.lost() };
+        match self.traces(slot) {
+            None => Untraced { early: floor.untraced().early, ..all },
+            Some(traces) if traces.has_key(Trace::of_key(key), writers) => all,
+            Some(_) => floor.untraced(),
+        }
     }
 
     /// Returns the traces that an entry leaves: one for each of its latest writes.
@@ -59,7 +64,8 @@ impl Stripe {
     pub(super) fn add_traces(&mut self, slot: Slot, traces: &[Trace], stamp: Stamp) {
         if self.settings.is_sabotaged(Sabotage::DoubtsSlot) {
             self.note_lost(slot, self.table(slot).floor.lost(), false);
-            return self.floor_mut(slot).inherit_untraced(stamp, u64::MAX);
+            self.floor_mut(slot).note_untraced(stamp);
+            return self.floor_mut(slot).note_untraced_early(stamp.time);
         }
         let are_wrong = self.settings.is_sabotaged(Sabotage::WrongTraces);
         let traces = traces.iter().map(|trace| if are_wrong { trace.of_member(b"other") } else { *trace });
@@ -69,7 +75,11 @@ impl Stripe {
 
     /// Takes over the traces of another node. Returns whether any was new.
     pub(crate) fn inherit_traces(&mut self, slot: Slot, told: &Told) -> bool {
-        self.floor_mut(slot).inherit_untraced(told.untraced.stamp, told.untraced.regions);
+        self.floor_mut(slot).note_untraced(told.untraced.stamp);
+        self.floor_mut(slot).note_untraced_early(told.untraced.early);
+        if told.traces.is_empty() {
+            return false;
+        }
         let is_new = self.change_traces(slot, |held| held.join(&told.traces));
         self.shrink_traces();
         is_new
@@ -91,18 +101,23 @@ impl Stripe {
         }
         let slots = self.traces.slots.iter().map(|(slot, traces)| (*slot, traces.latest));
         let (passed, others): (Vec<_>, Vec<_>) = slots.partition(|(slot, time)| self.is_forgettable(*slot, *time));
-        passed.into_iter().for_each(|(slot, _)| self.drop_traces(slot, self.known_regions(slot)));
+        for (slot, latest) in passed {
+            self.drop_traces(slot);
+            for (origin, time) in self.graveyard.forgotten.of(slot).iter().filter(|(_, time)| *time > Time::ZERO) {
+                self.note_passed(slot, Stamp { time: time.min(latest), origin });
+            }
+            self.note_absent(slot);
+        }
         self.traces.due = others.into_iter().map(|(_, time)| time).min().unwrap_or(Time::MAX);
     }
 
-    /// Gives up the traces of a slot, so that its floor counts for all keys of these regions.
-    pub(super) fn drop_traces(&mut self, slot: Slot, regions: u64) {
-        if let Some(traces) = self.traces.slots.remove(&slot) {
-            self.floor_mut(slot).note_untraced(last_at(traces.latest));
-            self.floor_mut(slot).count_for(regions, false);
-            self.note_lost(slot, self.table(slot).floor.lost(), false);
-            self.count_traces(traces.bytes(), 0);
-        }
+    /// Gives up the traces of a slot, so that its floor counts for all keys. Returns the time of the latest.
+    pub(super) fn drop_traces(&mut self, slot: Slot) -> Time {
+        let Some(traces) = self.traces.slots.remove(&slot) else { return Time::ZERO };
+        self.floor_mut(slot).note_untraced(last_at(traces.latest));
+        self.note_lost(slot, self.table(slot).floor.lost(), false);
+        self.count_traces(traces.bytes(), 0);
+        traces.latest
     }
 
     /// Lowers the times of all that was forgotten to `limit` at most.
@@ -121,8 +136,8 @@ impl Stripe {
             let largest = self.traces.slots.iter().max_by_key(|(_, traces)| traces.bytes()).map(|(slot, _)| *slot);
             let Some(slot) = largest else { return };
             if !self.change_traces(slot, Traces::coarsen) {
-                self.drop_traces(slot, u64::MAX);
-                self.floor_mut(slot).note_untraced_early();
+                let latest = self.drop_traces(slot);
+                self.floor_mut(slot).note_untraced_early(latest);
             }
         }
     }

@@ -16,14 +16,14 @@ use std::{
     time::Duration,
 };
 
-use clock::{Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
     memory::{Entry, Handle, Item},
-    progress::{Forgotten, Matrix, Seen, Told, Trace, all_of},
-    records::{Address, Kind, Part, Reach, Sabotage, bit},
+    progress::{Forgotten, Known, Matrix, Seen, Told, Trace, all_of},
+    records::{Address, Kind, Part, Reach, Sabotage},
 };
 
 /// What the source of a feed is to this node.
@@ -85,8 +85,8 @@ struct Judge<'a> {
     untraced: Option<(&'a Told, [Doubts; 2])>,
     /// The regions of which the source has forgotten writes that have not come here, with one bit for each id.
     unseen: u64,
-    /// The regions whose entries can be in doubt, with one bit for each id.
-    regions: u64,
+    /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
+    known: &'a Known,
     /// Whether this node becomes a copy of the source.
     is_copy: bool,
     /// Whether keys that never leave their region can be in doubt.
@@ -99,6 +99,15 @@ impl Judge<'_> {
     /// Returns what counts for a key of which the source has no trace.
     fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
         self.untraced.filter(|(told, _)| !told.traces.has_key(Trace::of_key(key), self.unseen))
+    }
+
+    /// Returns the time up to which the source may have ended the writes of a region to a key.
+    fn limit(&self, key: &[u8], region: RegionId) -> Time {
+        match (self.untraced, self.without_trace(key)) {
+            _ if self.is_copy => Time::MAX,
+            (Some(_), None) => Time::MAX,
+            (_, untraced) => self.known.of(region).max(untraced.map_or(Time::ZERO, |(told, _)| told.untraced.early)),
+        }
     }
 }
 
@@ -118,16 +127,14 @@ impl Stripe {
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
         let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
-        let untraced = |told: &Told| {
-            [&has_for_own, &has]
-                .map(|has| doubts_at(&forgotten.untraced(told.untraced.stamp.time, told.untraced.regions), has))
-        };
+        let untraced = |told: &Told| [&has_for_own, &has].map(|has| doubts_at(&forgotten.untraced(told.untraced), has));
+        let guessed = Known::of_regions(if end.told.is_some() { 0 } else { forgotten.regions });
         let judge = Judge {
             others: doubts_at(&forgotten, &has),
             own: doubts_at(&forgotten, &has_for_own),
             untraced: end.told.map(|told| (told, untraced(told))),
             unseen: if source == Source::Original { u64::MAX } else { forgotten.unseen_regions(&has) },
-            regions: if source == Source::Original { u64::MAX } else { forgotten.regions },
+            known: end.told.map_or(&guessed, |told| &told.known),
             is_copy: source == Source::Original,
             has_local: source != Source::Region,
             lost: if is_told && source == Source::Region { forgotten.lost } else { Time::ZERO },
@@ -157,9 +164,8 @@ impl Stripe {
                 Some(told) => has_changed |= self.inherit_traces(slot, told) && source != Source::Original,
                 None => {
                     self.floor_mut(slot).note_untraced(floor);
-                    self.floor_mut(slot).count_for(forgotten.regions, false);
-                    if forgotten.is_early() {
-                        self.floor_mut(slot).note_untraced_early();
+                    if forgotten.is_early() || forgotten.regions == u64::MAX {
+                        self.floor_mut(slot).note_untraced_early(floor.time);
                     }
                 }
             }
@@ -181,6 +187,7 @@ impl Stripe {
     /// Takes over the traces of a source that has sent a slot, unless all that they stand for has come here. Call it
     /// before the slot has `seen` what the source has.
     pub(crate) fn finish_traces(&mut self, slot: Slot, told: &Told, source: Source, seen: &Seen) {
+        self.inherit_absent(slot, &told.known, source == Source::Original);
         let has_missed = |(origin, time): (_, Time)| {
             origin != self.hlc.origin() && self.seen.at(slot, origin) < time.min(told.traces.latest)
         };
@@ -193,29 +200,47 @@ impl Stripe {
     /// Returns the time up to which an entry is in doubt.
     fn doubt_of(&self, entry: Entry<'_>, judge: &Judge<'_>) -> Time {
         let region = entry.stamp().origin.region();
-        // Only a value can be wrong to keep. A stranger has forgotten nothing that replaces the others.
+        // Only a value can be wrong to keep.
         let is_own = region == self.hlc.origin().region() || entry.kind() != Kind::Value && !entry.is_collection();
         let untraced = judge.without_trace(entry.key());
         let [own, others] = untraced.map_or([judge.own, judge.others], |(_, doubts)| doubts);
-        let regions = untraced.filter(|_| !judge.is_copy).map_or(judge.regions, |(told, _)| told.untraced.regions);
         let doubts = if is_own { own } else { others };
         match self.prefixes.rule(entry.key()) {
-            _ if regions & bit(region) == 0 => Time::ZERO,
-            rule if rule.is_withheld() => doubts.withheld,
             rule if rule.reach == Reach::Nothing && !judge.has_local => Time::ZERO,
+            // The source never gets these, so it may have ended any of them once it knows their region.
+            rule if (rule.is_withheld() || entry.is_fill()) && judge.limit(entry.key(), region) == Time::ZERO => {
+                Time::ZERO
+            }
+            rule if rule.is_withheld() => doubts.withheld,
             _ if entry.is_fill() || entry.is_collection() => doubts.fills,
-            _ => doubts.records,
+            _ => doubts.records.min(judge.limit(entry.key(), region)),
         }
+    }
+
+    /// Returns up to which time the source has had the collection of an entry, if it lacks some writes in doubt.
+    fn known_part(&self, entry: Entry<'_>, doubt: Time, judge: &Judge<'_>) -> Option<Time> {
+        let limit = |write: &Stamp| judge.limit(entry.key(), write.origin.region());
+        let writes = self.writes_of(entry);
+        let is_partial = writes.iter().any(|write| limit(write) < write.time.min(doubt));
+        let has_none = writes.iter().all(|write| limit(write) == Time::ZERO);
+        let until = || writes.iter().map(|write| write.time.min(limit(write)).min(doubt)).max().unwrap_or_default();
+        (is_partial && (has_none || !self.prefixes.rule(entry.key()).is_withheld())).then(until)
     }
 
     /// Drops the records in doubt that the source did not send. If such a life has a part later than the source's
     /// floor, the part stays: this node has seen it, and may be the one that has to pass it on. Returns whether there
     /// were any.
     fn drop_unsent(&mut self, slot: Slot, kept: &Kept, judge: &Judge<'_>, end: WholeEnd<'_>) -> bool {
+        // Nothing of such a collection can be wrong to keep. Its trace would put it in doubt where it is whole.
+        let is_awaited = |entry: Entry<'_>| {
+            entry.kind() == Kind::Evicted && self.stored(entry).is_some_and(|it| !it.has_any_until(end.floor.time))
+        };
         let is_gone = |entry: Entry<'_>| {
             entry.stamp() <= end.floor
                 && entry.stamp().time <= self.doubt_of(entry, judge)
                 && !(entry.is_partial() || entry.is_fill() || kept.contains(entry.key()))
+                && self.known_part(entry, Time::MAX, judge).is_none()
+                && (judge.is_copy || !is_awaited(entry))
         };
         let (gone, mut with_parts) = (self.handles_where(slot, is_gone), Vec::new());
         for handle in &gone {
@@ -229,11 +254,7 @@ impl Stripe {
                 let traces = self.traces_of(entry);
                 self.note_lost(slot, stamp.time, true);
                 self.add_traces(slot, &traces, stamp);
-                // The writes of a stranger have replaced nothing in the other regions.
-                let is_known = |write: &Stamp| judge.regions & bit(write.origin.region()) != 0;
-                for write in writes.into_iter().filter(is_known).chain([stamp]) {
-                    self.note_unseen(slot, write, is_withheld, judge.regions);
-                }
+                writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, true));
                 asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
             }
             let entry = Entry::at(&self.heap, *handle);
@@ -266,17 +287,23 @@ impl Stripe {
             let lost = judge
                 .without_trace(entry.key())
                 .map_or(lost, |(told, [_, others])| told.untraced.lost.min(lost).min(others.fills));
+            let part = self.known_part(entry, doubt, judge);
+            let doubt = if part == Some(Time::ZERO) { Time::ZERO } else { doubt };
+            let part = part.filter(|until| *until > Time::ZERO);
             // Any string that the source has forgotten may be the base of a counter in a third region.
-            let lost = if self.counted(entry).is_some() { lost.max(doubt) } else { lost };
+            let lost = if self.counted(entry).is_some() && part.is_none() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };
-            // What a stranger has forgotten ends nothing here, but what it has lost may belong to this collection.
+            // Even if the source has ended nothing here, what it has lost may belong to this collection.
             let may_lack = lost > Time::ZERO && end.source == Source::Region && entry.kind() == Kind::Value;
-            (doubt > Time::ZERO || may_lack).then(|| (entry.key().to_vec(), doubt, lost))
+            (doubt > Time::ZERO || may_lack).then(|| (entry.key().to_vec(), doubt, lost, part))
         });
         let doubtful: Vec<_> = doubtful.collect();
         let mut has_changed = false;
-        for (key, doubt, lost) in doubtful {
-            has_changed |= self.doubt_collection(slot, &key, end, doubt, lost);
+        for (key, doubt, lost, part) in doubtful {
+            if let Some(until) = part {
+                self.doubt_part(self.address(slot, &key), &key, end, (judge.known, until), lost > Time::ZERO);
+            }
+            has_changed |= part.is_some() || self.doubt_collection(slot, &key, end, doubt, lost);
         }
         has_changed
     }

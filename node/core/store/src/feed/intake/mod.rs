@@ -311,12 +311,8 @@ impl Intake {
                     stripe.reset_fills(*slot);
                 }
             }
-            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, seen.clone())),
+            FeedItem::SlotSeen { slot, seen } => self.source_seen = Some((*slot, stripe.believe(seen.clone()))),
             FeedItem::SlotForgotten { slot, forgotten } => {
-                if self.source == Source::Original {
-                    let is_traced = self.scanning.get(slot).is_some_and(Option::is_some);
-                    stripe.floor_mut(*slot).count_for(forgotten.regions, is_traced);
-                }
                 self.whole.entry(*slot).and_modify(|whole| whole.forgotten = Some(forgotten.clone()));
             }
             FeedItem::SlotTraces { slot, bytes } => _ = self.scanning.insert(*slot, Told::read(bytes)),
@@ -393,6 +389,9 @@ impl Intake {
                 }
                 if self.reveals_gap(stripe, at, &record, outcome, deletes_again) {
                     stripe.resend(at, now.wall);
+                } else if self.source == Source::Original && outcome == Outcome::Stale && stripe.is_welcoming() {
+                    // The original may be sending it again for a newcomer, and may fail before that has arrived.
+                    stripe.resends.add(slot, now.wall);
                 }
                 self.last_life = Some(record.stamp);
                 outcome
@@ -478,15 +477,15 @@ impl Intake {
         let (content, staged) = (removals.as_ref().unwrap_or(&content), staged.filter(|_| takes_additions));
         let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
-        // that lacks a collection cannot tell what it has lost of it, unless that was before it knew this region.
-        let is_kept = || self.source == Source::Original || !piece.is_unsure() || !content.is_concerned;
+        // that lacks a collection cannot tell what it has lost of it.
+        let is_kept = || self.source == Source::Original || !piece.is_unsure();
         if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
             self.note_kept(slot, piece.key);
         }
         let reveals_gap = match (self.source, outcome) {
             // The regions may have forgotten its incarnation.
             (Source::Replica, Outcome::Applied) => !self.is_unsent,
-            (Source::Region, Outcome::Stale) => has_lost_to_old_delete(stripe, at, piece.key, piece.stamp),
+            (Source::Region, Outcome::Stale) => has_lost_to_forgotten(stripe, at, piece.key, piece.stamp),
             _ => false,
         };
         if reveals_gap {
@@ -522,9 +521,9 @@ impl Intake {
                 is_own && is_old(record.stamp) && stripe.seen().at(at.slot, origin) > Time::ZERO
             }
             (Source::Region, Outcome::Stale) if matches!(record.state, State::Value { .. }) => {
-                has_lost_to_old_delete(stripe, at, record.key, record.stamp)
+                has_lost_to_forgotten(stripe, at, record.key, record.stamp)
             }
-            // A delete that some regions have forgotten arrives a second time, after a stranger's value.
+            // A delete that some regions have forgotten arrives a second time, after a newcomer's value.
             (Source::Region, Outcome::Applied) => deletes_again,
             _ => false,
         }
@@ -545,9 +544,15 @@ impl Intake {
                 let base = stripe.seen().of(slot).base();
                 let is_untold = |to| to > base || to < record.stamp.time;
                 let is_late = record.stamp.time <= base && seen.listed(record.stamp.origin).is_some_and(is_untold);
-                let is_wanted =
-                    is_news || is_late || is_listed || self.is_repair || stripe.lacks.contains(slot, record.key);
-                *of == slot && is_wanted && record.stamp.time > stripe.doubt_at(seen, slot, record)
+                // A newcomer's older value has taken its place.
+                let is_outlived = || stripe.find(stripe.address(slot, record.key), record.key).is_some();
+                let is_wanted = is_news
+                    || is_outlived()
+                    || is_late
+                    || is_listed
+                    || self.is_repair
+                    || stripe.lacks.contains(slot, record.key);
+                *of == slot && is_wanted && record.stamp.time > stripe.doubt_at(seen, slot, record.key)
             })
     }
 
@@ -600,7 +605,7 @@ impl Intake {
 /// Prepares a copy for a record or a piece that lies behind the frontier.
 ///
 /// A copy forgets a newer tombstone or expired value that lies behind the frontier too, whatever it still waits for
-/// here. Its original has forgotten it already, and then accepted a stranger's older value.
+/// here. Its original has forgotten it already, and then accepted a newcomer's older value.
 #[cold]
 fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) {
     let is_in_the_way = |handle: &Handle| {
@@ -615,13 +620,12 @@ fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) 
     }
 }
 
-/// Returns whether a stranger's write has lost against a delete that some regions have forgotten by now.
-fn has_lost_to_old_delete(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp) -> bool {
-    let is_stranger = || !stripe.has_seen_region(at.slot, stamp.origin.region());
+/// Returns whether a newcomer's write has lost against a record that some regions have forgotten by now.
+fn has_lost_to_forgotten(stripe: &Stripe, at: Address, key: &[u8], stamp: Stamp) -> bool {
     let may_be_forgotten = |handle| {
-        let winner = Entry::at(&stripe.heap, handle);
-        let is_old = winner.stamp().time <= stripe.settings.frontier();
-        winner.kind() == Kind::Tombstone && winner.stamp() > stamp && (is_old || is_stranger())
+        let winner = Entry::at(&stripe.heap, handle).stamp();
+        winner > stamp
+            && (winner.time <= stripe.settings.frontier() || stripe.is_newcomer(at.slot, stamp.origin.region()))
     };
     stripe.is_news(at.slot, stamp) && stripe.find(at, key).is_some_and(may_be_forgotten)
 }

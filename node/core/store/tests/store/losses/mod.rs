@@ -17,6 +17,7 @@ mod remainders;
 mod removals;
 mod replacements;
 mod restamps;
+mod returns;
 mod strangers;
 mod streams;
 mod succession;

@@ -1,0 +1,83 @@
+//! What the slots of a stripe have [had](crate::progress::Known) of each region.
+
+use clock::{RegionId, Stamp, Time};
+use node_protocol::slot::Slot;
+
+use super::Stripe;
+use crate::{
+    progress::{Known, all_of},
+    records::{bit, regions_in},
+};
+
+impl Stripe {
+    /// Returns the time up to which a slot has had the writes of a region.
+    pub(crate) fn known_of(&self, slot: Slot, region: RegionId) -> Time {
+        if region == self.hlc.origin().region() {
+            return Time::MAX;
+        }
+        self.seen.least_of_regions(slot, bit(region)).max(self.graveyard.absent.at(slot, all_of(region)))
+    }
+
+    /// Returns whether a slot has had a write, as far as its region is concerned.
+    pub(super) fn has_had(&self, slot: Slot, write: Stamp) -> bool {
+        write.time <= self.known_of(slot, write.origin.region())
+    }
+
+    /// Returns whether a write had arrived before the base was withdrawn. Feeds send it again all the same.
+    pub(super) fn was_under_base(&self, slot: Slot, write: Stamp) -> bool {
+        self.resends.is_under_former_base(write) && self.has_had(slot, write)
+    }
+
+    /// Returns what other nodes are told that a slot has had.
+    pub(crate) fn known(&self, slot: Slot) -> Known {
+        let (mut known, members) = (Known::default(), self.members());
+        regions_in(members).for_each(|region| known.note(region, self.known_of(slot, region), false));
+        // A former member may have fills from before this node has started.
+        regions_in(self.settings.former_peers()).for_each(|region| known.note(region, Time::ZERO.next(), false));
+        let is_removed = |region| self.settings.former_peers() & bit(region) != 0;
+        self.of_others(slot).for_each(|(region, time)| known.note(region, time, is_removed(region)));
+        for (of, time) in self.graveyard.absent.of(slot).iter() {
+            let is_over = members & bit(of.region()) != 0 && time <= self.seen.least_of_regions(slot, bit(of.region()));
+            known.note(of.region(), time, !is_over);
+        }
+        known
+    }
+
+    /// Notes how far a slot has had the regions that the frontier does not wait for. Call it when the slot forgets.
+    #[inline]
+    pub(super) fn note_absent(&mut self, slot: Slot) {
+        for (region, time) in self.of_others(slot).collect::<Vec<_>>() {
+            self.graveyard.absent.advance_slot(slot, all_of(region), time);
+        }
+    }
+
+    /// Takes over how far another node has had the absent regions in a slot. A region that only the other node does not
+    /// know yet may still be sending, so that counts only for a node that `is_copy`.
+    pub(crate) fn inherit_absent(&mut self, slot: Slot, known: &Known, is_copy: bool) {
+        let regions = if is_copy { u64::MAX } else { self.settings.former_peers() | !self.members() };
+        for (region, time) in known.absent().filter(|(region, _)| regions & bit(*region) != 0) {
+            self.graveyard.absent.advance_slot(slot, all_of(region), time);
+        }
+    }
+
+    /// Returns whether other regions may have forgotten deletes that did not wait for the writes of this one.
+    pub(crate) fn is_newcomer(&self, slot: Slot, region: RegionId) -> bool {
+        self.known_of(slot, region) == Time::ZERO
+            || self.is_welcoming() && self.settings.former_peers() & bit(region) != 0
+    }
+
+    /// Returns this region and its peers, with one bit for each id.
+    pub(super) fn members(&self) -> u64 {
+        self.settings.peers() | bit(self.hlc.origin().region())
+    }
+
+    /// Returns how far a slot has had each origin of the regions that are no members. The base says nothing of them.
+    fn of_others(&self, slot: Slot) -> impl Iterator<Item = (RegionId, Time)> {
+        let members = self.members();
+        [&self.seen, &self.heard].into_iter().zip([true, false]).flat_map(move |(table, has_base)| {
+            let others = table.origins().filter(move |origin| members & bit(origin.region()) == 0);
+            let is_own = move |time: Time| time > if has_base { table.at(slot, self.rest()) } else { Time::ZERO };
+            others.map(move |origin| (origin.region(), table.at(slot, origin))).filter(move |(_, time)| is_own(*time))
+        })
+    }
+}
