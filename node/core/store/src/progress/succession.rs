@@ -21,20 +21,28 @@ use clock::{Now, Time};
 pub struct Succession {
     /// In nanoseconds of monotonic time.
     promises_until: AtomicU64,
+    /// The least time that this moment has stood for since it has passed. The clock may be set ahead later.
+    passed_at: AtomicU64,
     /// In nanoseconds.
     max_drift: AtomicU64,
 }
 
 impl Default for Succession {
     fn default() -> Self {
-        Self { promises_until: AtomicU64::new(u64::MAX), max_drift: AtomicU64::new(0) }
+        Self {
+            promises_until: AtomicU64::new(u64::MAX),
+            passed_at: AtomicU64::new(u64::MAX),
+            max_drift: AtomicU64::new(0),
+        }
     }
 }
 
 impl Succession {
     /// Sets the moment of monotonic time beyond which watermarks promise nothing to other regions.
     pub fn promise_until(&self, moment: Duration) {
-        self.promises_until.store(nanos(moment), SeqCst);
+        if self.promises_until.swap(nanos(moment), SeqCst) != nanos(moment) {
+            self.passed_at.store(u64::MAX, SeqCst);
+        }
     }
 
     /// Sets how far the clocks of the region may differ.
@@ -44,10 +52,15 @@ impl Succession {
 
     /// Returns the latest time that may be promised to another region.
     pub(crate) fn limit(&self, now: Now) -> Time {
-        match self.promises_until.load(SeqCst) {
-            u64::MAX => Time::MAX,
-            until => now.wall.after(Duration::from_nanos(until)).before(now.monotonic),
+        let until = match self.promises_until.load(SeqCst) {
+            u64::MAX => return Time::MAX,
+            until => Duration::from_nanos(until),
+        };
+        let limit = now.wall.after(until).before(now.monotonic);
+        if now.monotonic < until {
+            return limit;
         }
+        limit.min(Time::from_ntp64(self.passed_at.fetch_min(limit.ntp64(), SeqCst)))
     }
 
     /// Returns whether a watermark of this region stems from a correct clock, which may have followed another one that
@@ -59,4 +72,23 @@ impl Succession {
 
 fn nanos(duration: Duration) -> u64 {
     duration.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use clock::{Now, Time};
+
+    use super::Succession;
+
+    #[test]
+    fn limit_that_has_passed_does_not_follow_a_clock_that_is_set_ahead() {
+        let (succession, second) = (Succession::default(), Duration::from_secs(1));
+        let at = |wall: u64, monotonic| Now { wall: Time::from_unix_ms(wall * 1_000), monotonic: second * monotonic };
+        succession.promise_until(second);
+        assert_eq!([at(12, 2), at(20, 3)].map(|now| succession.limit(now)), [Time::from_unix_ms(11_000); 2]);
+        succession.promise_until(second * 4);
+        assert_eq!(succession.limit(at(22, 5)), Time::from_unix_ms(21_000));
+    }
 }
