@@ -112,7 +112,10 @@ impl Token {
     /// always count as present.
     pub fn is_reached(&self, store: &Store) -> bool {
         let (owned, matrix) = (store.owned_or_all(), store.matrix());
-        self.foreign(store.origin()).all(|writes| writes.have_arrived(store, &matrix, &owned))
+        // The base says nothing about a region that is not linked.
+        let base = || (0..store.stripes()).map(|index| store.lock(index).seen().base_maximum()).max();
+        let is_unknown = |writes: &Writes| matrix.has_left(writes.origin.region()) && Some(writes.until) <= base();
+        self.foreign(store.origin()).all(|writes| !is_unknown(writes) && writes.have_arrived(store, &matrix, &owned))
     }
 
     /// Returns a time before the token was made, unless all its writes are of the region of `own`.

@@ -2,7 +2,7 @@
 //! the base.
 
 use clock::{Incarnation, Origin, Time};
-use node_protocol::slot::{Slot, SlotSet};
+use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Claim, Feed, FeedItem, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
 use super::{Link, fill, node, read, replica_of, settle, tend};
@@ -170,4 +170,13 @@ fn replica_learns_what_single_slots_have_seen() {
     claim(&us, [(origin(2, 0), at_ms(2).wall)].into_iter().collect());
     follow.flow(3);
     assert_eq!((seen_of(&replica, origin(2, 0)), follow.values), (at_ms(2).wall, 1));
+}
+
+#[test]
+fn base_does_not_reach_the_token_of_a_region_that_is_not_linked() {
+    let (us, asia) = (node(1, 2, 100), node(3, 3, 100));
+    write(&asia, KEY, b"v", None, at_ms(1));
+    let rest = Origin::new(region(1), Incarnation::UNBORN);
+    (0..us.stripes()).for_each(|index| us.lock(index).advance_seen(&SlotRange::ALL, rest, at_ms(10).wall));
+    assert!(!asia.token().is_reached(&us));
 }
