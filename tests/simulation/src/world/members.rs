@@ -94,8 +94,9 @@ impl World {
         }
         self.note(|| format!("all others know whether {} is a member: {is_member}", NAMES[place]));
         self.steps_done = step + 1;
-        self.joined = (self.plan == Plan::Joins).then_some(now);
-        self.absence.iter_mut().for_each(|absence| absence.end = now);
+        let next = now + self.options.leisurely(super::LOOK);
+        self.joined = (self.plan == Plan::Joins).then_some(next);
+        self.absence.iter_mut().for_each(|absence| absence.end = next);
         let pause = if self.are_faults_suspended { 1..2 } else { PAUSE_MS };
         let pause = self.random.random_range(pause);
         self.after(Duration::from_millis(pause), Event::Membership(step + 1));
@@ -142,8 +143,9 @@ impl World {
                 && it.peers.iter().all(|peer| peer.id != id)
         }) {
             // A primary may carry out the map long after it was decided.
-            self.joined = self.joined.map(|_| self.now);
-            self.absence.iter_mut().for_each(|absence| absence.end = self.now);
+            let next = self.now + self.options.leisurely(super::LOOK);
+            self.joined = self.joined.map(|_| next);
+            self.absence.iter_mut().for_each(|absence| absence.end = next);
         }
         if self.regions[place].is_removed && self.is_plan_done() && self.is_member(place) && self.is_linked() {
             self.regions[place].is_removed = false;

@@ -77,7 +77,7 @@ pub use self::{
 pub(crate) use self::{
     edit::Sharing,
     ending::Expiries,
-    head::{Head, Stamps, last_at},
+    head::{Head, last_at},
     members::{Garbage, Members},
     merge::{Merged, Verdict, Witness},
     order::Place,

@@ -196,7 +196,8 @@ impl Context<'_> {
             wanted: &job.wanted,
             from: &job.next,
             is_whole: job.began.is_whole,
-            is_concerned: has_forgotten_early || stripe.known_of(slot, self.consumer.region()) > Time::ZERO,
+            is_concerned: job.began.gone > Stamp::ZERO
+                && (has_forgotten_early || stripe.known_of(slot, self.consumer.region()) > Time::ZERO),
             regions: stripe.settings.peers() | bit(self.own),
             ends_only_seen: !has_forgotten_early && self.vocabulary == Vocabulary::All,
             speaks_for: &|stamp| self.answers_for(stamp.origin, slot),

@@ -5,7 +5,7 @@ use node_protocol::slot::Slot;
 
 use super::{Source, Stripe};
 use crate::{
-    collection::{Content, Head, Stamps, Verdict, Witness, last_at},
+    collection::{Content, Head, Verdict, Witness, last_at},
     progress::{Seen, Told, Trace, all_of},
     records::{Address, Sabotage, bit},
 };
@@ -59,9 +59,8 @@ pub(super) struct Knowledge<'a> {
     content: &'a Content<'a>,
     /// Whether the key may have come here from a third region.
     has_foreign: bool,
-    /// The floor of the key here, and its latest writes.
+    /// The floor of the key here.
     gone: Stamp,
-    held: Stamps,
     /// Whether the slot holds nothing of the key, so that the key's floor is that of the slot.
     is_absent: bool,
 }
@@ -71,17 +70,7 @@ impl<'a> Knowledge<'a> {
         let has_third = stripe.settings.peers() & !arrival.sender.region.map_or(0, bit) != 0;
         let has_foreign = has_third && held.latest.iter().any(|it| it.origin.region() != stripe.hlc.origin().region());
         let &Arrival { at, key, content, sender, .. } = arrival;
-        Self {
-            stripe,
-            slot: at.slot,
-            key,
-            sender,
-            content,
-            has_foreign,
-            gone: held.gone,
-            held: held.latest.clone(),
-            is_absent,
-        }
+        Self { stripe, slot: at.slot, key, sender, content, has_foreign, gone: held.gone, is_absent }
     }
 
     fn is_real(origin: Origin) -> bool {
@@ -109,6 +98,7 @@ impl<'a> Knowledge<'a> {
     }
 
     /// Returns the regions that the source has `seen` further than the receiver up to a time, with one bit for each id.
+    /// Newcomers and removed regions count only if the question `is_early`: about what was forgotten early.
     fn regions_ahead(&self, seen: &Seen, until: Time, is_early: bool) -> u64 {
         let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
         let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
@@ -150,7 +140,9 @@ impl<'a> Knowledge<'a> {
     fn is_level(&self, gone: Stamp) -> bool {
         let untraced = self.stripe.table(self.slot).floor.untraced();
         let of_key = if self.stripe.has_forgotten_early(self.slot) { Stamp::ZERO } else { self.gone };
-        !self.is_copy() && (gone <= of_key || untraced.early == Time::ZERO && gone <= untraced.stamp)
+        let of_slot =
+            if untraced.early == Time::ZERO { untraced.stamp.min(self.stripe.floor(self.slot)) } else { Stamp::ZERO };
+        !self.is_copy() && gone <= of_key.max(of_slot)
     }
 
     fn are_siblings(other: Origin, origin: Origin) -> bool {
@@ -213,10 +205,9 @@ impl Witness for Knowledge<'_> {
         }
         let is_forgotten_early = stripe.untraced_for(slot, self.key, u64::MAX).early > Time::ZERO;
         let reached = |origin: Origin| {
-            let of_key = self.held.iter().find(|write| write.origin == origin).map_or(Time::ZERO, |write| write.time);
             let is_member = stripe.members() & bit(origin.region()) != 0;
             // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
-            let heard = if is_member && !is_forgotten_early { of_key } else { stripe.heard.at(slot, origin) };
+            let heard = if is_member && !is_forgotten_early { Time::ZERO } else { stripe.heard.at(slot, origin) };
             let of_others = stripe.seen.at(slot, origin).max(heard);
             Stamp { time: until.min(if origin == own { stripe.hlc.last() } else { of_others }), origin }
         };

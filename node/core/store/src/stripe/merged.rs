@@ -162,7 +162,7 @@ impl Stripe {
     /// Counts what a merge has refused or hidden, and makes the copies of this node hide it as well.
     fn note_hidden(
         &mut self,
-        &Arrival { at, sender, now, .. }: &Arrival<'_>,
+        &Arrival { at, content, sender, now, .. }: &Arrival<'_>,
         is_lacking: bool,
         before: &Before,
         merged: &Merged,
@@ -170,7 +170,7 @@ impl Stripe {
         // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
         if sender.source != Source::Original {
             let is_hidden = (merged.has_doubted || merged.has_lost && is_lacking) && !has_passed(before.expiry, now);
-            self.counters.refused_news += u64::from(merged.has_refused);
+            self.counters.refused_news += u64::from(merged.has_refused && !has_passed(content.head.expiry, now));
             self.counters.dropped_in_doubt += u64::from(is_hidden && before.was_value);
         }
         if merged.has_lost || before.was_value && (merged.has_doubted || is_lacking && !merged.has_new_lack) {

@@ -116,8 +116,9 @@ impl Stripe {
         }
         let Collection { head, members } = &mut *open.collection;
         if found.is_none() {
-            let has_had_any = self.known_of(at.slot, written.origin.region()) > Time::ZERO
-                && self.has_had(at.slot, content.head.named);
+            // A remainder is older than the write that has named it.
+            let is_new = content.head.dropped == Time::ZERO && !self.has_had(at.slot, content.head.named);
+            let has_had_any = self.known_of(at.slot, written.origin.region()) > Time::ZERO && !is_new;
             if self.floor_of(at.slot, key, has_had_any, self.floor(at.slot)) == Stamp::ZERO {
                 // Nothing that was forgotten here can have been of this key.
                 (head.gone, head.lost) = (Stamp::ZERO, Time::ZERO);

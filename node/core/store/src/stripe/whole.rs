@@ -6,7 +6,9 @@
 //! A replica, or the new owner of a slot, becomes a copy of the source in this way. Any other receiver has values of
 //! its own that the source has evicted, or was never allowed to have. So it drops only what is in
 //! [doubt](crate::progress::doubt), and nothing at all if it has seen everything that the source has forgotten. What the
-//! source has forgotten early concerns only the keys of which it has sent traces.
+//! source has forgotten early concerns only the keys of which it has sent traces. The rest concerns only the writes that
+//! it has [had](crate::progress::Known).
+//!
 //! Keys whose values do not reach all regions are in doubt only if the source has forgotten such a key. Keys that never
 //! leave their region are not. If the source may only have evicted a value in doubt, the receiver asks the other regions
 //! for it.
@@ -78,7 +80,7 @@ struct Doubts {
 
 /// Decides which entries of a slot are in doubt.
 struct Judge<'a> {
-    /// For the entries that this region has stamped, and for tombstones and markers.
+    /// For the entries that this region has stamped, except shared strings, and for tombstones and markers.
     own: Doubts,
     others: Doubts,
     /// The traces of the source, and the same two for the keys that have none.
@@ -213,6 +215,8 @@ impl Stripe {
             }
             rule if rule.is_withheld() => doubts.withheld,
             _ if entry.is_fill() || entry.is_collection() => doubts.fills,
+            // A value that the source has had is sent, or its marker, unless something has ended it.
+            _ if entry.kind() == Kind::Value => others.records.min(judge.limit(entry.key(), region)),
             _ => doubts.records.min(judge.limit(entry.key(), region)),
         }
     }
