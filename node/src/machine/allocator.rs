@@ -45,8 +45,14 @@ pub(crate) fn begin_with_small_pages() {
 
     /// The smallest arena, and room to align it.
     const BYTES: usize = (32 << 20) + (64 << 10);
-    // If addresses are limited, mimalloc has to reserve its own arena now, before the C library takes them for threads.
     if getrlimit(Resource::As).current.is_some() {
+        // Addresses are limited. glibc would reserve 64 MiB of them for each thread, until none are left for stacks and
+        // data, although it serves almost nothing here.
+        #[cfg(target_env = "gnu")]
+        // SAFETY: the call stores a number, and no other thread runs yet.
+        unsafe {
+            libc::mallopt(libc::M_ARENA_MAX, 1)
+        };
         return;
     }
     let access = ProtFlags::READ | ProtFlags::WRITE;

@@ -60,7 +60,7 @@ fn empty_node_has_no_huge_pages() -> Result<()> {
 
 #[test]
 fn node_with_few_addresses_holds_its_data() -> Result<()> {
-    let node = LoneNode::start(&["sh", "-c", r#"ulimit -v 524288 && exec "$@""#, "sh"], "")?;
+    let node = LoneNode::with_workers(8, &["sh", "-c", r#"ulimit -v 524288 && exec "$@""#, "sh"], "")?;
     let (mut client, value) = (node.connect()?, "v".repeat(10_000));
     (0..5_000).try_for_each(|key| redis::cmd("SET").arg(key).arg(&value).exec(&mut client))?;
     ensure!(redis::cmd("DBSIZE").query::<u32>(&mut client)? == 5_000);
