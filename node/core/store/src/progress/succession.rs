@@ -10,38 +10,38 @@
 //! A lone node has no lease. Its persisted clock mark lies above its watermarks.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering::SeqCst},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
 use clock::{Now, Time};
 
 /// The limits that keep the stamps of a region's primaries in order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Succession {
-    /// In nanoseconds of monotonic time.
-    promises_until: AtomicU64,
-    /// The least time that this moment has stood for since it has passed. The clock may be set ahead later.
-    passed_at: AtomicU64,
+    /// `None` if there is no limit.
+    promise: Mutex<Option<Promise>>,
     /// In nanoseconds.
     max_drift: AtomicU64,
 }
 
-impl Default for Succession {
-    fn default() -> Self {
-        Self {
-            promises_until: AtomicU64::new(u64::MAX),
-            passed_at: AtomicU64::new(u64::MAX),
-            max_drift: AtomicU64::new(0),
-        }
-    }
+#[derive(Debug)]
+struct Promise {
+    /// A moment of monotonic time.
+    until: Duration,
+    /// The least time that this moment has stood for since it has passed. The clock may be set ahead later.
+    passed_at: Time,
 }
 
 impl Succession {
     /// Sets the moment of monotonic time beyond which watermarks promise nothing to other regions.
-    pub fn promise_until(&self, moment: Duration) {
-        if self.promises_until.swap(nanos(moment), SeqCst) != nanos(moment) {
-            self.passed_at.store(u64::MAX, SeqCst);
+    pub fn promise_until(&self, until: Duration) {
+        let mut promise = self.promise.lock().unwrap_or_else(PoisonError::into_inner);
+        if promise.as_ref().is_none_or(|promise| promise.until != until) {
+            *promise = (nanos(until) < u64::MAX).then_some(Promise { until, passed_at: Time::MAX });
         }
     }
 
@@ -52,15 +52,14 @@ impl Succession {
 
     /// Returns the latest time that may be promised to another region.
     pub(crate) fn limit(&self, now: Now) -> Time {
-        let until = match self.promises_until.load(SeqCst) {
-            u64::MAX => return Time::MAX,
-            until => Duration::from_nanos(until),
-        };
-        let limit = now.wall.after(until).before(now.monotonic);
-        if now.monotonic < until {
+        let mut promise = self.promise.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(Promise { until, passed_at }) = &mut *promise else { return Time::MAX };
+        let limit = now.wall.after(*until).before(now.monotonic);
+        if now.monotonic < *until {
             return limit;
         }
-        limit.min(Time::from_ntp64(self.passed_at.fetch_min(limit.ntp64(), SeqCst)))
+        *passed_at = limit.min(*passed_at);
+        *passed_at
     }
 
     /// Returns whether a watermark of this region stems from a correct clock, which may have followed another one that
