@@ -11,7 +11,7 @@
 //! Another region may have extended a value just before its expiry, and that change may still be in transit. The change
 //! contains the new expiry but not the value, so the value must still be here when the change arrives. An expired value
 //! is a miss at once, but its memory is kept until the frontier has passed its expiry, or for [`LATE_EXTENSION_MAX`] if
-//! that comes first. A collection with later members always waits for the frontier, since they stay.
+//! that comes first. A collection with later members always waits until all earlier changes have arrived.
 
 use std::time::Duration;
 
@@ -89,7 +89,7 @@ impl Stripe {
         let after = Time::from_unix_ms(expiry.unix_ms() + 1);
         // The end of a collection may lie after its expiry. Its later members stay.
         let after = self.stored(held).and_then(|stored| stored.head().end()).map_or(after, |end| end.time);
-        let settled = held.is_fill() || self.is_alone() || self.is_behind_frontier(slot, after);
+        let settled = held.is_fill() || self.is_alone() || self.has_ended_at(slot, held, after);
         // A replica that is down holds the frontier back. An event does not have to wait for that.
         let is_awaited = || after.after(EVENT_DELAY_MAX) <= self.arrived(slot).min(Time::from_unix_ms(now_ms));
         let is_overdue = now_ms > expiry.unix_ms().saturating_add(LATE_EXTENSION_MAX.as_millis() as u64);
@@ -97,6 +97,15 @@ impl Stripe {
         let is_overdue = is_overdue && (held.is_collection() || self.settings.frontier() < after);
         let has_later_members = held.is_collection() && held.stamp().time >= after;
         settled || !has_later_members && (is_overdue || self.is_observed() && is_awaited())
+    }
+
+    /// Returns whether no extension can arrive any more for an entry that expires at this time.
+    ///
+    /// Readers wait for the later members of a collection. So it ends once all earlier changes have arrived here. The
+    /// frontier would also wait for a replica that is down, and for every other region to hear the rest.
+    pub(super) fn has_ended_at(&self, slot: Slot, held: Entry<'_>, end: Time) -> bool {
+        self.is_behind_frontier(slot, end)
+            || held.is_collection() && end <= held.stamp().time && end <= self.arrived(slot)
     }
 
     /// Returns whether no other node writes. A region that has just begun has seen nothing of the others yet, and a

@@ -112,7 +112,7 @@ impl Stripe {
         let reported = self.key_to_report(at.slot, handle);
         // A removed region may have extended it, too. Later members are not given up for that.
         let is_final = |end: &Stamp| !self.settings.has_absent_peers() || held.stamp() > *end;
-        match end.filter(is_final).filter(|end| self.is_alone() || self.is_behind_frontier(at.slot, end.time)) {
+        match end.filter(is_final).filter(|end| self.is_alone() || self.has_ended_at(at.slot, held, end.time)) {
             Some(end) if self.prepare_expiry(handle, end) => return self.note_due(at.slot, expiry),
             Some(end) => {
                 let key = Entry::at(&self.heap, handle).key().to_vec();
@@ -137,7 +137,7 @@ impl Stripe {
         let Some(head) = self.stored(held).filter(|_| held.kind() == Kind::Evicted).map(|it| it.head()) else {
             return false;
         };
-        let end = head.end().filter(|end| *end < head.written() && self.is_behind_frontier(slot, end.time));
+        let end = head.end().filter(|end| *end < head.written() && self.has_ended_at(slot, held, end.time));
         let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
         if is_due {
             let key = held.key().to_vec();

@@ -3,6 +3,7 @@
 use node_store::Store;
 
 use super::{Link, members, node, run, send_all, settle, settle_first, tend};
+use crate::support::at_ms;
 
 /// Returns two regions after the first has emptied a set while the second gave it an expiry. The first has forgotten
 /// that, and has created the set again.
@@ -54,4 +55,16 @@ fn member_after_an_expiry_stays_although_the_other_side_of_a_cut_has_dropped_its
     run(&us, "SADD {t}k new", 60_001);
     settle(&[&us, &eu], 70_000);
     assert_eq!([&us, &eu].map(|store| members(store, 80_000)), [["new"]; 2]);
+}
+
+#[test]
+fn members_after_a_late_expiry_are_served_while_a_replica_is_down() {
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+    run(us, "SADD {t}k old", 1);
+    settle(&[us, eu], 2);
+    us.settings().set_frontier_limit(at_ms(2).wall);
+    run(eu, "PEXPIRE {t}k 5", 10);
+    run(us, "SADD {t}k new", 30);
+    settle(&[us, eu], 40);
+    assert_eq!([us, eu].map(|store| run(store, "SMEMBERS {t}k", 50)), [["new"]; 2]);
 }
