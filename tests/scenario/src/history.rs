@@ -429,9 +429,17 @@ impl History {
         self.absence.as_ref().is_some_and(|(absent, _)| self.are_strangers([region, *absent], at))
     }
 
-    /// Returns the last moment at which a removed region was absent.
-    pub fn absence_end(&self) -> Duration {
-        self.absence.as_ref().map_or(Duration::ZERO, |(_, time)| time.end.saturating_sub(Duration::from_nanos(1)))
+    /// Returns whether a region has started empty in the absence of another. That one cannot tell the region's former
+    /// keys from deleted ones.
+    pub fn is_disowned(&self, region: RegionIndex) -> bool {
+        let last = |(_, time): &(_, Range<Duration>)| time.end.saturating_sub(Duration::from_nanos(1));
+        self.absence.as_ref().is_some_and(|absence| self.is_stranger_to_absent(region, last(absence)))
+    }
+
+    /// Returns whether a write may have been on its way when its region was removed. If a later write of its slot has
+    /// overtaken it, it counts as deleted at the return.
+    pub fn was_in_flight_at_removal(&self, write: &Operation) -> bool {
+        self.outsiders.contains(&write.region) && self.may_be_lost(write.region, write.called, write.returned)
     }
 
     /// Returns whether a region may have lost an operation that it executed between these times.

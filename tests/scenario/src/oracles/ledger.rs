@@ -116,6 +116,10 @@ fn fate(
     if ends.iter().any(|end| !order.is_before(end, write) && (is_absent || is_followed(end))) {
         return Fate::Ended;
     }
+    if is_absent && order.operations(write.key).iter().any(|it| it.value().is_some() && history.is_disowned(it.region))
+    {
+        return Fate::Lost;
+    }
     let is_excused = |last: &Last| last.found.is_some() || order.misses.may_lack(last.region, write.key);
     if is_absent && history.last_of(write.key).all(is_excused) {
         return Fate::Evicted;

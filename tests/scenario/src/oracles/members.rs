@@ -146,7 +146,11 @@ impl<'a, 'o> Collection<'a, 'o> {
         let stays = |it: &&Operation| it.is_done() && !history.may_be_lost(it.region, it.called, it.returned);
         let successors = later.iter().copied().filter(|other| !is_expiry(other) && order.is_before(write, other));
         // What a region has ended and forgotten says nothing about the writes of a stranger.
-        let is_linked = |it: &&Operation| !history.may_be_unknown(write, it);
+        let is_linked = |it: &&Operation| {
+            let is_foreign = history.are_strangers([write.region, it.region], write.called);
+            // An eviction may take a removal before the first link is up.
+            !(history.may_be_unknown(write, it) || is_foreign && order.misses.may_evict(it.region, self.key))
+        };
         let successors: Vec<_> = successors.filter(stays).filter(is_linked).collect();
         let first =
             |is_one: &dyn Fn(&Operation) -> bool| later.iter().filter(|it| is_one(it)).map(|it| it.called).min();
@@ -157,7 +161,8 @@ impl<'a, 'o> Collection<'a, 'o> {
         };
         let count = |read: &Operation| read.read().flatten().map(|found| count_of(found, value));
         let shows = |it: &&Operation| std::ptr::eq(*it, write) || count(it) == Some(members_of(write, value));
-        let shown: Vec<_> = all.iter().copied().filter(shows).filter(stays).collect();
+        let is_owed = !history.was_in_flight_at_removal(write);
+        let shown: Vec<_> = all.iter().copied().filter(|_| is_owed).filter(shows).filter(stays).collect();
         let was_shown = |read: &Operation| shown.iter().any(|shown| self.is_known(shown, read));
         Batch {
             write,

@@ -48,12 +48,9 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || misses.may_pass_for_deleted(region, key)
             || misses.may_be_in_doubt(key)
             || history.joined.is_some() && key.is_typed && misses.may_be_evicted(key);
-        // A region that has started empty in the absence of another cannot tell its old keys from deleted ones.
-        let is_disowned = history.is_stranger_to_absent(self.write.region, history.absence_end());
         self.is_at_risk() && may_be_dropped
-            || is_disowned
-            || history.outsiders.contains(&self.write.region)
-                && history.may_be_lost(self.write.region, self.write.called, self.write.returned)
+            || history.is_disowned(self.write.region)
+            || history.was_in_flight_at_removal(self.write)
             || !key.is_everywhere() && [region, self.write.region].iter().any(|it| history.outsiders.contains(it))
             || self.flushes().any(|flush| flush.called <= at && !self.is_after(flush))
     }

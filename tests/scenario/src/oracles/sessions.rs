@@ -15,20 +15,26 @@ use crate::{
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
     for key in order.keys() {
-        // A session that has expired in the absence of its region passes for deleted.
         let Kind::Session(home) = key.kind else { continue };
-        if history.outsiders.contains(&home) {
-            continue;
-        }
+        // A session that has expired elsewhere in the absence of its region passes for deleted.
+        let may_pass_for_deleted = |former: &Operation, next: &Operation| {
+            let Some((_, absence)) = history.absence.as_ref().filter(|(absent, _)| *absent == home) else {
+                return false;
+            };
+            let sets = order.operations(key).iter().filter(|it| it.value().is_some() && it.called <= former.called);
+            let was_sent = |set: &&Operation| set.called <= absence.start || history.was_in_flight_at_removal(set);
+            absence.start <= next.returned && sets.max_by_key(|set| set.called).is_none_or(was_sent)
+        };
         // Only its own region writes a string, so early forgetting concerns it there only after a loss in that region.
         let may_be_dropped = |former: &Operation, next: &Operation| {
             let has_lost = || history.losses.iter().any(|loss| loss.region == home && loss.from <= next.returned);
             let may_doubt =
                 history.forgotten.contains(&key.number) || history.forgets_early && (key.is_typed || has_lost());
             order.misses.is_at_risk(former.called) && (may_doubt || order.misses.may_evict(home, key))
+                || may_pass_for_deleted(former, next)
         };
         judge_touches(history, order.operations(key), home, may_be_dropped, &mut finding);
-        if !order.misses.may_be_in_doubt(key) && !order.misses.may_evict(home, key) {
+        if history.judged.contains(&home) && !order.misses.may_be_in_doubt(key) && !order.misses.may_evict(home, key) {
             judge_copies(history, order, key, home, &mut finding);
         }
     }

@@ -15,7 +15,7 @@ use node_store::types::stream::Id;
 
 use super::Finding;
 use crate::{
-    history::{Found, History, Key, Kind},
+    history::{Found, History, Key, Kind, ValueId},
     order::Order,
     streams::{Step, TAKEN_MAX, What},
 };
@@ -67,7 +67,8 @@ fn judge_ids(history: &History, steps: &[&Step], finding: &mut Finding) {
             What::Add(_, None) | What::Trim(_) | What::MayTake => continue,
         };
         for (id, value) in entries {
-            if value.is_none() || *values.entry(id).or_insert(value) != value && !has_collided(history, steps, id) {
+            let first = *values.entry(id).or_insert(value);
+            if value.is_none() || first != value && !are_of_strangers(history, [first, value]) {
                 complain(history, step, format!("{id} has another value than it was given"), finding);
             }
         }
@@ -145,6 +146,13 @@ fn has_collided(history: &History, steps: &[&Step], id: Id) -> bool {
     let adds = || steps.iter().filter(|step| matches!(step.what, What::Add(_, Some(it)) if it == id));
     adds()
         .any(|one| adds().any(|other| history.are_strangers([one.region, other.region], one.called.max(other.called))))
+}
+
+/// Returns whether two values were added by regions that did not know each other, with or without a reply.
+fn are_of_strangers(history: &History, values: [Option<ValueId>; 2]) -> bool {
+    let add = |value| history.streams.iter().find(|step| matches!(step.what, What::Add(it, _) if Some(it) == value));
+    let [Some(one), Some(other)] = values.map(add) else { return false };
+    history.are_strangers([one.region, other.region], one.called.max(other.called))
 }
 
 fn complain(history: &History, step: &Step, what: String, finding: &mut Finding) {

@@ -20,7 +20,7 @@ pub fn judge_tracking(history: &History, _: &Order<'_>) -> Finding {
 
 /// Reports new values that were refused, and values that were dropped in doubt. Only forgetting before all regions have
 /// seen a stamp can lead to that, and a region that was not linked has not seen it. So a region that joins may doubt
-/// what others had evicted before. It asks for those values again, and the oracle of bystanders demands them.
+/// what others had deleted or evicted before. The other oracles demand what was not deleted.
 pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
     if history.forgets_early || !history.forgotten.is_empty() || !history.outsiders.is_empty() {
         return Finding::default();
@@ -30,9 +30,7 @@ pub fn judge_refusals(history: &History, _: &Order<'_>) -> Finding {
         what: format!("{count} values were refused or dropped at a floor, although no node forgot early"),
         operations: Vec::new(),
     };
-    let is_excused = |region| {
-        history.joined.is_some_and(|(late, _)| late == region) && history.evicted.iter().any(|other| *other != region)
-    };
+    let is_excused = |region| history.joined.is_some_and(|(late, _)| late == region);
     let counted = history.refused_news.iter().filter(|(region, count)| **count > 0 && !is_excused(**region));
     let violations = counted.map(violation).collect();
     Finding { judged: history.refused_news.len(), violations }
