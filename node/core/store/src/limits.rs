@@ -280,3 +280,11 @@ pub const SHRINKING_BYTES_MIN: usize = 64;
 /// A node that may evict nothing takes additions of other regions until it exceeds its limit by one part in this many.
 /// Policy: they wait in their region until half of that margin is free again.
 pub const FULL_MARGIN_SHARE: usize = 16;
+
+/// For how long the keys that a removed region has missed are listed, and the inverse of their greatest share of the
+/// budget for tombstones. By default that is about three million keys.
+///
+/// Policy: beyond that a slot gives up its list. If the region returns, any older key there may pass for deleted.
+pub(crate) const ABSENCE_LISTED_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// See [`ABSENCE_LISTED_MAX`].
+pub(crate) const ABSENCE_BUDGET_SHARES: usize = 4;

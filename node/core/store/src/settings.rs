@@ -145,6 +145,8 @@ pub struct Settings {
     pub(super) has_known_peers: AtomicBool,
     /// The regions that were ever removed, with one bit for each id.
     pub(super) former_peers: AtomicU64,
+    /// The frontier when a region was last removed.
+    pub(super) absent_since: AtomicU64,
     pub(super) prefixes_checksum: AtomicU64,
     /// Whether a reader of the log waits for the next append.
     pub(super) news: News,
@@ -186,6 +188,7 @@ impl Default for Settings {
             peers: AtomicU64::new(0),
             has_known_peers: AtomicBool::new(false),
             former_peers: AtomicU64::new(0),
+            absent_since: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
             news: News::new(),
             own_news: News::new(),
@@ -454,6 +457,11 @@ impl Settings {
     /// Returns whether a region is removed. The frontier does not wait for it, but it may return.
     pub(super) fn has_absent_peers(&self) -> bool {
         self.former_peers() & !self.peers() != 0
+    }
+
+    /// Returns a time up to which the region that was removed last has seen everything; zero if none is known.
+    pub(super) fn absent_since(&self) -> Time {
+        Time::from_ntp64(self.absent_since.load(Relaxed))
     }
 
     /// Returns the regions that were ever removed, with one bit for each id.

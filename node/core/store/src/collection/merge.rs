@@ -1,6 +1,6 @@
 //! Merges a [piece](super::piece) into a collection. Pieces may arrive twice, late, and in any order.
 
-use clock::{Stamp, Time};
+use clock::{RegionId, Stamp, Time};
 use smallvec::SmallVec;
 
 use super::{
@@ -12,7 +12,10 @@ use super::{
     staged::Staged,
     tally::Tally,
 };
-use crate::records::{Clash, Sabotage};
+use crate::{
+    limits::COLLECTION_ORIGINS_MAX,
+    records::{Clash, Sabotage},
+};
 
 /// What the receiver and the source of a piece have seen of its slot.
 pub(crate) trait Witness {
@@ -27,8 +30,8 @@ pub(crate) trait Witness {
     /// Returns whether a watermark of the stamp's own origin has covered it. Unlike [`has_seen`](Self::has_seen), this
     /// ignores the base, which also covers regions that are unknown here.
     fn has_origin_watermark(&self, stamp: Stamp) -> bool;
-    /// Returns whether this is a write of the receiver's region that no other region than the source's can have.
-    fn is_only_at_source(&self, stamp: Stamp) -> bool;
+    /// Returns the receiver's region if the source is its only peer. What the source has lost is then lost for good.
+    fn only_other_region(&self) -> Option<RegionId>;
     /// Returns whether a watermark of the stamp's region has covered it, from any origin of that region.
     fn has_region_watermark(&self, stamp: Stamp) -> bool;
     /// Returns whether all that other regions have written up to a time has arrived at the receiver.
@@ -48,8 +51,9 @@ pub(crate) trait Witness {
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
     /// all of the collection `can_vouch` for it.
     fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
-    /// Returns up to where members are in doubt if the source has this floor, and cannot send a whole copy.
-    fn doubted_until(&self, gone: Stamp) -> Stamp;
+    /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
+    /// cannot send a whole copy.
+    fn doubted_until(&self, latest: Stamp, gone: Stamp) -> Time;
     /// Returns what becomes of a write to a member that is missing at the source, and lies under the floor there.
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict;
     /// Returns whether a write that is `held` and one that is `sent` were made without knowing of each other.
@@ -86,8 +90,8 @@ pub(crate) struct Merged {
     pub(crate) is_copying: bool,
     /// Whether news was refused.
     pub(crate) has_refused: bool,
-    /// Whether the members were dropped in doubt.
-    pub(crate) has_doubted: bool,
+    /// The time up to which members were dropped in doubt.
+    pub(crate) doubted: Time,
     /// Whether another region has lost writes that will count as seen here.
     pub(crate) has_lost: bool,
     /// The stamps of a removal or a delete that was held, and of a new member that it has ended on arrival.
@@ -200,7 +204,7 @@ impl Collection {
         let (dropped, known_lacks) = (self.head.dropped_by(sent), self.head.lacks.clone());
         if dropped > Time::ZERO {
             self.take_lacks(sent, &before, witness);
-            self.take_lost(sent, &before, witness, &mut merged);
+            self.take_lost(piece, &before, witness, &mut merged);
             self.meet_remainder(piece, dropped, witness);
         }
         let (adopts, lacks) = (self.adopts(piece, staged.as_ref(), witness), self.head.lacks.clone());
@@ -208,7 +212,7 @@ impl Collection {
             Extent::Whole { from, to } if is_ours => self.drop_missing(piece, from, to.as_ref(), witness, &mut merged),
             // The source has an older shape, and so none of the members here.
             Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, &mut merged),
-            Extent::Unsure if self.may_have_removed(witness.doubted_until(sent.gone)) => merged.has_doubted = true,
+            Extent::Unsure => merged.doubted = self.doubted_until(piece, &before, witness),
             _ => {}
         }
         if is_ours {
@@ -222,13 +226,13 @@ impl Collection {
         merged.has_new_lack = self.head.lacks != known_lacks;
         // Copies of this node have to learn of a lack before they count its write as seen.
         self.head.lacks.iter().filter(|stamp| !known_lacks.covers(*stamp)).for_each(|stamp| merged.note(stamp));
-        self.take_lost(sent, &before, witness, &mut merged);
+        self.take_lost(piece, &before, witness, &mut merged);
         sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
         if self.head.resent > before.resent {
             merged.note(self.head.resent);
         }
-        if merged.has_doubted {
-            self.drop_in_doubt(sent.gone);
+        if merged.doubted > Time::ZERO {
+            self.drop_in_doubt(if witness.is_copy() { Time::MAX } else { merged.doubted }, sent.gone);
         } else if let Extent::Whole { to, .. } = &piece.extent {
             self.end_copy(piece, to.as_ref(), adopts && self.head.lacks == lacks, &mut merged);
         } else if piece.extent == Extent::Unsure && self.head.is_partial() {
@@ -281,6 +285,32 @@ impl Collection {
     /// Returns whether a removal that was forgotten up to `gone` may have ended a member that is here.
     fn may_have_removed(&self, gone: Stamp) -> bool {
         gone > self.head.cleared && self.members.has_any_until(gone.time)
+    }
+
+    /// Returns up to which time the members that were here `before` a piece are in doubt, if its source cannot send a
+    /// whole copy.
+    fn doubted_until(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> Time {
+        let gone = piece.head.gone;
+        if before.gone == gone && before.is_partial() && !witness.is_copy() {
+            // An earlier piece has brought this floor.
+            return Time::ZERO;
+        }
+        // The list of the latest writes may have been cut at the key's own floor.
+        let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
+        let writes = before.latest.iter().chain(is_cut.then_some(gone));
+        let until = writes.map(|write| witness.doubted_until(write, gone)).max().unwrap_or_default();
+        let (floor, mut latest) = (gone.min(last_at(until)), Time::ZERO);
+        if self.may_have_removed(floor) {
+            let sent = by_name(piece, self.members.shape);
+            self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
+                for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
+                    let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
+                    latest = terms.iter().fold(latest, |latest, term| latest.max(term.time));
+                }
+                true
+            });
+        }
+        latest
     }
 
     /// Returns whether the source of a whole copy counts a write as seen that has never come to it. A region that has
@@ -425,22 +455,26 @@ impl Collection {
         };
         // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
         let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
-        let is_given_up = |stamp: Stamp| is_whole && before.born < stamp && witness.is_only_at_source(stamp);
+        let is_given_up = |stamp: Stamp| {
+            is_whole && before.born < stamp && witness.only_other_region() == Some(stamp.origin.region())
+        };
         let lacked = sent.lacks.iter().filter(|stamp| !is_here(*stamp) && !is_given_up(*stamp));
         lacked.for_each(|stamp| self.head.lack(stamp));
     }
 
     /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.
-    fn take_lost(&mut self, sent: &Head, before: &Head, witness: &impl Witness, merged: &mut Merged) {
-        let (head, lost) = (&mut self.head, sent.lost);
+    fn take_lost(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness, merged: &mut Merged) {
+        let (head, sent @ &Head { lost, .. }) = (&mut self.head, &piece.head);
         if lost <= head.lost || !(witness.is_copy() && head.born <= head.cleared || witness.is_behind(lost)) {
             return;
         }
         let is_served = head.born > head.cleared && !head.is_lacking() && !self.members.view().is_empty();
         let is_echo =
             sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
-        if is_served && is_echo && !witness.is_copy() {
-            // The source knows only what has come from here. A region that has more answers a copy with its own.
+        // Such writes have ended only members that are in doubt anyway.
+        let is_for_good = piece.ends_only_seen && witness.only_other_region().is_some();
+        if is_served && (is_echo || is_for_good) && !witness.is_copy() {
+            // Nothing is waited for. A region that has more answers a copy with its own.
             merged.is_missed |= head.resent.time <= lost;
         } else {
             (head.lost, head.copied) = (lost, None);
@@ -484,23 +518,18 @@ impl Collection {
         if !self.may_have_removed(gone) {
             return;
         }
-        let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == self.members.shape).collect();
-        sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        let (shape, mut ended) = (self.members.shape, Vec::new());
+        let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
         let look = |members: Unpacking<'_>| {
             let mut is_in_range = true;
             for member in members {
                 let spot = order.spot(&member.name, &[]);
                 let is_before_end = to.is_none_or(|to| spot < to.spot());
                 is_in_range &= is_before_end;
-                // A field that has lapsed may come back.
-                let may_show = member.value.is_some() || ending::is_in(member.tally);
-                if !(is_before_end && spot >= from.spot() && may_show && member.oldest() <= gone) {
+                if !(is_before_end && spot >= from.spot() && may_show(member) && member.oldest() <= gone) {
                     continue;
                 }
-                let there = sent.binary_search_by(|it| it.name.cmp(&member.name)).ok().map(|index| sent[index]);
                 let mut tally = Tally::of(Some(member));
-                let terms = tally.terms_in_doubt(&Tally::of(there), gone);
+                let terms = tally.terms_in_doubt(&Tally::of(sent(&member.name)), gone);
                 // The field may have lapsed at a source that has not seen its extension.
                 let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
                 let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
@@ -510,7 +539,7 @@ impl Collection {
                     match witness.judge_unsent(&member.name, term, gone) {
                         Verdict::Accepted => {}
                         Verdict::Removed => removed = removed.max(Some(term)),
-                        Verdict::Lost | Verdict::Unknown => merged.has_doubted = true,
+                        Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
                     }
                 }
                 if let Some(removed) = removed {
@@ -764,6 +793,18 @@ impl Collection {
             merged.has_adopted = true;
         }
     }
+}
+
+/// Returns a search for the members of a piece, as far as it has this shape.
+fn by_name<'a>(piece: &Content<'a>, shape: Shape) -> impl Fn(&[u8]) -> Option<Member<'a>> {
+    let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == shape).collect();
+    sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    move |name| sent.binary_search_by(|it| (*it.name).cmp(name)).ok().map(|index| sent[index])
+}
+
+/// Returns whether readers see a member, or may again: a field that has lapsed may come back.
+fn may_show(member: Member<'_>) -> bool {
+    member.value.is_some() || ending::is_in(member.tally)
 }
 
 /// Returns what becomes of a write that is news, but lies under the key's floor. Notes a lack if that is unknown.

@@ -188,13 +188,6 @@ impl Collection {
         self.members.reset(self.members.shape);
     }
 
-    /// Drops the members because another node may have forgotten their removal, up to `gone`. Only a source that has
-    /// seen that much can bring them back.
-    pub(crate) fn drop_in_doubt(&mut self, gone: Stamp) {
-        self.drop_members();
-        self.head.gone = self.head.gone.max(gone);
-    }
-
     /// Forgets members that were removed up to a time, in some leaves, after showing their names to `look`. Returns
     /// their greatest stamp, and whether more are due.
     pub(crate) fn purge(&mut self, until: Time, leaves_max: usize, look: &mut dyn FnMut(&[u8])) -> (Stamp, bool) {

@@ -43,17 +43,22 @@ impl Collection {
         self.head.serve_after(self.head.missing().min(just_before(stamp.time)));
     }
 
-    /// Drops the members up to a time, whose removal another node may have forgotten up to `gone`. With a `stamp`, the
-    /// later ones are served and sent as a remainder.
-    pub(crate) fn drop_older(&mut self, time: Time, gone: Stamp, stamp: Option<Stamp>) {
+    /// Drops the members up to a time, because another node may have forgotten their removal up to `gone`. Only a source
+    /// that has seen that much can bring them back. The later members stay: no other node may have them.
+    pub(crate) fn drop_in_doubt(&mut self, time: Time, gone: Stamp) {
         let head = &mut self.head;
         head.latest.clone().iter().for_each(|write| head.lack(Stamp { time: write.time.min(time), ..write }));
         head.gone = head.gone.max(gone);
-        self.drop_until(self.head.missing());
-        if let Some(stamp) = stamp.filter(|_| !self.members.view().is_empty()) {
+        if time == Time::MAX { self.drop_members() } else { self.drop_until(self.head.missing()) }
+    }
+
+    /// Serves the members that a doubt has left as a remainder. Returns whether there are any.
+    pub(crate) fn serve_rest(&mut self) -> bool {
+        let is_left = !self.members.view().is_empty() && self.head.is_lacking();
+        if is_left {
             self.head.serve_after(self.head.missing());
-            self.resend(stamp);
         }
+        is_left
     }
 
     /// Notes what the source of a remainder has dropped. A collection that is whole in spite of that stays as it is.
@@ -168,7 +173,7 @@ impl Head {
     }
 
     /// Returns the time of the latest write that may be missing here.
-    fn missing(&self) -> Time {
+    pub(crate) fn missing(&self) -> Time {
         self.lacks.greatest().time.max(self.lost)
     }
 

@@ -35,7 +35,7 @@ use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
     progress::{Known, Seen, SeenTable, Traces, Untraced},
-    records::{Address, Sabotage},
+    records::{Address, Sabotage, bit},
     stripe::{ScanPosition, Stretch, Stripe},
 };
 
@@ -66,8 +66,8 @@ struct Telling {
     known: Known,
     /// Whether the consumer needs that even if there are no traces.
     is_due: bool,
-    /// The version of the traces that the consumer was told, and what has left none.
-    told: Option<(u64, Untraced)>,
+    /// The versions of the traces and the list that the consumer was told, and what has left none.
+    told: Option<([u64; 2], Untraced)>,
 }
 
 #[derive(Debug)]
@@ -318,9 +318,14 @@ fn tell_traces(
     if stripe.traces(slot).is_none() {
         untraced.stamp = untraced.stamp.max(floor.stamp());
     }
-    let state = (traces.version, untraced);
-    if context.vocabulary == Vocabulary::All && traces.bytes() <= bytes_max && told.replace(state) != Some(state) {
-        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known) });
+    let has_returned = stripe.settings.former_peers() & bit(context.consumer.region()) != 0;
+    let list = stripe.list(slot).filter(|_| has_returned);
+    let (state, bytes) = (([traces.version, list.map_or(0, |it| it.version)], untraced), list.map_or(0, Traces::bytes));
+    if context.vocabulary == Vocabulary::All
+        && traces.bytes() + bytes <= bytes_max
+        && told.replace(state) != Some(state)
+    {
+        emit(&FeedItem::SlotTraces { slot, bytes: &traces.write(untraced, known, list) });
     }
 }
 

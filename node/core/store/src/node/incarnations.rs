@@ -62,12 +62,16 @@ impl Store {
         Origin::new(self.origin().region(), Incarnation::UNBORN)
     }
 
-    /// Withdraws what the base has claimed, since regions were added, and takes no base from other nodes until the
+    /// Withdraws what the base has claimed, since regions were `added`, and takes no base from other nodes until the
     /// frontier has passed `until`. Forgetting waits for the new regions, too: the frontier so far says nothing
     /// about them.
-    pub(super) fn welcome(&self, until: Time) {
+    pub(super) fn welcome(&self, added: u64, until: Time) {
         for index in 0..self.stripes() {
             let stripe = &mut *self.lock(index);
+            // The peers with which a node starts are no newcomers.
+            let added =
+                if self.settings.frontier() > Time::ZERO { added } else { added & self.settings.former_peers() };
+            stripe.welcomed = added | if stripe.is_welcoming() { stripe.welcomed } else { 0 };
             stripe.welcomes_until = Some(until);
             stripe.note_unsent(Time::ZERO);
             if stripe.seen.base_maximum() > Time::ZERO {

@@ -421,6 +421,9 @@ impl Store {
         let matrix_now = Arc::make_mut(&mut matrix);
         let (changed, doubt) = (change(matrix_now), matrix_now.take_doubt());
         let removed = self.settings.peers() & !matrix_now.peers();
+        if removed != 0 {
+            self.settings.absent_since.store(self.settings.frontier().ntp64(), Relaxed);
+        }
         self.settings.former_peers.fetch_or(matrix_now.former_peers() | removed, Relaxed);
         let added = matrix_now.peers() & !self.settings.peers();
         self.settings.set_peers(matrix_now.peers() & !added);
@@ -428,7 +431,7 @@ impl Store {
         let after = matrix_now.forgetting().after;
         drop(matrix);
         if added != 0 {
-            self.welcome(self.settings.frontier().after(after));
+            self.welcome(added, self.settings.frontier().after(after));
             // From here on, forgetting waits for the new regions.
             let matrix = self.matrix.lock().unwrap_or_else(PoisonError::into_inner);
             self.settings.set_peers(matrix.peers());

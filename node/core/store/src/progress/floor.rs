@@ -5,7 +5,11 @@
 
 use clock::{Stamp, Time};
 
-use super::{doubt::Forgotten, seen::Seen};
+use super::{
+    doubt::Forgotten,
+    seen::Seen,
+    traces::{Trace, Traces},
+};
 
 /// See the module documentation. Every write reads the first field.
 #[derive(Clone, Copy, Debug)]
@@ -30,9 +34,22 @@ pub(crate) struct Untraced {
     pub(crate) early: Time,
     /// Any key that was written up to this time may have been dropped.
     pub(crate) lost: Time,
+    /// Above this stamp, only keys on the list for absent regions were forgotten.
+    pub(crate) unlisted: Stamp,
 }
 
 impl Untraced {
+    /// Returns what counts for a key, given the `list` of the keys that were forgotten while a region was absent.
+    #[inline]
+    pub(crate) fn of_key(self, list: Option<&Traces>, key: &[u8]) -> Self {
+        if list.is_none_or(|list| list.has(Trace::of_key(key))) { self } else { self.of_unlisted() }
+    }
+
+    /// Returns what counts for a key that is not on that list.
+    pub(crate) fn of_unlisted(self) -> Self {
+        Self { stamp: self.stamp.min(self.unlisted), lost: self.lost.min(self.unlisted.time), ..self }
+    }
+
     /// Returns the part of a `floor` that counts for a key without a trace, and a write that the slot `has_had` or not.
     #[inline]
     pub(crate) fn part_of(&self, floor: Stamp, has_had: bool) -> Stamp {
@@ -51,7 +68,7 @@ impl Floor {
         stamp: Stamp::ZERO,
         withheld: [Time::ZERO; 2],
         lost: Time::ZERO,
-        untraced: Untraced { stamp: Stamp::ZERO, early: Time::ZERO, lost: Time::ZERO },
+        untraced: Untraced { stamp: Stamp::ZERO, early: Time::ZERO, lost: Time::ZERO, unlisted: Stamp::ZERO },
     };
 
     #[inline(always)]
@@ -84,6 +101,12 @@ impl Floor {
 
     /// Notes that something was forgotten up to a stamp, and has left no trace.
     pub(crate) fn note_untraced(&mut self, stamp: Stamp) {
+        self.note_listed(stamp);
+        self.untraced.unlisted = self.untraced.unlisted.max(stamp);
+    }
+
+    /// As [`note_untraced`](Self::note_untraced), for a key that is on the list for absent regions.
+    pub(crate) fn note_listed(&mut self, stamp: Stamp) {
         self.untraced.stamp = self.untraced.stamp.max(stamp);
     }
 
@@ -120,5 +143,6 @@ impl Floor {
     pub(crate) fn lower_untraced(&mut self, limit: Stamp) {
         self.untraced.stamp = self.untraced.stamp.min(limit);
         self.untraced.early = self.untraced.early.min(limit.time);
+        self.untraced.unlisted = self.untraced.unlisted.min(limit);
     }
 }

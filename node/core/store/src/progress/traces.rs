@@ -5,9 +5,10 @@
 //! they lose their low bits. That makes them smaller, and lets more names match by chance.
 //!
 //! ```text
-//! traces = lost bits, untraced stamp (10 bytes), early time, lost time, latest time, writers,
+//! traces = lost bits, untraced and unlisted stamps (10 bytes each), early time, lost time, latest time, writers,
 //!          number of known regions, and for each twice its id (plus 1 if it is absent) and its time,
-//!          and for each hash its difference from the previous one
+//!          length of the list for absent regions, its hashes, the hashes of the traces
+//! hashes = for each its difference from the previous one
 //! ```
 //! All numbers are varints. A trace has the high 48 bits of an xxh3 hash. The hash of a key is the seed for the names of
 //! its members, and for the regions whose writes to it were forgotten. So a key is not in doubt at a node that has seen
@@ -84,6 +85,8 @@ pub(crate) struct Told {
     pub(crate) untraced: Untraced,
     /// What it had of each region when its scan began.
     pub(crate) known: Known,
+    /// The keys that it has forgotten while a region was absent, if it has sent them.
+    pub(crate) list: Option<Traces>,
 }
 
 impl Traces {
@@ -150,10 +153,11 @@ impl Traces {
     }
 
     /// Returns the bytes that tell another node of these traces, and of what has left none: see [`Told`].
-    pub(crate) fn write(&self, Untraced { stamp, early, lost }: Untraced, known: &Known) -> Vec<u8> {
+    pub(crate) fn write(&self, untraced: Untraced, known: &Known, list: Option<&Self>) -> Vec<u8> {
+        let Untraced { stamp, early, lost, unlisted } = untraced;
         let mut out = Vec::with_capacity(self.bytes);
         out.push(self.lost_bits);
-        out.extend(stamp.to_bytes());
+        out.extend([stamp, unlisted].into_iter().flat_map(Stamp::to_bytes));
         let regions = known.iter().flat_map(|(region, time, is_absent)| {
             [u64::from(region.number()) << 1 | u64::from(is_absent), time.ntp64()]
         });
@@ -161,8 +165,29 @@ impl Traces {
             .into_iter()
             .chain(regions)
             .for_each(|number| put_number(&mut out, number));
-        self.hashes_with(self.lost_bits).fold(0, |previous, hash| (put_number(&mut out, hash - previous), hash).1);
+        let mut listed = Vec::new();
+        list.inspect(|list| list.write_hashes(&mut listed));
+        put_number(&mut out, listed.len() as u64);
+        out.extend(listed);
+        self.write_hashes(&mut out);
         out
+    }
+
+    fn write_hashes(&self, out: &mut Vec<u8>) {
+        self.hashes_with(self.lost_bits).fold(0, |previous, hash| (put_number(out, hash - previous), hash).1);
+    }
+
+    /// Replaces all hashes by those that were written. Returns `None` if they are malformed.
+    fn read_hashes(mut self, mut bytes: &[u8]) -> Option<Self> {
+        let (mut hash, mut is_valid, bits) = (0_u64, true, BITS - self.lost_bits);
+        self.fill(std::iter::from_fn(|| {
+            bytes.first()?;
+            let next = take_number(&mut bytes).and_then(|difference| hash.checked_add(difference));
+            is_valid = next.is_some_and(|next| next >> bits == 0);
+            hash = next.filter(|_| is_valid)?;
+            Some(hash)
+        }));
+        is_valid.then_some(self)
     }
 
     fn shorten(&self, Trace { hash, .. }: Trace) -> u64 {
@@ -196,24 +221,26 @@ impl Told {
     /// Reads what [`Traces::write`] has returned; `None` if it is malformed.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let (&lost_bits, bytes) = bytes.split_first().filter(|(lost_bits, _)| **lost_bits <= BITS)?;
-        let (untraced, mut bytes) = bytes.split_first_chunk()?;
+        let (stamp, bytes) = bytes.split_first_chunk()?;
+        let (unlisted, mut bytes) = bytes.split_first_chunk()?;
+        let (stamp, unlisted) = (Stamp::from_bytes(*stamp).ok()?, Stamp::from_bytes(*unlisted).ok()?);
         let mut time = || take_number(&mut bytes).map(Time::from_ntp64);
-        let (stamp, early, lost, latest) = (Stamp::from_bytes(*untraced).ok()?, time()?, time()?, time()?);
-        let mut traces = Traces { lost_bits, latest, writers: take_number(&mut bytes)?, ..Traces::default() };
+        let untraced = Untraced { stamp, early: time()?, lost: time()?, unlisted };
+        let traces = Traces { lost_bits, latest: time()?, writers: take_number(&mut bytes)?, ..Traces::default() };
         let mut known = Known::default();
         for _ in 0..take_number(&mut bytes)? {
             let number = u8::try_from(take_number(&mut bytes)?).ok()?;
             known.note(RegionId::new(number >> 1).ok()?, Time::from_ntp64(take_number(&mut bytes)?), number & 1 == 1);
         }
-        let (mut hash, mut is_valid) = (0_u64, true);
-        traces.fill(std::iter::from_fn(|| {
-            bytes.first()?;
-            let next = take_number(&mut bytes).and_then(|difference| hash.checked_add(difference));
-            is_valid = next.is_some_and(|next| next >> (BITS - lost_bits) == 0);
-            hash = next.filter(|_| is_valid)?;
-            Some(hash)
-        }));
-        is_valid.then_some(Self { traces, untraced: Untraced { stamp, early, lost }, known })
+        let length = usize::try_from(take_number(&mut bytes)?).ok()?;
+        let (listed, hashes) = bytes.split_at_checked(length)?;
+        let list = Some(Traces::default().read_hashes(listed)?).filter(|list| !list.is_empty());
+        Some(Self { traces: traces.read_hashes(hashes)?, untraced, known, list })
+    }
+
+    /// Returns what counts for a key without a trace.
+    pub(crate) fn untraced_of(&self, key: &[u8]) -> Untraced {
+        self.untraced.of_key(self.list.as_ref(), key)
     }
 }
 
@@ -309,7 +336,8 @@ mod tests {
         fn no_step_loses_a_trace(own in vec(any::<u64>(), 0..600), more in vec(any::<u64>(), 0..600), steps in 0..14) {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
-            let told = Told::read(&other.write(Floor::NONE.untraced(), &Known::default())).unwrap();
+            let told = Told::read(&other.write(Floor::NONE.untraced(), &Known::default(), Some(&traces))).unwrap();
+            prop_assert!(own.iter().all(|&hash| told.list.as_ref().unwrap().has(Trace { hash, writer: 0 })));
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
             let has = |&hash| traces.has(Trace { hash, writer: 0 });
@@ -319,7 +347,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_read_without_a_panic(head in 0..50_u8, rest in vec(any::<u8>(), 0..40)) {
-            are_traces(&[&[head][..], &Stamp::ZERO.to_bytes(), &rest].concat());
+            are_traces(&[&[head][..], &Stamp::ZERO.to_bytes().repeat(2), &rest].concat());
         }
     }
 
@@ -329,7 +357,7 @@ mod tests {
         traces.add(key.by(RegionId::new(63).unwrap()), Time::ZERO);
         traces.add(other, Time::ZERO);
         traces.coarsen();
-        let told = Told::read(&traces.write(Floor::NONE.untraced(), &Known::default())).unwrap().traces;
+        let told = Told::read(&traces.write(Floor::NONE.untraced(), &Known::default(), None)).unwrap().traces;
         assert_eq!([1 << 63, !(1 << 63)].map(|regions| told.has_key(key, regions)), [true, false]);
         assert!(told.has_key(other, 0));
     }

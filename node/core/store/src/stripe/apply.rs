@@ -242,6 +242,7 @@ impl Stripe {
         self.clear_lacks(slot);
         self.resends.clear(slot);
         self.drop_traces(slot);
+        self.drop_list(slot);
         let table = self.table_mut(slot);
         (table.floor, table.newest, table.fills_dropped) = (Floor::NONE, Time::ZERO, Time::ZERO);
         self.graveyard.forgotten.clear(slot);

@@ -351,7 +351,8 @@ impl Stripe {
 
     /// Returns whether a write, or what has replaced it, is known to have arrived.
     pub(crate) fn has_seen(&self, slot: Slot, stamp: Stamp) -> bool {
-        stamp.origin == self.hlc.origin() || !self.is_news(slot, stamp) || self.was_under_base(slot, stamp)
+        let is_covered = || !self.is_news(slot, stamp) && !self.has_only_base(slot, stamp.origin.region());
+        stamp.origin == self.hlc.origin() || is_covered() || self.was_under_base(slot, stamp)
     }
 
     fn write_collection(

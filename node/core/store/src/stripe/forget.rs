@@ -20,6 +20,7 @@ impl Stripe {
     /// to do.
     pub fn collect(&mut self, items_max: usize) -> bool {
         self.tend_traces();
+        self.tend_lists();
         self.sweep_flushed(items_max) | self.tidy(items_max) | self.collect_buried(items_max)
     }
 
@@ -103,13 +104,9 @@ impl Stripe {
     pub(crate) fn forget_as(&mut self, slot: Slot, handle: Handle, early: bool) {
         let held = Entry::at(&self.heap, handle);
         let (stamp, is_flushed) = (held.newest(), self.is_flushed(slot, held));
-        let rule = self.prefixes.rule(held.key());
-        let (is_withheld, is_shared) = (rule.is_withheld(), rule.shares_values_with(self.hlc.origin().region()));
-        // A string may be what a counter has begun with in other regions.
-        let has_expired = || held.expiry().is_some_and(|expiry| expiry.has_passed(self.settings.frontier().unix_ms()));
-        let may_live_on = held.is_collection() || is_shared && self.settings.has_known_peers() && !has_expired();
-        let is_lost = may_live_on && (early || held.kind() != Kind::Tombstone);
+        let (is_withheld, lost) = (self.prefixes.rule(held.key()).is_withheld(), self.lost_with(held, early));
         let (writes, hash, traces) = (self.writes_of(held), self.hash_of(handle), early.then(|| self.traces_of(held)));
+        let listed = self.to_list(slot, held.key(), stamp);
         self.remove(slot, hash, handle);
         if is_flushed {
             // The stamp of the flush stands in for it.
@@ -118,19 +115,41 @@ impl Stripe {
         if self.entries_at(Address { slot, hash }).any(|other| other.is_collection()) {
             self.collided = self.collided.max(stamp);
         }
-        if is_lost {
-            self.note_lost(slot, stamp.time, early);
-        }
+        self.note_lost(slot, lost, early);
         self.counters.forgotten_early += u64::from(early);
         self.table_mut(slot).has_early_drops |= early;
         if !(early && self.settings.is_sabotaged(Sabotage::FreeForget)) {
             self.floor_mut(slot).raise(stamp);
             match traces {
                 Some(traces) => self.add_traces(slot, &traces, stamp),
-                None => self.floor_mut(slot).note_untraced(stamp),
+                None => self.note_settled(slot, stamp, listed),
             }
         }
         writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, early));
+    }
+
+    /// Returns the time up to which other regions may hold writes to the key of an entry that is forgotten here.
+    fn lost_with(&self, held: Entry<'_>, early: bool) -> Time {
+        let (newest, frontier) = (held.newest().time, self.settings.frontier());
+        if !early && held.kind() == Kind::Tombstone {
+            return Time::ZERO;
+        }
+        if let Some(stored) = self.stored(held) {
+            let head = stored.head();
+            return match head.end() {
+                _ if early => newest,
+                Some(end) if head.written() <= end && end.time <= frontier => Time::ZERO,
+                // The floor stands for its removals.
+                _ if stored.view().is_empty() && head.is_lacking() => {
+                    head.missing().max(head.expiry_stamp.max(head.extended).time)
+                }
+                _ => newest,
+            };
+        }
+        // A string may be what a counter has begun with in other regions.
+        let is_shared = self.prefixes.rule(held.key()).shares_values_with(self.hlc.origin().region());
+        let has_expired = held.expiry().is_some_and(|expiry| expiry.has_passed(frontier.unix_ms()));
+        if is_shared && self.settings.has_known_peers() && !has_expired { newest } else { Time::ZERO }
     }
 
     /// Returns whether every region, and this slot itself, has seen everything up to `time`.

@@ -127,7 +127,7 @@ impl<'a> Knowledge<'a> {
         if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(last_at(told.traces.latest)), true)) {
             return gone;
         }
-        let floor = told.untraced.part_of(gone, has_had);
+        let floor = told.untraced_of(self.key).part_of(gone, has_had);
         let is_early = told.untraced.early > Time::ZERO;
         if self.doubts(floor) && ahead(floor, is_early) != 0 && (is_early || !self.is_level(floor)) {
             floor
@@ -143,6 +143,11 @@ impl<'a> Knowledge<'a> {
         let of_slot =
             if untraced.early == Time::ZERO { untraced.stamp.min(self.stripe.floor(self.slot)) } else { Stamp::ZERO };
         !self.is_copy() && gone <= of_key.max(of_slot)
+    }
+
+    /// Returns the time up to which the source may have had the writes of an origin.
+    fn source_has_had(&self, origin: Origin) -> Time {
+        self.sender.seen.map_or(Time::MAX, |seen| seen.at(all_of(origin.region())).max(seen.at(origin)))
     }
 
     fn are_siblings(other: Origin, origin: Origin) -> bool {
@@ -172,9 +177,9 @@ impl Witness for Knowledge<'_> {
         stamp.origin == self.stripe.hlc.origin() || self.stripe.has_origin_watermark(self.slot, stamp)
     }
 
-    fn is_only_at_source(&self, stamp: Stamp) -> bool {
+    fn only_other_region(&self) -> Option<RegionId> {
         let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
-        is_only_peer && stamp.origin.region() == self.stripe.hlc.origin().region()
+        is_only_peer.then(|| self.stripe.hlc.origin().region())
     }
 
     fn has_region_watermark(&self, Stamp { time, origin }: Stamp) -> bool {
@@ -273,20 +278,23 @@ impl Witness for Knowledge<'_> {
         }
     }
 
-    fn doubted_until(&self, gone: Stamp) -> Stamp {
+    fn doubted_until(&self, latest: Stamp, gone: Stamp) -> Time {
         if self.content.ends_only_seen && self.is_level(gone) || !self.doubts(gone) {
-            return Stamp::ZERO;
+            return Time::ZERO;
         }
-        let told = self.sender.told.filter(|told| !told.traces.may_have_members());
-        told.map_or(gone, |told| self.doubt_of_key(told, true, gone))
+        let until = |has_had: bool| match self.sender.told.filter(|told| !told.traces.may_have_members()) {
+            Some(told) => self.doubt_of_key(told, has_had, gone).time,
+            None if has_had || !self.content.ends_only_seen => gone.time,
+            None => Time::ZERO,
+        };
+        until(true).min(self.source_has_had(latest.origin)).max(until(false)).min(latest.time)
     }
 
     fn judge_unsent(&self, name: &[u8], stamp: Stamp, gone: Stamp) -> Verdict {
         if !self.doubts(gone) {
             return Verdict::Accepted;
         }
-        let of_region = |seen: &Seen| seen.at(all_of(stamp.origin.region())).max(seen.at(stamp.origin));
-        let has_had = self.sender.seen.is_none_or(|seen| stamp.time <= of_region(seen));
+        let has_had = stamp.time <= self.source_has_had(stamp.origin);
         let Some(told) = self.sender.told else {
             return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
         };

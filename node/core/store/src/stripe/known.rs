@@ -2,6 +2,7 @@
 
 use clock::{RegionId, Stamp, Time};
 use node_protocol::slot::Slot;
+use smallvec::SmallVec;
 
 use super::Stripe;
 use crate::{
@@ -15,7 +16,17 @@ impl Stripe {
         if region == self.hlc.origin().region() {
             return Time::MAX;
         }
-        self.seen.least_of_regions(slot, bit(region)).max(self.graveyard.absent.at(slot, all_of(region)))
+        let seen =
+            if self.has_only_base(slot, region) { Time::ZERO } else { self.seen.least_of_regions(slot, bit(region)) };
+        seen.max(self.graveyard.absent.at(slot, all_of(region)))
+    }
+
+    /// Returns whether a region was never a member, and only the base of `seen` covers it. Its writes are news then: a
+    /// peer that has added it already passes them on.
+    #[inline]
+    pub(super) fn has_only_base(&self, slot: Slot, region: RegionId) -> bool {
+        (self.members() | self.settings.former_peers()) & bit(region) == 0
+            && self.seen.least_of_regions(slot, bit(region)) <= self.seen.at(slot, self.rest())
     }
 
     /// Returns whether a slot has had a write, as far as its region is concerned.
@@ -46,7 +57,7 @@ impl Stripe {
     /// Notes how far a slot has had the regions that the frontier does not wait for. Call it when the slot forgets.
     #[inline]
     pub(super) fn note_absent(&mut self, slot: Slot) {
-        for (region, time) in self.of_others(slot).collect::<Vec<_>>() {
+        for (region, time) in self.of_others(slot).collect::<SmallVec<[_; 8]>>() {
             self.graveyard.absent.advance_slot(slot, all_of(region), time);
         }
     }
@@ -62,8 +73,7 @@ impl Stripe {
 
     /// Returns whether other regions may have forgotten deletes that did not wait for the writes of this one.
     pub(crate) fn is_newcomer(&self, slot: Slot, region: RegionId) -> bool {
-        self.known_of(slot, region) == Time::ZERO
-            || self.is_welcoming() && self.settings.former_peers() & bit(region) != 0
+        self.known_of(slot, region) == Time::ZERO || self.is_welcoming() && self.welcomed & bit(region) != 0
     }
 
     /// Returns this region and its peers, with one bit for each id.

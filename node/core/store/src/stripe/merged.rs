@@ -39,6 +39,10 @@ impl Stripe {
         merged: &mut Merged,
     ) -> Result<Outcome, HeapFull> {
         let collection = &mut *open.collection;
+        let may_serve = arrival.sender.source == Source::Region && self.may_stamp(at.slot);
+        if merged.doubted > Time::ZERO && may_serve && self.fetches(key, now) && collection.serve_rest() {
+            (merged.has_changed, merged.is_regained, merged.wants_copy, merged.is_missed) = (true, true, true, true);
+        }
         if collection.head.is_lacking()
             && self.fetches(key, now)
             && collection.join_remainder(content, self.settings.frontier())
@@ -167,13 +171,14 @@ impl Stripe {
         before: &Before,
         merged: &Merged,
     ) {
+        let has_doubted = merged.doubted > Time::ZERO;
         // A copy only follows its original, which has counted the reason. An expiry is a reason of its own.
         if sender.source != Source::Original {
-            let is_hidden = (merged.has_doubted || merged.has_lost && is_lacking) && !has_passed(before.expiry, now);
+            let is_hidden = (has_doubted || merged.has_lost && is_lacking) && !has_passed(before.expiry, now);
             self.counters.refused_news += u64::from(merged.has_refused && !has_passed(content.head.expiry, now));
             self.counters.dropped_in_doubt += u64::from(is_hidden && before.was_value);
         }
-        if merged.has_lost || before.was_value && (merged.has_doubted || is_lacking && !merged.has_new_lack) {
+        if merged.has_lost || before.was_value && (has_doubted || is_lacking && !merged.has_new_lack) {
             self.log_reset(at.slot);
         }
     }

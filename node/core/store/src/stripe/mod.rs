@@ -10,6 +10,7 @@
 //! - The log has an item for every stamp that was installed, of lives and of parts. Items that the log drops are
 //!   remembered as lost.
 
+mod absence;
 mod adopt;
 mod apply;
 mod census;
@@ -52,6 +53,9 @@ use clock::{Hlc, Stamp, Time};
 use foldhash::fast::FixedState;
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
+use self::{
+    absence::Lists, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf, traces::SlotTraces,
+};
 pub use self::{
     collections::EditError,
     expire::Swept,
@@ -70,7 +74,6 @@ pub(super) use self::{
     walk::{News, Stretch},
     whole::{Kept, Source, Whole, WholeEnd},
 };
-use self::{expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf, traces::SlotTraces};
 use super::{
     events::Events,
     eviction::{Access, Evictor, Order, PastUse, access},
@@ -144,10 +147,13 @@ pub struct Stripe {
     collided: Stamp,
     /// The frontier up to which the region that was added last counts as new.
     pub(super) welcomes_until: Option<Time>,
+    /// The regions that count as new until then, with one bit for each id.
+    pub(super) welcomed: u64,
     /// The slots that the node owned when the frontier was last computed; `None` means all.
     owned: Option<Arc<SlotSet>>,
     graveyard: Graveyard,
     traces: SlotTraces,
+    lists: Lists,
     evictor: Evictor,
     /// The last compressed entry that was read while this lock is held, without its compression.
     pub(super) unpacked: Vec<u8>,
@@ -191,9 +197,11 @@ impl Stripe {
             dropped: SlotSet::new(),
             collided: Stamp::ZERO,
             welcomes_until: None,
+            welcomed: 0,
             owned: None,
             graveyard: Graveyard::new(slots.clone()),
             traces: SlotTraces::default(),
+            lists: Lists::default(),
             evictor: Evictor::new(&slots, order),
             unpacked: Vec::new(),
             census: Census::default(),
@@ -612,6 +620,7 @@ impl Stripe {
             + self.table_bytes
             + self.graveyard.queue_bytes()
             + self.traces.bytes
+            + self.lists.bytes
             + self.fills.tokens.bytes()
             + self.evictor.bytes()
     }

@@ -14,7 +14,7 @@ use crate::{
     limits::COLLECTION_ORIGINS_MAX,
     memory::{Entry, Handle, HeapFull, Item},
     progress::{Known, Seen, Trace},
-    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State},
+    records::{Address, Clash, Kind, Outcome, Record, Sabotage, State, bit},
 };
 
 impl Stripe {
@@ -53,9 +53,14 @@ impl Stripe {
     /// Returns whether the first piece of a copy would hide its key, or show a mixture, until the last has arrived.
     pub(crate) fn needs_staging(&self, slot: Slot, key: &[u8], first: &Content<'_>) -> bool {
         let held = self.find(self.address(slot, key), key).map(|handle| Entry::at(&self.heap, handle));
+        let sent = &first.head;
         let is_replaced = match held.and_then(|held| self.stored(held)).map(|stored| stored.head()) {
-            Some(head) => first.head.cleared > head.cleared || first.head.dropped != head.dropped,
-            None => first.head.cleared > Stamp::ZERO || held.is_some(),
+            Some(head) => {
+                // A forgotten delete may lie between the two creations.
+                let may_be_anew = head.cleared < head.born && head.born <= sent.gone && head.born < sent.named;
+                sent.cleared > head.cleared || sent.dropped != head.dropped || may_be_anew
+            }
+            None => sent.cleared > Stamp::ZERO || held.is_some(),
         };
         is_replaced && first.begins_copy() && !self.settings.is_sabotaged(Sabotage::NoStaging)
     }
@@ -118,10 +123,15 @@ impl Stripe {
         if found.is_none() {
             // A remainder is older than the write that has named it.
             let is_new = content.head.dropped == Time::ZERO && !self.has_had(at.slot, content.head.named);
-            let has_had_any = self.known_of(at.slot, written.origin.region()) > Time::ZERO && !is_new;
-            if self.floor_of(at.slot, key, has_had_any, self.floor(at.slot)) == Stamp::ZERO {
-                // Nothing that was forgotten here can have been of this key.
-                (head.gone, head.lost) = (Stamp::ZERO, Time::ZERO);
+            let (region, floor) = (written.origin.region(), self.floor(at.slot));
+            let has_had_any = self.known_of(at.slot, region) > Time::ZERO && !is_new;
+            if self.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
+                // Nothing that was forgotten here can have been of this collection.
+                head.lost = Time::ZERO;
+                // A member may still repeat the changes of an earlier one. A whole copy brings what has ended those.
+                if content.is_whole() || self.is_newcomer(at.slot, region) || self.members() & bit(region) == 0 {
+                    head.gone = Stamp::ZERO;
+                }
             }
             if content.head.named <= head.gone && self.may_live_on(at.slot, key, content, now) {
                 head.lost = head.lost.max(head.gone.time);
@@ -256,18 +266,34 @@ impl Stripe {
         let Some((shape, head)) = held.map(|stored| (stored.shape(), stored.head().into_owned())) else { return };
         // A third region may still hold what the source has only evicted.
         if is_lost && self.settings.peers().count_ones() > 1 {
-            let fetches = self.fetches(key, end.now);
-            let stamp = (fetches && self.may_stamp(at.slot)).then(|| self.issue(at.slot, head.greatest(), Time::ZERO));
-            self.change_collection(at, key, |collection| collection.drop_older(until, end.floor, stamp));
-            stamp.into_iter().for_each(|stamp| self.log_change(at.slot, Item::key(at.slot, at.hash, stamp)));
-            self.counters.dropped_in_doubt += 1;
+            self.drop_older(at, key, until, end);
             self.ask_for(at.slot, key, head.top, end.now);
         } else {
             let seen = Some(known.as_seen());
             let sender = Sender { source: end.source, seen, told: end.told, ..Sender::of_string(known.as_seen()) };
-            // If the heap is full, the collection stays as it is.
-            _ = self.apply_content(at, key, &Content::of_ended(shape, head.top, end.floor), None, sender, end.now);
+            let ended = Content::of_ended(shape, head.top, end.floor);
+            if self.apply_content(at, key, &ended, None, sender, end.now).is_err() {
+                // The heap is full. Members that may be deleted must not stay.
+                self.find(at, key).into_iter().for_each(|handle| self.forget(at.slot, handle));
+            }
         }
+    }
+
+    /// Drops the members of a collection up to a time in doubt. The later ones are served and sent as a remainder.
+    fn drop_older(&mut self, at: Address, key: &[u8], until: Time, end: WholeEnd<'_>) {
+        let Some(held) = self.find(at, key).map(|handle| Entry::at(&self.heap, handle)) else { return };
+        let (is_value, newest, is_copy) = (held.kind() == Kind::Value, held.stamp(), end.source == Source::Original);
+        let serves = end.source == Source::Region && self.fetches(key, end.now) && self.may_stamp(at.slot);
+        let stamp = serves.then(|| self.issue(at.slot, newest, Time::ZERO));
+        self.change_collection(at, key, |collection| {
+            collection.drop_in_doubt(if is_copy { Time::MAX } else { until }, end.floor);
+            if let Some(stamp) = stamp.filter(|_| collection.serve_rest()) {
+                collection.resend(stamp);
+            }
+        });
+        stamp.into_iter().for_each(|stamp| self.log_change(at.slot, Item::key(at.slot, at.hash, stamp)));
+        // A copy only follows its original, which has counted the reason.
+        self.counters.dropped_in_doubt += u64::from(is_value && !is_copy);
     }
 
     /// Deals with a collection that the source of a whole slot did not send. Its members up to `doubt` may be deleted.
@@ -285,12 +311,17 @@ impl Stripe {
         let Some((held, stored)) = held.zip(held.and_then(|held| self.stored(held))) else { return false };
         let (is_value, newest, before) = (held.kind() == Kind::Value, held.stamp(), stored.head().into_owned());
         let is_lost = lost > before.cleared.time.max(before.dropped);
+        if doubt > Time::ZERO && stored.has_any_until(doubt) {
+            self.drop_older(at, key, doubt.max(lost), end);
+            if is_value && is_lost && end.source == Source::Region {
+                self.ask_for(slot, key, before.top, end.now);
+            }
+            return true;
+        }
         let stamp = (is_lost && is_value && self.may_stamp(slot)).then(|| self.issue(slot, newest, Time::ZERO));
-        let (mut is_dropped, mut has_changed, fetches) = (false, false, self.settings.takes_remainders(end.now));
+        let (mut has_changed, fetches) = (false, self.settings.takes_remainders(end.now));
         self.change_collection(at, key, |collection: &mut Collection| {
-            is_dropped = doubt > Time::ZERO && collection.members.has_any_until(doubt);
             match stamp {
-                _ if is_dropped => collection.drop_in_doubt(end.floor),
                 // A region that has the lost writes finds them missing in this copy, and sends its own.
                 Some(stamp) if doubt == Time::ZERO => collection.resend(stamp),
                 Some(stamp) => collection.begin_anew(lost, stamp, fetches),
@@ -301,14 +332,9 @@ impl Stripe {
                 // Other regions may hold the part that is missing here.
                 collection.head.gone = collection.head.gone.max(end.floor);
             }
-            has_changed = is_dropped || collection.head != before;
+            has_changed = collection.head != before;
         });
         stamp.into_iter().for_each(|stamp| self.log_change(slot, Item::key(slot, at.hash, stamp)));
-        if is_dropped && is_value && is_lost && end.source == Source::Region {
-            self.ask_for(slot, key, before.top, end.now);
-        }
-        // A copy only follows its original, which has counted the reason.
-        self.counters.dropped_in_doubt += u64::from(is_dropped && is_value && end.source != Source::Original);
         has_changed
     }
 }

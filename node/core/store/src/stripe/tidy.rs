@@ -68,7 +68,7 @@ impl Stripe {
                 self.add_traces(at.slot, &traces, greatest);
                 self.publish();
             } else {
-                self.floor_mut(at.slot).note_untraced(greatest);
+                self.note_settled(at.slot, greatest, self.to_list(at.slot, key, greatest));
                 self.note_absent(at.slot);
             }
         }

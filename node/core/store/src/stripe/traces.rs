@@ -43,11 +43,11 @@ impl Stripe {
     #[inline]
     pub(super) fn untraced_for(&self, slot: Slot, key: &[u8], writers: u64) -> Untraced {
         let floor = &self.table(slot).floor;
-        let all = Untraced { stamp: last_at(Time::MAX), early: Time::MAX, lost: floor.lost() };
+        let all = Untraced { stamp: last_at(Time::MAX), early: Time::MAX, lost: floor.lost(), ..floor.untraced() };
         match self.traces(slot) {
-            None => Untraced { early: floor.untraced().early, ..all },
+            None => Untraced { early: floor.untraced().early, ..all }.of_key(self.list(slot), key),
             Some(traces) if traces.has_key(Trace::of_key(key), writers) => all,
-            Some(_) => floor.untraced(),
+            Some(_) => floor.untraced().of_key(self.list(slot), key),
         }
     }
 

@@ -83,8 +83,9 @@ struct Judge<'a> {
     /// For the entries that this region has stamped, except shared strings, and for tombstones and markers.
     own: Doubts,
     others: Doubts,
-    /// The traces of the source, and the same two for the keys that have none.
-    untraced: Option<(&'a Told, [Doubts; 2])>,
+    /// The traces of the source, and the same two for the keys that have none: those that may be on its list for absent
+    /// regions, and the others.
+    untraced: Option<(&'a Told, [[Doubts; 2]; 2])>,
     /// The regions of which the source has forgotten writes that have not come here, with one bit for each id.
     unseen: u64,
     /// What the source had of each region. A later write is in doubt only because of what was forgotten early.
@@ -100,7 +101,8 @@ struct Judge<'a> {
 impl Judge<'_> {
     /// Returns what counts for a key of which the source has no trace.
     fn without_trace(&self, key: &[u8]) -> Option<(&Told, [Doubts; 2])> {
-        self.untraced.filter(|(told, _)| !told.traces.has_key(Trace::of_key(key), self.unseen))
+        let (told, doubts) = self.untraced.filter(|(told, _)| !told.traces.has_key(Trace::of_key(key), self.unseen))?;
+        Some((told, doubts[usize::from(told.untraced_of(key) != told.untraced)]))
     }
 
     /// Returns the time up to which the source may have ended the writes of a region to a key.
@@ -129,7 +131,10 @@ impl Stripe {
             Doubts { records: if is_told { doubt } else { floor.time }, fills: doubt, withheld }
         };
         let [has, has_for_own] = self.seen_against(slot, &forgotten, matrix);
-        let untraced = |told: &Told| [&has_for_own, &has].map(|has| doubts_at(&forgotten.untraced(told.untraced), has));
+        let untraced = |told: &Told| {
+            let parts = [told.untraced, told.untraced.of_unlisted()].map(|part| forgotten.untraced(part));
+            parts.map(|part| [&has_for_own, &has].map(|has| doubts_at(&part, has)))
+        };
         let guessed = Known::of_regions(if end.told.is_some() { 0 } else { forgotten.regions });
         let judge = Judge {
             others: doubts_at(&forgotten, &has),

@@ -5,7 +5,7 @@ use clock::{Incarnation, Origin, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 use node_store::{Claim, Feed, FeedItem, Intake, Prefixes, Rule, Scope, Seen, Store, StoreOptions};
 
-use super::{Link, fill, node, read, replica_of, settle, tend};
+use super::{Link, fill, node, read, replica_of, run, send_all, settle, tend};
 use crate::support::{at_ms, delete, options, origin, region, write};
 
 const KEY: &[u8] = b"{t}key";
@@ -79,6 +79,20 @@ fn added_region_delivers_its_data_although_another_one_still_claims_a_base() {
     claim(&us, base_at(10));
     Link::new(&asia, &us, 20).flow(20);
     assert!(has_key(&us));
+}
+
+#[test]
+fn base_does_not_cover_a_region_that_only_a_peer_has_added() {
+    let [us, eu, asia] = &[node(1, 2, 100), node(2, 2, 100), node(3, 3, 100)];
+    run(asia, "INCRBY {t}n 100", 1);
+    run(us, "DEL {t}other", 5);
+    settle(&[us, eu], 20);
+    claim(us, base_at(10));
+    eu.update_matrix(|matrix| matrix.set_member(region(3), true));
+    Link::new(asia, eu, 30).flow(30);
+    run(eu, "INCRBY {t}n 7", 31);
+    send_all(eu, us, 32);
+    assert_eq!(run(us, "GET {t}n", 33), ["107"]);
 }
 
 #[test]

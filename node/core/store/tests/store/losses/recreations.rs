@@ -2,10 +2,10 @@
 //! held.
 
 use node_protocol::slot::SlotSet;
-use node_store::Store;
+use node_store::{Seen, Store};
 
 use super::{Link, node, replica_of, run, settle, settle_first, tend};
-use crate::support::{at_ms, origin};
+use crate::support::{at_ms, origin, parcel::Parcel};
 
 /// Creates the key after a removal, and sends each change on its own. So the creation is no whole copy.
 fn create_again(from: &Store, to: &Store, lines: &[&str], ms: u64) {
@@ -55,4 +55,24 @@ fn replaced_primary_takes_an_extension_that_it_has_slept_through() {
     assert!(run(&former, "SMEMBERS k", 20).is_empty());
     Link::new(&heir, &former, 21).flow(21);
     assert_eq!(run(&former, "SMEMBERS k", 22), ["old"]);
+}
+
+#[test]
+fn batch_that_arrives_again_does_not_bring_back_the_members_of_a_predecessor() {
+    let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
+    run(&eu, "SADD k first", 1);
+    settle(&[&us, &eu], 2);
+    run(&us, "SADD k old", 4);
+    let mut batch = Vec::new();
+    Link::new(&us, &eu, 5).feed.poll(&us, at_ms(5), usize::MAX, |item| batch.push_mut(Parcel::of(item)).bytes());
+    settle(&[&us, &eu], 6);
+    run(&eu, "SREM k first old", 10);
+    settle(&[&us, &eu], 11);
+    run(&us, "SADD k new", 20);
+    let mut link = Link::new(&us, &eu, 21);
+    link.flow(21);
+    for item in batch.iter().map(Parcel::item).filter(|item| item.key().is_some()) {
+        link.intake.take(&eu, &item, &Seen::new(), at_ms(22)).unwrap();
+    }
+    assert_eq!(run(&eu, "SMEMBERS k", 23), ["new"]);
 }

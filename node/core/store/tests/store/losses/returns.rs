@@ -3,7 +3,7 @@
 use clock::Incarnation;
 use node_store::{EvictionPolicy, Store};
 
-use super::{Link, evict, members, node, run, settle, settle_and_ask};
+use super::{Link, evict, members, node, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, origin, region};
 
 /// Returns three regions that all have what these commands have written.
@@ -111,4 +111,78 @@ fn doubt_of_the_returning_region_costs_the_others_nothing() {
     let ms = add_again(regions, true);
     assert_eq!([us, asia].map(|store| members(store, ms)), [["a", "b"]; 2]);
     assert_eq!([us, asia].map(|store| run(store, "GET {t}string", ms)), [["1"]; 2]);
+}
+
+/// Runs `meanwhile` while one of two regions is removed. Then returns what a command gets in both.
+fn absence_of_only_peer(before: &[&str], meanwhile: impl Fn(&Store, &Store), line: &str) -> Vec<String> {
+    let replies = [false, true].map(|hears_first| {
+        let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+        before.iter().for_each(|line| _ = run(us, line, 1));
+        settle(&[us, eu], 2);
+        us.update_matrix(|matrix| matrix.set_member(region(2), false));
+        meanwhile(us, eu);
+        eu.begin_incarnation(origin(2, 1), at_ms(60).wall, at_ms(60).wall);
+        us.update_matrix(|matrix| {
+            matrix.set_member(region(2), true);
+            matrix.retire(region(2), Incarnation::FIRST);
+        });
+        let (from, to) = if hears_first { (us, eu) } else { (eu, us) };
+        Link::new(from, to, 70).flow(70);
+        let ms = settle_and_ask(&[us, eu], 80);
+        [us, eu].map(|store| run(store, line, ms))
+    });
+    assert!(replies.as_flattened().iter().all(|reply| *reply == replies[0][0]), "{replies:?}");
+    replies[0][0].clone()
+}
+
+#[test]
+fn counter_of_both_sides_adds_up_although_another_key_of_its_slot_has_expired_or_was_evicted() {
+    for is_evicted in [false, true] {
+        let meanwhile = |us: &Store, eu: &Store| {
+            run(eu, "INCRBY {t}n 7", 10);
+            run(us, "SADD {t}other a", 20);
+            if is_evicted {
+                us.settings().set_policy(EvictionPolicy::AllKeysRandom);
+                evict(us, "{t}other", 21);
+            } else {
+                run(us, "PEXPIRE {t}other 5", 21);
+            }
+            [30, 31, 32].into_iter().for_each(|ms| tend(us, ms));
+            run(us, "INCRBY {t}n 100", 40);
+        };
+        assert_eq!(absence_of_only_peer(&[], meanwhile, "GET {t}n"), ["107"]);
+    }
+}
+
+#[test]
+fn session_that_only_the_absent_region_has_kept_alive_stays_unless_it_was_deleted() {
+    for (create, read, alive) in
+        [("SET {t}s v", "GET {t}s", &["v"][..]), ("RPUSH {t}s v", "LRANGE {t}s 0 -1", &["v", "w"])]
+    {
+        for (deleted, is_alive) in [("{t}other", true), ("{t}s", false)] {
+            let meanwhile = |us: &Store, eu: &Store| {
+                run(eu, "PEXPIRE {t}s 900000", 10);
+                run(eu, if is_alive && alive.len() == 2 { "RPUSH {t}s w" } else { "TYPE {t}s" }, 11);
+                run(us, &format!("DEL {deleted}"), 12);
+                [30, 31, 32].into_iter().for_each(|ms| tend(us, ms));
+                assert_eq!((us.census().values, us.census().tombstones), (0, 0));
+            };
+            let found = absence_of_only_peer(&[create, "PEXPIRE {t}s 20"], meanwhile, read);
+            assert_eq!(found, if is_alive { alive } else { &[] }, "{create}, DEL {deleted}");
+        }
+    }
+}
+
+#[test]
+fn delete_stays_final_if_its_key_does_not_fit_into_the_list() {
+    let meanwhile = |us: &Store, _: &Store| {
+        us.settings().set_tombstone_budget(8_000);
+        tend(us, 9);
+        for key in 0..500 {
+            run(us, &format!("DEL {{t}}{key}"), 10 + key / 20);
+            tend(us, 11 + key / 20);
+        }
+        assert_eq!(us.counters().forgotten_early, 0);
+    };
+    assert_eq!(absence_of_only_peer(&["MSET {t}0 v {t}499 v"], meanwhile, "EXISTS {t}0 {t}499"), [":0"]);
 }

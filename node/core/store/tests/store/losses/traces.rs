@@ -212,3 +212,22 @@ fn region_that_is_away_makes_no_slot_of_the_others_whole() {
     });
     assert!(!has_sent_old);
 }
+
+#[test]
+fn members_added_after_a_delete_stay_although_the_delete_was_forgotten_early() {
+    for is_created_again in [false, true] {
+        let [us, eu] = &[1, 2].map(|id| node(id, 2, 100));
+        run(us, "SADD {t}k old", 1);
+        settle(&[us, eu], 2);
+        run(us, "DEL {t}k", 10);
+        forget_early(us, 11);
+        run(eu, "SADD {t}k later", 20);
+        if is_created_again {
+            run(us, "SADD {t}k new", 30);
+        }
+        Link::new(us, eu, 40).flow(40);
+        let ms = settle_and_ask(&[us, eu], 50);
+        let expected = if is_created_again { &["later", "new"][..] } else { &["later"] };
+        assert_eq!([us, eu].map(|store| members(store, ms)), [expected; 2]);
+    }
+}

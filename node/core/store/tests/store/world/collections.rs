@@ -4,7 +4,7 @@
 //! - It has no member that was ended by a write which the region claims to have seen.
 //! - It lacks no member of such a write, unless a later write has ended it. A write to a key that its region may have
 //!   dropped counts as that, but not for members that are newer than one which is served.
-//! - Where regions forget early, it may lack a member that any write has removed.
+//! - Where regions forget early, it may lack a member that any write has removed, and all members up to some time.
 //! - If the key was created only once, it lacks no member of that creation, seen or not, unless a write has ended it.
 //!
 //! Checks at rest:
@@ -153,18 +153,19 @@ impl World {
             let is_in_doubt = |name| {
                 self.forgets_early && writes.iter().any(|it| it.what == What::Remove && it.names.contains(&name))
             };
+            let oldest = members.values().map(|number| self.history()[*number].stamp).min();
             let mut creations = writes.iter().filter(|write| write.creates());
             if let (Some(only), None) = (creations.next(), creations.next())
+                && !(self.forgets_early && oldest > Some(only.stamp))
                 && let Some(name) =
                     only.puts().filter(is_sampled).find(|name| is_due(only, *name) && !is_in_doubt(*name))
             {
                 return Err(format!("region {id} serves the key without member {name} of its creation {only:?}"));
             }
-            let oldest = members.values().map(|number| self.history()[*number].stamp).min();
             for write in claimed {
-                let may_be_dropped = !is_pristine
-                    && oldest > Some(write.stamp)
-                    && writes.iter().any(|later| later.is_on_miss && later.stamp > write.stamp);
+                let is_followed = || writes.iter().any(|later| later.is_on_miss && later.stamp > write.stamp);
+                let may_be_dropped =
+                    !is_pristine && oldest > Some(write.stamp) && (self.forgets_early || is_followed());
                 let is_due = |name: &u16| is_due(write, *name) && !is_in_doubt(*name);
                 if let Some(name) = write.puts().filter(is_sampled).find(is_due).filter(|_| !may_be_dropped) {
                     return Err(format!("region {id} has seen {write:?} and serves the key without member {name}"));

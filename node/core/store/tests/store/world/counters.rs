@@ -125,7 +125,8 @@ impl World {
                 continue;
             }
             let has_older = writes.clone().any(|older| older.stamp < write.stamp && value & older.bit != 0);
-            let is_ended = later.any(|it| it.what == What::Reset || it.is_on_miss && !is_pristine && !has_older);
+            let is_ended = later.any(|it| it.what == What::Reset || it.is_on_miss && !is_pristine && !has_older)
+                || self.forgets_early && is_hash(key) && value == 0;
             // A write on a miss continues the increments that an eviction has kept.
             let kept = writes.clone().filter(|it| write.is_on_miss && !is_pristine && it.what == What::Add);
             let kept = kept.filter(|it| it.stamp.origin == write.stamp.origin && it.stamp < write.stamp);

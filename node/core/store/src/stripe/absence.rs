@@ -1,0 +1,92 @@
+//! The keys that a stripe has forgotten while a region was absent.
+//!
+//! The frontier does not wait for a removed region. If that returns, it drops the older keys that the others no longer
+//! have, since they may be deleted. A session that it has kept alive, and that has expired elsewhere, looks the same.
+//!
+//! So a slot lists the hashes of the keys whose forgotten writes the absent region has not seen. Only those are in doubt.
+//! A list can be given up at any time: the floor then counts for all keys. Copies of a slot make their own.
+
+use std::collections::BTreeMap;
+
+use clock::{Stamp, Time};
+use node_protocol::slot::{SLOTS, Slot};
+
+use super::Stripe;
+use crate::{
+    limits::{ABSENCE_BUDGET_SHARES, ABSENCE_LISTED_MAX},
+    progress::{Trace, Traces},
+};
+
+/// The lists of the slots that have one.
+#[derive(Debug, Default)]
+pub(super) struct Lists {
+    slots: BTreeMap<Slot, Traces>,
+    /// Their memory, in bytes.
+    pub(super) bytes: usize,
+}
+
+impl Stripe {
+    /// Returns the list of a slot, if it has one.
+    #[inline]
+    pub(crate) fn list(&self, slot: Slot) -> Option<&Traces> {
+        self.lists.slots.get(&slot)
+    }
+
+    /// Returns what stands for a key on the list, if its slot has to list it when it forgets a write.
+    #[inline]
+    pub(super) fn to_list(&self, slot: Slot, key: &[u8], write: Stamp) -> Option<Trace> {
+        let since = self.listed_since()?;
+        (self.table(slot).floor.untraced().unlisted.time <= since && since < write.time).then(|| Trace::of_key(key))
+    }
+
+    /// Notes that a slot has forgotten a write behind the frontier, of a key that it may have [to list](Self::to_list).
+    #[inline]
+    pub(super) fn note_settled(&mut self, slot: Slot, write: Stamp, listed: Option<Trace>) {
+        match listed {
+            Some(key) => self.add_to_list(slot, write, key),
+            None => self.floor_mut(slot).note_untraced(write),
+        }
+    }
+
+    /// Gives up all lists once no region is left that could use them.
+    pub(super) fn tend_lists(&mut self) {
+        if !self.lists.slots.is_empty() && self.listed_since().is_none() && !self.is_welcoming() {
+            self.lists.slots.keys().copied().collect::<Vec<_>>().into_iter().for_each(|slot| self.drop_list(slot));
+            self.publish();
+        }
+    }
+
+    /// Gives up the list of a slot.
+    pub(super) fn drop_list(&mut self, slot: Slot) {
+        if let Some(list) = self.lists.slots.remove(&slot) {
+            self.lists.bytes -= list.bytes() + size_of::<Traces>();
+            let floor = self.floor_mut(slot);
+            floor.note_untraced(floor.untraced().stamp);
+        }
+    }
+
+    /// Returns a time up to which the region that was removed last has seen everything, while it may be expected back.
+    #[inline]
+    fn listed_since(&self) -> Option<Time> {
+        let since = self.settings.has_absent_peers().then(|| self.settings.absent_since())?;
+        (self.settings.frontier() < since.after(ABSENCE_LISTED_MAX)).then_some(since)
+    }
+
+    #[cold]
+    fn add_to_list(&mut self, slot: Slot, write: Stamp, key: Trace) {
+        self.floor_mut(slot).note_listed(write);
+        let Lists { slots, bytes } = &mut self.lists;
+        let list = slots.entry(slot).or_insert_with(|| {
+            *bytes += size_of::<Traces>();
+            Traces::default()
+        });
+        *bytes -= list.bytes();
+        list.add(key, Time::ZERO);
+        list.version += 1;
+        *bytes += list.bytes();
+        let stripes = usize::from(SLOTS) / self.slots.count();
+        if *bytes > self.settings.tombstone_bytes_max() / ABSENCE_BUDGET_SHARES / stripes {
+            self.drop_list(slot);
+        }
+    }
+}
