@@ -111,7 +111,11 @@ impl<'a> Writes<'a> {
         let Some((set, value, expiries)) = life else { return Err(format!("nobody has set {}", field.value)) };
         // A removal may be forgotten before its region first meets the value.
         let ends = |it: &Step| {
-            self.is_before(set, it) && !self.history.may_not_know((set.region, set.returned), (it.region, it.called))
+            // A region without peers writes a new expiry as a plain write of the field.
+            let rewrites = |step: &Step| self.history.are_strangers([step.region, it.region], step.called);
+            expiries.iter().all(|(step, _)| !rewrites(step) || self.is_before(step, it))
+                && self.is_before(set, it)
+                && !self.history.may_not_know((set.region, set.returned), (it.region, it.called))
         };
         if let Some(reset) = self.resets.iter().find(|it| ends(it) && self.is_known(it, reading)) {
             return Err(format!("{value} is there after {reset:?}"));
