@@ -208,9 +208,9 @@ impl Witness for Knowledge<'_> {
             // A former primary's watermark says nothing about the deletes of its successor.
             return false;
         }
-        let is_forgotten_early = stripe.untraced_for(slot, self.key, u64::MAX).early > Time::ZERO;
         let reached = |origin: Origin| {
             let is_member = stripe.members() & bit(origin.region()) != 0;
+            let is_forgotten_early = stripe.untraced_for(slot, self.key, bit(origin.region())).early > Time::ZERO;
             // Behind the frontier, nothing of a member is forgotten that has come without a watermark.
             let heard = if is_member && !is_forgotten_early { Time::ZERO } else { stripe.heard.at(slot, origin) };
             let of_others = stripe.seen.at(slot, origin).max(heard);

@@ -54,10 +54,16 @@ impl Stripe {
         known
     }
 
-    /// Notes how far a slot has had the regions that the frontier does not wait for. Call it when the slot forgets.
+    /// Notes how far a slot has had the regions that were removed. Call it when the slot forgets.
+    ///
+    /// What a peer passes on of a region that is not added yet does not count. The peer may have evicted a part.
     #[inline]
     pub(super) fn note_absent(&mut self, slot: Slot) {
-        for (region, time) in self.of_others(slot).collect::<SmallVec<[_; 8]>>() {
+        if !self.settings.has_absent_peers() {
+            return;
+        }
+        let removed = self.of_others(slot).filter(|(region, _)| self.settings.former_peers() & bit(*region) != 0);
+        for (region, time) in removed.collect::<SmallVec<[_; 8]>>() {
             self.graveyard.absent.advance_slot(slot, all_of(region), time);
         }
     }
