@@ -447,10 +447,12 @@ impl Intake {
             let marker = rule.narrow(Record { key: piece.key, stamp: piece.stamp, state: State::Evicted }, own);
             return marker.map_or(Ok(Outcome::Refused), |marker| stripe.apply(at, &marker, sender_seen, now));
         }
-        if self.source == Source::Original && piece.stamp.time <= stripe.settings.frontier() {
-            make_way_for_old(stripe, at, piece.key, piece.stamp);
-        }
         let Some(content) = piece.content() else { return Ok(Outcome::Refused) };
+        // The stamp of the piece may be that of a floor.
+        let written = content.head.written().max(content.head.cleared);
+        if self.source == Source::Original && written.time <= stripe.settings.frontier() {
+            make_way_for_old(stripe, at, piece.key, written);
+        }
         let staged = self.copies.iter().position(|copy| copy.begins_with(piece)).map(|at| self.copies.swap_remove(at));
         let (mut leaf, mut removals) = (Vec::new(), None);
         if !takes_additions {
@@ -485,7 +487,7 @@ impl Intake {
         let reveals_gap = match (self.source, outcome) {
             // The regions may have forgotten its incarnation.
             (Source::Replica, Outcome::Applied) => !self.is_unsent,
-            (Source::Region, Outcome::Stale) => has_lost_to_forgotten(stripe, at, piece.key, piece.stamp),
+            (Source::Region, Outcome::Stale) => has_lost_to_forgotten(stripe, at, piece.key, written),
             _ => false,
         };
         if reveals_gap {

@@ -186,3 +186,22 @@ fn delete_stays_final_if_its_key_does_not_fit_into_the_list() {
     };
     assert_eq!(absence_of_only_peer(&["MSET {t}0 v {t}499 v"], meanwhile, "EXISTS {t}0 {t}499"), [":0"]);
 }
+
+#[test]
+fn regions_agree_on_a_set_whose_delete_only_one_of_them_still_holds() {
+    let regions @ [us, eu, asia] = &regions(&["SADD {t}k old"]);
+    remove(regions);
+    run(asia, "SADD {t}k new", 10);
+    run(eu, "DEL {t}k", 20);
+    run(eu, "DEL {t}other", 30);
+    us.settings().set_frontier_limit(at_ms(2).wall);
+    settle(&[us, eu], 50);
+    asia.begin_incarnation(origin(3, 1), at_ms(60).wall, at_ms(60).wall);
+    [us, eu].iter().for_each(|store| store.update_matrix(|matrix| matrix.set_member(region(3), true)));
+    // The first region has sent its tombstones when the set arrives.
+    let mut links = [(eu, asia), (us, eu), (asia, eu), (asia, us)].map(|(from, to)| Link::new(from, to, 70));
+    links.iter_mut().for_each(|link| link.flow(70));
+    us.settings().set_frontier_limit(clock::Time::MAX);
+    let ms = settle_and_ask(&regions.each_ref(), 80);
+    assert!(!everywhere(regions, "SMEMBERS {t}k", ms).contains(&"old".to_owned()));
+}
