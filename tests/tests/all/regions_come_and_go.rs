@@ -10,6 +10,9 @@ use meridian_tests::{
 };
 
 const KEYS: usize = 200;
+/// A cart that only the absent region keeps alive, and the seconds after which it expires in the others.
+const CART: &str = "{session}cart";
+const CART_LIFE: u32 = 10;
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
@@ -33,6 +36,11 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
         until_list(lab, key, &["first", "second"])?;
     }
     until_same_entries(&lab.regions, &[&kept[..], &deleted[..]].concat())?;
+    lab.regions[0].client().run::<()>(CART, redis::cmd("RPUSH").arg(CART).arg("before"))?;
+    lab.regions[0].client().run::<()>(CART, redis::cmd("EXPIRE").arg(CART).arg(CART_LIFE))?;
+    // The others list a key unless they know that the removed region has seen it.
+    remove(&lab.regions[0], &["{session}first".to_owned()])?;
+    until_no_tombstones(&lab.regions)?;
     let origins = origins(&lab.regions[2])?;
     note(&operate_regions(&lab.regions[..2], &["remove", "ap-south", "--yes"])?);
     for region in &lab.regions {
@@ -45,6 +53,9 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
         })?;
     }
     // The removed region still serves clients, but does not receive these writes.
+    let is_cart_alive: bool = lab.regions[2].client().run(CART, redis::cmd("PERSIST").arg(CART))?;
+    lab.regions[2].client().run::<()>(CART, redis::cmd("RPUSH").arg(CART).arg("away"))?;
+    remove(&lab.regions[0], &["{session}second".to_owned()])?;
     write(&lab.regions[2], &away)?;
     for (region, key, words) in [
         (2, "queue", ["RPUSH", "away"]),
@@ -59,13 +70,11 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
     remove(&lab.regions[0], &deleted)?;
     write(&lab.regions[1], &meanwhile)?;
     until_same_entries(&lab.regions[..2], &[&kept[..], &deleted[..], &meanwhile[..]].concat())?;
-    for node in lab.regions[..2].iter().flat_map(|region| &region.nodes) {
-        until(&format!("{} keeps no tombstone for the removed region", node.name), || {
-            let status = node.status()?;
-            ensure!(status.tombstones == 0 && status.forgotten_early == 0, "{status:?}");
-            Ok(Some(()))
-        })?;
+    for region in &lab.regions[..2] {
+        let is_gone = || Ok((!region.client().run::<bool>(CART, redis::cmd("EXISTS").arg(CART))?).then_some(()));
+        until(&format!("the cart has expired in {}", region.name), is_gone)?;
     }
+    until_no_tombstones(&lab.regions[..2])?;
     let id = lab.regions[2].id.to_string();
     note(&operate_regions(&lab.regions[..2], &["add", "ap-south", "--id", &id, "--yes"])?);
     let all = [&kept[..], &deleted[..], &away[..], &meanwhile[..]].concat();
@@ -85,9 +94,20 @@ fn leaves_and_returns(lab: &Lab) -> Result<()> {
     );
     until_list(lab, "queue", &["second", "away"])?;
     until_list(lab, "drained", &["away"])?;
+    until_list(lab, CART, if is_cart_alive { &["before", "away"] } else { &["away"] })?;
     let now = self::origins(&lab.regions[2])?;
     ensure!(now.iter().all(|origin| !origins.contains(origin)), "{now:?} repeats an origin of {origins:?}");
     Ok(())
+}
+
+fn until_no_tombstones(regions: &[Region]) -> Result<()> {
+    regions.iter().flat_map(|region| &region.nodes).try_for_each(|node| {
+        until(&format!("{} keeps no tombstone", node.name), || {
+            let status = node.status()?;
+            ensure!(status.tombstones == 0 && status.forgotten_early == 0, "{status:?}");
+            Ok(Some(()))
+        })
+    })
 }
 
 fn until_list(lab: &Lab, key: &str, expected: &[&str]) -> Result<()> {
