@@ -337,7 +337,7 @@ mod tests {
             let (mut traces, mut other) = (of(&own), of(&more));
             (0..steps).for_each(|_| _ = other.coarsen());
             let told = Told::read(&other.write(Floor::NONE.untraced(), &Known::default(), Some(&traces))).unwrap();
-            prop_assert!(own.iter().all(|&hash| told.list.as_ref().unwrap().has(Trace { hash, writer: 0 })));
+            prop_assert!(told.list.clone().unwrap_or_default().hashes_with(0).eq(traces.hashes_with(0)));
             traces.join(&told.traces);
             prop_assert!(!traces.join(&other));
             let has = |&hash| traces.has(Trace { hash, writer: 0 });
