@@ -62,14 +62,16 @@ fn batch_that_arrives_again_does_not_bring_back_the_members_of_a_predecessor() {
     let (us, eu) = (node(1, 2, 100), node(2, 2, 100));
     run(&eu, "SADD k first", 1);
     settle(&[&us, &eu], 2);
+    run(&us, "SREM k first", 3);
     run(&us, "SADD k old", 4);
     let mut batch = Vec::new();
     Link::new(&us, &eu, 5).feed.poll(&us, at_ms(5), usize::MAX, |item| batch.push_mut(Parcel::of(item)).bytes());
-    settle(&[&us, &eu], 6);
-    run(&eu, "SREM k first old", 10);
-    settle(&[&us, &eu], 11);
+    settle_first(&eu, &us, 6);
+    run(&eu, "SREM k old", 10);
+    settle_first(&eu, &us, 11);
+    let mut link = Link::new(&us, &eu, 15);
+    link.flow(15);
     run(&us, "SADD k new", 20);
-    let mut link = Link::new(&us, &eu, 21);
     link.flow(21);
     for item in batch.iter().map(Parcel::item).filter(|item| item.key().is_some()) {
         link.intake.take(&eu, &item, &Seen::new(), at_ms(22)).unwrap();
