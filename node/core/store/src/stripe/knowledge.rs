@@ -109,7 +109,7 @@ impl<'a> Knowledge<'a> {
                 is_early && time > seen.base()
             } else {
                 // Nothing of a newcomer is forgotten before it has arrived here, unless this node has started empty.
-                let is_early = is_early && Some(origin.region()) == self.sender.region;
+                let is_early = is_early && (reached > Time::ZERO || Some(origin.region()) == self.sender.region);
                 let is_copied = !has_met && (self.has_foreign || self.is_absent);
                 !self.stripe.is_newcomer(self.slot, origin.region()) || is_early || is_copied
             };

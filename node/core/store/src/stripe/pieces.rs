@@ -57,7 +57,8 @@ impl Stripe {
         let is_replaced = match held.and_then(|held| self.stored(held)).map(|stored| stored.head()) {
             Some(head) => {
                 // A forgotten delete may lie between the two creations.
-                let may_be_anew = head.cleared < head.born && head.born <= sent.gone && head.born < sent.named;
+                let is_awaited = head.born < sent.named && !self.has_seen(slot, sent.named);
+                let may_be_anew = is_awaited && head.cleared < head.born && head.born <= sent.gone;
                 sent.cleared > head.cleared || sent.dropped != head.dropped || may_be_anew
             }
             None => sent.cleared > Stamp::ZERO || held.is_some(),

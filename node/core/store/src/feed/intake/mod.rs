@@ -479,8 +479,10 @@ impl Intake {
         let (content, staged) = (removals.as_ref().unwrap_or(&content), staged.filter(|_| takes_additions));
         let outcome = stripe.apply_piece(at, piece.key, content, staged, sender, now)?;
         // A string that is newer than the piece may still be older than what the source has forgotten. And a source
-        // that lacks a collection cannot tell what it has lost of it.
-        let is_kept = || self.source == Source::Original || !piece.is_unsure();
+        // that lacks a collection cannot tell what it has lost of it, except to a region that returns.
+        let has_list = sender.told.is_some_and(|told| told.list.is_some());
+        let is_judged = has_list && content.ends_only_seen && content.head.gone > Stamp::ZERO;
+        let is_kept = || self.source == Source::Original || !piece.is_unsure() || is_judged;
         if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
             self.note_kept(slot, piece.key);
         }

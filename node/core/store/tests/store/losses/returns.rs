@@ -174,6 +174,18 @@ fn session_that_only_the_absent_region_has_kept_alive_stays_unless_it_was_delete
 }
 
 #[test]
+fn member_added_after_an_unknown_expiry_stays_beside_a_later_delete() {
+    let meanwhile = |us: &Store, eu: &Store| {
+        run(us, "PEXPIRE {t}k 5", 10);
+        run(eu, "SADD {t}k new", 20);
+        run(eu, "PEXPIRE {t}k 900000", 21);
+        run(us, "DEL {t}other", 25);
+        [30, 31, 32].into_iter().for_each(|ms| tend(us, ms));
+    };
+    assert_eq!(absence_of_only_peer(&["SADD {t}k old"], meanwhile, "SMEMBERS {t}k"), ["new"]);
+}
+
+#[test]
 fn delete_stays_final_if_its_key_does_not_fit_into_the_list() {
     let meanwhile = |us: &Store, _: &Store| {
         us.settings().set_tombstone_budget(8_000);
