@@ -255,7 +255,12 @@ impl<'a, 'o> Collection<'a, 'o> {
         let is_owed = |shown: &&&Operation| self.has_arrived(shown, reading);
         let Some(shown) = batch.shown.iter().find(is_owed).filter(|_| !is_due(batch.removed)) else { return Ok(()) };
         let mut older = present.iter().map(|(value, _)| self.batches[value].write);
-        if let Some(older) = older.find(|older| self.order.is_before(older, batch.write)) {
+        // What a region evicts before its first link is up does not cost the other region's older members.
+        let may_be_unsent = |older: &Operation| {
+            history.are_strangers([older.region, batch.write.region], older.called)
+                && self.order.misses.may_evict(batch.write.region, self.key)
+        };
+        if let Some(older) = older.find(|older| self.order.is_before(older, batch.write) && !may_be_unsent(older)) {
             return Err(("there is a gap beside an older batch".to_owned(), vec![older, batch.write, shown]));
         }
         let is_refilled = reading.read.is_some_and(|read| history.may_be_lost(read.region, read.called, read.returned));
