@@ -164,7 +164,7 @@ impl<'a> Content<'a> {
 
     /// Returns whether the piece is a creation that leaves out the members that were removed before it. Its floor is
     /// one that the sender has seen.
-    pub(super) fn is_small_creation(&self) -> bool {
+    pub(crate) fn is_small_creation(&self) -> bool {
         self.extent == Extent::Changes && self.head.born > Stamp::ZERO
     }
 

@@ -129,8 +129,11 @@ impl Stripe {
             if self.floor_of(at.slot, key, has_had_any, floor) == Stamp::ZERO {
                 // Nothing that was forgotten here can have been of this collection.
                 head.lost = Time::ZERO;
-                // A member may still repeat the changes of an earlier one. A whole copy brings what has ended those.
-                if content.is_whole() || self.is_newcomer(at.slot, region) || self.members() & bit(region) == 0 {
+                // A member may still repeat the changes of an earlier one. A small creation leaves out what ended them.
+                if !content.is_small_creation()
+                    || self.is_newcomer(at.slot, region)
+                    || self.members() & bit(region) == 0
+                {
                     head.gone = Stamp::ZERO;
                 }
             }
