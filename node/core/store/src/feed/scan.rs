@@ -35,7 +35,7 @@ use crate::{
     limits::{FEED_BYTES_PER_HOLD, RETOLD_TRACE_BYTES_MAX, RUN_BYTES_MAX, RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
     memory::{Entry, LogPosition},
     progress::{Known, Seen, SeenTable, Traces, Untraced},
-    records::{Address, Sabotage, bit},
+    records::{Address, Kind, Sabotage, bit},
     stripe::{ScanPosition, Stretch, Stripe},
 };
 
@@ -249,11 +249,16 @@ impl Scan {
             let is_first = !has_vouched && is_wanted(entry);
             has_vouched |= is_first;
             let bytes = if is_first { context.emit_seen(stripe, slot, emit) } else { 0 };
+            // The consumer has its own writes, and no other feed would bring them.
+            let is_awaited = |origin| !context.answers_for(origin, slot) && !context.is_the_consumers(origin, slot);
             if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
-                // The consumer has its own writes, and no other feed would bring them.
-                let is_awaited = |origin| !context.answers_for(origin, slot) && !context.is_the_consumers(origin, slot);
                 let untold = head.lacks.iter().filter(|it| is_awaited(it.origin));
                 untold.for_each(|lacked| hold_back(claimed, lacked, since, stripe, context));
+            } else if entry.kind() == Kind::Evicted
+                && is_awaited(entry.stamp().origin)
+                && stripe.prefixes.rule(entry.key()).is_everywhere()
+            {
+                hold_back(claimed, entry.stamp(), since, stripe, context);
             }
             bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)
         };

@@ -143,3 +143,15 @@ fn string_replaces_a_set_although_a_late_member_has_arrived_since() {
     settle(&[&eu, &us, &asia], 11);
     assert_eq!([&us, &eu, &asia].map(|store| run(store, "GET {t}k", 20)), [["v"]; 3]);
 }
+
+#[test]
+fn marker_of_a_third_region_does_not_make_its_value_count_as_seen() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    settle(&[&us, &eu, &asia], 2);
+    run(&us, "SET {t}k v", 5);
+    Link::new(&us, &asia, 6).flow(6);
+    evict(&asia, "{t}k", 7);
+    send_all(&asia, &eu, 8);
+    Link::new(&us, &eu, 9).flow(9);
+    assert_eq!(run(&eu, "GET {t}k", 9), ["v"]);
+}
