@@ -31,7 +31,7 @@ pub(crate) trait Witness {
     /// ignores the base, which also covers regions that are unknown here.
     fn has_origin_watermark(&self, stamp: Stamp) -> bool;
     /// Returns the receiver's region if the source is its only peer. What the source has lost is then lost for good.
-    fn only_other_region(&self) -> Option<RegionId>;
+    fn own_region_if_only_peer(&self) -> Option<RegionId>;
     /// Returns whether a watermark of the stamp's region has covered it, from any origin of that region.
     fn has_region_watermark(&self, stamp: Stamp) -> bool;
     /// Returns whether all that other regions have written up to a time has arrived at the receiver.
@@ -456,7 +456,7 @@ impl Collection {
         // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
         let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
         let is_given_up = |stamp: Stamp| {
-            is_whole && before.born < stamp && witness.only_other_region() == Some(stamp.origin.region())
+            is_whole && before.born < stamp && witness.own_region_if_only_peer() == Some(stamp.origin.region())
         };
         let lacked = sent.lacks.iter().filter(|stamp| !is_here(*stamp) && !is_given_up(*stamp));
         lacked.for_each(|stamp| self.head.lack(stamp));
@@ -472,7 +472,7 @@ impl Collection {
         let is_echo =
             sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
         // Such writes have ended only members that are in doubt anyway.
-        let is_for_good = piece.ends_only_seen && witness.only_other_region().is_some();
+        let is_for_good = piece.ends_only_seen && witness.own_region_if_only_peer().is_some();
         if is_served && (is_echo || is_for_good) && !witness.is_copy() {
             // Nothing is waited for. A region that has more answers a copy with its own.
             merged.is_missed |= head.resent.time <= lost;

@@ -177,7 +177,7 @@ impl Witness for Knowledge<'_> {
         stamp.origin == self.stripe.hlc.origin() || self.stripe.has_origin_watermark(self.slot, stamp)
     }
 
-    fn only_other_region(&self) -> Option<RegionId> {
+    fn own_region_if_only_peer(&self) -> Option<RegionId> {
         let is_only_peer = self.sender.region.is_some_and(|region| self.stripe.settings.peers() == bit(region));
         is_only_peer.then(|| self.stripe.hlc.origin().region())
     }
