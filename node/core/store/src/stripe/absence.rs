@@ -3,8 +3,9 @@
 //! The frontier does not wait for a removed region. If that returns, it drops the older keys that the others no longer
 //! have, since they may be deleted. A session that it has kept alive, and that has expired elsewhere, looks the same.
 //!
-//! So a slot lists the hashes of the keys whose forgotten writes the absent region has not seen. Only those are in doubt.
-//! A list can be given up at any time: the floor then counts for all keys. Copies of a slot make their own.
+//! So a slot lists a key's hash when it forgets a write that the absent region has not seen. Only those keys are in
+//! doubt. A list can be given up at any time: the floor then counts for all keys. Each replica keeps its own list; a scan
+//! does not copy it.
 
 use std::collections::BTreeMap;
 
