@@ -260,13 +260,14 @@ fn only_clients_that_do_not_read_are_closed_when_replies_use_too_much_memory() {
     let mut spared = process.connect();
     spared.ask("CLIENT NO-EVICT ON", &[], b"+OK\r\n");
     spared.request(all.trim_end(), &[]);
+    // Its buffer is complete before the others grow. Otherwise its unused end may lie on their resident pages.
+    assert_eq!(spared.line(), "*40");
     let mut greedy: Vec<_> = (0..4).map(|_| process.connect()).collect();
     greedy.iter_mut().for_each(|client| client.request(all.trim_end(), &[]));
     until("the clients that do not read are closed", || field(&client.info("stats"), "evicted_clients") == "4");
     greedy.iter_mut().for_each(Raw::read_to_end);
     until("their memory is returned", || process.resident() < before + 64 * MIB);
     assert_eq!(field(&client.info("clients"), "connected_clients"), "2");
-    assert_eq!(spared.line(), "*40");
     for _ in 0..40 {
         assert_eq!(spared.line(), format!("${VALUE}"));
         spared.expect(&[&vec![b'x'; VALUE][..], b"\r\n"].concat());
