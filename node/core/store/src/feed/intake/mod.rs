@@ -487,9 +487,14 @@ impl Intake {
             self.note_kept(slot, piece.key);
         }
         let reveals_gap = match (self.source, outcome) {
-            // The regions may have forgotten its incarnation.
-            (Source::Replica, Outcome::Applied) => !self.is_unsent,
-            (Source::Region, Outcome::Stale) => has_lost_to_forgotten(stripe, at, piece.key, written),
+            (Source::Replica, Outcome::Applied) => {
+                let mut news = content.head.latest.iter().filter(|write| stripe.is_news(slot, *write)).peekable();
+                !self.is_unsent && (news.peek().is_none() || news.any(|write| may_be_passed(stripe, slot, write)))
+            }
+            // A collection that ends a member sends itself again. If it is unchanged, the piece was only a repetition.
+            (Source::Region, Outcome::Stale) if stripe.holds_collection(at, piece.key) == Some(false) => {
+                has_lost_to_forgotten(stripe, at, piece.key, written)
+            }
             _ => false,
         };
         if reveals_gap {
@@ -516,8 +521,7 @@ impl Intake {
     ) -> bool {
         let is_old = |stamp: Stamp| stamp.time <= stripe.settings.frontier();
         match (self.source, outcome) {
-            // The regions may have forgotten its incarnation.
-            (Source::Replica, Outcome::Applied) => !self.is_unsent,
+            (Source::Replica, Outcome::Applied) => !self.is_unsent && may_be_passed(stripe, at.slot, record.stamp),
             // The same record, returned to the giver of a slot that was copied before.
             (Source::Original, Outcome::Applied) if self.is_move() => {
                 let origin = record.stamp.origin;
@@ -622,6 +626,13 @@ fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) 
     if let Some(handle) = stripe.find(at, key).filter(is_in_the_way) {
         stripe.forget_as(at.slot, handle, false);
     }
+}
+
+/// Returns whether other regions may count a write as seen that a replica has returned. They may have got a watermark of
+/// its successor here, or have forgotten its incarnation. Neither holds for a recent write of another region, which a
+/// former primary has received during its hand-over.
+fn may_be_passed(stripe: &Stripe, slot: Slot, write: Stamp) -> bool {
+    write.origin.region() == stripe.hlc.origin().region() || write.time <= stripe.arrived(slot)
 }
 
 /// Returns whether a newcomer's write has lost against a record that some regions have forgotten by now.

@@ -15,6 +15,7 @@ mod recreations;
 mod relays;
 mod remainders;
 mod removals;
+mod repetitions;
 mod replacements;
 mod restamps;
 mod returns;

@@ -1,0 +1,49 @@
+//! What arrives twice, or by a detour, makes no region send its slot again.
+
+use clock::{Incarnation, Origin, Time};
+use node_store::{Feed, Intake, Scope};
+
+use super::{Link, node, replica_of, run, settle, the_slot};
+use crate::support::{at_ms, origin, region};
+
+#[test]
+fn piece_of_a_new_region_that_arrives_twice() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&asia, "SADD {t}k a", 1);
+    run(&us, "SADD {t}k b", 2);
+    run(&us, "SET {t}other v", 2);
+    let mut onward = Link::new(&us, &eu, 3);
+    onward.flow(3);
+    for _ in 0..2 {
+        assert!(!Link::new(&asia, &us, 4).step(at_ms(4), 1, || {}), "the watermark comes after the piece");
+    }
+    assert_eq!(run(&us, "SCARD {t}k", 5), [":2"]);
+    onward.flow(5);
+    assert_eq!(onward.values, 1);
+}
+
+#[test]
+fn writes_of_another_region_that_a_former_primary_returns() {
+    let [former, eu] = [1, 2].map(|id| node(id, 2, 100));
+    run(&former, "SET {t}old v", 1);
+    settle(&[&former, &eu], 2);
+    let next = replica_of(&former);
+    next.update_matrix(|matrix| matrix.set_member(region(2), true));
+    Link::new(&former, &next, 4).flow(4);
+    run(&eu, "SET {t}string v", 5);
+    run(&eu, "SADD {t}set a", 5);
+    Link::new(&eu, &former, 6).flow(6);
+    next.begin_incarnation(origin(1, 1), at_ms(7).wall, at_ms(7).wall);
+    former.follow(next.origin(), Time::ZERO);
+    let mut onward = Link::new(&next, &eu, 8);
+    onward.flow(8);
+    let before = onward.values;
+    let mut back = Link::new(&former, &next, 9);
+    let consumer = Origin::new(region(1), Incarnation::UNBORN);
+    back.feed = Feed::resume(&former, Scope::Everything, consumer, next.seen_table(at_ms(9)));
+    back.intake = Intake::of_returned(the_slot());
+    back.flow(9);
+    assert_eq!(run(&next, "EXISTS {t}string {t}set", 10), [":2"]);
+    onward.flow(10);
+    assert_eq!(onward.values, before);
+}
