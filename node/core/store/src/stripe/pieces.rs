@@ -196,13 +196,16 @@ impl Stripe {
 
     /// Returns what another region's record means for the collection of its key.
     ///
-    /// Collections arrive as pieces even if they were evicted, so a marker that is news stands for a string. A later
-    /// collection does not need its value, unless it is a counter: the string only ends the earlier members.
+    /// Collections arrive as pieces even if they were evicted, so a marker that is news stands for a string. A
+    /// collection with a later change does not need its value, unless it is a counter: the string only ends the earlier
+    /// members.
     #[inline]
     pub(crate) fn interpret_marker<'r>(&self, at: Address, record: Record<'r>) -> Record<'r> {
         let is_replaced = || {
             let stored = self.find(at, record.key).and_then(|held| self.stored(Entry::at(&self.heap, held)));
-            stored.is_some_and(|stored| stored.shape() != Shape::Counter && stored.head().born > record.stamp)
+            let is_later =
+                |head: &Head| head.born > record.stamp || head.top > record.stamp && !head.latest.covers(record.stamp);
+            stored.is_some_and(|stored| stored.shape() != Shape::Counter && is_later(&stored.head()))
         };
         let is_of_string = || !self.has_seen(at.slot, record.stamp) && self.prefixes.rule(record.key).is_everywhere();
         let ends = record.state == State::Evicted && is_replaced() && is_of_string();

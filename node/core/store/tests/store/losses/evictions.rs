@@ -155,3 +155,15 @@ fn marker_of_a_third_region_does_not_make_its_value_count_as_seen() {
     Link::new(&us, &eu, 9).flow(9);
     assert_eq!(run(&eu, "GET {t}k", 9), ["v"]);
 }
+
+#[test]
+fn evicted_string_ends_only_the_members_before_it() {
+    let [us, eu, asia] = [1, 2, 3].map(|id| node(id, 3, 100));
+    run(&us, "SADD {t}k old", 1);
+    settle(&[&us, &eu, &asia], 2);
+    run(&eu, "SET {t}k v", 5);
+    run(&us, "SADD {t}k new", 6);
+    evict(&eu, "{t}k", 7);
+    Link::new(&eu, &us, 8).flow(8);
+    assert_eq!(members(&us, 8), ["new"]);
+}
