@@ -105,6 +105,12 @@ impl Judge<'_> {
         Some((told, doubts[usize::from(told.untraced_of(key) != told.untraced)]))
     }
 
+    /// Returns whether the source has forgotten a key only after all regions had seen it. This node was absent then, or
+    /// has lost data. Its doubt is its own: a trace would cost the other regions a key that the source has only evicted.
+    fn is_settled(&self, key: &[u8]) -> bool {
+        self.without_trace(key).is_some_and(|(told, _)| told.untraced.early == Time::ZERO)
+    }
+
     /// Returns the time up to which the source may have ended the writes of a region to a key.
     fn limit(&self, key: &[u8], region: RegionId) -> Time {
         match (self.untraced, self.without_trace(key)) {
@@ -256,14 +262,16 @@ impl Stripe {
             let (hash, entry) = (self.hash_of(*handle), Entry::at(&self.heap, *handle));
             if end.source != Source::Original && !self.is_flushed(slot, entry) {
                 self.counters.dropped_in_doubt += u64::from(entry.kind() == Kind::Value);
-                // A third region may lack this record, although it has seen all that the source has forgotten.
                 let (stamp, is_withheld) = (entry.stamp(), self.prefixes.rule(entry.key()).is_withheld());
                 let may_live_on = entry.kind() != Kind::Tombstone && stamp.time <= judge.lost && !is_withheld;
                 let (writes, asked) = (self.writes_of(entry), may_live_on.then(|| entry.key().to_vec()));
-                let traces = self.traces_of(entry);
-                self.note_lost(slot, stamp.time, true);
-                self.add_traces(slot, &traces, stamp);
-                writes.into_iter().chain([stamp]).for_each(|write| self.note_forgotten(slot, write, is_withheld, true));
+                // A third region may lack this record, although it has seen all that the source has forgotten.
+                if is_withheld || end.source != Source::Region || !judge.is_settled(entry.key()) {
+                    let traces = self.traces_of(entry);
+                    self.note_lost(slot, stamp.time, true);
+                    self.add_traces(slot, &traces, stamp);
+                    writes.into_iter().chain([stamp]).for_each(|it| self.note_forgotten(slot, it, is_withheld, true));
+                }
                 asked.into_iter().for_each(|key| self.ask_for(slot, &key, stamp, end.now));
             }
             let entry = Entry::at(&self.heap, *handle);

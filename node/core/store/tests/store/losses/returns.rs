@@ -3,7 +3,7 @@
 use clock::Incarnation;
 use node_store::{EvictionPolicy, Store};
 
-use super::{Link, evict, members, node, run, settle, settle_and_ask, tend};
+use super::{Link, evict, forget_early, members, node, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, origin, region};
 
 /// Returns three regions that all have what these commands have written.
@@ -20,8 +20,8 @@ fn remove([us, eu, _]: &[Store; 3]) {
     }
 }
 
-/// Lets the others forget their deletes, and adds the third region again. It first hears of the others, or they of it.
-fn add_again(regions @ [us, eu, asia]: &[Store; 3], hears_first: bool) -> u64 {
+/// Lets the others forget their deletes, and adds the third region again.
+fn welcome([us, eu, asia]: &[Store; 3]) {
     settle(&[us, eu], 50);
     assert_eq!([us, eu].map(|store| store.census().tombstones), [0, 0]);
     asia.begin_incarnation(origin(3, 1), at_ms(60).wall, at_ms(60).wall);
@@ -31,6 +31,11 @@ fn add_again(regions @ [us, eu, asia]: &[Store; 3], hears_first: bool) -> u64 {
             matrix.retire(region(3), Incarnation::FIRST);
         });
     }
+}
+
+/// Adds the third region again, and lets all settle. It first hears of the others, or they of it.
+fn add_again(regions @ [_, eu, asia]: &[Store; 3], hears_first: bool) -> u64 {
+    welcome(regions);
     let (from, to) = if hears_first { (eu, asia) } else { (asia, eu) };
     Link::new(from, to, 70).flow(70);
     settle_and_ask(&regions.each_ref(), 80)
@@ -111,6 +116,31 @@ fn doubt_of_the_returning_region_costs_the_others_nothing() {
     let ms = add_again(regions, true);
     assert_eq!([us, asia].map(|store| members(store, ms)), [["a", "b"]; 2]);
     assert_eq!([us, asia].map(|store| run(store, "GET {t}string", ms)), [["1"]; 2]);
+}
+
+#[test]
+fn doubt_without_a_list_costs_a_third_region_nothing() {
+    let regions @ [us, eu, asia] = &regions(&[]);
+    run(asia, "SET {t}k v", 3);
+    settle(&regions.each_ref(), 4);
+    remove(regions);
+    eu.settings().set_policy(EvictionPolicy::AllKeysRandom);
+    evict(eu, "{t}k", 8);
+    // These deletes do not fit into the list.
+    eu.settings().set_tombstone_budget(8_000);
+    for key in 0..500 {
+        run(eu, &format!("DEL {{t}}{key}"), 10 + key / 20);
+        if key % 20 == 19 {
+            settle(&[us, eu], 10 + key / 20);
+        }
+    }
+    run(asia, "DEL {t}other", 40);
+    forget_early(asia, 41);
+    welcome(regions);
+    Link::new(eu, asia, 70).flow(70);
+    assert_eq!(run(asia, "EXISTS {t}k", 70), [":0"]);
+    Link::new(asia, us, 71).flow(71);
+    assert_eq!(run(us, "GET {t}k", 72), ["v"]);
 }
 
 /// Runs `meanwhile` while one of two regions is removed. Then returns what a command gets in both.
