@@ -502,7 +502,9 @@ impl Collection {
         let has_more = head.is_lacking()
             || piece.head.dropped < head.dropped
             || piece.head.dropped == head.dropped && head.dropped > Time::ZERO && has_older();
-        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || has_all())
+        // Readers of a remainder would get a part of the older members.
+        let would_mix = !head.is_lacking() && staged.is_some_and(|staged| staged.is_given_up);
+        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || !would_mix && has_all())
     }
 
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.

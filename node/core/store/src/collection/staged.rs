@@ -27,6 +27,8 @@ pub(crate) struct Staged {
     stamps: Merged,
     /// No member keeps a lesser stamp.
     oldest: Stamp,
+    /// Whether the source has given up this copy. Its last piece will not follow.
+    pub(crate) is_given_up: bool,
 }
 
 /// What a further piece of the key is to a copy.
@@ -52,6 +54,7 @@ impl Staged {
             members: Members::new(content.shape),
             stamps: Merged::default(),
             oldest: Stamp { time: Time::MAX, ..piece.stamp },
+            is_given_up: false,
         };
         // It is unknown how long the log will be, so a feed has to look at all leaves.
         staged.members.touched = u64::MAX;
@@ -87,7 +90,11 @@ impl Staged {
                 }
                 fit
             }
-            Extent::Whole { .. } | Extent::Unsure => Fit::Last,
+            Extent::Whole { from, to: None } if !is_other && *from <= self.next => Fit::Last,
+            Extent::Whole { .. } | Extent::Unsure => {
+                self.is_given_up = true;
+                Fit::Last
+            }
         }
     }
 

@@ -71,7 +71,10 @@ impl Stage {
         match item {
             FeedItem::Piece { piece, .. } if self.take_piece(store, item, (slot, piece), now) => return false,
             // A scan only begins or ends when its sender has no copy to continue.
-            FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => self.close(|of, _| of == slot),
+            FeedItem::SlotBegin { .. } | FeedItem::SlotEnd { .. } => {
+                self.open.iter_mut().for_each(|(of, copy)| copy.is_given_up |= *of == slot);
+                self.close(|of, _| of == slot);
+            }
             FeedItem::SlotSeen { .. } => {
                 self.items.pop_if(|last| matches!(last.item(), FeedItem::SlotSeen { slot: of, .. } if of == slot));
             }

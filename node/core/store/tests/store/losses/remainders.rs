@@ -137,3 +137,20 @@ fn writes_that_are_later_than_a_lost_one_stay() {
     let ms = settle_and_ask(&regions.each_ref(), 10);
     assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "b"]; 3]);
 }
+
+#[test]
+fn readers_get_no_part_of_a_copy_that_has_begun_during_another_one() {
+    let many: Vec<_> = (0..2_000).map(|number| number.to_string()).collect();
+    let [large, small, _] = regions(&[&format!("SADD k {}", many.join(" "))]);
+    evict(&small, "k", 5);
+    let mut link = Link::new(&large, &small, 6);
+    link.flow(6);
+    link.feed.send_again(vec![b"k"[..].into()]);
+    (0..3).for_each(|_| _ = link.step(at_ms(6), 1, || {}));
+    run(&small, "SADD k new", 7);
+    run(&large, "SADD k last", 8);
+    Link::new(&small, &large, 8).flow(8);
+    let mut shown = BTreeSet::new();
+    while !link.step(at_ms(9), 1, || _ = shown.insert(run(&small, "SCARD k", 9).concat())) {}
+    assert!(shown.contains(":2002") && shown.iter().all(|it| [":1", ":2", ":2002"].contains(&&**it)), "{shown:?}");
+}
