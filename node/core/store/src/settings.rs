@@ -147,6 +147,8 @@ pub struct Settings {
     pub(super) former_peers: AtomicU64,
     /// The frontier when a region was last removed.
     pub(super) absent_since: AtomicU64,
+    /// The time of the latest write that has arrived while memory was full.
+    full_until: AtomicU64,
     pub(super) prefixes_checksum: AtomicU64,
     /// Whether a reader of the log waits for the next append.
     pub(super) news: News,
@@ -189,6 +191,7 @@ impl Default for Settings {
             has_known_peers: AtomicBool::new(false),
             former_peers: AtomicU64::new(0),
             absent_since: AtomicU64::new(0),
+            full_until: AtomicU64::new(0),
             prefixes_checksum: AtomicU64::new(0),
             news: News::new(),
             own_news: News::new(),
@@ -462,6 +465,16 @@ impl Settings {
     /// Returns a time up to which the region that was removed last has seen everything; zero if none is known.
     pub(super) fn absent_since(&self) -> Time {
         Time::from_ntp64(self.absent_since.load(Relaxed))
+    }
+
+    /// Returns a time after which no write was passed over for lack of room, here or by the primary of this replica.
+    pub(super) fn full_until(&self) -> Time {
+        Time::from_ntp64(self.full_until.load(Relaxed))
+    }
+
+    /// Notes that a write of this time has arrived while memory was full.
+    pub(super) fn note_full(&self, write: Time) {
+        self.full_until.fetch_max(write.ntp64(), Relaxed);
     }
 
     /// Returns the regions that were ever removed, with one bit for each id.

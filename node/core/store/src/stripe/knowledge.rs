@@ -87,6 +87,14 @@ impl<'a> Knowledge<'a> {
             && self.stripe.has_origin_watermark(self.slot, stamp)
     }
 
+    /// Returns whether the source's region has made a write in an incarnation that it no longer lists, and has sent a
+    /// later watermark. Usually the base covers such a write, but it is withdrawn while a region joins.
+    fn is_of_forgotten_incarnation(&self, stamp @ Stamp { origin, .. }: Stamp) -> bool {
+        self.sender.region == Some(origin.region())
+            && self.sender.seen.is_some_and(|seen| seen.at(origin) == Time::ZERO)
+            && self.has_region_watermark(stamp)
+    }
+
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
     fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
         stamp.time <= seen.at(stamp.origin) || Self::is_covered_by_successor(seen, stamp)
@@ -170,7 +178,10 @@ impl Witness for Knowledge<'_> {
 
     fn has_seen(&self, stamp: Stamp) -> bool {
         // A slot that moves back here has been dropped, with the writes of this origin.
-        if self.is_copy() { !self.stripe.is_news(self.slot, stamp) } else { self.stripe.has_seen(self.slot, stamp) }
+        if self.is_copy() {
+            return !self.stripe.is_news(self.slot, stamp);
+        }
+        self.stripe.has_seen(self.slot, stamp) || self.is_of_forgotten_incarnation(stamp)
     }
 
     fn has_origin_watermark(&self, stamp: Stamp) -> bool {
@@ -221,6 +232,8 @@ impl Witness for Knowledge<'_> {
             after > Time::ZERO && stamp.time <= after
                 || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
+                // The last writes of a dead region have no watermark.
+                || self.content.is_whole() && self.content.head.latest.covers(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.doubt_at(seen, slot, self.key) == Time::ZERO;
         until <= self.content.arrived

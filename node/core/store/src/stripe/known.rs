@@ -88,10 +88,16 @@ impl Stripe {
     }
 
     /// Returns how far a slot has had each origin of the regions that are no members. The base says nothing of them.
+    ///
+    /// What has come after the last watermark counts too, unless memory was full then. A removal may have overtaken
+    /// additions that were passed over.
     fn of_others(&self, slot: Slot) -> impl Iterator<Item = (RegionId, Time)> {
         let members = self.members();
         [&self.seen, &self.heard].into_iter().zip([true, false]).flat_map(move |(table, has_base)| {
-            let others = table.origins().filter(move |origin| members & bit(origin.region()) == 0);
+            let has_gaps =
+                move |region| !has_base && self.settings.full_until() > self.seen.least_of_regions(slot, region);
+            let counts = move |region| members & region == 0 && !has_gaps(region);
+            let others = table.origins().filter(move |origin| counts(bit(origin.region())));
             let is_own = move |time: Time| time > if has_base { table.at(slot, self.rest()) } else { Time::ZERO };
             others.map(move |origin| (origin.region(), table.at(slot, origin))).filter(move |(_, time)| is_own(*time))
         })

@@ -175,6 +175,9 @@ impl Intake {
     ) -> Result<(), HeapFull> {
         let Some(first) = items.first().and_then(FeedItem::slot) else { return Ok(()) };
         let has_room = items.iter().all(|item| item.stamp().is_none()) || store.make_room(now.wall).is_ok();
+        if !has_room {
+            items.iter().filter_map(FeedItem::stamp).for_each(|write| store.settings().note_full(write.time));
+        }
         let is_full = !has_room && self.lets_additions_wait(store);
         let mut stripe = store.lock(store.stripe_of(first));
         if may_wait && self.keeps_delete(&stripe, items) {

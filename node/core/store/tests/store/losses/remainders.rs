@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use node_store::{EvictionPolicy, Store, Vocabulary};
 
-use super::{Link, ask, evict, links, members, node, replica_of, run, settle, settle_and_ask};
+use super::{Link, ask, evict, forget_early, links, members, node, replica_of, run, settle, settle_and_ask};
 use crate::support::at_ms;
 
 /// Returns three regions that hold what these commands write.
@@ -136,6 +136,24 @@ fn writes_that_are_later_than_a_lost_one_stay() {
     Link::new(small, large, 9).flow(9);
     let ms = settle_and_ask(&regions.each_ref(), 10);
     assert_eq!(regions.each_ref().map(|store| members(store, ms)), [["a", "b"]; 3]);
+}
+
+#[test]
+fn remainder_gets_the_last_write_of_a_dead_region_from_a_third_one() {
+    let [large, small, dead] = regions(&["SADD {t}k a"]);
+    run(&dead, "SADD {t}k b", 5);
+    for to in [&large, &small] {
+        assert!(!Link::new(&dead, to, 6).step(at_ms(6), 1, || {}), "the watermark comes after the write");
+    }
+    run(&small, "DEL {t}other", 7);
+    forget_early(&small, 8);
+    let many: Vec<_> = (0..400).map(|number| number.to_string()).collect();
+    run(&large, &format!("SADD {{t}}k {}", many.join(" ")), 9);
+    Link::new(&large, &small, 10).flow(10);
+    evict(&small, "{t}k", 11);
+    run(&small, "SADD {t}k c", 12);
+    let ms = settle_and_ask(&[&large, &small], 20);
+    assert_eq!([&large, &small].map(|store| run(store, "SCARD {t}k", ms)), [[":403"]; 2]);
 }
 
 #[test]

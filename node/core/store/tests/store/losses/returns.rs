@@ -230,6 +230,20 @@ fn delete_stays_final_if_its_key_does_not_fit_into_the_list() {
 }
 
 #[test]
+fn jobs_that_a_full_region_has_passed_over_arrive_after_the_return() {
+    let meanwhile = |us: &Store, eu: &Store| {
+        us.settings().set_limits(1 << 30, 1);
+        run(eu, "RPUSH {t}q b", 5);
+        run(eu, "LPOP {t}q", 6);
+        Link::new(eu, us, 7).flow(7);
+        us.settings().set_max_memory(0);
+        run(us, "DEL {t}other", 8);
+        [30, 31, 32].into_iter().for_each(|ms| tend(us, ms));
+    };
+    assert_eq!(absence_of_only_peer(&["RPUSH {t}q a"], meanwhile, "LRANGE {t}q 0 -1"), ["b"]);
+}
+
+#[test]
 fn regions_agree_on_a_set_whose_delete_only_one_of_them_still_holds() {
     let regions @ [us, eu, asia] = &regions(&["SADD {t}k old"]);
     remove(regions);
