@@ -116,8 +116,11 @@ fn fate(
     if ends.iter().any(|end| !order.is_before(end, write) && (is_absent || is_followed(end))) {
         return Fate::Ended;
     }
-    if is_absent && order.operations(write.key).iter().any(|it| it.value().is_some() && history.is_disowned(it.region))
-    {
+    // The write that has replaced it may be dropped when its region returns.
+    let is_dropped = |later: &Operation| {
+        history.is_disowned(later.region) || history.was_in_flight_at_removal(later) && !order.is_before(later, write)
+    };
+    if is_absent && order.operations(write.key).iter().any(|it| it.value().is_some() && is_dropped(it)) {
         return Fate::Lost;
     }
     let is_excused = |last: &Last| last.found.is_some() || order.misses.may_lack(last.region, write.key);
