@@ -1,0 +1,120 @@
+//! Members that are held here, and whose removal the source may have forgotten.
+
+use clock::{Stamp, Time};
+
+use super::{Merged, Verdict, Witness};
+use crate::{
+    collection::{
+        Collection, ending,
+        head::{Head, last_at},
+        leaf::{Member, Unpacking},
+        order::{Place, Shape},
+        piece::Content,
+        tally::Tally,
+    },
+    limits::COLLECTION_ORIGINS_MAX,
+};
+
+impl Collection {
+    /// Returns whether a removal that was forgotten up to `gone` may have ended a member that is here.
+    pub(super) fn may_have_removed(&self, gone: Stamp) -> bool {
+        gone > self.head.cleared && self.members.has_any_until(gone.time)
+    }
+
+    /// Returns up to which time the members that were here `before` a piece are in doubt, if its source cannot send a
+    /// whole copy.
+    pub(super) fn doubted_until(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> Time {
+        let gone = piece.head.gone;
+        if before.gone == gone && before.is_partial() && !witness.is_copy() {
+            // An earlier piece has brought this floor.
+            return Time::ZERO;
+        }
+        // The list of the latest writes may have been cut at the key's own floor.
+        let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
+        let writes = before.latest.iter().chain(is_cut.then_some(gone));
+        let until = writes.map(|write| witness.doubted_until(write, gone)).max().unwrap_or_default();
+        let (floor, mut latest) = (gone.min(last_at(until)), Time::ZERO);
+        if self.may_have_removed(floor) {
+            let sent = by_name(piece, self.members.shape);
+            self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
+                for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
+                    let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
+                    latest = terms.iter().fold(latest, |latest, term| latest.max(term.time));
+                }
+                true
+            });
+        }
+        latest
+    }
+
+    /// Drops the members in the range of a whole copy that the source has removed and forgotten.
+    pub(super) fn drop_missing(
+        &mut self,
+        piece: &Content<'_>,
+        from: &Place,
+        to: Option<&Place>,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let (gone, order) = (piece.head.gone, self.members.shape.order());
+        if !self.may_have_removed(gone) {
+            return;
+        }
+        let (shape, sent, mut ended) = (self.members.shape, by_name(piece, self.members.shape), Vec::new());
+        let look = |members: Unpacking<'_>| {
+            let mut is_in_range = true;
+            for member in members {
+                let spot = order.spot(&member.name, &[]);
+                let is_before_end = to.is_none_or(|to| spot < to.spot());
+                is_in_range &= is_before_end;
+                if !(is_before_end && spot >= from.spot() && may_show(member) && member.oldest() <= gone) {
+                    continue;
+                }
+                let mut tally = Tally::of(Some(member));
+                let terms = tally.terms_in_doubt(&Tally::of(sent(&member.name)), gone);
+                // The field may have lapsed at a source that has not seen its extension.
+                let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
+                let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
+                let known = terms.iter().copied().filter(|it| witness.is_copy() || knows_expiry && was_held(it)).max();
+                let mut removed = known;
+                for term in terms.into_iter().filter(|term| Some(*term) > known) {
+                    match witness.judge_unsent(&member.name, term, gone) {
+                        Verdict::Accepted => {}
+                        Verdict::Removed => removed = removed.max(Some(term)),
+                        Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
+                    }
+                }
+                if let Some(removed) = removed {
+                    tally.remove_until(removed);
+                    if Some(removed) > known {
+                        merged.note_removed(&member.name, tally.terms().next().is_some());
+                    }
+                    let is_left = member.stamp > gone || tally.terms().next().is_some();
+                    ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
+                }
+            }
+            is_in_range
+        };
+        self.members.view().changes(from, (Time::ZERO, 0), look);
+        merged.is_regained |= !ended.is_empty();
+        merged.has_dropped_old |= !ended.is_empty() && gone <= self.head.gone;
+        for (name, rest) in ended {
+            _ = match rest {
+                Some(rest) => self.members.set(rest.member(&name)),
+                None => self.members.forget(&name),
+            };
+        }
+    }
+}
+
+/// Returns a search for the members of a piece, as far as it has this shape.
+fn by_name<'a>(piece: &Content<'a>, shape: Shape) -> impl Fn(&[u8]) -> Option<Member<'a>> {
+    let mut sent: Vec<_> = piece.leaf.members().filter(|_| piece.shape == shape).collect();
+    sent.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    move |name| sent.binary_search_by(|it| (*it.name).cmp(name)).ok().map(|index| sent[index])
+}
+
+/// Returns whether readers see a member, or may again: a field that has lapsed may come back.
+fn may_show(member: Member<'_>) -> bool {
+    member.value.is_some() || ending::is_in(member.tally)
+}

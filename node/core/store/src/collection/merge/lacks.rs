@@ -1,0 +1,154 @@
+//! What is missing of a collection: how a piece reveals it, and how a whole copy brings it back.
+
+use clock::{Stamp, Time};
+
+use super::{Merged, Witness};
+use crate::{
+    collection::{
+        Collection,
+        head::{Head, last_at},
+        leaf::Member,
+        order::Place,
+        piece::{Content, Extent},
+        staged::Staged,
+    },
+    records::Sabotage,
+};
+
+impl Collection {
+    /// Notes a lack if the collection has ended here, but lives at a source that knows all that was forgotten here. Its
+    /// members have only counted as seen, like the last writes of an incarnation that was forgotten.
+    pub(super) fn find_gap(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let (head, view) = (&mut self.head, self.members.view());
+        if !view.is_empty() || !piece.is_whole() || witness.is_copy() || head.is_lacking() || head.gone <= head.cleared
+        {
+            return;
+        }
+        let is_missing = |member: &Member<'_>| {
+            let is_old = head.cleared < member.stamp && member.stamp <= head.gone && witness.has_seen(member.stamp);
+            is_old && member.value.is_some() && view.member(&member.name).is_none()
+        };
+        if let Some(missing) =
+            piece.leaf.members().find(is_missing).filter(|_| witness.source_is_as_current(Time::ZERO, head.gone))
+        {
+            head.lost = head.lost.max(missing.stamp.time);
+        }
+    }
+
+    /// Hides the members while a creation arrives in pieces, if a forgotten delete may lie before it. Readers would see
+    /// a mixture of both collections.
+    pub(super) fn await_creation(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        let (sent, born) = (&piece.head, self.head.born);
+        let is_awaited = match piece.extent {
+            Extent::Whole { to: Some(_), .. } => {
+                let may_be_deleted = born <= sent.gone && self.may_have_removed(sent.gone);
+                let is_anew = || piece.leaf.members().all(|member| member.stamp > sent.gone);
+                may_be_deleted && is_anew() && witness.is_behind(sent.gone.time) && witness.doubts(sent.gone)
+            }
+            // The original does not serve the collection either.
+            Extent::Partial | Extent::Unsure => witness.is_copy(),
+            Extent::Whole { to: None, .. } | Extent::Changes => false,
+        };
+        let is_first = !witness.is_copy() && born == Stamp::ZERO && !witness.has_all_until(Time::ZERO.next());
+        if is_first && matches!(piece.extent, Extent::Partial | Extent::Unsure) && !witness.has_seen(sent.named) {
+            // This node copies one that has dropped the creation, and that will claim to have seen it.
+            self.head.lack(sent.named);
+        }
+        if is_awaited && born < sent.named && !witness.has_seen(sent.named) {
+            self.head.born = Stamp::ZERO;
+        }
+    }
+
+    /// Notes the writes that the source has dropped, unless they were here `before` its piece.
+    pub(super) fn take_lacks(&mut self, sent: &Head, before: &Head, witness: &impl Witness) {
+        let is_here = |stamp: Stamp| {
+            // A creation arrives with all that its origin has written before.
+            let is_born = stamp.origin == before.born.origin && stamp <= before.born;
+            // A write that has arrived has left a trace, or else a floor.
+            let may_have_come = !before.is_hollow() || stamp <= before.gone || witness.has_origin_watermark(stamp);
+            witness.has_seen(stamp) && may_have_come
+                || is_born
+                || before.latest.covers(stamp) && witness.has_region_watermark(stamp)
+        };
+        // The last write of a failed primary is lost then. Waiting for it would cost all the other members as well.
+        let is_whole = !before.is_lacking() && before.born > self.head.cleared && !self.members.view().is_empty();
+        let is_given_up = |stamp: Stamp| {
+            is_whole && before.born < stamp && witness.own_region_if_only_peer() == Some(stamp.origin.region())
+        };
+        let lacked = sent.lacks.iter().filter(|stamp| !is_here(*stamp) && !is_given_up(*stamp));
+        lacked.for_each(|stamp| self.head.lack(stamp));
+    }
+
+    /// Notes that the source may have dropped writes up to a time, unless they must have arrived from elsewhere.
+    pub(super) fn take_lost(
+        &mut self,
+        piece: &Content<'_>,
+        before: &Head,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let (head, sent @ &Head { lost, .. }) = (&mut self.head, &piece.head);
+        if lost <= head.lost || !(witness.is_copy() && head.born <= head.cleared || witness.is_behind(lost)) {
+            return;
+        }
+        let is_served = head.born > head.cleared && !head.is_lacking() && !self.members.view().is_empty();
+        let is_echo =
+            sent.latest.iter().chain([sent.top]).all(|it| before.latest.covers(it)) && sent.named <= before.named;
+        // Such writes have ended only members that are in doubt anyway.
+        let is_for_good = piece.ends_only_seen && witness.own_region_if_only_peer().is_some();
+        if is_served && (is_echo || is_for_good) && !witness.is_copy() {
+            // Nothing is waited for. A region that has more answers a copy with its own.
+            merged.is_missed |= head.resent.time <= lost;
+        } else {
+            (head.lost, head.copied) = (lost, None);
+            merged.has_lost = !witness.is_copy();
+        }
+    }
+
+    /// Returns whether a piece belongs to a whole copy that brings back what was dropped here.
+    pub(super) fn adopts(&self, piece: &Content<'_>, staged: Option<&Staged>, witness: &impl Witness) -> bool {
+        let (Extent::Whole { from, .. }, head) = (&piece.extent, &self.head) else { return false };
+        let has_all = || {
+            // The removal of such a member may be forgotten here.
+            let has_old = piece.leaf.members().any(|member| member.oldest() <= head.gone)
+                || staged.is_some_and(|staged| staged.has_any_until(head.gone));
+            let needs_floor = (has_old || !head.lacks.0.is_empty()) && head.gone.time >= head.lost;
+            let until = if needs_floor { head.gone } else { last_at(head.lost) };
+            // What a remainder leaves out stays missing.
+            let dropped = head.dropped_by(&piece.head);
+            let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
+            let is_sent = |lacked| witness.source_has_seen(lacked) || piece.head.latest.iter().any(|it| it == lacked);
+            lacks.all(is_sent) && witness.source_is_as_current(dropped, until)
+        };
+        let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
+        // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
+        let has_older = || piece.leaf.members().any(|member| member.oldest().time <= head.dropped);
+        let has_more = head.is_lacking()
+            || piece.head.dropped < head.dropped
+            || piece.head.dropped == head.dropped && head.dropped > Time::ZERO && has_older();
+        // Readers of a remainder would get a part of the older members.
+        let would_mix = !head.is_lacking() && staged.is_some_and(|staged| staged.is_given_up);
+        has_more && is_next && (witness.is_copy() || witness.breaks(Sabotage::AnySource) || !would_mix && has_all())
+    }
+
+    /// Notes how far a whole copy has come. At its end, the collection is whole again if it `adopts` the copy.
+    pub(super) fn end_copy(&mut self, piece: &Content<'_>, to: Option<&Place>, adopts: bool, merged: &mut Merged) {
+        let head = &mut self.head;
+        merged.is_copying = to.is_some();
+        if to.is_none() {
+            // Earlier pieces may have dropped members, which the copies of this node still hold.
+            let has_earlier = matches!(&piece.extent, Extent::Whole { from, .. } if *from != Place::default());
+            merged.is_regained |= has_earlier && piece.head.gone > head.gone;
+            head.gone = head.gone.max(piece.head.gone);
+        }
+        if adopts && to.is_some() {
+            head.copied = head.copied.take().max(to.cloned());
+        } else if adopts {
+            // A key that only may have been dropped is new to the copies of this node as well.
+            merged.is_regained |= !head.lacks.0.is_empty() || head.dropped > Time::ZERO;
+            head.lost = head.lost.max(piece.head.lost);
+            head.serve_after(head.dropped_by(&piece.head));
+            merged.has_adopted = true;
+        }
+    }
+}
