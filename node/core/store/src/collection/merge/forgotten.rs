@@ -9,13 +9,32 @@ use crate::{
         head::{Head, last_at},
         leaf::{Member, Unpacking},
         order::{Place, Shape},
-        piece::Content,
+        piece::{Content, Extent},
         tally::Tally,
     },
     limits::COLLECTION_ORIGINS_MAX,
 };
 
 impl Collection {
+    /// Drops the members that a whole copy shows to be removed. If the source cannot send one, notes which are in doubt.
+    pub(super) fn judge_held(
+        &mut self,
+        piece: &Content<'_>,
+        before: &Head,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        match &piece.extent {
+            Extent::Whole { from, to } if piece.shape == self.members.shape => {
+                self.drop_missing(piece, from, to.as_ref(), witness, merged);
+            }
+            // The source has an older shape, and so none of the members here.
+            Extent::Whole { to: None, .. } => self.drop_missing(piece, &Place::default(), None, witness, merged),
+            Extent::Unsure => merged.doubted = self.doubted_until(piece, before, witness),
+            _ => {}
+        }
+    }
+
     /// Returns whether a removal that was forgotten up to `gone` may have ended a member that is here.
     pub(super) fn may_have_removed(&self, gone: Stamp) -> bool {
         gone > self.head.cleared && self.members.has_any_until(gone.time)
@@ -23,7 +42,7 @@ impl Collection {
 
     /// Returns up to which time the members that were here `before` a piece are in doubt, if its source cannot send a
     /// whole copy.
-    pub(super) fn doubted_until(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> Time {
+    fn doubted_until(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> Time {
         let gone = piece.head.gone;
         if before.gone == gone && before.is_partial() && !witness.is_copy() {
             // An earlier piece has brought this floor.
@@ -48,7 +67,7 @@ impl Collection {
     }
 
     /// Drops the members in the range of a whole copy that the source has removed and forgotten.
-    pub(super) fn drop_missing(
+    fn drop_missing(
         &mut self,
         piece: &Content<'_>,
         from: &Place,

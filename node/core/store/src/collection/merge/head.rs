@@ -3,15 +3,99 @@
 use clock::{Stamp, Time};
 
 use super::{Merged, Witness};
-use crate::collection::{
-    Collection,
-    piece::{Content, Extent},
+use crate::{
+    collection::{
+        Collection,
+        head::{Head, just_under},
+        order::Shape,
+        piece::{Content, Extent},
+        tally::Tally,
+    },
+    records::{Clash, Sabotage},
 };
 
 impl Collection {
+    /// Merges what has ended, the shape and the expiry.
+    pub(super) fn merge_head(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+        self.note_clearing(&piece.head, witness, merged);
+        self.break_rules(piece, witness);
+        self.end_if_expired(piece, witness, merged);
+        self.merge_shape(piece);
+        if piece.shape == self.members.shape {
+            self.undo_forgotten_delete(piece, witness);
+        }
+        self.merge_expiry(piece, witness, merged);
+    }
+
+    /// Takes over the latest write of each origin, and the stamp of a copy that is sent to all.
+    pub(super) fn merge_latest(&mut self, sent: &Head, before: &Head, merged: &mut Merged) {
+        sent.latest.iter().filter(|stamp| self.head.note(*stamp)).for_each(|stamp| merged.note(stamp));
+        if self.head.resent > before.resent {
+            merged.note(self.head.resent);
+        }
+    }
+
+    /// Notes that a later creation has arrived, in a piece that leaves out what its source has `dropped`.
+    pub(super) fn merge_creation(
+        &mut self,
+        piece: &Content<'_>,
+        dropped: Time,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let (head, born) = (&mut self.head, piece.head.born);
+        // A creation vouches for the earlier writes of its origin. That of a remainder has come without some.
+        let has_more = dropped > head.dropped && head.born > head.cleared && !head.is_lacking();
+        if born > head.born && !has_more {
+            if witness.is_copy() && piece.extent == Extent::Changes {
+                // A creation has all members of the original, whatever was lost here.
+                head.serve_after(Time::ZERO);
+            }
+            head.born = born;
+            merged.note(born);
+        }
+    }
+
+    /// Notes the conflict if the source has removed its last member, and with it the expiry of those that stay here.
+    pub(super) fn note_lost_expiry(
+        &self,
+        piece: &Content<'_>,
+        before: &Head,
+        witness: &impl Witness,
+        merged: &mut Merged,
+    ) {
+        let stamp = piece.head.expiry_stamp;
+        let has_emptied = || piece.leaf.members().any(|it| it.value.is_none() && it.stamp == stamp);
+        if before.expiry.is_some() && self.head.expiry.is_none() && !self.members.view().is_empty() && has_emptied() {
+            merged.note_if_concurrent(Clash::Expiry, before.top, stamp, witness);
+        }
+    }
+
+    /// Notes what a delete or a replacement is about to end: concurrent increments, or a newcomer's members.
+    fn note_clearing(&self, sent: &Head, witness: &impl Witness, merged: &mut Merged) {
+        if sent.cleared <= self.head.cleared {
+            return;
+        }
+        if self.members.shape == Shape::Counter {
+            let last = Tally::of(self.members.view().member(b"")).straddling(sent.cleared);
+            last.into_iter().for_each(|last| merged.note_if_concurrent(Clash::Increment, last, sent.top, witness));
+        }
+        merged.has_ended_again = self.members.has_any_until(sent.cleared.time)
+            && sent.latest.iter().chain([sent.top]).all(|write| witness.has_seen(write));
+    }
+
+    fn break_rules(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        if witness.breaks(Sabotage::OneCreationWins) && piece.head.born > Stamp::ZERO {
+            self.clear(just_under(piece.head.born.max(self.head.born)));
+        }
+        if witness.breaks(Sabotage::TwoTypes) && piece.shape != self.members.shape {
+            self.head.top = self.head.cleared;
+        }
+    }
+
     /// Lets an expiry take effect that has passed before the creation that a piece names, if nothing can have extended
     /// it. Otherwise the expiry of the new collection would bring back the members of the old one.
-    pub(super) fn end_if_expired(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+    fn end_if_expired(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
         let sent = &piece.head;
         let Some(end) = self.head.end().filter(|end| sent.cleared < *end && *end < sent.named) else { return };
         if piece.is_small_creation() && end <= sent.gone || !witness.is_copy() && witness.has_all_until(end.time) {
@@ -22,7 +106,7 @@ impl Collection {
     }
 
     /// Merges the shape, and what has ended.
-    pub(super) fn merge_head(&mut self, piece: &Content<'_>) {
+    fn merge_shape(&mut self, piece: &Content<'_>) {
         let (sent, top) = (&piece.head, self.head.top);
         if piece.shape != self.members.shape {
             if sent.top > top {
@@ -38,7 +122,7 @@ impl Collection {
     }
 
     /// Merges the expiry. Like a member, it may have ended with a key that one end has forgotten since.
-    pub(super) fn merge_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+    fn merge_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
         let (sent, head, is_empty) = (&piece.head, &mut self.head, self.members.view().is_empty());
         let [ours, theirs] = [&*head, sent].map(|it| it.expiry_stamp.max(it.extended));
         if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
@@ -75,7 +159,7 @@ impl Collection {
 
     /// Takes back a delete in a copy, if the original has forgotten it and then accepted a newcomer's older members.
     /// The delete may also be an expiry that the original has not carried out yet, so call this before merging that.
-    pub(super) fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn undo_forgotten_delete(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (sent, cleared) = (&piece.head, self.head.cleared);
         let is_old = cleared <= sent.gone || witness.is_settled(cleared);
         let is_forgotten = witness.is_copy() && piece.can_vouch() && sent.cleared < cleared && is_old;

@@ -6,7 +6,7 @@ use super::{Merged, Witness};
 use crate::{
     collection::{
         Collection,
-        head::{Head, last_at},
+        head::{Head, Stamps, last_at},
         leaf::Member,
         order::Place,
         piece::{Content, Extent},
@@ -16,9 +16,27 @@ use crate::{
 };
 
 impl Collection {
+    /// Notes the writes that a piece shows to be missing here.
+    pub(super) fn find_lacks(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) {
+        self.find_gap(piece, witness);
+        if before.lost == self.head.cleared.time && before.is_lacking() {
+            // The string that a counter begins with has the same time as what it clears.
+            let first = piece.leaf.members().map(Member::oldest).find(|first| first.time == before.lost);
+            first.into_iter().for_each(|first| self.head.lack(first));
+        }
+        self.await_creation(piece, witness);
+    }
+
+    /// Notes the lacks that were not `known`. Copies of this node have to learn of one before they count its write as
+    /// seen.
+    pub(super) fn note_new_lacks(&self, known: &Stamps, merged: &mut Merged) {
+        merged.has_new_lack = self.head.lacks != *known;
+        self.head.lacks.iter().filter(|stamp| !known.covers(*stamp)).for_each(|stamp| merged.note(stamp));
+    }
+
     /// Notes a lack if the collection has ended here, but lives at a source that knows all that was forgotten here. Its
     /// members have only counted as seen, like the last writes of an incarnation that was forgotten.
-    pub(super) fn find_gap(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn find_gap(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (head, view) = (&mut self.head, self.members.view());
         if !view.is_empty() || !piece.is_whole() || witness.is_copy() || head.is_lacking() || head.gone <= head.cleared
         {
@@ -37,7 +55,7 @@ impl Collection {
 
     /// Hides the members while a creation arrives in pieces, if a forgotten delete may lie before it. Readers would see
     /// a mixture of both collections.
-    pub(super) fn await_creation(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+    fn await_creation(&mut self, piece: &Content<'_>, witness: &impl Witness) {
         let (sent, born) = (&piece.head, self.head.born);
         let is_awaited = match piece.extent {
             Extent::Whole { to: Some(_), .. } => {
