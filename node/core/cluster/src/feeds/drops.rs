@@ -6,6 +6,8 @@
 //! either end. A feed begins only after the replica has carried out the map of its primary (the epoch of the claim in
 //! the greeting); then the replica reports again what it has. A primary that is late would bring back what its replica
 //! has dropped, so the replica ends a feed that began under a map from before its last drop.
+//!
+//! A primary also ends what a replica returns to it. Otherwise it could send a slot that it has dropped to the new owner.
 
 use crate::Epoch;
 

@@ -21,7 +21,7 @@ pub struct Inflow {
     waiting: Option<Epoch>,
     /// The number of the feed of slots that move here, once it has begun.
     feed: Option<u64>,
-    /// How many drops had begun when this replica told its primary what it needs.
+    /// How many drops had begun when this node told another one of its shard what it needs.
     drops: Option<u64>,
     /// The frontier that the giver of slots has last reported.
     frontier: Time,
@@ -67,7 +67,12 @@ impl Inflow {
     /// out the map of its primary.
     pub fn is_due(&self, drops: Drops, host: &mut impl FeedHost) -> bool {
         let is_level = drops.carried() >= self.waiting && !self.is_ended_by(drops);
-        self.waiting.is_some() && (self.purpose != Purpose::Follow || is_level && host.progress().may_be_fed())
+        self.waiting.is_some()
+            && match self.purpose {
+                Purpose::Follow => is_level && host.progress().may_be_fed(),
+                Purpose::Return => drops.carried().is_some(),
+                Purpose::Move(_) => true,
+            }
     }
 
     /// Returns what to tell the sender, once that is due.
@@ -85,7 +90,7 @@ impl Inflow {
             store.clear_slots(&moving.slots);
             return Some(Need::Clone(SeenTable::new(SlotRange::ALL)));
         }
-        self.drops = (self.purpose == Purpose::Follow).then_some(drops.begun);
+        self.drops = Some(drops.begun);
         let progress = host.progress().clone();
         if let Some(incarnation) = self.incarnation.filter(|_| progress.is_outdated()) {
             store.follow_restamped(incarnation.restamping());
