@@ -269,11 +269,15 @@ impl Witness for Knowledge<'_> {
         if is_repeated { stripe.floor(slot) } else { Stamp::ZERO }
     }
 
-    fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
+    fn judge_old(&self, name: &[u8], value: Stamp, stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict {
         let Self { stripe, slot, key, .. } = *self;
         let is_vouched = |floor| can_vouch && self.source_is_as_current(Time::ZERO, floor);
         if is_vouched(floor) {
             return Verdict::Accepted;
+        }
+        if value < stamp && stripe.is_newcomer(slot, stamp.origin.region()) && stripe.has_had(slot, value) {
+            // An absent region has extended a field, which may have been removed here or have lapsed.
+            return Verdict::Removed;
         }
         let (has_had, region) = (stripe.has_had(slot, stamp), bit(stamp.origin.region()));
         if has_had && stamp.time > stripe.seen.least_of_regions(slot, region) {

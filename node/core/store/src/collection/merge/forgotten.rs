@@ -44,10 +44,8 @@ impl Collection {
     /// whole copy.
     fn doubted_until(&self, piece: &Content<'_>, before: &Head, witness: &impl Witness) -> Time {
         let gone = piece.head.gone;
-        if before.gone == gone && before.is_partial() && !witness.is_copy() {
-            // An earlier piece has brought this floor.
-            return Time::ZERO;
-        }
+        // An earlier piece may have brought this floor. It may also be this node's own, so traces of members still count.
+        let has_floor = before.gone == gone && before.is_partial() && !witness.is_copy();
         // The list of the latest writes may have been cut at the key's own floor.
         let is_cut = before.latest.0.len() >= COLLECTION_ORIGINS_MAX;
         let writes = before.latest.iter().chain(is_cut.then_some(gone));
@@ -58,7 +56,10 @@ impl Collection {
             self.members.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
                 for member in members.filter(|member| may_show(*member) && member.oldest() <= floor) {
                     let terms = Tally::of(Some(member)).terms_in_doubt(&Tally::of(sent(&member.name)), floor);
-                    latest = terms.iter().fold(latest, |latest, term| latest.max(term.time));
+                    let counts = |term: &Stamp| {
+                        !has_floor || witness.judge_unsent(&member.name, *term, gone) == Verdict::Removed
+                    };
+                    latest = terms.iter().copied().filter(counts).fold(latest, |latest, term| latest.max(term.time));
                 }
                 true
             });
@@ -100,6 +101,8 @@ impl Collection {
                     match witness.judge_unsent(&member.name, term, gone) {
                         Verdict::Accepted => {}
                         Verdict::Removed => removed = removed.max(Some(term)),
+                        // Only the extension of this field is unknown there, which says nothing about other members.
+                        _ if was_held(&term) => removed = removed.max(Some(term)),
                         Verdict::Lost | Verdict::Unknown => merged.doubted = merged.doubted.max(term.time),
                     }
                 }

@@ -147,7 +147,7 @@ impl Collection {
             None if member.value.is_none() => is_resent || !witness.has_seen(member.stamp),
             None if witness.has_seen(member.stamp) => false,
             None => {
-                let verdict = judge_old(&mut self.head, &member.name, member.stamp, can_vouch, witness, merged);
+                let verdict = judge_old(&mut self.head, &member.name, [member.stamp; 2], can_vouch, witness, merged);
                 if verdict == Verdict::Removed {
                     merged.note_removed(&member.name, false);
                 }
@@ -191,7 +191,7 @@ impl Collection {
                     head.lack(term);
                 }
             } else if let Some(news) = news {
-                match judge_old(head, &member.name, news, can_vouch, witness, merged) {
+                match judge_old(head, &member.name, [term, news], can_vouch, witness, merged) {
                     Verdict::Lost => return,
                     Verdict::Removed => {
                         sent.remove_until(term);
@@ -234,12 +234,12 @@ impl Collection {
 fn judge_old(
     head: &mut Head,
     name: &[u8],
-    stamp: Stamp,
+    [value, stamp]: [Stamp; 2],
     can_vouch: bool,
     witness: &impl Witness,
     merged: &mut Merged,
 ) -> Verdict {
-    let verdict = witness.judge_old(name, stamp, head.gone, can_vouch);
+    let verdict = witness.judge_old(name, value, stamp, head.gone, can_vouch);
     if verdict == Verdict::Unknown {
         head.lack(stamp);
     }

@@ -36,8 +36,8 @@ pub(crate) trait Witness {
     /// has created does not have that floor itself.
     fn floor_if_repeated(&self, sent: &Head) -> Stamp;
     /// Returns what becomes of a write to a member that is news, but lies under the key's floor. Only a source that has
-    /// all of the collection `can_vouch` for it.
-    fn judge_old(&self, name: &[u8], stamp: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
+    /// all of the collection `can_vouch` for it. If the news is the extension of a field, its `value` is older.
+    fn judge_old(&self, name: &[u8], value: Stamp, news: Stamp, floor: Stamp, can_vouch: bool) -> Verdict;
     /// Returns up to which time an origin's writes, up to its `latest`, are in doubt if the source has this floor and
     /// cannot send a whole copy.
     fn doubted_until(&self, latest: Stamp, gone: Stamp) -> Time;

@@ -157,6 +157,22 @@ fn remainder_gets_the_last_write_of_a_dead_region_from_a_third_one() {
 }
 
 #[test]
+fn removal_that_was_forgotten_early_ends_a_member_of_a_remainder_with_the_same_floor() {
+    let [us, eu, _] = regions(&["SADD {t}k old"]);
+    [&us, &eu].iter().for_each(|store| evict(store, "{t}k", 3));
+    run(&us, "SADD {t}k a b c", 4);
+    Link::new(&us, &eu, 5).flow(5);
+    run(&eu, "SREM {t}k a", 6);
+    run(&us, "SREM {t}k b", 7);
+    [&us, &eu].iter().for_each(|store| forget_early(store, 8));
+    Link::new(&us, &eu, 9).flow(9);
+    evict(&eu, "{t}k", 10);
+    Link::new(&eu, &us, 11).flow(11);
+    run(&us, "SADD {t}k d", 12);
+    assert!(!members(&us, 12).contains(&"a".to_owned()));
+}
+
+#[test]
 fn readers_get_no_part_of_a_copy_that_has_begun_during_another_one() {
     let many: Vec<_> = (0..2_000).map(|number| number.to_string()).collect();
     let [large, small, _] = regions(&[&format!("SADD k {}", many.join(" "))]);

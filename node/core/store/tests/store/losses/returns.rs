@@ -230,6 +230,17 @@ fn delete_stays_final_if_its_key_does_not_fit_into_the_list() {
 }
 
 #[test]
+fn field_stays_removed_although_the_absent_region_has_extended_it() {
+    let meanwhile = |us: &Store, eu: &Store| {
+        run(us, "HDEL {t}h removed", 10);
+        run(eu, "HPEXPIRE {t}h 900000 FIELDS 1 removed", 20);
+        [30, 31, 32].into_iter().for_each(|ms| tend(us, ms));
+    };
+    let before = ["HSET {t}h removed 1 kept 2", "HPEXPIRE {t}h 500000 FIELDS 1 removed"];
+    assert_eq!(absence_of_only_peer(&before, meanwhile, "HGETALL {t}h"), ["kept", "2"]);
+}
+
+#[test]
 fn jobs_that_a_full_region_has_passed_over_arrive_after_the_return() {
     let meanwhile = |us: &Store, eu: &Store| {
         us.settings().set_limits(1 << 30, 1);
