@@ -164,8 +164,10 @@ impl Stripe {
         let is_extended = named < expiry_stamp
             && !self.has_seen(slot, expiry_stamp)
             && expiry.is_none_or(|expiry| !expiry.has_passed(now.unix_ms()));
+        let is_ended = self.list(slot).is_some_and(|list| list.has(Trace::of_key(key)));
         // A region that may not have the key may have reported it as seen.
-        is_extended && self.has_seen(slot, named) || self.prefixes.rule(key).lists(self.hlc.origin().region())
+        is_extended && !is_ended && self.has_seen(slot, named)
+            || self.prefixes.rule(key).lists(self.hlc.origin().region())
     }
 
     pub(super) fn may_stamp(&self, slot: Slot) -> bool {

@@ -1,5 +1,6 @@
 //! No key is lost without a reason, and no receiver shows a state that its sender never had.
 
+mod absences;
 mod changes;
 mod collections;
 mod copies;
