@@ -115,7 +115,9 @@ impl Lane {
             scan = Scan::new(scan.slot, true, stripe, context, seen);
         }
         let mut looks = 0;
-        let is_sent = scan.step(stripe, context, self.caught_up, &mut looks, emit);
+        // A region that has joined since then has brought older removals, which may be forgotten by now.
+        let has_all = stripe.welcomes_until.is_none_or(|until| until < self.caught_up);
+        let is_sent = scan.step(stripe, context, if has_all { self.caught_up } else { Time::ZERO }, &mut looks, emit);
         self.jobs.take_over(context);
         let has_forgotten =
             scan.whole && context.vocabulary >= Vocabulary::Collections && stripe.floor(scan.slot) > Stamp::ZERO;

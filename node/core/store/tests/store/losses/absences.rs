@@ -7,7 +7,7 @@ use clock::Incarnation;
 use node_protocol::slot::{Slot, SlotSet};
 use node_store::{EvictionPolicy, Store};
 
-use super::{Link, evict, node, run, settle, settle_and_ask, tend};
+use super::{Link, evict, node, replica_of, run, settle, settle_and_ask, tend};
 use crate::support::{at_ms, origin, region};
 
 /// A key `K` of one type. In its commands, `#` stands for the number of the region.
@@ -197,6 +197,10 @@ fn outcomes(cases: &[(Case, String)], count: u8, hears_first: Option<bool>) -> B
         settle(&staying, ms);
         staying.iter().for_each(|store| tend(store, ms + 2));
     }
+    // The replica gets nothing more until its primary has forgotten what the return brings.
+    let replica = replica_of(us);
+    let mut copy = Link::new(us, &replica, 2_500);
+    copy.flow(2_500);
     if let Some(hears_first) = hears_first {
         eu.begin_incarnation(origin(2, 1), at_ms(3_000).wall, at_ms(3_000).wall);
         for store in &staying {
@@ -209,5 +213,9 @@ fn outcomes(cases: &[(Case, String)], count: u8, hears_first: Option<bool>) -> B
         Link::new(from, to, 3_010).flow(3_010);
     }
     let ms = settle_and_ask(&all, 3_020);
+    copy.flow(ms);
+    for (case, tag) in cases {
+        assert_eq!(case.read(&replica, tag, ms), case.read(us, tag, ms), "the replica differs in {tag} {case:?}");
+    }
     cases.iter().map(|(case, tag)| (*case, stores.iter().map(|store| case.read(store, tag, ms)).collect())).collect()
 }
