@@ -20,6 +20,10 @@
 //! The graveyard is a queue in the order of arrival, with 8 bytes per grave. Graves name keys by hash, as in the log.
 //! The order is nearly that of stamps: for local deletes it is exact, and a marker whose value is older than the
 //! frontier never enters the queue. A grave whose key has been written since is skipped.
+//!
+//! A collection that has lost its last member is not deleted, but its trace would say so. That would cost the other side
+//! of a cut the jobs in a queue that has run empty here. So such entries are *spared* in a second queue, within a share
+//! of the budget.
 
 use std::collections::VecDeque;
 
@@ -33,6 +37,8 @@ use super::{
 
 /// What an entry takes of its slot's table on average, in bytes.
 const BUCKET_BYTES: usize = 8;
+/// What a spared entry takes in addition to its block, in bytes.
+const SPARED_BYTES: usize = size_of::<(Grave, usize)>() + BUCKET_BYTES;
 
 /// Names a tombstone or marker. Its stamp is in the entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +63,9 @@ impl Grave {
 #[derive(Debug)]
 pub(super) struct Graveyard {
     queue: VecDeque<Grave>,
+    /// The graves that were spared, each with the size of its entry, and the sum of these sizes.
+    spared: VecDeque<(Grave, usize)>,
+    spared_bytes: usize,
     /// Bytes in the blocks of tombstones and markers.
     pub(super) entry_bytes: usize,
     /// Per slot, the latest forgotten stamps: see [`doubt`](crate::progress::doubt).
@@ -73,6 +82,8 @@ impl Graveyard {
     pub(super) fn new(slots: SlotRange) -> Self {
         Self {
             queue: VecDeque::new(),
+            spared: VecDeque::new(),
+            spared_bytes: 0,
             entry_bytes: 0,
             forgotten: SeenTable::new(slots.clone()),
             absent: SeenTable::new(slots),
@@ -84,6 +95,7 @@ impl Graveyard {
     /// Drops all graves, after their entries were removed.
     pub(super) fn empty(&mut self) {
         (self.queue, self.entry_bytes) = (VecDeque::new(), 0);
+        (self.spared, self.spared_bytes) = (VecDeque::new(), 0);
     }
 
     /// Lowers all times to `limit` at most.
@@ -96,7 +108,7 @@ impl Graveyard {
 
     /// Returns the bytes that count against the budget.
     pub(super) fn bytes(&self) -> usize {
-        self.entry_bytes + self.queue.len() * (size_of::<Grave>() + BUCKET_BYTES)
+        self.entry_bytes + self.queue.len() * (size_of::<Grave>() + BUCKET_BYTES) + self.spared.len() * SPARED_BYTES
     }
 
     /// Adds an entry, whose bytes are counted already, as the newest.
@@ -105,7 +117,7 @@ impl Graveyard {
     }
 
     pub(super) fn queue_bytes(&self) -> usize {
-        self.queue.len() * size_of::<Grave>()
+        self.queue.len() * size_of::<Grave>() + self.spared.len() * size_of::<(Grave, usize)>()
     }
 
     pub(super) fn oldest(&self) -> Option<Grave> {
@@ -114,6 +126,24 @@ impl Graveyard {
 
     pub(super) fn take_oldest(&mut self) -> Option<Grave> {
         self.queue.pop_front()
+    }
+
+    /// Spares a grave that was taken out, and whose entry has this size.
+    pub(super) fn spare(&mut self, grave: Grave, bytes: usize) {
+        self.spared.push_back((grave, bytes + SPARED_BYTES));
+        self.spared_bytes += bytes + SPARED_BYTES;
+    }
+
+    /// Returns the oldest grave that is spared, and the bytes of all.
+    pub(super) fn oldest_spared(&self) -> Option<(Grave, usize)> {
+        self.spared.front().map(|(grave, _)| (*grave, self.spared_bytes))
+    }
+
+    pub(super) fn drop_oldest_spared(&mut self) {
+        self.spared_bytes -= self.spared.pop_front().map_or(0, |(_, bytes)| bytes);
+        if self.spared.is_empty() {
+            self.spared = VecDeque::new();
+        }
     }
 
     /// Releases memory after a burst of deletes.

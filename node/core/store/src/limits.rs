@@ -288,3 +288,10 @@ pub const FULL_MARGIN_SHARE: usize = 16;
 pub(crate) const ABSENCE_LISTED_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// See [`ABSENCE_LISTED_MAX`].
 pub(crate) const ABSENCE_BUDGET_SHARES: usize = 4;
+
+/// Collections that have lost their last member take one of this many parts of the tombstone budget before they are
+/// forgotten early. Policy: the oldest ones are, and their keys are in doubt.
+pub(crate) const SPARED_BUDGET_SHARES: usize = 16;
+
+/// How many of them are forgotten at once to make room for another one. Policy: the periodic work does the rest.
+pub(crate) const SPARED_FORGOTTEN_AT_ONCE: usize = 4;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use clock::{Incarnation, Time};
-use node_protocol::slot::{Slot, SlotSet};
+use node_protocol::slot::{SLOTS, Slot, SlotSet};
 
 use super::Stripe;
 use crate::{
-    collection::Sharing,
+    collection::{Sharing, Stored},
     graveyard::Grave,
+    limits::{SPARED_BUDGET_SHARES, SPARED_FORGOTTEN_AT_ONCE},
     memory::{Entry, Handle},
     progress::Floor,
     records::{Address, Kind, Record, Sabotage, State},
@@ -21,7 +22,10 @@ impl Stripe {
     pub fn collect(&mut self, items_max: usize) -> bool {
         self.tend_traces();
         self.tend_lists();
-        self.sweep_flushed(items_max) | self.tidy(items_max) | self.collect_buried(items_max)
+        self.sweep_flushed(items_max)
+            | self.tidy(items_max)
+            | self.collect_buried(items_max)
+            | self.collect_spared(items_max)
     }
 
     fn collect_buried(&mut self, items_max: usize) -> bool {
@@ -38,7 +42,7 @@ impl Stripe {
             match buried {
                 Some(handle) if self.stop_hiding(grave.slot, handle) => {}
                 Some(handle) if waits && self.is_awaited(grave.slot, handle) => {}
-                Some(handle) if waits => self.forget(grave.slot, handle),
+                Some(handle) if waits => self.forget_or_spare(grave, handle),
                 Some(handle) => self.forget_as(grave.slot, handle, false),
                 None => {}
             }
@@ -223,8 +227,49 @@ impl Stripe {
     fn forget_oldest(&mut self) {
         let Some(grave) = self.graveyard.take_oldest() else { return };
         if let Some(handle) = self.buried(grave).filter(|handle| !self.is_awaited(grave.slot, *handle)) {
-            self.forget(grave.slot, handle);
+            self.forget_or_spare(grave, handle);
         }
+    }
+
+    /// Forgets an entry for lack of room, unless it is a collection that has only lost its last member.
+    fn forget_or_spare(&mut self, grave: Grave, handle: Handle) {
+        let entry = Entry::at(&self.heap, handle);
+        let is_emptied = |stored: &Stored<'_>| {
+            let head = stored.head();
+            head.top > head.cleared && !head.is_lacking() && head.expiry.is_none() && stored.view().is_empty()
+        };
+        let bytes = self.stored(entry).filter(is_emptied).map(|it| entry.key().len() + entry.length() + it.bytes());
+        match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {
+            Some(bytes) => {
+                self.graveyard.spare(grave, bytes);
+                self.collect_spared(SPARED_FORGOTTEN_AT_ONCE);
+            }
+            None => self.forget(grave.slot, handle),
+        }
+    }
+
+    /// Forgets spared entries that the frontier has passed, and the oldest ones beyond their share of the budget.
+    /// Returns whether there may be more to do.
+    fn collect_spared(&mut self, items_max: usize) -> bool {
+        for _ in 0..items_max {
+            let Some((grave, bytes)) = self.graveyard.oldest_spared() else { return false };
+            let buried = self.buried(grave);
+            let waits = |handle| !self.is_forgettable(grave.slot, Entry::at(&self.heap, handle).newest().time);
+            if buried.is_some_and(waits) && bytes <= self.spared_bytes_max() {
+                return false;
+            }
+            self.graveyard.drop_oldest_spared();
+            if let Some(handle) = buried.filter(|handle| !self.is_awaited(grave.slot, *handle)) {
+                self.forget(grave.slot, handle);
+            }
+            self.publish();
+        }
+        self.graveyard.oldest_spared().is_some()
+    }
+
+    /// Returns this stripe's part of the budget for spared entries.
+    fn spared_bytes_max(&self) -> usize {
+        self.settings.tombstone_bytes_max() / SPARED_BUDGET_SHARES / (usize::from(SLOTS) / self.slots.count())
     }
 
     /// Returns the entry that a grave names, unless its key was written since.

@@ -231,3 +231,35 @@ fn members_added_after_a_delete_stay_although_the_delete_was_forgotten_early() {
         assert_eq!([us, eu].map(|store| members(store, ms)), [expected; 2]);
     }
 }
+
+#[test]
+fn queue_that_has_run_empty_during_a_cut_costs_the_other_side_no_job() {
+    const BUDGET: usize = 256 * 1024;
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    run(us, "RPUSH queue done", 1);
+    settle(&[us, eu], 2);
+    run(eu, "RPUSH queue waiting", 5);
+    run(us, "LPOP queue", 6);
+    us.settings().set_tombstone_budget(BUDGET);
+    (0..20_000).for_each(|key| delete(us, &format!("other:{key}"), 10));
+    tend(us, 10_000);
+    assert!(us.counters().forgotten_early > 10_000);
+    run(us, "RPUSH queue later", 10_001);
+    let ms = settle_and_ask(&[us, eu], 20_000);
+    assert_eq!([us, eu].map(|store| run(store, "LRANGE queue 0 -1", ms)), [["waiting", "later"]; 2]);
+}
+
+#[test]
+fn collections_that_have_run_empty_stay_within_the_budget_and_are_forgotten_after_the_cut() {
+    const BUDGET: usize = 256 * 1024;
+    let [us, eu] = &[1, 2].map(|id| node(id, 2, 1_000));
+    settle(&[us, eu], 2);
+    us.settings().set_tombstone_budget(BUDGET);
+    for key in 0..10_000 {
+        ["SADD", "SREM"].into_iter().for_each(|command| _ = run(us, &format!("{command} {{{}}}{key} a", key % 64), 10));
+    }
+    tend(us, 10_000);
+    assert!(us.settings().tombstone_bytes() <= BUDGET, "{}", us.settings().tombstone_bytes());
+    tend(us, settle_and_ask(&[us, eu], 20_000));
+    assert_eq!(us.settings().tombstone_bytes(), 0);
+}
