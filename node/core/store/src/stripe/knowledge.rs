@@ -95,6 +95,14 @@ impl<'a> Knowledge<'a> {
             && self.has_region_watermark(stamp)
     }
 
+    /// Returns whether a whole copy has a write of a third region, or a later one of its origin. The last writes of a
+    /// dead region never get a watermark.
+    fn source_holds(&self, write: Stamp) -> bool {
+        let (sent, region) = (&self.content.head, write.origin.region());
+        let is_third = region != self.stripe.hlc.origin().region() && Some(region) != self.sender.region;
+        is_third && self.content.is_whole() && sent.dropped == Time::ZERO && sent.latest.covers(write)
+    }
+
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
     fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
         stamp.time <= seen.at(stamp.origin) || Self::is_covered_by_successor(seen, stamp)
@@ -232,8 +240,7 @@ impl Witness for Knowledge<'_> {
             after > Time::ZERO && stamp.time <= after
                 || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
-                // The last writes of a dead region have no watermark.
-                || self.content.is_whole() && self.content.head.latest.covers(stamp)
+                || self.source_holds(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.doubt_at(seen, slot, self.key) == Time::ZERO;
         until <= self.content.arrived
@@ -315,10 +322,10 @@ impl Witness for Knowledge<'_> {
         let Some(told) = self.sender.told else {
             return if has_had || !self.content.ends_only_seen { Verdict::Unknown } else { Verdict::Accepted };
         };
-        if stamp <= self.doubt_of_key(told, has_had, gone) {
-            Verdict::Unknown
-        } else if told.traces.has(Trace::of_key(self.key).of_member(name)) {
+        if told.traces.has(Trace::of_key(self.key).of_member(name)) {
             Verdict::Removed
+        } else if stamp <= self.doubt_of_key(told, has_had, gone) {
+            Verdict::Unknown
         } else {
             Verdict::Accepted
         }
