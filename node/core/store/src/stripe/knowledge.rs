@@ -293,10 +293,10 @@ impl Witness for Knowledge<'_> {
         }
         let settled = if has_had { last_at(stripe.settings.frontier()).min(floor) } else { Stamp::ZERO };
         let of_key = stripe.floor_of(slot, key, has_had, floor).max(settled);
-        if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
-            if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }
-        } else if stripe.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
+        if stripe.traces(slot).is_some_and(|traces| traces.has(Trace::of_key(key).of_member(name))) {
             Verdict::Removed
+        } else if stamp <= of_key && !(of_key < floor && is_vouched(of_key)) {
+            if self.sender.source == Source::Replica { Verdict::Lost } else { Verdict::Unknown }
         } else {
             Verdict::Accepted
         }

@@ -81,7 +81,7 @@ impl Collection {
             return merged.note_if_ended(self.head.cleared, member, witness);
         }
         if member.stamp.time <= dropped {
-            // A write that was dropped here may have removed it. A whole copy will tell.
+            // A write that was dropped or forgotten here may have removed it. A whole copy will tell.
             if !witness.has_seen(member.stamp) {
                 self.head.lack(member.stamp);
             }
@@ -178,7 +178,11 @@ impl Collection {
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
         let mut is_removed = false;
         let unknown = if head.lacks.0.is_empty() { gone.min(last_at(dropped)) } else { last_at(dropped) };
-        if dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty() {
+        // Pieces of this node would say that the member is not removed.
+        let is_traced = |term| witness.judge_old(&member.name, term, term, gone, can_vouch) == Verdict::Removed;
+        if dropped > Time::ZERO && !sent.terms_in_doubt(&held, unknown).is_empty()
+            || is_lacking && !witness.is_copy() && sent.terms_in_doubt(&held, gone).into_iter().any(is_traced)
+        {
             // A write that was dropped here may have ended a part of the sum. A whole copy will tell.
             let is_news = |write: &Stamp| !witness.has_seen(*write) && held.writes().all(|known| known != *write);
             return sent.writes().filter(is_news).for_each(|write| head.lack(write));
