@@ -176,7 +176,7 @@ fn fields_detects_lost_pieces() {
 
 #[test]
 fn members_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 4);
+    shows(Broken::LosesRecords, "members", WorldOptions::with_collections, 1);
 }
 
 #[test]
@@ -267,8 +267,8 @@ macro_rules! shows {
 
 shows! {
     written_detects_partial_values: TornValues to "written" false 1,
-    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 12,
-    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 12,
+    monotone_detects_answers_of_replicas: ReplicaAnswers to "monotone" false 3,
+    stale_detects_answers_of_replicas: ReplicaAnswers to "stale" false 3,
     register_detects_answers_of_replicas: ReplicaAnswers to "register" false 7,
     finality_detects_winning_by_arrival: ArrivalDecides to "finality" false 1,
     own_writes_detects_a_token_that_does_not_wait: AwaitsNothing to "own-writes" false 1,
@@ -276,7 +276,7 @@ shows! {
     winner_detects_winning_by_arrival: ArrivalDecides to "winner" false 1,
     ledger_detects_lost_records: LosesRecords to "ledger" false 3,
     seen_detects_lost_records: LosesRecords to "seen" false 1,
-    primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 5,
+    primaries_detects_a_primary_without_a_lease: ServesAfterLease to "primaries" true 12,
     stamps_detects_a_primary_that_stamps_by_wall_clock: StampsByTheWall to "stamps" true 1,
     succession_detects_promises_without_a_lease: PromisesWithoutLease to "succession" true 3,
     succession_detects_a_successor_that_ignores_promises: IgnoresPromises to "succession" false 1,
@@ -290,15 +290,15 @@ shows! {
     seen_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "seen" false 2,
     seen_detects_feeding_a_replica_that_drops_slots: FeedsDroppedSlots to "seen" false 150,
     seen_detects_a_replay_that_claims_too_much: ReplaysClaimMore to "seen" false 3,
-    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 1,
-    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 34,
+    seen_detects_a_watermark_that_counts_for_all_slots: WatermarkOfAll to "seen" true 2,
+    seen_detects_slots_that_are_dropped_before_they_are_given_up: DropsBeforeGivingUp to "seen" true 2,
     frontier_detects_owners_that_never_end: OwnersNeverEnd to "frontier" true 1,
     seen_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "seen" false 1,
     complete_detects_a_primary_that_assumes_what_others_have: AssumesSeen to "complete" true 195,
     replicas_detects_a_replica_that_loses_records: ReplicaLosesRecords to "replicas" false 1,
     bystanders_detects_a_move_that_loses_records: MoveLosesRecords to "bystanders" false 1,
     bystanders_detects_a_replica_that_loses_records: ReplicaLosesRecords to "bystanders" false 1,
-    sums_detects_lost_pieces: LosesRecords to "sums" false 9,
+    sums_detects_lost_pieces: LosesRecords to "sums" false 8,
     flushes_detects_a_flush_of_other_databases: FlushesAllDatabases to "flushes" false 1,
     flushes_detects_a_flush_that_stays_in_its_region: FlushStaysHome to "flushes" false 2,
     whole_detects_a_transaction_in_parts: SplitsTransactions to "whole" false 86,
