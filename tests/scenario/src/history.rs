@@ -429,13 +429,6 @@ impl History {
         self.absence.as_ref().is_some_and(|(absent, _)| self.are_strangers([region, *absent], at))
     }
 
-    /// Returns whether a region has started empty in the absence of another. That one cannot tell the region's former
-    /// keys from deleted ones.
-    pub fn is_disowned(&self, region: RegionIndex) -> bool {
-        let last = |(_, time): &(_, Range<Duration>)| time.end.saturating_sub(Duration::from_nanos(1));
-        self.absence.as_ref().is_some_and(|absence| self.is_stranger_to_absent(region, last(absence)))
-    }
-
     /// Returns whether a write may have been on its way when its region was removed. If a later write of its slot has
     /// overtaken it, it counts as deleted at the return.
     pub fn was_in_flight_at_removal(&self, write: &Operation) -> bool {

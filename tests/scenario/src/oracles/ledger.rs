@@ -117,9 +117,7 @@ fn fate(
         return Fate::Ended;
     }
     // The write that has replaced it may be dropped when its region returns.
-    let is_dropped = |later: &Operation| {
-        history.is_disowned(later.region) || history.was_in_flight_at_removal(later) && !order.is_before(later, write)
-    };
+    let is_dropped = |later: &Operation| history.was_in_flight_at_removal(later) && !order.is_before(later, write);
     if is_absent && order.operations(write.key).iter().any(|it| it.value().is_some() && is_dropped(it)) {
         return Fate::Lost;
     }

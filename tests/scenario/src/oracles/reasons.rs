@@ -49,7 +49,6 @@ impl<'a, 'o> Bystander<'a, 'o> {
             || misses.may_be_in_doubt(key)
             || history.joined.is_some() && key.is_typed && misses.may_be_evicted(key);
         self.is_at_risk() && may_be_dropped
-            || history.is_disowned(self.write.region)
             || history.was_in_flight_at_removal(self.write)
             // No delete of the other regions has reached a fill from before the first link. It may be an old row.
             || key.is_filled() && history.joined.is_some_and(|(late, at)| late == region && self.write.called < at)

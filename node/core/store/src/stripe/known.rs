@@ -31,7 +31,20 @@ impl Stripe {
 
     /// Returns whether a slot has had a write, as far as its region is concerned.
     pub(super) fn has_had(&self, slot: Slot, write: Stamp) -> bool {
-        write.time <= self.known_of(slot, write.origin.region())
+        let (own, origin) = (self.hlc.origin(), write.origin);
+        if origin.region() == own.region() && origin != own && self.seen.at(slot, origin) == Time::ZERO {
+            return !self.awaits_refill(slot);
+        }
+        write.time <= self.known_of(slot, origin.region())
+    }
+
+    /// Returns whether a slot has started empty while its peers were removed. They hold former writes of this region,
+    /// which no delete here has ended.
+    fn awaits_refill(&self, slot: Slot) -> bool {
+        let peers = self.settings.former_peers() | self.settings.peers();
+        self.settings.former_peers() != 0
+            && !self.resends.has_former_base()
+            && regions_in(peers).all(|peer| self.known_of(slot, peer) == Time::ZERO)
     }
 
     /// Returns whether a write had arrived before the base was withdrawn. Feeds send it again all the same.
@@ -42,7 +55,8 @@ impl Stripe {
     /// Returns what other nodes are told that a slot has had.
     pub(crate) fn known(&self, slot: Slot) -> Known {
         let (mut known, members) = (Known::default(), self.members());
-        regions_in(members).for_each(|region| known.note(region, self.known_of(slot, region), false));
+        let had = if self.awaits_refill(slot) { 0 } else { members };
+        regions_in(had).for_each(|region| known.note(region, self.known_of(slot, region), false));
         // A former member may have fills from before this node has started.
         regions_in(self.settings.former_peers()).for_each(|region| known.note(region, Time::ZERO.next(), false));
         let is_removed = |region| self.settings.former_peers() & bit(region) != 0;

@@ -48,6 +48,11 @@ impl Resends {
         stamp.time <= self.former_base
     }
 
+    /// Returns whether a base was lowered, so that `seen` may leave out what has arrived.
+    pub(super) fn has_former_base(&self) -> bool {
+        self.former_base > Time::ZERO
+    }
+
     /// Lowers all times to `limit` at most.
     pub(crate) fn lower(&mut self, limit: Time) {
         self.slots.values_mut().chain([&mut self.former_base]).for_each(|time| *time = limit.min(*time));

@@ -241,6 +241,35 @@ fn field_stays_removed_although_the_absent_region_has_extended_it() {
 }
 
 #[test]
+fn region_that_has_started_empty_gets_its_former_keys_from_the_returning_one() {
+    for hears_first in [false, true] {
+        let [former, eu] = &[1, 2].map(|id| node(id, 2, 100));
+        for line in ["SET {t}string v", "SADD {t}k a", "SADD {t}untouched a", "INCRBY {t}n 100"] {
+            run(former, line, 1);
+        }
+        settle(&[former, eu], 2);
+        let us = &node(1, 2, 100);
+        us.begin_incarnation(origin(1, 1), at_ms(5).wall, at_ms(5).wall);
+        us.update_matrix(|matrix| matrix.set_member(region(2), false));
+        for line in ["SADD {t}k b c", "SREM {t}k c", "INCRBY {t}n 7", "DEL {t}other"] {
+            run(us, line, 10);
+        }
+        [30, 31, 32].into_iter().for_each(|ms| tend(us, ms));
+        assert_eq!(us.census().tombstones, 0);
+        eu.begin_incarnation(origin(2, 1), at_ms(60).wall, at_ms(60).wall);
+        us.update_matrix(|matrix| matrix.set_member(region(2), true));
+        let (from, to) = if hears_first { (us, eu) } else { (eu, us) };
+        Link::new(from, to, 70).flow(70);
+        let ms = settle_and_ask(&[us, eu], 80);
+        for store in [us, eu] {
+            let found = ["GET {t}string", "SCARD {t}k", "SCARD {t}untouched"].map(|line| run(store, line, ms));
+            assert_eq!(found, [["v"], [":2"], [":1"]], "{hears_first}");
+        }
+        assert_eq!(run(us, "GET {t}n", ms), run(eu, "GET {t}n", ms));
+    }
+}
+
+#[test]
 fn jobs_that_a_full_region_has_passed_over_arrive_after_the_return() {
     let meanwhile = |us: &Store, eu: &Store| {
         us.settings().set_limits(1 << 30, 1);
