@@ -95,14 +95,6 @@ impl<'a> Knowledge<'a> {
             && self.has_region_watermark(stamp)
     }
 
-    /// Returns whether a whole copy has a write of a third region, or a later one of its origin. The last writes of a
-    /// dead region never get a watermark.
-    fn source_holds(&self, write: Stamp) -> bool {
-        let (sent, region) = (&self.content.head, write.origin.region());
-        let is_third = region != self.stripe.hlc.origin().region() && Some(region) != self.sender.region;
-        is_third && self.content.is_whole() && sent.dropped == Time::ZERO && sent.latest.covers(write)
-    }
-
     /// Returns whether a node has seen a stamp in its own origin, or in a later one of its region.
     fn is_covered(seen: &Seen, stamp: Stamp) -> bool {
         stamp.time <= seen.at(stamp.origin) || Self::is_covered_by_successor(seen, stamp)
@@ -240,7 +232,6 @@ impl Witness for Knowledge<'_> {
             after > Time::ZERO && stamp.time <= after
                 || self.sender.seen.is_some_and(|seen| Self::is_covered(seen, stamp))
                 || self.source_has_seen(stamp)
-                || self.source_holds(stamp)
         };
         let has_no_doubt = |seen: &Seen| stripe.doubt_at(seen, slot, self.key) == Time::ZERO;
         until <= self.content.arrived

@@ -135,8 +135,8 @@ impl Collection {
             // What a remainder leaves out stays missing.
             let dropped = head.dropped_by(&piece.head);
             let mut lacks = head.lacks.iter().filter(|lacked| lacked.time > dropped);
-            let is_sent = |lacked| witness.source_has_seen(lacked) || piece.head.latest.iter().any(|it| it == lacked);
-            lacks.all(is_sent) && witness.source_is_as_current(dropped, until)
+            // The source's `latest` proves nothing: a full node notes writes there that it has passed over.
+            lacks.all(|lacked| witness.source_has_seen(lacked)) && witness.source_is_as_current(dropped, until)
         };
         let is_next = *from == Place::default() || head.copied.as_ref().is_some_and(|copied| from <= copied);
         // An eviction keeps whole sums, so a remainder may have more than another one of the same time.

@@ -139,24 +139,6 @@ fn writes_that_are_later_than_a_lost_one_stay() {
 }
 
 #[test]
-fn remainder_gets_the_last_write_of_a_dead_region_from_a_third_one() {
-    let [large, small, dead] = regions(&["SADD {t}k a"]);
-    run(&dead, "SADD {t}k b", 5);
-    for to in [&large, &small] {
-        assert!(!Link::new(&dead, to, 6).step(at_ms(6), 1, || {}), "the watermark comes after the write");
-    }
-    run(&small, "DEL {t}other", 7);
-    forget_early(&small, 8);
-    let many: Vec<_> = (0..400).map(|number| number.to_string()).collect();
-    run(&large, &format!("SADD {{t}}k {}", many.join(" ")), 9);
-    Link::new(&large, &small, 10).flow(10);
-    evict(&small, "{t}k", 11);
-    run(&small, "SADD {t}k c", 12);
-    let ms = settle_and_ask(&[&large, &small], 20);
-    assert_eq!([&large, &small].map(|store| run(store, "SCARD {t}k", ms)), [[":403"]; 2]);
-}
-
-#[test]
 fn removal_that_was_forgotten_early_ends_a_member_of_a_remainder_with_the_same_floor() {
     let [us, eu, _] = regions(&["SADD {t}k old"]);
     [&us, &eu].iter().for_each(|store| evict(store, "{t}k", 3));
