@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use clock::{Stamp, Time};
-use node_protocol::slot::{SLOTS, Slot};
+use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
@@ -85,8 +85,7 @@ impl Stripe {
         list.add(key, Time::ZERO);
         list.version += 1;
         *bytes += list.bytes();
-        let stripes = usize::from(SLOTS) / self.slots.count();
-        if *bytes > self.settings.tombstone_bytes_max() / ABSENCE_BUDGET_SHARES / stripes {
+        if self.lists.bytes > self.share_of(self.settings.tombstone_bytes_max() / ABSENCE_BUDGET_SHARES) {
             self.drop_list(slot);
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clock::{Incarnation, Time};
-use node_protocol::slot::{SLOTS, Slot, SlotSet};
+use node_protocol::slot::{Slot, SlotSet};
 
 use super::Stripe;
 use crate::{
@@ -269,7 +269,7 @@ impl Stripe {
 
     /// Returns this stripe's part of the budget for spared entries.
     fn spared_bytes_max(&self) -> usize {
-        self.settings.tombstone_bytes_max() / SPARED_BUDGET_SHARES / (usize::from(SLOTS) / self.slots.count())
+        self.share_of(self.settings.tombstone_bytes_max() / SPARED_BUDGET_SHARES)
     }
 
     /// Returns the entry that a grave names, unless its key was written since.

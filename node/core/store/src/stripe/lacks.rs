@@ -21,7 +21,7 @@
 use std::{collections::BTreeMap, ops::Bound, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use clock::{Incarnation, Origin, RegionId, Stamp, Time};
-use node_protocol::slot::{SLOTS, Slot};
+use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
@@ -154,7 +154,7 @@ impl Stripe {
 
     fn add_lack(&mut self, slot: Slot, part: &Part<'_>, now: Time) {
         let Part { key, life, stamp: part, change: Change::Expiry(expiry) } = *part;
-        let bytes_max = LACK_BYTES_MAX / (usize::from(SLOTS) / self.slots.count());
+        let bytes_max = self.share_of(LACK_BYTES_MAX);
         if key.len() > LACK_KEY_BYTES_MAX || self.lacks.bytes >= bytes_max || self.has_flushed(slot, key, life) {
             return;
         }

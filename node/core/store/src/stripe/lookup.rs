@@ -191,6 +191,11 @@ impl Stripe {
     fn token_bytes_max(&self) -> usize {
         let of_memory = Some(self.settings.entries_max() / FILL_TOKEN_MEMORY_SHARE).filter(|bytes| *bytes > 0);
         let of_node = of_memory.unwrap_or(usize::MAX).min(FILL_TOKEN_KEYS_MAX * Tokens::KEY_BYTES);
-        of_node / (usize::from(SLOTS) / self.slots.count())
+        self.share_of(of_node)
+    }
+
+    /// Returns this stripe's share of a limit for the whole node.
+    pub(super) fn share_of(&self, limit: usize) -> usize {
+        limit / (usize::from(SLOTS) / self.slots.count())
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 use clock::{Stamp, Time};
-use node_protocol::slot::{SLOTS, Slot};
+use node_protocol::slot::Slot;
 
 use super::Stripe;
 use crate::{
@@ -130,7 +130,7 @@ impl Stripe {
     /// Makes the largest traces smaller, while all together take more than their share of the budget.
     fn shrink_traces(&mut self) {
         let most = self.settings.trace_bytes_max();
-        let own_share = most / (usize::from(SLOTS) / self.slots.count());
+        let own_share = self.share_of(most);
         // A stripe with few traces would lose them all for the sake of the others.
         while self.settings.trace_bytes.load(Relaxed) > most && self.traces.bytes > own_share {
             let largest = self.traces.slots.iter().max_by_key(|(_, traces)| traces.bytes()).map(|(slot, _)| *slot);
