@@ -472,6 +472,11 @@ impl Settings {
         Time::from_ntp64(self.full_until.load(Relaxed))
     }
 
+    /// Lowers [`full_until`](Self::full_until) to `limit` at most, after a clock has been ahead.
+    pub(super) fn lower_full_until(&self, limit: Time) {
+        self.full_until.fetch_min(limit.ntp64(), Relaxed);
+    }
+
     /// Notes that a write of this time has arrived while memory was full.
     pub(super) fn note_full(&self, write: Time) {
         self.full_until.fetch_max(write.ntp64(), Relaxed);

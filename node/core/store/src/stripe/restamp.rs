@@ -229,6 +229,7 @@ impl Stripe {
         self.graveyard.lower(limit);
         self.lower_traces(limit);
         self.resends.lower(limit);
+        self.settings.lower_full_until(limit);
         self.lower_waits(limit);
         self.welcomes_until = self.welcomes_until.map(|until| until.min(limit));
     }
