@@ -55,7 +55,7 @@ pub use lone::{LoneNode, info};
 pub use machines::{Machines, Network, OneWayCut, has_namespaces, with_machines};
 pub use members::{ListedNode, key_of, members, until_feeds, until_follows, until_members};
 pub use node::{LinkIn, LinkOut, Links, Node, Status};
-pub use operator::{fail_over, operate, operate_regions};
+pub use operator::{fail_over, operate, operate_regions, until_status};
 pub use process::{ChildProcess, CpuTime, Frozen, is_running, kill, pin, pin_threads, terminate, unpin, until_gone};
 pub use prometheus::{Alert, Prometheus};
 pub use region::{Gateway, Region};

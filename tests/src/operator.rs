@@ -17,6 +17,18 @@ pub fn operate(lab: &Lab, name: &str, words: &[&str]) -> Result<String> {
     run(command.arg("cluster").args(words).arg("--config").arg(config))
 }
 
+/// Waits until `meridian cluster status` prints this text for the first region.
+///
+/// # Errors
+/// If it has not by the deadline.
+pub fn until_status(lab: &Lab, text: &str) -> Result<()> {
+    until(&format!("the status says {text:?}"), || {
+        let said = operate(lab, &lab.regions[0].nodes[0].name, &["status"])?;
+        ensure!(said.contains(text), "{said}");
+        Ok(Some(()))
+    })
+}
+
 /// Makes a node of a region take over from its primary, and retries until that is possible.
 ///
 /// # Errors

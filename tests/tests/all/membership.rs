@@ -4,7 +4,9 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use meridian_tests::{Client, Lab, Node, members, operate, until, until_follows, until_members, with_lab};
+use meridian_tests::{
+    Client, Lab, Node, members, operate, until, until_follows, until_members, until_status, with_lab,
+};
 
 const OF_TWO: [&str; 3] = ["--regions=us-east", "--primaries=1", "--replicas=1"];
 
@@ -124,15 +126,6 @@ fn until_written(nodes: &[Node], value: &str) -> Result<()> {
     let mut client = Client::new(nodes.iter().map(|node| node.addr.clone()));
     until(&format!("a write is accepted {value}"), || {
         Ok(Some(client.run::<()>("key", redis::cmd("SET").arg("key").arg(value))?))
-    })
-}
-
-/// Waits until the status of the first region has this text.
-fn until_status(lab: &Lab, text: &str) -> Result<()> {
-    until(&format!("the status says {text:?}"), || {
-        let said = operate(lab, &lab.regions[0].nodes[0].name, &["status"])?;
-        ensure!(said.contains(text), "{said}");
-        Ok(Some(()))
     })
 }
 
