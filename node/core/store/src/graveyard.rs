@@ -128,7 +128,7 @@ impl Graveyard {
         self.queue.pop_front()
     }
 
-    /// Spares a grave that was taken out, and whose entry has this size.
+    /// Spares a grave that was taken out. Its entry has this size.
     pub(super) fn spare(&mut self, grave: Grave, bytes: usize) {
         self.spared.push_back((grave, bytes + SPARED_BYTES));
         self.spared_bytes += bytes + SPARED_BYTES;

@@ -1,4 +1,4 @@
-//! Members that are held here, and whose removal the source may have forgotten.
+//! Members that are held here. The source may have removed them, and forgotten that.
 
 use clock::{Stamp, Time};
 

@@ -131,7 +131,7 @@ impl Collection {
                 let are_removals = held.value.is_none() && member.value.is_none();
                 let clash = if are_removals { Clash::Removal } else { Clash::Member };
                 merged.note_if_concurrent(clash, held.stamp, member.stamp, witness);
-                // A newcomer's older member has taken the place of this one, whose removal is forgotten.
+                // A newcomer's older member has taken the place of this one, and its removal is forgotten.
                 let is_outlived = || {
                     let is_old = member.value.is_some() && member.stamp <= gone && !self.head.is_lacking();
                     is_old
