@@ -262,10 +262,10 @@ fn region_that_has_started_empty_gets_its_former_keys_from_the_returning_one() {
         Link::new(from, to, 70).flow(70);
         let ms = settle_and_ask(&[us, eu], 80);
         for store in [us, eu] {
-            let found = ["GET {t}string", "SCARD {t}k", "SCARD {t}untouched"].map(|line| run(store, line, ms));
-            assert_eq!(found, [["v"], [":2"], [":1"]], "{hears_first}");
+            let found =
+                ["GET {t}string", "SCARD {t}k", "SCARD {t}untouched", "GET {t}n"].map(|line| run(store, line, ms));
+            assert_eq!(found, [["v"], [":2"], [":1"], ["107"]], "{hears_first}");
         }
-        assert_eq!(run(us, "GET {t}n", ms), run(eu, "GET {t}n", ms));
     }
 }
 
