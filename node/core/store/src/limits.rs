@@ -215,6 +215,9 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// The increments of a primary that begin within this time are one cell. Clocks do not agree any better.
 pub const CELL_SPAN: Duration = Duration::from_millis(10);
 
+/// An expiry that the creator of a collection gives it within this time belongs to the creation.
+pub(crate) const CREATION_SPAN: Duration = Duration::from_secs(1);
+
 /// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
 pub const CELLS_PER_SHARE: usize = 8;
 

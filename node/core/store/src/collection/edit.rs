@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{
     Collection,
     ending::Ending,
-    head::{just_under, last_at},
+    head::{Head, just_under, last_at},
     leaf::Member,
     name::Name,
     order::Shape,
@@ -241,14 +241,15 @@ impl<'e> Edit<'e> {
         self.begin_write();
         self.collection.members.reset(self.shape);
         self.collection.clear(just_under(self.stamp));
-        let head = &mut self.collection.head;
-        (head.expiry_stamp, head.expiry, self.is_served) = (Stamp::ZERO, None, false);
+        self.collection.head.kept = None;
+        self.collection.head.end_expiry();
+        self.is_served = false;
     }
 
     /// Changes when the collection expires. It has to have a member.
     pub fn set_expiry(&mut self, expiry: Option<Expiry>) {
         self.begin_write();
-        (self.collection.head.expiry_stamp, self.collection.head.expiry) = (self.stamp, expiry);
+        self.collection.head.give_expiry(self.stamp, expiry);
     }
 
     /// Creates a large collection whose only member stands in for those that will come.
@@ -261,15 +262,14 @@ impl<'e> Edit<'e> {
     }
 
     /// Ends the write. Returns whether it has changed anything.
-    pub(crate) fn finish(mut self) -> bool {
-        if self.has_written && self.is_served && self.collection.head.expiry.is_some() {
-            let (is_emptied, head) = (self.view().is_empty(), &mut self.collection.head);
-            // An older expiry of a remainder also belongs to the members that are missing.
-            if is_emptied && head.expiry_stamp.time > head.dropped {
-                self.set_expiry(None);
-            } else if head.end().is_some_and(|end| end < self.stamp) {
+    pub(crate) fn finish(self) -> bool {
+        let head = &mut self.collection.head;
+        if let Some(expiry) = head.expiry.filter(|_| self.has_written && self.is_served) {
+            if head.end().is_some_and(|end| end < self.stamp) {
                 // Stamps are ahead of the clock. The expiry has to end this write all the same.
-                head.expiry_stamp = self.stamp;
+                head.give_expiry(self.stamp, Some(expiry));
+            } else if self.fetches && head.expiry_stamp < self.stamp {
+                head.kept = Some((self.stamp, expiry));
             }
         }
         self.has_written
@@ -319,15 +319,18 @@ impl<'e> Edit<'e> {
             collection.head.serve_after(Time::ZERO);
             collection.head.is_anew = true;
         }
-        let has_expired = collection.head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
-        if let Some(end) = collection.head.end().filter(|_| has_expired) {
-            collection.clear(end.min(under));
-            collection.head.is_anew = true;
+        let has_expired = |head: &Head| head.expiry.is_some_and(|expiry| expiry.has_passed(self.now.unix_ms()));
+        // The kept expiry of later members may have passed as well.
+        for _ in 0..2 {
+            if let Some(end) = collection.head.end().filter(|_| has_expired(&collection.head)) {
+                collection.expire(end.min(under)).into_iter().for_each(|it| collection.renew(it, self.stamp));
+                collection.head.is_anew = true;
+            }
         }
-        let is_known = !begins_remainder && collection.head.expiry_stamp.time > collection.head.dropped;
+        let is_known = !begins_remainder && collection.head.expiry_since().time > collection.head.dropped;
         let is_empty = || is_known && collection.members.view_at(self.now).is_empty();
-        if collection.head.expiry.is_some() && (has_expired || is_empty()) {
-            (collection.head.expiry_stamp, collection.head.expiry) = (self.stamp, None);
+        if collection.head.expiry.is_some() && (has_expired(&collection.head) || is_empty()) {
+            collection.head.give_expiry(self.stamp, None);
         }
         (collection.head.born, collection.head.named, self.is_served) = (self.stamp, self.stamp, true);
     }

@@ -1,5 +1,7 @@
 //! The head of a collection: all that is known of it beside its members.
 
+use std::time::Duration;
+
 use clock::{Origin, Stamp, Time};
 use smallvec::SmallVec;
 
@@ -7,7 +9,10 @@ use super::{
     coding::{Reader, put_number, put_stamp},
     order::Place,
 };
-use crate::{limits::COLLECTION_ORIGINS_MAX, records::Expiry};
+use crate::{
+    limits::{COLLECTION_ORIGINS_MAX, CREATION_SPAN},
+    records::Expiry,
+};
 
 /// See the [module above](super) for the rules. A stamp that is zero stands for none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +34,10 @@ pub(crate) struct Head {
     pub(crate) extended: Stamp,
     /// A node that has not seen this stamp gets a whole copy: it may hold members that have ended here.
     pub(crate) resent: Stamp,
+    /// The expiry that was given last, unless that has ended. Then it is the one that is `kept`.
     pub(crate) expiry: Option<Expiry>,
+    /// The latest write that saw an expiry, and that expiry. What outlasts a delete keeps it.
+    pub(crate) kept: Option<(Stamp, Expiry)>,
     /// Whether a write has last cleared the key because it had expired, or was dropped and could not be fetched.
     pub(crate) is_anew: bool,
     /// The latest write of each origin.
@@ -87,6 +95,9 @@ const COPIED: u64 = 1 << 12;
 const LATE: u64 = 1 << 13;
 const QUEUED: u64 = 1 << 14;
 const DROPPED: u64 = 1 << 15;
+const KEPT: u64 = 1 << 16;
+/// The fields that are never sent.
+const LOCAL: u64 = COPIED | LATE | QUEUED;
 
 impl Head {
     /// The head of a key of which nothing is known.
@@ -100,6 +111,7 @@ impl Head {
         extended: Stamp::ZERO,
         resent: Stamp::ZERO,
         expiry: None,
+        kept: None,
         is_anew: false,
         latest: Stamps(SmallVec::new_const()),
         lacks: Stamps(SmallVec::new_const()),
@@ -159,7 +171,40 @@ impl Head {
     /// Returns the stamp up to which the expiry ends everything.
     pub(crate) fn end(&self) -> Option<Stamp> {
         let time = Time::from_unix_ms(self.expiry?.unix_ms().saturating_add(1));
-        Some(self.expiry_stamp.max(Stamp { time, origin: self.expiry_stamp.origin }))
+        let since = self.expiry_since();
+        Some(since.max(Stamp { time, origin: since.origin }))
+    }
+
+    /// Returns the stamp of the write that the expiry comes from.
+    pub(crate) fn expiry_since(&self) -> Stamp {
+        self.kept.filter(|_| self.expiry_stamp == Stamp::ZERO).map_or(self.expiry_stamp, |(stamp, _)| stamp)
+    }
+
+    /// Takes a change of the expiry.
+    pub(super) fn give_expiry(&mut self, stamp: Stamp, expiry: Option<Expiry>) {
+        (self.expiry_stamp, self.expiry) = (stamp, expiry);
+        self.settle_expiry();
+    }
+
+    /// Ends the expiry that was given last.
+    pub(super) fn end_expiry(&mut self) {
+        self.extended = Stamp::ZERO;
+        self.give_expiry(Stamp::ZERO, None);
+    }
+
+    /// Drops a kept expiry that has ended or was replaced. Otherwise it counts if no expiry is given.
+    pub(super) fn settle_expiry(&mut self) {
+        self.kept = self.kept.filter(|(stamp, _)| *stamp > self.cleared.max(self.expiry_stamp));
+        if self.expiry_stamp == Stamp::ZERO {
+            self.expiry = self.kept.map(|(_, expiry)| expiry);
+        }
+    }
+
+    /// Returns the time to live, if the creator of the collection has given it at once, as in `INCR` and `EXPIRE`.
+    pub(super) fn first_lifetime(&self) -> Option<Duration> {
+        let (given, named) = (self.expiry_stamp, self.named);
+        let is_first = given.origin == named.origin && named <= given && given.time < named.time.after(CREATION_SPAN);
+        self.expiry.filter(|_| is_first).map(|expiry| Time::from_unix_ms(expiry.unix_ms()).since(given.time))
     }
 
     /// Notes a write. Returns whether it is the latest of its origin, and was not known.
@@ -202,6 +247,7 @@ impl Head {
             self.late > 0,
             self.is_queued,
             self.dropped > Time::ZERO,
+            self.kept.is_some(),
         ];
         let push = |fields: u64, is_present: bool| fields << 1 | u64::from(is_present);
         let fields = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).rfold(others.into_iter().rfold(0, push), push);
@@ -224,6 +270,10 @@ impl Head {
             }
         }
         self.copied.iter().for_each(|place| write_place(out, place));
+        if let Some((stamp, kept)) = self.kept {
+            put_stamp(out, stamp, greatest);
+            put_number(out, kept.unix_ms() ^ self.expiry.map_or(0, Expiry::unix_ms));
+        }
     }
 
     /// Reads what [`write`](Self::write) has appended. Returns `None` if it is malformed.
@@ -246,6 +296,11 @@ impl Head {
         let expiry =
             (fields & EXPIRY != 0).then(|| Expiry::at_unix_ms(expiry.wrapping_add(expiry_stamp.time.unix_ms())));
         let copied = if fields & COPIED == 0 { None } else { Some(read_place(bytes)?) };
+        let mut read_kept = || {
+            let stamp = bytes.stamp(greatest)?;
+            Some((stamp, Expiry::at_unix_ms(bytes.number()? ^ expiry.map_or(0, Expiry::unix_ms))))
+        };
+        let kept = if fields & KEPT == 0 { None } else { Some(read_kept()?) };
         let (is_anew, is_queued) = (fields & ANEW != 0, fields & QUEUED != 0);
         Some(Self {
             top,
@@ -257,6 +312,7 @@ impl Head {
             extended,
             resent,
             expiry,
+            kept,
             is_anew,
             latest,
             lacks,
@@ -270,9 +326,10 @@ impl Head {
 
     /// As [`read`](Self::read), for a head that a peer has sent.
     pub(super) fn read_sent(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let is_shared = { *bytes }.number()? & !DROPPED < COPIED;
+        let is_shared = { *bytes }.number().is_some_and(|fields| fields & LOCAL == 0 && fields < 2 * KEPT);
         let head = Self::read(bytes, greatest).filter(|head| is_shared && head.dropped <= greatest.time)?;
-        (head.stamps().into_iter().chain([head.greatest()]).all(|stamp| stamp <= greatest)).then_some(head)
+        let others = head.kept.map(|(stamp, _)| stamp).into_iter().chain([head.greatest()]);
+        head.stamps().into_iter().chain(others).all(|stamp| stamp <= greatest).then_some(head)
     }
 }
 

@@ -57,7 +57,7 @@ mod tree;
 mod trim;
 mod view;
 
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
 use clock::{Stamp, Time};
 
@@ -161,9 +161,26 @@ impl Collection {
             head.dropped = Time::ZERO;
         }
         if head.expiry_stamp <= stamp {
-            (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
+            head.end_expiry();
         }
+        head.settle_expiry();
         self.members.keep_after(stamp);
+    }
+
+    /// Carries out the expiry, which ends everything up to a stamp. Returns the time to live that later members need.
+    ///
+    /// A cut may fall between a creation and its expiry. Clients on the other side then found the key, so none of them
+    /// has given it an expiry.
+    pub(crate) fn expire(&mut self, end: Stamp) -> Option<Duration> {
+        let lifetime = self.head.first_lifetime();
+        self.clear(end);
+        lifetime.filter(|_| self.head.expiry.is_none() && !self.members.view().is_empty())
+    }
+
+    /// Lets the collection expire after a `lifetime`, in a write with this stamp.
+    pub(crate) fn renew(&mut self, lifetime: Duration, stamp: Stamp) {
+        self.head.give_expiry(stamp, Some(Expiry::at_unix_ms(stamp.time.after(lifetime).unix_ms())));
+        self.head.note(stamp);
     }
 
     /// Makes a new collection the counter that stands for a string or its marker. The `extended` expiry is zero if the
@@ -249,6 +266,8 @@ impl Collection {
             (head.expiry_stamp, head.extended) = (stamp, Stamp::ZERO);
         }
         (head.expiry_stamp, head.top) = (lowered(head.expiry_stamp, stamp), lowered(head.top, stamp).max(stamp));
+        head.kept = head.kept.map(|(kept, expiry)| (lowered(kept, stamp), expiry));
+        head.settle_expiry();
         if has_begun || head.named.time > horizon {
             (head.born, head.named) = (stamp, stamp);
         }

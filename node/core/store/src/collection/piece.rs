@@ -336,6 +336,7 @@ impl Cut<'_> {
             extended: head.extended,
             resent: if is_copy { head.resent } else { Stamp::ZERO },
             expiry: head.expiry,
+            kept: head.kept,
             is_anew: head.is_anew,
             latest: only(&head.latest, &|it| (self.speaks_for)(it) || is_passed_on(it)),
             lacks: only(&head.lacks, self.speaks_for),
@@ -348,6 +349,7 @@ impl Cut<'_> {
             sent.dropped = head.dropped;
         }
         if !self.knows_remainders {
+            (sent.expiry_stamp, sent.kept) = (sent.expiry_since(), None);
             sent.end_dropped();
         }
         sent.write(out, stored.greatest);

@@ -112,20 +112,20 @@ impl Collection {
         if witness.is_copy() {
             return;
         }
-        let has_expiry = head.expiry.is_some() && head.expiry_stamp > sent.expiry_stamp;
+        let has_expiry = head.has_later_expiry(sent);
         let holds_older = |time| self.members.has_any_until(time) || has_expiry;
         // The creation is sent once. The changes that follow it are many.
         // A source that has got a copy since, and could not take it, asks for another one.
         let has_got_copy = sent.resent >= head.resent && head.resent > sent.named && head.resent == before.resent;
-        // An eviction keeps whole sums, so a remainder may have more than another one of the same time.
-        let lacks_sum = || {
+        // A remainder keeps its expiry and whole sums, so it may have more than another one of the same time.
+        let lacks_more = || {
             let is_older = |member: Member<'_>| member.oldest().time <= head.dropped;
             let is_level = is_remainder && sent.dropped == head.dropped && piece.begins_copy();
-            is_level && self.members.has_any_until(head.dropped) && !piece.leaf.members().any(is_older)
+            is_level && (has_expiry || self.members.has_any_until(head.dropped) && !piece.leaf.members().any(is_older))
         };
         merged.is_missed |= !has_got_copy
             && sent.born > Stamp::ZERO
-            && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_sum());
+            && (head.dropped_by(sent) > head.dropped && holds_older(sent.dropped) || lacks_more());
         // Only this node has got a copy that it has asked for. Other regions may have taken over its remainder.
         let was_completed = merged.has_adopted && before.dropped > head.dropped && !before.is_lacking();
         merged.is_missed |= was_completed && !piece.is_resent(witness);
@@ -170,6 +170,11 @@ impl Head {
     /// Returns whether something is missing here, whether readers are served or not.
     pub(crate) fn is_partial(&self) -> bool {
         self.dropped > Time::ZERO || self.is_lacking()
+    }
+
+    /// Returns whether there is an expiry that the copy with the head `sent` lacks.
+    pub(crate) fn has_later_expiry(&self, sent: &Self) -> bool {
+        self.expiry.is_some() && self.expiry_since() > sent.expiry_since()
     }
 
     /// Returns the time of the latest write that may be missing here.

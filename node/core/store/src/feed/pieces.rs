@@ -151,7 +151,7 @@ impl Context<'_> {
     /// Returns whether the consumer is a replica that gets a new expiry. If that comes late, the replica has dropped
     /// the collection, and cannot ask for it.
     pub(super) fn may_have_expired(&self, stored: Stored<'_>, is_news: impl Fn(Stamp) -> bool) -> bool {
-        self.scope == Scope::Everything && self.other_region().is_none() && is_news(stored.head().expiry_stamp)
+        self.scope == Scope::Everything && self.other_region().is_none() && is_news(stored.head().expiry_since())
     }
 
     /// Returns whether a consumer that has seen `since` has nothing of other regions. It takes over what was seen here,

@@ -145,7 +145,7 @@ impl Stripe {
                 Some(end) if head.written() <= end && end.time <= frontier => Time::ZERO,
                 // The floor stands for its removals.
                 _ if stored.view().is_empty() && head.is_lacking() => {
-                    head.missing().max(head.expiry_stamp.max(head.extended).time)
+                    head.missing().max(head.expiry_since().max(head.extended).time)
                 }
                 _ => newest,
             };
@@ -236,7 +236,7 @@ impl Stripe {
         let entry = Entry::at(&self.heap, handle);
         let is_emptied = |stored: &Stored<'_>| {
             let head = stored.head();
-            head.top > head.cleared && !head.is_lacking() && head.expiry.is_none() && stored.view().is_empty()
+            head.top > head.cleared && !head.is_lacking() && stored.view().is_empty()
         };
         let bytes = self.stored(entry).filter(is_emptied).map(|it| entry.key().len() + entry.length() + it.bytes());
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {

@@ -49,7 +49,8 @@ impl Stripe {
         {
             (merged.has_changed, merged.is_regained, merged.wants_copy) = (true, true, true);
             // A region that has the older part sends it when it learns of the remainder.
-            merged.is_missed |= collection.head.dropped > content.head.dropped;
+            let head = &collection.head;
+            merged.is_missed |= head.dropped > content.head.dropped || head.has_later_expiry(&content.head);
         }
         merged.is_regained |= self.may_copies_lack(&collection.head, before, merged, now);
         if self.may_stamp(at.slot) {

@@ -470,7 +470,7 @@ impl Stripe {
                 self.as_no_client(|stripe| stripe.expire_value(at, handle));
                 self.find(at, &key?).filter(|rest| {
                     let rest = Entry::at(&self.heap, *rest);
-                    rest.kind() == Kind::Value && rest.expiry().is_none()
+                    rest.kind() == Kind::Value && !rest.expiry().is_some_and(|it| it.has_passed(now.unix_ms()))
                 })
             }
         }

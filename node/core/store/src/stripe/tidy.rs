@@ -116,12 +116,23 @@ impl Stripe {
             Some(end) if self.prepare_expiry(handle, end) => return self.note_due(at.slot, expiry),
             Some(end) => {
                 let key = Entry::at(&self.heap, handle).key().to_vec();
-                self.change_collection(at, &key, |collection| collection.clear(end));
+                self.expire_collection(at, &key, end);
             }
             None => self.drop_value(at, handle),
         }
         self.counters.expired += 1;
         reported.inspect(|key| self.notify(Class::Expired, "expired", key));
+    }
+
+    /// Ends a collection up to a stamp. Gives later members an expiry if they [need one](Collection::expire).
+    fn expire_collection(&mut self, at: Address, key: &[u8], end: Stamp) {
+        let (mut needed, mut greatest) = (None, Stamp::ZERO);
+        self.change_collection(at, key, |it| (needed, greatest) = (it.expire(end), it.head.greatest()));
+        if let Some(lifetime) = needed.filter(|_| self.may_stamp(at.slot)) {
+            let stamp = self.issue(at.slot, greatest, self.collections.due.now);
+            self.log_change(at.slot, Item::key(at.slot, at.hash, stamp));
+            self.change_collection(at, key, |collection| collection.renew(lifetime, stamp));
+        }
     }
 
     /// Returns whether a flush has ended a part of an entry's collection, which it still has.
@@ -141,7 +152,7 @@ impl Stripe {
         let is_due = end.is_some() || !head.is_lacking() && head.has_begun(|named| self.has_seen(slot, named));
         if is_due {
             let key = held.key().to_vec();
-            self.change_collection(self.address(slot, &key), &key, |it| it.clear(end.unwrap_or(Stamp::ZERO)));
+            self.expire_collection(self.address(slot, &key), &key, end.unwrap_or(Stamp::ZERO));
         }
         is_due
     }

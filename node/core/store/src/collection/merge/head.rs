@@ -56,7 +56,7 @@ impl Collection {
         }
     }
 
-    /// Notes the conflict if the source has removed its last member, and with it the expiry of those that stay here.
+    /// Notes the conflict if a source before 0.4.0 has removed the expiry together with its last member.
     pub(super) fn note_lost_expiry(
         &self,
         piece: &Content<'_>,
@@ -123,38 +123,69 @@ impl Collection {
 
     /// Merges the expiry. Like a member, it may have ended with a key that one end has forgotten since.
     fn merge_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
-        let (sent, head, is_empty) = (&piece.head, &mut self.head, self.members.view().is_empty());
-        let [ours, theirs] = [&*head, sent].map(|it| it.expiry_stamp.max(it.extended));
-        if (sent.expiry_stamp, sent.extended) <= (head.expiry_stamp, head.extended) {
-            let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
-            let is_creation = piece.is_small_creation() && sent.born > head.born;
-            let is_known = || is_creation || is_last && (witness.is_copy() || witness.source_has_seen(ours));
-            let is_dropped = ours.time <= sent.dropped && !is_empty && !witness.is_copy();
-            if theirs == Stamp::ZERO && ours <= sent.gone && !is_dropped && is_known() {
-                (head.expiry_stamp, head.extended, head.expiry) = (Stamp::ZERO, Stamp::ZERO, None);
-                merged.is_regained |= ours > Stamp::ZERO;
+        self.merge_kept_expiry(piece, witness, merged);
+        let sent = &piece.head;
+        let [ours, theirs] = [&self.head, sent].map(|it| it.expiry_stamp.max(it.extended));
+        if (sent.expiry_stamp, sent.extended) <= (self.head.expiry_stamp, self.head.extended) {
+            if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, witness) {
+                self.head.end_expiry();
+                merged.is_regained = true;
             }
             return;
         }
-        let is_dropped = head.is_lacking() || theirs.time <= head.dropped;
-        let is_old = theirs <= head.gone && !witness.is_copy() && !is_dropped && witness.has_seen(theirs);
-        if sent.expiry_stamp <= head.cleared
-            || is_old && !(piece.can_vouch() && witness.source_is_as_current(Time::ZERO, head.gone))
-        {
+        let is_old = self.may_have_ended_here(theirs, witness);
+        if sent.expiry_stamp <= self.head.cleared || is_old && !self.is_floor_known(piece, witness) {
             return;
         }
         // The source knows of all that was forgotten here, so it is this expiry that has ended the key.
-        if let Some(end) = sent.end().filter(|end| is_old && *end <= head.gone) {
+        if let Some(end) = sent.end().filter(|end| is_old && *end <= self.head.gone) {
             return self.clear(end);
         }
-        if is_old && head.born > theirs {
+        if is_old && self.head.born > theirs {
             // The key had no member when it was created again. The source drops the expiry when it learns of that.
             return;
         }
-        (head.expiry_stamp, head.extended, head.expiry) = (sent.expiry_stamp, sent.extended, sent.expiry);
-        if head.note(theirs) {
+        self.head.extended = sent.extended;
+        self.head.give_expiry(sent.expiry_stamp, sent.expiry);
+        if self.head.note(theirs) {
             merged.note(theirs);
         }
+    }
+
+    /// Merges the [kept](Head::kept) expiry by the same rules.
+    fn merge_kept_expiry(&mut self, piece: &Content<'_>, witness: &impl Witness, merged: &mut Merged) {
+        let [ours, theirs] = [&self.head, &piece.head].map(|it| it.kept.map_or(Stamp::ZERO, |(stamp, _)| stamp));
+        let has_ended = || {
+            self.may_have_ended_here(theirs, witness)
+                && (self.head.born > theirs || !self.is_floor_known(piece, witness))
+        };
+        if theirs > ours && !has_ended() {
+            self.head.kept = piece.head.kept;
+        } else if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, witness) {
+            merged.is_regained |= self.head.expiry_stamp == Stamp::ZERO;
+            self.head.kept = None;
+        }
+        self.head.settle_expiry();
+    }
+
+    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp.
+    fn has_ended_there(&self, stamp: Stamp, piece: &Content<'_>, witness: &impl Witness) -> bool {
+        let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
+        let is_creation = piece.is_small_creation() && piece.head.born > self.head.born;
+        let is_known = || is_creation || is_last && (witness.is_copy() || witness.source_has_seen(stamp));
+        let is_dropped = stamp.time <= piece.head.dropped && !self.members.view().is_empty() && !witness.is_copy();
+        stamp <= piece.head.gone && !is_dropped && is_known()
+    }
+
+    /// Returns whether an expiry with this stamp has been here, and may have ended with a key that is forgotten.
+    fn may_have_ended_here(&self, stamp: Stamp, witness: &impl Witness) -> bool {
+        let is_dropped = self.head.is_lacking() || stamp.time <= self.head.dropped;
+        stamp <= self.head.gone && !witness.is_copy() && !is_dropped && witness.has_seen(stamp)
+    }
+
+    /// Returns whether the source has applied all that was forgotten here.
+    fn is_floor_known(&self, piece: &Content<'_>, witness: &impl Witness) -> bool {
+        piece.can_vouch() && witness.source_is_as_current(Time::ZERO, self.head.gone)
     }
 
     /// Takes back a delete in a copy, if the original has forgotten it and then accepted a newcomer's older members.

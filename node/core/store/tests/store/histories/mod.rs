@@ -138,7 +138,7 @@ fn check(events: [Event; TURNS], broken: Option<Sabotage>) -> BTreeMap<(&'static
 }
 
 /// Sequences of events that have revealed a bug.
-const ONCE_FAILED: [[Event; TURNS]; 14] = {
+const ONCE_FAILED: [[Event; TURNS]; 16] = {
     use Event::{Failover, ForgetEarly, Full, Join, Nothing, Restart, Send, Settle, Wait};
     [
         [Send(0, 1), Send(1, 0), Wait],
@@ -155,6 +155,8 @@ const ONCE_FAILED: [[Event; TURNS]; 14] = {
         [Restart, Send(1, 0), Send(1, 2)],
         [Settle, Restart, ForgetEarly(1)],
         [Join, Send(1, 0), Failover],
+        [Send(1, 2), ForgetEarly(1), Send(1, 0)],
+        [Nothing, Join, ForgetEarly(1)],
     ]
 };
 
