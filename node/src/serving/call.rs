@@ -114,7 +114,10 @@ fn call(command: &'static Command, context: Context<'_, '_, '_>, caller: Caller<
             }
             worker.note_request(session, command, args, (reply, start), turn);
         }
-        Caller::Inner { began } => worker.note_inner_call(session, command, args, began, has_failed),
+        Caller::Inner { began } => {
+            node_commands::note_keys_read(command, args, keyspace);
+            worker.note_inner_call(session, command, args, began, has_failed);
+        }
     }
     Flow::Next
 }

@@ -314,6 +314,7 @@ fn run(call: Context<'_, '_, '_>) -> Done {
         call.reply.null_array();
         return Ok(());
     }
+    transaction.watched.iter().for_each(|watched| call.keyspace.note_read(&watched.key));
     let (start, mut postponed) = (call.reply.buffered(), Postponed::default());
     call.reply.array(transaction.queue.len());
     let Context { worker, session, keyspace, reply, .. } = call;

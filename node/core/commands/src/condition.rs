@@ -77,7 +77,7 @@ pub(super) fn delex(call: &mut Call<'_, '_, '_>) -> Done {
 
 fn delete_if(call: &mut Call<'_, '_, '_>, condition: Condition<'_>) -> Done {
     call.keyspace.with(&call.args[1], |mut key| {
-        call.reply.integer((key.probe().is_some() && condition.holds(&mut key)? && key.del()?).into());
+        call.reply.integer((key.probe().is_some() && condition.holds(&mut key)? && key.del_read()?).into());
         Ok(())
     })
 }

@@ -144,6 +144,7 @@ pub(super) fn hgetex(call: &mut Call<'_, '_, '_>) -> Done {
 fn get_and_change(call: &mut Call<'_, '_, '_>, fields: Args<'_>, to: Change) -> Done {
     let changed = change(call, Hash, to.event(), |hash, reply| {
         reply.array(fields.len());
+        hash.note_read();
         let is_changed = |field: &&[u8]| {
             reply.bulk_or_null(hash.view().value(field));
             reply.drop_excess();

@@ -52,7 +52,7 @@ pub fn getdel(call: &mut Call<'_, '_, '_>) -> Done {
     let value = call.keyspace.with(&call.args[1], |mut key| {
         let value = key.read_string()?.map(|found| found.value.to_vec());
         if value.is_some() {
-            key.del()?;
+            key.del_read()?;
         }
         Ok::<_, CommandError>(value)
     })?;

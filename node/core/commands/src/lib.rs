@@ -65,7 +65,7 @@ pub mod ttl;
 pub use dump::{Backup, BackupError};
 pub use error::CommandError;
 use node_protocol::{
-    command_table::{CommandId, Flags, TABLE},
+    command_table::{Access, Command, CommandId, Flags, Group, TABLE},
     database::Database,
     implementations, number,
     resp::{Args, Reply},
@@ -95,6 +95,15 @@ pub struct Call<'c, 's, 'r> {
 /// The only exception is [`CommandError::HeapFull`] from a command on several keys: it may have written the first of
 /// them. The error means that a stripe's heap has no names left for blocks: there are 16 GiB of small entries.
 pub type Done = Result<(), CommandError>;
+
+/// Notes the keys whose content a command of a transaction or a script has shown, or measured.
+pub fn note_keys_read(command: &Command, args: Args<'_>, keyspace: &mut Keyspace<'_>) {
+    if keyspace.store().settings().has_known_peers() {
+        let measures = command.is(Flags::READONLY) && command.group != Group::Generic;
+        let read = command.key_accesses(args).filter(|(_, access)| measures || access.contains(Access::READ));
+        read.for_each(|(index, _)| keyspace.note_read(&args[index]));
+    }
+}
 
 /// Defines the calls of all commands, from the rows of the command table.
 macro_rules! dispatch {

@@ -111,7 +111,7 @@ fn move_present(keyspace: &mut Keyspace<'_>, from: &[u8], to: &[u8]) -> Done {
     let Some(large) = keyspace.with(from, |mut key| key.probe_large()) else {
         let taken = take_copy(keyspace, from).ok_or(CommandError::NoSuchKey)?;
         keyspace.with(to, |mut key| key.unannounced(|key| key.put(&taken)))?;
-        return Ok(keyspace.with(from, |mut key| key.delete()).map(drop)?);
+        return Ok(keyspace.with(from, |mut key| key.drain()).map(drop)?);
     };
     keyspace.with(to, |mut key| key.unannounced(|key| key.make_way_for(large)))?;
     let taken = keyspace.with(from, |mut key| key.take_members());

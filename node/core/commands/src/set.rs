@@ -28,7 +28,9 @@ pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
     if args.len() == 3 {
         // The most common form.
         let (key, value) = (&args[1], &args[2]);
-        call.keyspace.with(key, |mut key| key.set(value, None))?;
+        call.keyspace.with(key, |mut key| {
+            if value == b"0" && key.was_read() { key.set_read(value, None) } else { key.set(value, None) }
+        })?;
         call.reply.ok();
         return Ok(());
     }
@@ -36,7 +38,10 @@ pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
     let ending = options.ending.resolve("set", now)?;
     let (old, stored) = call.keyspace.with(&args[1], |mut key| {
         let old = if options.get { Some(key.read_string()?.map(|found| found.value.to_vec())) } else { None };
-        let stored = store(key, &args[2], options.condition, ending, now)?;
+        let stored = match (options.condition, ending) {
+            (None, Ending::Never) if options.get => key.set_read(&args[2], None).map(|()| true)?,
+            _ => store(key, &args[2], options.condition, ending, now)?,
+        };
         Ok::<_, CommandError>((old, stored))
     })?;
     match old {
@@ -83,7 +88,7 @@ pub fn psetex(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn getset(call: &mut Call<'_, '_, '_>) -> Done {
     let old = call.keyspace.with(&call.args[1], |mut key| {
         let old = key.read_string()?.map(|found| found.value.to_vec());
-        key.set(&call.args[2], None)?;
+        key.set_read(&call.args[2], None)?;
         Ok::<_, CommandError>(old)
     })?;
     call.reply.bulk_or_null(old.as_deref());

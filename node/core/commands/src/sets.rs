@@ -43,6 +43,7 @@ pub(super) fn smove(call: &mut Call<'_, '_, '_>) -> Done {
         let add = |set: &mut Edit<'_>| (set.view().is_empty(), set.ensure(&args[3], &[]));
         let (is_new, is_added) =
             keyspace.with(&args[2], |mut key| key.unannounced(|key| key.edit_collection(Set, add)))?;
+        keyspace.note_read(&args[1]);
         keyspace.with(&args[1], |mut key| key.change_collection(Set, "srem", |set| set.remove(&args[3]).into()))?;
         let events = [is_new.then_some((Class::New, "new")), is_added.then_some((Class::Set, "sadd"))];
         keyspace.with(&args[2], |key| events.into_iter().flatten().for_each(|(class, name)| key.notify(class, name)));
@@ -64,6 +65,7 @@ pub(super) fn spop(call: &mut Call<'_, '_, '_>) -> Done {
             None if taken == 0 => reply.null(),
             None => {}
         }
+        set.note_read();
         for _ in 0..taken {
             set.pop(random.below(set.view().len()), |name, _| reply.bulk(name));
         }

@@ -218,6 +218,14 @@ pub const CELL_SPAN: Duration = Duration::from_millis(10);
 /// An expiry that the creator of a collection gives it within this time belongs to the creation.
 pub(crate) const CREATION_SPAN: Duration = Duration::from_secs(1);
 
+/// The streams of a stripe whose last reading is remembered. Policy: the oldest is forgotten, and a trim of that stream
+/// then also takes the entries that have arrived since.
+pub(crate) const STREAM_READINGS_MAX: usize = 256;
+
+/// The most recent members of a large collection that `RENAME` removes one by one. Policy: the former key gets a blind
+/// delete.
+pub(crate) const MOVED_REMOVALS_MAX: usize = 65_536;
+
 /// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
 pub const CELLS_PER_SHARE: usize = 8;
 

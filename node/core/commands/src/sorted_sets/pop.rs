@@ -57,6 +57,7 @@ fn pop(call: &mut Call<'_, '_, '_>, end: End) -> Done {
 
 /// Removes the member at an end, and writes it and its score, with or without an array around them.
 fn take(set: &mut Edit<'_>, end: End, is_nested: bool, reply: &mut Reply<'_>) {
+    set.note_read();
     set.pop(if end == End::Min { 0 } else { set.view().len() - 1 }, |name, value| {
         if is_nested {
             reply.array(2);

@@ -11,7 +11,8 @@ use node_store::{
 };
 
 use super::{
-    Events, INVALID_ID, block_entries, change, look, parse_id, parse_ids, parse_range, write_all, write_entry,
+    Events, INVALID_ID, block_entries, change, look, look_at_entries, parse_id, parse_ids, parse_range, write_all,
+    write_entry,
 };
 use crate::{Call, CommandError, Done, integer, limits::STREAM_TRIM_BLOCKS_MAX, members::is};
 
@@ -151,7 +152,14 @@ impl Options {
             let in_last_block = (stream.removed() as usize % block + count) % block;
             count = if count == length { count } else { count.saturating_sub(in_last_block) };
         }
-        stream::trim(edit, count);
+        if matches!(keeps, Keeps::From(_)) {
+            edit.note_read();
+        }
+        if edit.has_read() {
+            count = stream::trim_read(edit, count);
+        } else {
+            stream::trim(edit, count);
+        }
         events.extend((count > 0).then_some("xtrim"));
         count
     }
@@ -237,7 +245,7 @@ fn range(call: &mut Call<'_, '_, '_>, is_reversed: bool) -> Done {
         let value = options.next().filter(|_| is(option, "count")).ok_or(CommandError::Syntax)?;
         count = integer(value)?.try_into().unwrap_or(0);
     }
-    look(call, 1, |stream, reply| {
+    look_at_entries(call, 1, |stream, reply| {
         match count {
             0 if stream.exists() => reply.null_array(),
             _ if is_reversed => _ = write_all(reply, stream.reversed(ids).take(count), write_entry),

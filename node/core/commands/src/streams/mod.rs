@@ -34,6 +34,18 @@ fn look(call: &mut Call<'_, '_, '_>, at: usize, answer: impl FnOnce(Stream<'_>, 
     call.keyspace.with(&call.args[at], |mut key| answer(Stream(key.read_collection(Shape::Stream)?), reply))
 }
 
+/// As [`look`], for a reply with entries.
+fn look_at_entries(
+    call: &mut Call<'_, '_, '_>,
+    at: usize,
+    answer: impl FnOnce(Stream<'_>, &mut Reply<'_>) -> Done,
+) -> Done {
+    let reply = &mut *call.reply;
+    call.keyspace.with(&call.args[at], |mut key| {
+        answer(Stream(key.read_collection(Shape::Stream)?), reply).map(|()| key.note_entries_read())
+    })
+}
+
 /// The events of a change.
 type Events = SmallVec<[&'static str; 2]>;
 

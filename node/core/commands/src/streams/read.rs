@@ -13,7 +13,9 @@ use node_store::{
 };
 use smallvec::SmallVec;
 
-use super::{NEW_CONSUMER, change, counts::Counts, look, no_key_or_group, now_ms, parse_id, write_all, write_entry};
+use super::{
+    NEW_CONSUMER, change, counts::Counts, look_at_entries, no_key_or_group, now_ms, parse_id, write_all, write_entry,
+};
 use crate::{
     Call, CommandError, Done, integer,
     members::{is, name_of},
@@ -94,8 +96,9 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
                     events.extend(reader.0.note_consumer(edit, reader.1, now_ms, is_active).then_some(NEW_CONSUMER));
                     Ok(())
                 })?;
+                call.keyspace.with(&call.args[at], |mut key| key.note_entries_read());
             }
-            None => look(call, at, |stream, reply| {
+            None => look_at_entries(call, at, |stream, reply| {
                 is_served = match start {
                     Start::After(id) => write_all(reply, stream.after(id).take(reading.count), write_entry) > 0,
                     Start::Last => write_all(reply, stream.last().into_iter(), write_entry) > 0,

@@ -5,9 +5,11 @@ use smallvec::SmallVec;
 
 use super::{
     Collection,
+    drain::{self, Reading},
     ending::Ending,
     head::{Head, just_under, last_at},
     leaf::Member,
+    members::Members,
     name::Name,
     order::Shape,
     tally::Tally,
@@ -43,6 +45,10 @@ pub struct Edit<'e> {
     sharing: Sharing,
     /// See [`fetching`](Self::fetching).
     fetches: bool,
+    /// See [`note_read`](Self::note_read).
+    has_read: bool,
+    /// See [`after`](Self::after).
+    reading: Option<&'e Reading>,
     /// Whether readers see the members. If not, they are incomplete, or have expired.
     is_served: bool,
     has_written: bool,
@@ -57,13 +63,52 @@ impl<'e> Edit<'e> {
         sharing: Sharing,
         is_served: bool,
     ) -> Self {
-        let (birth, fetches) = (Time::ZERO, false);
-        Self { collection, shape, stamp, now, settled, birth, sharing, fetches, is_served, has_written: false }
+        let (birth, fetches, has_read, reading, has_written) = (Time::ZERO, false, false, None, false);
+        Self {
+            collection,
+            shape,
+            stamp,
+            now,
+            settled,
+            birth,
+            sharing,
+            fetches,
+            has_read,
+            reading,
+            is_served,
+            has_written,
+        }
     }
 
     /// Sets whether other regions bring back what was dropped here. If not, a write ends it.
     pub(crate) const fn fetching(self, fetches: bool) -> Self {
         Self { fetches, ..self }
+    }
+
+    /// Sets what the stream had when a client last read it.
+    pub(crate) const fn after(self, reading: Option<&'e Reading>) -> Self {
+        Self { reading, ..self }
+    }
+
+    /// Notes that the writer has read the members that it removes. Their other writes then [stay](super::drain).
+    pub const fn note_read(&mut self) {
+        self.has_read = self.fetches;
+    }
+
+    /// Returns whether removals leave the writes that have not arrived.
+    pub const fn has_read(&self) -> bool {
+        self.has_read
+    }
+
+    /// Returns the time up to which a reader of the stream had all entries, if it may have got the one with this name.
+    pub fn read_until(&self, name: &[u8]) -> Option<Time> {
+        self.reading.filter(|reading| *name <= *reading.last).map(|reading| reading.arrived)
+    }
+
+    /// Returns whether a member of the stream has come from another node since a client last read it.
+    pub fn is_unread(&self, name: &[u8]) -> bool {
+        let foreign = self.view().member(name).map(|it| it.stamp).filter(|it| it.origin != self.stamp.origin);
+        self.reading.zip(foreign).is_some_and(|(reading, stamp)| !reading.latest.covers(stamp))
     }
 
     /// Sets when the origin of the write has begun.
@@ -233,6 +278,13 @@ impl<'e> Edit<'e> {
             head.gone = self.stamp;
             return members.forget(name);
         }
+        if self.has_read
+            && self.is_served
+            && let Some(held) = members.view_at(self.now).value(name).and(members.view().member(name))
+            && let Some(written) = drain::removal(self.shape, held, self.stamp, head.dropped)
+        {
+            return members.set(written.member(name));
+        }
         self.set(Member::plain(name, None, self.stamp)) && self.is_served
     }
 
@@ -244,6 +296,31 @@ impl<'e> Edit<'e> {
         self.collection.head.kept = None;
         self.collection.head.end_expiry();
         self.is_served = false;
+    }
+
+    /// Removes the members that are here, as in [`Collection::drain`]. The next one creates the collection anew.
+    pub(crate) fn drain(&mut self, arrived: Time, members_max: usize) -> Option<Members> {
+        let expiry = self.collection.head.expiry.map(|expiry| (self.stamp, expiry));
+        self.begin_write();
+        let former = self.collection.drain(self.stamp, arrived, members_max)?;
+        self.collection.head.kept = expiry;
+        self.collection.head.settle_expiry();
+        self.is_served = false;
+        Some(former)
+    }
+
+    /// As [`drain`](Self::drain), for a caller that does not need the members.
+    pub(crate) fn discard(&mut self, arrived: Time) {
+        if let Some(mut former) = self.drain(arrived, usize::MAX) {
+            former.reset(self.shape);
+            self.collection.members.garbage.take_over(&mut former.garbage);
+        }
+    }
+
+    /// See [`Collection::drain_string`].
+    pub(crate) fn drain_string(&mut self, string: Stamp) {
+        self.collection.drain_string(string, self.stamp);
+        (self.has_written, self.is_served) = (true, false);
     }
 
     /// Changes when the collection expires. It has to have a member.

@@ -90,7 +90,7 @@ impl<'a> Member<'a> {
     #[inline]
     pub(super) fn oldest(self) -> Stamp {
         let tally = (!self.tally.is_empty()).then(|| Tally::of(Some(self)));
-        tally.and_then(|tally| tally.writes().chain(tally.terms()).min()).unwrap_or(self.stamp)
+        tally.and_then(|tally| tally.writes().chain(tally.cells()).min()).unwrap_or(self.stamp)
     }
 }
 

@@ -51,6 +51,8 @@ pub(super) struct Large {
     pub(super) digest: u64,
     /// No member is earlier.
     oldest: Time,
+    /// No member with a tally is earlier.
+    oldest_counted: Time,
     /// What the removed members count for, in bytes.
     removed_bytes: usize,
     /// The stamp of the write that has moved the members here from another key. None of them counts as earlier.
@@ -145,6 +147,11 @@ impl Members {
         }
     }
 
+    /// Returns no members, in a stripe whose log has so many items.
+    pub(super) fn touched_at(shape: Shape, touched: u64) -> Self {
+        Self { touched, ..Self::new(shape) }
+    }
+
     /// Removes all members without a trace, and takes another shape.
     #[inline]
     pub(crate) fn reset(&mut self, shape: Shape) {
@@ -231,6 +238,13 @@ impl Members {
             Some(large) => large.oldest <= time,
             None => Leaf(&self.packed.0.bytes).members().any(|member| member.oldest().time <= time),
         }
+    }
+
+    /// Returns a time before which no member with a tally began.
+    pub(super) fn oldest_counted(&self) -> Time {
+        let counted = Leaf(&self.packed.0.bytes).members().filter(|member| !member.tally.is_empty());
+        let of_large = self.large.as_ref().map_or(Time::MAX, |large| large.oldest_counted);
+        counted.map(|member| member.oldest().time).fold(of_large, Time::min)
     }
 
     /// Returns whether there may be a member whose latest change is no later than a time.
@@ -351,7 +365,12 @@ impl Members {
         let after = member.zip(value).map(|(member, value)| look(value, member.tally));
         let digest = |it: Option<(_, u64)>| it.map_or(0, |(_, digest)| digest);
         large.digest = large.digest.wrapping_add(digest(after)).wrapping_sub(digest(before));
-        large.oldest = member.map_or(large.oldest, |member| large.oldest.min(member.oldest().time));
+        if let Some((member, oldest)) = member.map(|member| (member, member.oldest().time)) {
+            large.oldest = large.oldest.min(oldest);
+            if !member.tally.is_empty() {
+                large.oldest_counted = large.oldest_counted.min(oldest);
+            }
+        }
         let [former, new] = [before, after].map(|it| it.and_then(|(number, _)| number));
         if former != new {
             let mut rank = |number: u64, member| {
@@ -395,6 +414,7 @@ impl Members {
             ranked,
             digest: 0,
             oldest: Time::MAX,
+            oldest_counted: Time::MAX,
             removed_bytes: 0,
             lifted: None,
             sifted: None,
@@ -405,7 +425,7 @@ impl Members {
     /// Makes the members of a large collection count as written with a stamp that none of them exceeds.
     pub(crate) fn lift(&mut self, stamp: Stamp) {
         let large = self.large.as_mut().expect("only large collections are lifted");
-        (large.lifted, large.oldest) = (Some(stamp), stamp.time);
+        (large.lifted, large.oldest, large.oldest_counted) = (Some(stamp), stamp.time, Time::MAX);
         self.garbage.add_sifted(large.sifted.take());
         if self.shape == Shape::Stream {
             self.forget_trims();
@@ -456,7 +476,7 @@ impl Members {
 
     /// Replaces all members by what `keep` makes of them.
     pub(super) fn rebuild(&mut self, keep: impl Fn(&mut Self, Member<'_>)) {
-        let mut kept = Self { touched: self.touched, ..Self::new(self.shape) };
+        let mut kept = Self::touched_at(self.shape, self.touched);
         self.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
             members.for_each(|member| keep(&mut kept, member));
             true

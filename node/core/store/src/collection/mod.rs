@@ -20,6 +20,7 @@
 //! name      names, and the positions of pushes
 //! leaf      members, packed into bytes
 //! ending    the expiry of a field
+//! share     the increments of a primary
 //! tally     the increments of a member
 //! page      a leaf with marks for searches
 //! tree      pages of a large collection
@@ -27,6 +28,7 @@
 //! members   changing them
 //! trim      one member that removes many
 //! head      all that is known beside them
+//! drain     removals of what a client has read
 //! edit      a client's write
 //! piece     what a feed sends
 //! merge     what the receiver makes of it
@@ -37,6 +39,7 @@
 
 mod adopt;
 mod coding;
+mod drain;
 mod edit;
 mod ending;
 mod head;
@@ -49,6 +52,7 @@ mod page;
 mod piece;
 mod remainder;
 mod removals;
+mod share;
 mod staged;
 mod tally;
 #[cfg(test)]
@@ -66,15 +70,8 @@ use self::{
     leaf::{Leaf, Member},
     tally::Tally,
 };
-pub use self::{
-    edit::Edit,
-    name::{Name, Push},
-    order::{Shape, number_of},
-    piece::Piece,
-    trim::{TRIM, TRIMMABLE},
-    view::{Pair, View},
-};
 pub(crate) use self::{
+    drain::Reading,
     edit::Sharing,
     ending::Expiries,
     head::{Head, last_at},
@@ -83,6 +80,14 @@ pub(crate) use self::{
     order::Place,
     piece::{Content, Cut, Wanted},
     staged::{Fit, Staged},
+};
+pub use self::{
+    edit::Edit,
+    name::{Name, Push},
+    order::{Shape, number_of},
+    piece::Piece,
+    trim::{TRIM, TRIMMABLE},
+    view::{Pair, View},
 };
 use super::records::{Expiry, Record, State};
 

@@ -20,6 +20,7 @@ use super::{
     leaf::{self, Leaf, Member, Unpacking},
     merge::Witness,
     order::{Place, Shape},
+    tally::Tally,
 };
 use crate::{
     limits::{PIECE_BYTES, PIECE_MEMBERS},
@@ -261,8 +262,8 @@ pub(crate) struct Cut<'a> {
     pub(crate) is_lost: &'a dyn Fn(Stamp) -> bool,
     /// Whether the collection has lost nothing but what its slot has forgotten, and the consumer has seen all of that.
     pub(crate) knows_forgotten: bool,
-    /// Whether the consumer knows [remainders](super::remainder).
-    pub(crate) knows_remainders: bool,
+    /// Whether the consumer knows [remainders](super::remainder), kept expiries and taken shares.
+    pub(crate) is_current: bool,
     /// The latest time that the consumer is told of in this way. Every region has seen all up to it.
     pub(crate) settled: Time,
     /// Returns the time up to which this node has seen all regions.
@@ -348,7 +349,7 @@ impl Cut<'_> {
         if is_remainder {
             sent.dropped = head.dropped;
         }
-        if !self.knows_remainders {
+        if !self.is_current {
             (sent.expiry_stamp, sent.kept) = (sent.expiry_since(), None);
             sent.end_dropped();
         }
@@ -362,7 +363,11 @@ impl Cut<'_> {
         let take = |members: Unpacking<'_>| {
             let is_wanted = |member: &Member<'_>| (looks += 1, member.has_write(|stamp| wanted.has(stamp))).1;
             for member in members.filter(is_wanted) {
-                leaf::append(&mut taken.leaf, &member);
+                let is_for_older = !self.is_current && !member.tally.is_empty();
+                match is_for_older.then(|| Tally::of(Some(member)).without_taken(stored.shape())).flatten() {
+                    Some(written) => leaf::append(&mut taken.leaf, &written.member(&member.name)),
+                    None => leaf::append(&mut taken.leaf, &member),
+                }
                 (taken.all, taken.live) = (taken.all + 1, taken.live + usize::from(member.value.is_some()));
             }
             taken.all < PIECE_MEMBERS && taken.leaf.len() < PIECE_BYTES && looks < LOOKS_PER_MEMBER * PIECE_MEMBERS

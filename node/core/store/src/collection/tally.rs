@@ -1,8 +1,8 @@
 //! A tally: the increments of a member, kept so that those of all regions add up.
 //!
 //! The value of such a member is its *base*, the latest plain write or removal, plus all *cells* that began after it.
-//! A cell is what one primary has added within a span of time. The cells of a primary are its *share*. Only that
-//! primary changes them, so the later state of a share replaces the earlier one, and merging needs no more than that.
+//! A cell is what one primary has added within a span of time. The cells of a primary are its
+//! [share](super::share). Only that primary changes them, so the later state of a share replaces the earlier one.
 //!
 //! A reset that lands inside a cell takes the whole cell, with the increments that came after the reset. Those were
 //! made before the reset had arrived. To keep them few, recent cells are short. A primary unites its cells once every
@@ -14,7 +14,6 @@
 //! tally = ending if there is one, base, shares
 //! base  = 0 for none | 1 and a stamp for a removal | 2, a stamp and a value | 3 and a stamp for the member's value
 //!       | 4 and a stamp for a bound | 5 and a stamp for a value that was dropped
-//! share = last stamp, first stamp, number of cells, and for each its first stamp and its amount
 //! ```
 
 use clock::{Stamp, Time};
@@ -26,9 +25,10 @@ use super::{
     head::just_under,
     leaf::Member,
     order::Shape,
+    share::{Cell, Share},
 };
 use crate::{
-    limits::{CELL_SPAN, CELLS_PER_SHARE, LAPSED_VALUE_BYTES_MAX, SHARES_MAX, SHARES_PER_REGION},
+    limits::{LAPSED_VALUE_BYTES_MAX, SHARES_MAX, SHARES_PER_REGION},
     records::Expiry,
     types::{sum, sum::Amount},
 };
@@ -60,21 +60,6 @@ impl<'a> Base<'a> {
     const fn is_bound(&self) -> bool {
         self.is_stand_in && self.value.is_none()
     }
-}
-
-/// A share stays while its last stamp has not ended, even without cells: it has to replace its earlier states.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Share {
-    /// Its name.
-    first: Stamp,
-    last: Stamp,
-    cells: Vec<Cell>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Cell {
-    first: Stamp,
-    amount: Amount,
 }
 
 /// The bytes of a member that a tally has become.
@@ -114,13 +99,7 @@ impl<'a> Tally<'a> {
         };
         let mut shares = Vec::new();
         while !bytes.0.is_empty() {
-            let last = bytes.stamp(stamp)?;
-            let (first, mut cells) = (bytes.stamp(last)?, Vec::<Cell>::with_capacity(CELLS_PER_SHARE + 1));
-            for _ in 0..bytes.length().filter(|count| *count <= CELLS_PER_SHARE)? {
-                let first = bytes.stamp(cells.last().map_or(first, |cell| cell.first)).filter(|it| *it <= last)?;
-                cells.push(Cell { first, amount: bytes.counted()?.into() });
-            }
-            shares.push(Share { first, last, cells });
+            shares.push(Share::read(bytes, stamp)?);
         }
         let tally = Self { base, shares, ending };
         let is_sorted = tally.shares.is_sorted_by(|one, next| one.first < next.first);
@@ -130,10 +109,6 @@ impl<'a> Tally<'a> {
     /// Returns the member with this tally; `None` if nothing is left of it.
     pub(super) fn write(&self, shape: Shape) -> Option<Written> {
         let (stamp, value, mut tally) = (self.writes().max()?, self.sum(shape), SmallVec::new());
-        let put_counted = |out: &mut SmallVec<_>, bytes: &[u8]| {
-            put_number(out, bytes.len() as u64);
-            out.extend_from_slice(bytes);
-        };
         let ending = self.ending.map(|ending| Ending { has_lapsed: self.lapse().is_some(), ..ending });
         let is_one_write = |it: &Ending| self.reset() == Some(stamp) && self.shares.is_empty() && !it.has_lapsed;
         if let Some(ending) = ending.filter(is_one_write).filter(|_| value.is_some()) {
@@ -148,32 +123,27 @@ impl<'a> Tally<'a> {
                 None => 1,
             }));
             self.base.iter().for_each(|base| put_stamp(&mut tally, base.stamp, stamp));
-            own_value.iter().for_each(|value| put_counted(&mut tally, value));
-        }
-        for Share { first, last, cells } in &self.shares {
-            put_stamp(&mut tally, *last, stamp);
-            put_stamp(&mut tally, *first, *last);
-            put_number(&mut tally, cells.len() as u64);
-            let mut before = *first;
-            for cell in cells {
-                put_stamp(&mut tally, cell.first, std::mem::replace(&mut before, cell.first));
-                put_counted(&mut tally, &cell.amount);
+            if let Some(value) = own_value {
+                put_number(&mut tally, value.len() as u64);
+                tally.extend_from_slice(value);
             }
         }
+        self.shares.iter().for_each(|share| share.write(&mut tally, stamp));
         Some(Written { value, stamp, tally })
     }
 
     /// Adds up the base and the cells. One server would have refused an amount that cannot be added.
     fn sum(&self, shape: Shape) -> Option<Amount> {
         let lapse = self.lapse();
-        let cells = self.cells().filter(|cell| Some(cell.first) > lapse).map(|cell| &cell.amount[..]);
-        let mut amounts = self.base.filter(|_| lapse.is_none()).and_then(|base| base.value).into_iter().chain(cells);
-        let first = Amount::from_slice(amounts.next()?);
-        Some(amounts.fold(first, |sum, amount| sum::add(shape, &sum, amount).unwrap_or(sum)))
+        let cells = self.shares.iter().flat_map(|share| share.terms(shape)).filter(|cell| Some(cell.first) > lapse);
+        let base = self.base.filter(|_| lapse.is_none()).and_then(|base| base.value).map(Amount::from_slice);
+        cells.fold(base, |sum, cell| {
+            Some(sum.map_or_else(|| cell.amount.clone(), |sum| sum::add(shape, &sum, &cell.amount).unwrap_or(sum)))
+        })
     }
 
-    pub(super) const fn has_increments(&self) -> bool {
-        !self.shares.is_empty()
+    pub(super) fn has_increments(&self) -> bool {
+        self.shares.iter().any(|share| !share.cells.is_empty())
     }
 
     /// Returns whether merging has brought more shares together than a tally may have.
@@ -181,8 +151,9 @@ impl<'a> Tally<'a> {
         self.shares.len() > SHARES_MAX
     }
 
-    fn cells(&self) -> impl Iterator<Item = &Cell> {
-        self.shares.iter().flat_map(|share| &share.cells)
+    /// Returns the stamps at which the cells began, also the taken ones.
+    pub(super) fn cells(&self) -> impl Iterator<Item = Stamp> {
+        self.shares.iter().flat_map(|share| &share.cells).map(|cell| cell.first)
     }
 
     /// Returns the stamps of the base, of the latest increment of each share, and of the expiry.
@@ -193,7 +164,7 @@ impl<'a> Tally<'a> {
 
     /// Returns the stamps at which the terms of the sum began.
     pub(super) fn terms(&self) -> impl Iterator<Item = Stamp> {
-        let cells = self.cells().map(|cell| cell.first);
+        let cells = self.shares.iter().flat_map(Share::starts);
         self.base.filter(|base| base.value.is_some()).map(|base| base.stamp).into_iter().chain(cells)
     }
 
@@ -204,7 +175,7 @@ impl<'a> Tally<'a> {
         let is_doubtful = |term: &Stamp| reset < *term && *term <= gone && oldest.is_none_or(|oldest| *term < oldest);
         let cells = self.shares.iter().flat_map(|share| {
             let known = other.find(share.first).map_or(Stamp::ZERO, |index| other.shares[index].last);
-            share.cells.iter().map(|cell| cell.first).filter(move |first| *first > known)
+            share.starts().filter(move |first| *first > known)
         });
         let base = self.base.filter(|base| base.value.is_some()).map(|base| base.stamp);
         base.into_iter().chain(cells).filter(is_doubtful).collect()
@@ -215,7 +186,7 @@ impl<'a> Tally<'a> {
         self.base = self.base.filter(|base| base.stamp > stamp);
         self.ending = self.ending.filter(|ending| ending.life > stamp);
         self.shares.retain(|share| share.last > stamp);
-        self.shares.iter_mut().for_each(|share| share.cells.retain(|cell| cell.first > stamp));
+        self.shares.iter_mut().for_each(|share| share.clear(stamp));
     }
 
     /// Takes a removal that is known to have ended a term with this stamp.
@@ -227,8 +198,7 @@ impl<'a> Tally<'a> {
     pub(super) fn join(&mut self, other: Self) {
         for share in other.shares {
             match self.find(share.first) {
-                Ok(index) if self.shares[index].last < share.last => self.shares[index] = share,
-                Ok(_) => {}
+                Ok(index) => self.shares[index].join(share),
                 Err(index) => self.shares.insert(index, share),
             }
         }
@@ -267,13 +237,11 @@ impl<'a> Tally<'a> {
         if self.reset() == Some(stamp) {
             return None;
         }
-        let share = self.share_of(stamp, dropped)?;
-        share.last = stamp;
-        share.cells.push(Cell { first: stamp, amount: amount.into() });
-        while let Some(index) = share.cell_to_unite(settled) {
-            let later = share.cells.remove(index);
-            share.cells[index - 1].amount = sum::add(shape, &share.cells[index - 1].amount, &later.amount)?;
+        if self.ending.is_some() && self.terms().next().is_none() {
+            // The expiry was left for increments that had not arrived when the field was removed.
+            self.ending = Some(Ending { life: stamp, stamp, expiry: None, has_lapsed: false });
         }
+        self.share_of(stamp, dropped)?.add(shape, amount, stamp, settled)?;
         if let Some(ending) = self.ending.as_mut().filter(|ending| ending.end().is_some_and(|end| end < stamp)) {
             // Stamps are ahead of the clock. The expiry has to end this increment all the same.
             ending.stamp = stamp;
@@ -281,12 +249,38 @@ impl<'a> Tally<'a> {
         Some(self)
     }
 
+    /// Removes what is here, and nothing else: a client's write. Returns `None` if that has to be a plain removal.
+    pub(super) fn take(mut self, stamp: Stamp, dropped: Time) -> Option<Self> {
+        match self.base {
+            Some(base) if base.stamp == stamp => return None,
+            Some(base) if base.value.is_some() => self.bound(base.stamp),
+            _ => {}
+        }
+        self.shares.iter_mut().for_each(Share::take);
+        self.share_of(stamp, dropped)?.empty(stamp);
+        Some(self)
+    }
+
+    /// Leaves out the shares that count for nothing, and that the holder of another tally `has_forgotten`.
+    pub(super) fn drop_idle_shares(&mut self, other: &Self, has_forgotten: impl Fn(Stamp) -> bool) {
+        let is_idle = |share: &Share| share.starts().next().is_none() && other.find(share.first).is_err();
+        self.shares.retain(|share| !(is_idle(share) && has_forgotten(share.last)));
+    }
+
+    /// Returns the same member for a node that does not know of taking; `None` if nothing is taken.
+    pub(super) fn without_taken(mut self, shape: Shape) -> Option<Written> {
+        self.shares.iter().find(|share| share.is_touched())?;
+        self.shares.iter_mut().for_each(|share| share.drop_taken(shape));
+        self.write(shape)
+    }
+
     /// Gives `stamp` to the increments beyond `horizon`, so that those of other regions still add up. Returns `None` if
     /// the sum has to be a plain write: one lies beyond the horizon, or an increment of another region does.
     pub(super) fn restamp(mut self, shape: Shape, horizon: Time, stamp: Stamp) -> Option<Self> {
         let is_ahead = |old: Stamp| old.time > horizon;
         let is_foreign = |write: Stamp| is_ahead(write) && write.origin.region() != stamp.origin.region();
-        if self.reset().is_some_and(is_ahead) || self.writes().any(is_foreign) {
+        let is_taken = |share: &Share| share.is_touched() && is_ahead(share.last);
+        if self.reset().is_some_and(is_ahead) || self.writes().any(is_foreign) || self.shares.iter().any(is_taken) {
             return None;
         }
         // No other region knows a share that has begun beyond the horizon. These become one.
@@ -294,7 +288,7 @@ impl<'a> Tally<'a> {
         let mut amounts = unknown.into_iter().flat_map(|share| share.cells).map(|cell| cell.amount);
         if let Some(first) = amounts.next() {
             let amount = amounts.try_fold(first, |sum, amount| sum::add(shape, &sum, &amount))?;
-            let share = Share { first: stamp, last: stamp, cells: vec![Cell { first: stamp, amount }] };
+            let share = Share::new(stamp, stamp, vec![Cell { first: stamp, amount }]);
             self.shares.insert(self.find(stamp).err()?, share);
         }
         for share in self.shares.iter_mut().filter(|share| is_ahead(share.last)) {
@@ -322,7 +316,7 @@ impl<'a> Tally<'a> {
         match self.find(first) {
             Ok(index) => self.shares.get_mut(index),
             Err(_) if self.shares.len() >= SHARES_MAX => None,
-            Err(index) => Some(self.shares.insert_mut(index, Share { first, last: stamp, cells: Vec::new() })),
+            Err(index) => Some(self.shares.insert_mut(index, Share::new(first, stamp, Vec::new()))),
         }
     }
 
@@ -380,20 +374,6 @@ impl Tally<'_> {
     /// Returns the stamp up to which the field has lapsed, if it has. A later increment shows that, too.
     fn lapse(&self) -> Option<Stamp> {
         let ending = self.ending?;
-        ending.end().filter(|end| ending.has_lapsed || self.cells().any(|cell| cell.first > *end))
-    }
-}
-
-impl Share {
-    /// Returns the index of a cell that has to become a part of the one before it.
-    fn cell_to_unite(&self, settled: Time) -> Option<usize> {
-        let (indices, first) = (1..self.cells.len(), |index: usize| self.cells[index].first.time);
-        let is_free = |index: &usize| first(*index) <= settled || first(*index) < first(index - 1).after(CELL_SPAN);
-        let closeness = |index: &usize| {
-            let age = self.last.time.after(CELL_SPAN).ntp64().saturating_sub(first(*index).ntp64());
-            age as f64 / first(*index).ntp64().saturating_sub(first(index - 1).ntp64()) as f64
-        };
-        let closest = || indices.clone().max_by(|one, other| closeness(one).total_cmp(&closeness(other)));
-        indices.clone().find(is_free).or_else(|| (self.cells.len() > CELLS_PER_SHARE).then(closest)?)
+        ending.end().filter(|end| ending.has_lapsed || self.cells().any(|first| first > *end))
     }
 }

@@ -48,7 +48,7 @@ fn pieces(members: u64) -> Vec<(Stamp, Vec<u8>)> {
             regions: u64::MAX,
             is_lost: &|_| true,
             knows_forgotten: false,
-            knows_remainders: true,
+            is_current: true,
             settled: Time::MAX,
             arrived: &|| Time::ZERO,
         };

@@ -7,7 +7,7 @@
 use clock::Stamp;
 use smallvec::SmallVec;
 
-use super::{leaf::Member, members::Members, view::View};
+use super::{leaf::Member, members::Members, order::Shape, view::View};
 
 /// The first byte of the name of a trim.
 pub const TRIM: u8 = 0;
@@ -50,6 +50,12 @@ impl Members {
             rank += usize::from(self.forget_run(&name, |name, stamp| is_within(name) && ended(stamp)) == 0);
         }
     }
+}
+
+/// Returns the stamp of the latest trim; zero if there is none.
+pub(super) fn latest_trim(view: View<'_>) -> Stamp {
+    let trims = (view.shape() == Shape::Stream).then(|| trims(view)).into_iter().flatten();
+    trims.filter_map(|(name, _)| Some(view.member(name)?.stamp)).max().unwrap_or(Stamp::ZERO)
 }
 
 fn trims(view: View<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {

@@ -201,13 +201,23 @@ impl<'k> Key<'k> {
         self.stripe.set_expiry(self.at, self.stored, expiry, self.now)
     }
 
-    /// Deletes the key in every region. Returns whether there was a value here.
+    /// Deletes the key in every region. If the transaction or script has read it, that is a [drain](Self::drain).
+    /// Returns whether there was a value here.
     ///
     /// # Errors
     /// [`HeapFull`]; nothing changed.
     #[inline]
     pub fn delete(&mut self) -> Result<bool, HeapFull> {
-        self.change(Stripe::delete)
+        if self.was_read() { self.drain() } else { self.change(Stripe::delete) }
+    }
+
+    /// Deletes what is here of the key, in every region. Writes that have not arrived stay. Returns whether there was a
+    /// value.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub fn drain(&mut self) -> Result<bool, HeapFull> {
+        self.change(Stripe::drain)
     }
 
     /// As [`delete`](Self::delete), and reports `del` if there was a value.
@@ -216,11 +226,28 @@ impl<'k> Key<'k> {
     /// [`HeapFull`]; nothing changed.
     #[inline]
     pub fn del(&mut self) -> Result<bool, HeapFull> {
-        let existed = self.delete()?;
+        self.delete().inspect(|existed| self.report_del(*existed))
+    }
+
+    /// As [`del`](Self::del), for a command that has read the key.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub fn del_read(&mut self) -> Result<bool, HeapFull> {
+        self.drain().inspect(|existed| self.report_del(*existed))
+    }
+
+    #[inline]
+    fn report_del(&self, existed: bool) {
         if existed {
             self.notify(Class::Generic, "del");
         }
-        Ok(existed)
+    }
+
+    /// Returns whether the transaction or script has read or watched the key.
+    #[inline]
+    pub fn was_read(&self) -> bool {
+        self.stripe.was_read(self.at)
     }
 }
 
@@ -310,12 +337,28 @@ impl Key<'_> {
     #[cold]
     #[inline(never)]
     fn set_observed(mut self, string: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
-        self.set_string(string, expiry)?;
+        self.set_string(string, expiry).map(|()| self.report_set(expiry))
+    }
+
+    /// As [`set`](Self::set), for a client that has read the key. If it sets a number to zero, the increments that have
+    /// not arrived stay.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    pub fn set_read(&mut self, string: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
+        if string != b"0" || !self.stripe.may_restart_counter(self.at, self.stored, self.now) {
+            return self.set(string, expiry);
+        }
+        self.change(|stripe, at, key, now| stripe.restart_counter(at, key, expiry, now)).map_err(|_| HeapFull)?;
+        self.report_set(expiry);
+        Ok(())
+    }
+
+    fn report_set(&self, expiry: Option<Expiry>) {
         self.notify(Class::String, "set");
         if expiry.is_some() {
             self.notify(Class::Generic, "expire");
         }
-        Ok(())
     }
 
     /// Stores a fill if its token is valid, and reports `set`. Returns whether it is kept.
@@ -364,6 +407,11 @@ impl Key<'_> {
     #[inline]
     pub fn read_collection(&mut self, shape: Shape) -> Result<View<'_>, WrongType> {
         self.view(shape, true)
+    }
+
+    /// Notes that a client reads the entries of a stream.
+    pub fn note_entries_read(&mut self) {
+        self.stripe.note_entries_read(self.at, self.stored, self.now);
     }
 
     /// As [`peek`](Self::peek), for a collection.

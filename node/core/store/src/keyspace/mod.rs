@@ -146,6 +146,13 @@ impl<'s> Keyspace<'s> {
         }
     }
 
+    /// Notes that the transaction or script has read or watched a key. It then removes only what it has read.
+    pub fn note_read(&mut self, key: &[u8]) {
+        if self.store.settings().has_known_peers() && self.holds(key) {
+            self.on(key, Stripe::note_read);
+        }
+    }
+
     /// Locks all stripes.
     pub fn hold_all(&mut self) {
         if self.held.is_none() {

@@ -119,6 +119,7 @@ impl Drop for HeldStripes<'_> {
     // Not inlined, so that a command without a hold only checks for one.
     #[inline(never)]
     fn drop(&mut self) {
+        self.stripes.iter_mut().for_each(|held| held.stripe.end_reads());
         let changed = self.stripes.iter().filter(|held| held.stripe.log.end() > held.began);
         let items = changed.flat_map(|Held { stripe, began, .. }| stripe.log.items(*began..stripe.log.end()));
         let mut slots = items.filter_map(|(_, item)| Some(item.address()?.slot));

@@ -94,6 +94,12 @@ impl Stripe {
         let fetches = sharing == Sharing::Regions && self.settings.takes_remainders(now);
         let mut edit =
             Edit::new(&mut open.collection, shape, times, sharing, is_served).born_at(self.birth).fetching(fetches);
+        if shape == Shape::Stream {
+            edit = edit.after(self.reads.streams.get(&at));
+        }
+        if self.was_read(at) {
+            edit.note_read();
+        }
         if replaces {
             edit.clear();
         }

@@ -9,10 +9,13 @@ use node_protocol::{
     slot::{Slot, SlotRange},
 };
 
-use super::{EditError, Joint, Stripe, collections::number_in};
+use super::{
+    EditError, Joint, Stripe,
+    collections::{number_in, shape_of},
+};
 use crate::{
     collection::{Edit, Members, Shape},
-    limits::SIFTED_MEMBERS_PER_HOLD,
+    limits::{MOVED_REMOVALS_MAX, SIFTED_MEMBERS_PER_HOLD},
     memory::{Entry, Handle, HeapFull},
     records::{Address, Expiry, Flush},
 };
@@ -47,7 +50,15 @@ impl Stripe {
     /// # Errors
     /// [`HeapFull`]; nothing changed.
     pub fn take_members(&mut self, at: Address, key: &[u8], now: Time) -> Result<Taken, HeapFull> {
-        let number = self.find_value(at, key, now).and_then(|handle| self.number_of(handle)).expect("it is large");
+        let held = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle));
+        let (number, shape) = held.and_then(|held| number_in(held).zip(shape_of(held))).expect("it is large");
+        if self.fetches(key, now) {
+            let arrived = self.drained_until(at);
+            let drained = self.edit(at, key, (shape, false), now, |edit| edit.drain(arrived, MOVED_REMOVALS_MAX));
+            if let Some(members) = drained.map_err(|_| HeapFull)? {
+                return Ok(Taken(members));
+            }
+        }
         let mut members = Members::new(Shape::Hash);
         self.collections.change(number, |large| mem::swap(&mut large.members, &mut members));
         // The entry of the key only names the collection, so nothing reads the members until it is replaced.

@@ -19,6 +19,7 @@ mod compact;
 mod compress;
 mod counters;
 mod doubt;
+mod drains;
 mod events;
 mod evict;
 mod expire;
@@ -54,7 +55,8 @@ use foldhash::fast::FixedState;
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use self::{
-    absence::Lists, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf, traces::SlotTraces,
+    absence::Lists, drains::Reads, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf,
+    traces::SlotTraces,
 };
 pub use self::{
     collections::EditError,
@@ -166,6 +168,7 @@ pub struct Stripe {
     /// Whether a key that gets a value is not reported as new.
     hides_new_keys: bool,
     collections: Shelf,
+    reads: Reads,
     waiters: Arc<Waiters>,
     pub(super) fills: Fills,
     pub(super) flushes: Flushes,
@@ -212,6 +215,7 @@ impl Stripe {
             events,
             hides_new_keys: false,
             collections: Shelf::default(),
+            reads: Reads::default(),
             waiters,
             fills: Fills::default(),
             flushes: Flushes::default(),

@@ -81,7 +81,7 @@ impl Stripe {
             found.and_then(|held| self.conflict_of_keys(at.slot, Entry::at(&self.heap, held), content, sender, now));
         conflict.into_iter().for_each(|conflict| self.note_conflict(key, conflict, now));
         if self.has_ended(&arrival, found) {
-            self.disturb_fill(at, key, arrival.written(), Outcome::Stale);
+            self.disturb_fill(at, key, arrival.written().max(content.head.written()), Outcome::Stale);
             return Ok(Outcome::Stale);
         }
         let was_value = found.is_some_and(|handle| Entry::at(&self.heap, handle).kind() == Kind::Value);
@@ -105,8 +105,10 @@ impl Stripe {
     fn has_ended(&self, arrival @ &Arrival { at, key, sender, .. }: &Arrival<'_>, found: Option<Handle>) -> bool {
         let written = arrival.written();
         let record = found.map(|handle| Entry::at(&self.heap, handle)).filter(|held| !held.is_collection());
-        let is_later =
-            |held: Entry<'_>| held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted;
+        let is_drained = |held: Entry<'_>| held.kind() == Kind::Value && arrival.content.head.cleared == written;
+        let is_later = |held: Entry<'_>| {
+            held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted && !is_drained(held)
+        };
         let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
         record.is_some_and(is_later)
             || sender.source == Source::Region && found.is_some_and(is_repeated)

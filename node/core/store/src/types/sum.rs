@@ -22,6 +22,17 @@ pub fn add(shape: Shape, one: &[u8], other: &[u8]) -> Option<Amount> {
     }
 }
 
+/// Returns one number of a collection less another; `None` as for [`add`].
+pub fn subtract(shape: Shape, one: &[u8], other: &[u8]) -> Option<Amount> {
+    let negated: Amount = match other {
+        _ if shape == Shape::SortedSet => Score::new(-Score::read(other)).bytes().into(),
+        [b'-', rest @ ..] => rest.into(),
+        b"0" => other.into(),
+        _ => [b"-", other.strip_prefix(b"+").unwrap_or(other)].concat().into(),
+    };
+    add(shape, one, &negated)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Score, Shape, add};

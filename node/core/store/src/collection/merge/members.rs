@@ -116,6 +116,7 @@ impl Collection {
                 false
             }
             held if !member.tally.is_empty() || held.is_some_and(|held| !held.tally.is_empty()) => {
+                held.into_iter().for_each(|held| merged.note_taken(held, member, witness));
                 self.merge_tally(member, terms, false, witness, merged);
                 false
             }
@@ -174,6 +175,7 @@ impl Collection {
         let (head, mut sent) = (&mut self.head, Tally::of(Some(member)));
         sent.clear(head.cleared);
         let (held, is_lacking) = (Tally::of(self.members.view().member(&member.name)), head.is_lacking());
+        sent.drop_idle_shares(&held, |last| last <= gone && witness.has_seen(last));
         // A field that is missing here may have lapsed before its extension has arrived.
         let extension = sent.expiry_stamp().filter(|stamp| member.value.is_some() && !witness.has_seen(*stamp));
         let mut is_removed = false;

@@ -71,6 +71,15 @@ impl Merged {
         }
     }
 
+    /// Notes what a member that is `sent` meets, if either side has increments or was removed by its reader.
+    pub(super) fn note_taken(&mut self, held: Member<'_>, sent: Member<'_>, witness: &impl Witness) {
+        if held.value.is_none() && sent.value.is_none() {
+            self.note_if_concurrent(Clash::Removal, held.stamp, sent.stamp, witness);
+        } else if held.value.is_none() && Tally::of(Some(held)).reset() >= Some(sent.stamp) {
+            self.note_if_ended(held.stamp, sent, witness);
+        }
+    }
+
     /// Notes a member of which a write was taken as [removed](Verdict::Removed).
     pub(super) fn note_removed(&mut self, name: &[u8], is_left: bool) {
         self.has_refused = true;

@@ -242,6 +242,25 @@ pub fn trim(edit: &mut Edit<'_>, count: usize) {
     edit.trim(Bytes::within(TRIM).id(last));
 }
 
+/// As [`trim`], but leaves the entries that no client here can have read. Returns how many were removed.
+pub fn trim_read(edit: &mut Edit<'_>, count: usize) -> usize {
+    let stream = Stream(edit.view());
+    let Some(last) = count.checked_sub(1).and_then(|index| stream.nth(index)) else { return 0 };
+    let read_until = edit.read_until(&entry_name(last.id));
+    let at_reading =
+        read_until.map_or(Id::MAX, |time| Id { ms: time.before(LATE_ENTRY_MARGIN).unix_ms(), sequence: 0 });
+    let complete = settled(edit, LATE_ENTRY_MARGIN).min(at_reading);
+    let (past, old) = (stream.past(), stream.count_before(complete).min(count));
+    let recent = stream.range(complete..=Id::MAX).take(count - old).map(|entry| entry_name(entry.id));
+    let recent: Vec<_> = recent.filter(|name| read_until.is_none() || !edit.is_unread(name)).collect();
+    trim(edit, old);
+    if !recent.is_empty() {
+        write_past(edit, Past { removed: past.removed.saturating_add((old + recent.len()) as u64), ..past });
+        recent.iter().for_each(|name| _ = edit.remove(name));
+    }
+    old + recent.len()
+}
+
 /// Removes entries, even those that only another region has. Returns how many were here.
 pub fn delete(edit: &mut Edit<'_>, ids: &[Id]) -> usize {
     let (mut past, mut count) = (Stream(edit.view()).past(), 0);
