@@ -64,6 +64,10 @@ pub trait Host: Send + Sync + 'static {
         false
     }
 
+    /// Handles messages that have begun to wait for a [fence](crate::Region::begin_fences) some time after they were
+    /// published.
+    fn on_fence_due(&self) {}
+
     /// Delivers a message of another region to the subscribers of this one.
     fn deliver(&self, message: Message<'_>) {
         let _ = message;

@@ -204,7 +204,9 @@ impl<C> Source for Link<'_, C> {
 
     fn prepare(&mut self, sender: &mut Sender, now: Now) -> Result<(), StreamEnd> {
         sender.set_withheld(self.region.host.withholds(), now);
-        self.peer.departures(|departures| departures.follow(sender, now));
+        if self.peer.departures(|departures| (departures.follow(sender, now), departures.is_fence_due()).1) {
+            self.region.host.on_fence_due();
+        }
         Ok(())
     }
 

@@ -24,6 +24,9 @@ pub const DATABASES_SINCE: u16 = 5;
 /// The first version that carries published messages.
 pub const MESSAGES_SINCE: u16 = 5;
 
+/// The first version whose interests say when subscriptions were made.
+pub const YOUNG_INTERESTS_SINCE: u16 = 6;
+
 /// The first version whose batches carry fragments.
 pub const FRAGMENTS_SINCE: u16 = 5;
 
@@ -73,10 +76,26 @@ pub const INTEREST_PATTERNS_MAX: usize = 128;
 /// The same for the length of a pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 256;
 
+/// The most young names whose times an interest lists. Policy: the others count as old as the oldest of them.
+pub const INTEREST_YOUNG_MAX: usize = 768;
+
+/// How long a message that a region does not want is held, in case that a subscription is on its way.
+///
+/// Policy: a subscriber whose interest takes longer misses it, and it counts as dropped.
+pub const MESSAGE_HOLD: Duration = Duration::from_secs(3);
+
+/// The most bytes of such messages for one region. Policy: the oldest ones go earlier.
+pub const HELD_MESSAGE_BYTES_MAX: usize = 8 << 20;
+
+/// The most bytes of the names of channels whose held messages went while the region could not be heard. Policy: further
+/// such messages count as dropped at once.
+pub const MISSED_CHANNEL_BYTES_MAX: usize = 1 << 20;
+
 /// The longest payload of an interest, in bytes. A longer one ends the connection.
 pub const INTEREST_FRAME_BYTES_MAX: usize = 64 << 10;
 const _: () = assert!(
-    16 + 5 * INTEREST_CHANNELS_MAX + (3 + PATTERN_BYTES_MAX) * INTEREST_PATTERNS_MAX <= INTEREST_FRAME_BYTES_MAX
+    32 + 14 * INTEREST_YOUNG_MAX + 5 * INTEREST_CHANNELS_MAX + (3 + PATTERN_BYTES_MAX) * INTEREST_PATTERNS_MAX
+        <= INTEREST_FRAME_BYTES_MAX
 );
 
 /// The longest request for values, in bytes: above what a node asks for at a time. Longer ones end the connection. A

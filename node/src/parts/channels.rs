@@ -17,7 +17,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use geo_link_core::{limits::INTEREST_PATTERNS_MAX, link::Behind, stream::Interest};
+use clock::Time;
+use geo_link_core::{
+    limits::{INTEREST_PATTERNS_MAX, MESSAGE_HOLD},
+    link::Behind,
+    stream::Interest,
+};
 use node_acl::User;
 use node_protocol::{
     glob,
@@ -36,8 +41,16 @@ pub(crate) enum Kind {
     Sharded,
 }
 
-/// The subscribers of each name, by their ids.
-type Names = HashMap<Box<[u8]>, BTreeMap<u64, Arc<Client>>>;
+type Names = HashMap<Box<[u8]>, Subscribers>;
+
+/// The subscribers of a name.
+#[derive(Debug)]
+struct Subscribers {
+    /// By their ids.
+    clients: BTreeMap<u64, Arc<Client>>,
+    /// When the first one came.
+    since: Time,
+}
 
 /// The subscriptions of all clients of a node.
 #[derive(Debug, Default)]
@@ -84,7 +97,7 @@ impl Channels {
     /// Posts a message to the subscribers of this node. Returns how many subscriptions it has matched.
     pub(crate) fn deliver(&self, Message { audience, channel, payload }: Message<'_>, now: Duration) -> usize {
         let ([channels, patterns, sharded], is_sharded) = (&*self.read(), audience == Audience::Sharded);
-        let post = |clients, words: &[&[u8]]| post(clients, audience, words, now);
+        let post = |to: &Subscribers, words: &[&[u8]]| post(&to.clients, audience, words, now);
         let (names, word): (_, &[u8]) = if is_sharded { (sharded, b"smessage") } else { (channels, b"message") };
         let mut count = names.get(channel).map_or(0, |clients| post(clients, &[word, channel, payload]));
         for (pattern, clients) in patterns.iter().filter(|_| !is_sharded) {
@@ -109,30 +122,34 @@ impl Channels {
 
     /// Returns the number of subscribers of a name.
     pub(crate) fn subscribers(&self, kind: Kind, name: &[u8]) -> usize {
-        self.read()[kind as usize].get(name).map_or(0, BTreeMap::len)
+        self.read()[kind as usize].get(name).map_or(0, |subscribers| subscribers.clients.len())
     }
 
     /// Shows each subscription: its client, its name, and whether that is a pattern.
     pub(crate) fn for_each_subscription(&self, mut visit: impl FnMut(&Client, &[u8], bool)) {
         for (kind, names) in self.read().iter().enumerate() {
-            for (name, clients) in names {
+            for (name, Subscribers { clients, .. }) in names {
                 clients.values().for_each(|client| visit(client, name, kind == Kind::Pattern as usize));
             }
         }
     }
 
     /// Returns the messages that the subscribers of this node want.
-    pub(crate) fn interest(&self) -> Interest {
+    pub(crate) fn interest(&self, now: Time) -> Interest {
         let ([channels, patterns, sharded], mut interest) = (&*self.read(), Interest::default());
+        let young = |subscribers: &Subscribers| Some(subscribers.since).filter(|since| now < since.after(MESSAGE_HOLD));
         for (names, is_sharded) in [(channels, false), (sharded, true)] {
-            for name in names.keys() {
+            for (name, subscribers) in names {
                 if interest.is_all() {
                     break;
                 }
-                interest.add_channel(name, is_sharded);
+                interest.add_channel(name, is_sharded, young(subscribers));
             }
         }
-        patterns.keys().take(INTEREST_PATTERNS_MAX + 1).for_each(|pattern| interest.add_pattern(pattern));
+        patterns
+            .iter()
+            .take(INTEREST_PATTERNS_MAX + 1)
+            .for_each(|(pattern, it)| interest.add_pattern(pattern, young(it)));
         interest
     }
 
@@ -190,10 +207,13 @@ impl Subscriptions {
         if kind == Kind::Sharded { sharded } else { channels + patterns }
     }
 
-    pub(crate) fn add(&mut self, kind: Kind, name: &[u8]) {
+    pub(crate) fn add(&mut self, kind: Kind, name: &[u8], now: Time) {
         if self.names[kind as usize].insert(name.into()) {
             let client = self.client.clone();
-            self.channels.change(kind, |names| _ = names.entry(name.into()).or_default().insert(client.id, client));
+            self.channels.change(kind, |names| {
+                let first = Subscribers { clients: BTreeMap::new(), since: now };
+                names.entry(name.into()).or_insert(first).clients.insert(client.id, client);
+            });
             self.bytes += bytes_of(name);
             self.show(kind);
         }
@@ -203,10 +223,9 @@ impl Subscriptions {
     pub(crate) fn remove(&mut self, kind: Kind, name: &[u8]) {
         if self.names[kind as usize].remove(name) {
             self.channels.change(kind, |names| {
-                if names
-                    .get_mut(name)
-                    .is_some_and(|clients| clients.remove(&self.client.id).is_some() && clients.is_empty())
-                {
+                if names.get_mut(name).is_some_and(|Subscribers { clients, .. }| {
+                    clients.remove(&self.client.id).is_some() && clients.is_empty()
+                }) {
                     names.remove(name);
                 }
             });

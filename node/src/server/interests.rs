@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use clock::Now;
 use geo_link_core::{limits::INTEREST_CHANNELS_MAX, stream::Interest};
 use node_cluster::NodeId;
 use serde::{Deserialize, Serialize};
@@ -54,8 +55,9 @@ impl Server {
     pub async fn spread_interests(&self) {
         let (mut told, mut told_at) = (Announcement::default(), Duration::ZERO);
         loop {
-            let now = self.clock.now().monotonic;
-            let interest = if self.regions.all().is_empty() { Interest::default() } else { self.channels.interest() };
+            let Now { wall, monotonic: now } = self.clock.now();
+            let interest =
+                if self.regions.all().is_empty() { Interest::default() } else { self.channels.interest(wall) };
             let own = Announcement { interest, has_monitor: self.monitors.has_proxied() };
             if own != told || own != Announcement::default() && now >= told_at + INTEREST_INTERVAL {
                 let frame = rmp_serde::to_vec_named(&(self.cluster.me, &own)).expect("writing to memory cannot fail");

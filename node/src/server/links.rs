@@ -252,6 +252,10 @@ impl Host for Process {
         }
     }
 
+    fn on_fence_due(&self) {
+        self.0.upgrade().inspect(|server| server.channels.fence_due.notify_one());
+    }
+
     fn covers(&self, time: Time) -> bool {
         self.0.upgrade().is_some_and(|server| server.mark.covers_or_moves(time))
     }

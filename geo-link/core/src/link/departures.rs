@@ -8,10 +8,12 @@
 //! streams, so the message waits for a *fence*: the shell asks the other primaries to confirm that the region has all
 //! their writes so far. One fence runs at a time, and serves all messages that came before it began.
 //!
-//! Nothing is kept for a region that is not connected, and nothing is sent twice.
+//! A message that the region does not want is [held](super::unwanted) for a moment. Nothing else is kept for a region
+//! that is not connected, and nothing is sent twice.
 
-use clock::Now;
+use clock::{Now, Offset, Time};
 
+use super::unwanted::Unwanted;
 use crate::{
     limits::{MESSAGE_BYTES_MAX, PARCEL_BYTES},
     stream::{Backlog, Interest, Message, Parcel, Sender},
@@ -25,6 +27,9 @@ pub struct Departures {
     fences: Fences,
     /// What the region wanted when it was last connected.
     interest: Option<Interest>,
+    unwanted: Unwanted,
+    /// The last batch that it has acknowledged.
+    acknowledged: u64,
     is_connected: bool,
     /// The number of messages that were sent and are not confirmed.
     unconfirmed: usize,
@@ -52,16 +57,21 @@ impl Departures {
     /// Takes a message, if the region may have a subscriber for it. Returns whether the stream has to be woken.
     pub fn push(&mut self, message: Message<'_>, behind: Behind, now: Now) -> bool {
         if self.interest.as_ref().is_some_and(|interest| !interest.wants(message)) {
+            self.unwanted.push(message, behind, now);
             return false;
         }
         if !self.is_connected || message.channel.len() + message.payload.len() > MESSAGE_BYTES_MAX {
             self.backlog.dropped += 1;
             return false;
         }
+        self.enqueue(Parcel::of(message), behind, now);
+        self.backlog.len() == 1
+    }
+
+    fn enqueue(&mut self, parcel: Parcel, behind: Behind, now: Now) {
         let fence = if behind == Behind::Region { self.fences.begun + 1 } else { 0 };
         self.fences.wanted = self.fences.wanted.max(fence);
-        self.backlog.push(Parcel::of(message), fence, now.monotonic);
-        self.backlog.len() == 1
+        self.backlog.push(parcel, fence, now.monotonic);
     }
 
     /// Returns whether a message waits for a fence, and none is running.
@@ -87,8 +97,16 @@ impl Departures {
     /// Follows the state of the sender, and makes a poll of its feed due if messages wait. Call it in each turn.
     pub fn follow(&mut self, sender: &mut Sender, now: Now) {
         if let Some(interest) = sender.take_interest() {
+            let former = self.interest.take().unwrap_or_default();
+            for (parcel, behind) in self.unwanted.take(&interest, &former, |time| earliest_local(time, sender)) {
+                self.enqueue(parcel, behind, now);
+            }
             self.interest = Some(interest);
         }
+        if std::mem::replace(&mut self.acknowledged, sender.acknowledged()) != self.acknowledged {
+            self.unwanted.hear(now);
+        }
+        self.unwanted.expire(now);
         (self.is_connected, self.unconfirmed) = (sender.is_up(), sender.unconfirmed_messages());
         self.backlog.expire(now.monotonic);
         if self.waiting() > 0 && is_level(sender) {
@@ -131,8 +149,14 @@ impl Departures {
 
     /// Returns the number of messages that were dropped since the last call.
     pub fn take_dropped(&mut self) -> usize {
-        std::mem::take(&mut self.backlog.dropped)
+        std::mem::take(&mut self.backlog.dropped) + std::mem::take(&mut self.unwanted.dropped)
     }
+}
+
+/// Returns the earliest local time that a time of the peer may stand for.
+fn earliest_local(time: Time, sender: &Sender) -> Time {
+    let Some(estimate) = sender.estimate().filter(|_| time > Time::ZERO) else { return Time::ZERO };
+    time.shifted(Offset::from_nanos(estimate.offset.nanos().saturating_neg())).before(estimate.error)
 }
 
 /// Returns whether the last poll has found no more, in a feed that covers all slots of the node.

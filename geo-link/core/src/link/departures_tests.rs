@@ -9,7 +9,7 @@ use proptest::prelude::{any, proptest};
 
 use super::{Behind, Departures};
 use crate::{
-    limits::{INTEREST_CHANNELS_MAX, MESSAGE_BYTES_MAX, MESSAGE_WAIT_MAX, PROTOCOL_VERSION},
+    limits::{INTEREST_CHANNELS_MAX, MESSAGE_BYTES_MAX, MESSAGE_HOLD, MESSAGE_WAIT_MAX, PROTOCOL_VERSION},
     stream::{Inbox, Interest, Message, Parcel, Receiver, ReceiverOptions, Sender, SenderOptions, Want},
 };
 
@@ -36,7 +36,7 @@ impl Link {
         let receiver = Receiver::new(ReceiverOptions::new(origin(2), Time::ZERO), NOW);
         let mut link = Self { departures: Departures::default(), sender: Sender::new(options), receiver };
         let mut interest = Interest::default();
-        interest.add_channel(b"news", false);
+        interest.add_channel(b"news", false, None);
         link.receiver.set_interest(interest.into());
         link.sender.handle_connected(NOW);
         link.forth();
@@ -79,6 +79,14 @@ impl Link {
         parcels.iter().flat_map(Parcel::messages).map(|it| String::from_utf8_lossy(it.payload).into_owned()).collect()
     }
 
+    /// Lets the receiver want a further channel, which has had a subscriber since some time.
+    fn subscribe(&mut self, channel: &str, since: Time) {
+        let mut interest = self.receiver.interest().clone();
+        interest.add_channel(channel.as_bytes(), false, Some(since));
+        self.receiver.set_interest(interest.into());
+        self.back();
+    }
+
     fn back(&mut self) {
         let mut inbox = Inbox::new(1 << 24);
         self.receiver.poll_transmit(NOW, inbox.buffer());
@@ -98,6 +106,31 @@ fn message_leaves_after_a_poll_that_began_later_and_has_drained_the_feed() {
     assert_eq!(link.forth(), ["1", "2"]);
     assert!(!link.sender.wants_news(), "another poll is due");
     assert_eq!(link.poll(Polled::Drained, |link| link.sender.ask()), 0, "the feed lacks slots");
+}
+
+#[test]
+fn message_that_is_later_than_its_subscription_is_sent_when_that_becomes_known() {
+    let mut link = Link::of_version(PROTOCOL_VERSION);
+    link.poll(Polled::Drained, |_| {});
+    link.forth();
+    link.back();
+    let earlier = Now { wall: NOW.wall.before(Duration::from_secs(1)), ..NOW };
+    for (channel, payload, now) in [("reply", "early", earlier), ("other", "unwanted", NOW), ("reply", "answer", NOW)] {
+        link.departures.push(message(channel, payload.as_bytes()), Behind::Shard, now);
+    }
+    link.subscribe("reply", NOW.wall);
+    link.subscribe("further", NOW.wall);
+    link.poll(Polled::Drained, |_| {});
+    assert_eq!((link.forth(), link.departures.take_dropped()), (vec!["answer".to_owned()], 0));
+}
+
+#[test]
+fn message_that_went_before_its_subscription_became_known_is_counted() {
+    let mut link = Link::of_version(PROTOCOL_VERSION);
+    ["reply", "reply", "other"].map(|channel| link.departures.push(message(channel, b""), Behind::Shard, NOW));
+    link.departures.follow(&mut link.sender, NOW.after(2 * MESSAGE_HOLD));
+    link.subscribe("reply", NOW.wall);
+    assert_eq!((link.departures.waiting(), link.departures.take_dropped()), (0, 2));
 }
 
 #[test]
@@ -178,13 +211,13 @@ fn waiting_messages_are_bounded_in_size_and_time() {
 #[test]
 fn region_with_too_many_subscriptions_wants_everything() {
     let mut interest = Interest::default();
-    interest.add_pattern(b"n*");
-    (0..INTEREST_CHANNELS_MAX).for_each(|number| interest.add_channel(&number.to_be_bytes(), true));
+    interest.add_pattern(b"n*", None);
+    (0..INTEREST_CHANNELS_MAX).for_each(|number| interest.add_channel(&number.to_be_bytes(), true, Some(NOW.wall)));
     let mut frame = Vec::new();
-    interest.put(&mut frame);
+    interest.put(&mut frame, PROTOCOL_VERSION);
     assert_eq!(Interest::read(&frame[5..]).as_ref(), Ok(&interest));
     assert!(interest.wants(message("news", b"")) && !interest.wants(message("other", b"")));
-    interest.add_channel(b"one more", false);
+    interest.add_channel(b"one more", false, None);
     assert!(interest.wants(message("other", b"")) && interest.names() == 0);
 }
 

@@ -19,6 +19,7 @@ mod owed;
 mod refill;
 mod relay;
 mod split;
+mod unwanted;
 
 pub use admission::{LinkId, check_version};
 pub use audit::{Auditor, audit_is_conclusive, next_audit};

@@ -583,10 +583,10 @@ impl Receiver {
     /// Appends the data to send to `out`.
     pub fn poll_transmit(&mut self, now: Now, out: &mut Vec<u8>) {
         out.append(&mut self.greetings);
-        if self.is_admitted() && self.version() >= Some(MESSAGES_SINCE) {
+        if let Some(version) = self.version().filter(|version| self.is_admitted() && *version >= MESSAGES_SINCE) {
             // The comparison of the same allocation takes no time.
             if self.interest != self.told_interest {
-                self.interest.put(out);
+                self.interest.put(out, version);
             }
             self.told_interest.clone_from(&self.interest);
         }

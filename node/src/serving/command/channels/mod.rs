@@ -35,8 +35,9 @@ pub(super) fn subscribe(mut call: Context<'_, '_, '_>, kind: Kind, command: &Com
     if subscriptions(&mut call).bytes_with(names.iter()) > bytes_max {
         return Err(Failure::text("ERR subscriptions exceed client-query-buffer-limit"));
     }
+    let now = call.keyspace.now().wall;
     for name in names.iter() {
-        subscriptions(&mut call).add(kind, name);
+        subscriptions(&mut call).add(kind, name, now);
         confirm(&mut call, kind, command, Some(name));
     }
     // A change of the user since this turn began has not seen these subscriptions.
