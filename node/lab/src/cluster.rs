@@ -5,7 +5,7 @@
 //! already and is left as it is.
 //!
 //! # Ready
-//! A cluster is ready when three things hold. All its nodes know the map. Each node reports that it may serve its slots
+//! A cluster is ready when three things hold. All its nodes know the map and the voters. Each node reports that it may serve its slots
 //! (`cluster_state:ok` in `CLUSTER INFO`, which for a primary means that it has its lease). Each replica follows its
 //! primary (`master_link_status:up` in `INFO`). A node that requires a password reports neither, so the map alone
 //! decides.
@@ -33,6 +33,8 @@ pub(super) struct Cluster {
     /// The bus addresses of its nodes, in the order of the plan: the primaries first.
     addresses: Vec<String>,
     replicas: usize,
+    /// How many voters it has once a failover is possible; 1 if none ever is.
+    voters: usize,
     is_founded: bool,
 }
 
@@ -51,7 +53,9 @@ impl Cluster {
             let config = NodeConfig::parse(&file.display().to_string(), &first.config).context("a plan is invalid")?;
             let addresses = region.nodes.iter().filter_map(|node| node.bus).map(|bus| bus.to_string()).collect();
             let caller = Caller::new(credentials::of_node(&config)?);
-            Ok(Some(Self { caller, addresses, replicas: region.replicas.into(), is_founded: false }))
+            let can_outvote = region.nodes.len() >= 3 || region.nodes.len() == 2 && !region.gateways.is_empty();
+            let voters = if can_outvote { 3 } else { 1 };
+            Ok(Some(Self { caller, addresses, replicas: region.replicas.into(), voters, is_founded: false }))
         };
         plan.regions.iter().map(cluster).collect()
     }
@@ -94,7 +98,15 @@ impl Cluster {
             let missing = look.unwrap_or(Some("does not know the cluster"))?;
             Some(format!("{} {missing}", node.name))
         });
-        said.collect()
+        let has_voters = join_all(self.addresses.iter().map(|address| self.has_voters(address))).await;
+        let unsure = nodes.iter().zip(has_voters).filter(|(_, has_voters)| !has_voters);
+        said.chain(unsure.map(|(node, _)| format!("{} does not know all voters yet", node.name))).collect()
+    }
+
+    /// Returns whether a node knows enough voters for a failover, as far as the region can have them.
+    async fn has_voters(&self, address: &str) -> bool {
+        let Ok(Ok(node)) = time::timeout(limits::LOOK, self.caller.introduction(address)).await else { return false };
+        node.group.is_none_or(|group| group.voters.len() >= self.voters)
     }
 
     async fn maps(&self) -> Vec<Option<ClusterMap>> {
@@ -161,7 +173,7 @@ pub(super) mod tests {
     }
 
     fn cluster(addresses: Vec<String>) -> Cluster {
-        Cluster { caller: Caller::new(None), addresses, replicas: 1, is_founded: false }
+        Cluster { caller: Caller::new(None), addresses, replicas: 1, voters: 1, is_founded: false }
     }
 
     #[tokio::test]

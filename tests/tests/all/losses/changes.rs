@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use meridian_tests::{Frozen, Lab, Node, meanwhile, of_one_node, until, until_members, until_status, with_lab};
+use meridian_tests::{Frozen, Lab, Node, meanwhile, of_one_node, until, until_members, with_lab};
 use redis::{Connection, Pipeline, cmd};
 
 const ACCOUNTS: usize = 10;
@@ -60,8 +60,6 @@ fn promoted_replica_has_no_half_of_a_change_that_was_partly_overwritten() {
     let settings =
         ["--node-set=memory.stripes=1", "--node-set=cluster.gossip_every=500ms", "--node-set=cluster.lease=8s"];
     with_lab(&[&["--regions=a", "--primaries=1"], &settings[..]].concat(), |lab| {
-        // No failover is possible before the gateway votes.
-        until_status(lab, "any 1 of them")?;
         let [primary, replica] = &mut lab.regions[0].nodes[..] else { panic!("two nodes") };
         let (mut writer, mut reader) = (primary.connect()?, reader_at(replica)?);
         write_pairs(&mut redis::pipe(), "old").exec(&mut writer)?;
