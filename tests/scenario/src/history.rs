@@ -21,6 +21,7 @@ use std::{
 
 use clock::Stamp;
 use node_protocol::resp::Value;
+use node_store::types::hyperloglog::{Sketch, Union};
 use serde::{Serialize, Serializer};
 
 pub use crate::key::{Key, Kind};
@@ -93,8 +94,10 @@ pub enum Action {
     Flush,
     /// `PEXPIRE`.
     Expire(Duration),
-    /// `INCR`.
+    /// `INCR`, or what the [pattern](crate::key::Pattern) of the key has in its place.
     Increment,
+    /// `GETDEL`, or a read and a delete in one transaction.
+    Drain,
     /// An addition of the batch of a value to a collection.
     Add(ValueId, Type),
     /// Its removal.
@@ -256,6 +259,9 @@ pub struct History {
     /// Whether a region becomes full, and then lets the additions of others wait.
     #[serde(skip)]
     pub has_full_region: bool,
+    /// Whether a region speaks the previous protocol.
+    #[serde(skip)]
+    pub has_older_peer: bool,
     /// Whether the budget for tombstones of some region is too small.
     pub forgets_early: bool,
     /// The numbers of the keys in whose slots all keys may be in doubt: a node has gone back, or knows no traces.
@@ -435,6 +441,12 @@ impl History {
         self.outsiders.contains(&write.region) && self.may_be_lost(write.region, write.called, write.returned)
     }
 
+    /// Returns whether a write of a [pattern](crate::key::Pattern) merges with those of all other regions.
+    pub fn merges_patterns(&self, write: &Operation) -> bool {
+        !self.has_older_peer
+            && self.judged.iter().all(|other| !self.are_strangers([write.region, *other], write.called))
+    }
+
     /// Returns whether a region may have lost an operation that it executed between these times.
     pub fn may_be_lost(&self, region: RegionIndex, from: Duration, to: Duration) -> bool {
         self.losses.iter().any(|loss| loss.covers(region, from, to))
@@ -490,6 +502,7 @@ impl History {
             Action::Flush => "a flush".to_owned(),
             Action::Expire(ttl) => format!("PEXPIRE {}", ttl.as_millis()),
             Action::Increment => "INCR".to_owned(),
+            Action::Drain => "GETDEL".to_owned(),
             Action::Add(value, of) => format!("add {value}, {} members of a {of:?}", value.members()),
             Action::Remove(value, of) => format!("remove {value} from a {of:?}"),
         };
@@ -527,7 +540,18 @@ impl Found {
     /// Parses a reply; `None` if it is not a string.
     pub fn of(reply: &Value) -> Option<Self> {
         let Value::Bulk(bytes) = reply else { return None };
-        Some(Self::parse(&String::from_utf8_lossy(bytes)))
+        Some(Self::of_bytes(bytes))
+    }
+
+    /// Parses a string. A bitmap or a HyperLogLog counts as the number of its bits or its registers that are not zero.
+    pub fn of_bytes(bytes: &[u8]) -> Self {
+        let registers = Sketch::new(bytes).ok().and_then(|sketch| {
+            let mut union = Union::default();
+            union.add(sketch).ok().map(|()| union.registers().len())
+        });
+        let bits = || bytes.iter().map(|byte| (*byte <= 1).then_some(usize::from(*byte))).sum();
+        let count = registers.or_else(bits).filter(|_| !bytes.is_empty());
+        count.map_or_else(|| Self::parse(&String::from_utf8_lossy(bytes)), |count| Self::Number(count as i64))
     }
 
     /// Parses the text of a value that a client has read.

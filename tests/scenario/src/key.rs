@@ -53,6 +53,28 @@ pub enum Kind {
     Stream,
     /// A hash whose fields all regions set and let expire.
     Fields,
+    /// A key that counts the increments of all regions in some other way than a plain counter.
+    Pattern(Pattern),
+}
+
+/// What an increment does to a key of the kind [`Kind::Pattern`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Pattern {
+    /// It sets a further bit.
+    Bits,
+    /// It appends a byte.
+    Log,
+    /// It raises a further register of a HyperLogLog.
+    Visitors,
+    /// It adds to a counter that the first region drains.
+    Buffer,
+    /// It adds to a counter that has to have an expiry.
+    Window,
+}
+
+impl Pattern {
+    /// All of them.
+    pub const ALL: [Self; 5] = [Self::Bits, Self::Log, Self::Visitors, Self::Buffer, Self::Window];
 }
 
 /// What else happens to a key of the kind [`Kind::Members`].
@@ -162,6 +184,7 @@ impl fmt::Display for Kind {
             Self::Members(fate) => write!(f, "members:{fate:?}"),
             Self::Stream => f.write_str("stream"),
             Self::Fields => f.write_str("fields"),
+            Self::Pattern(pattern) => write!(f, "pattern:{pattern:?}"),
         }
     }
 }

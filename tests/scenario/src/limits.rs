@@ -49,5 +49,8 @@ pub const BYSTANDER_SLOTS_MAX: u32 = 64;
 /// it only reads them from then on. It makes as many steps with streams and with fields, and then no more.
 pub const CHANGES_MAX: u32 = 500;
 
+/// Steps of one client with patterns. Each has a register of its own in a HyperLogLog. Policy: it makes no more.
+pub const PATTERN_STEPS_MAX: u32 = 256;
+
 /// Flushes that one client sends. Each is an operation on every key. Policy: it sends no more.
 pub const FLUSHES_MAX: u32 = 2;

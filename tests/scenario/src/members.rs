@@ -120,7 +120,7 @@ impl Type {
 
     /// Returns what a key holds that has members with these names, and this number in [`LAST`].
     pub fn found<'n>(self, key: Key, names: impl Iterator<Item = &'n [u8]>, last: Option<f64>) -> Option<Found> {
-        if key.kind == Kind::Counter {
+        if matches!(key.kind, Kind::Counter | Kind::Pattern(_)) {
             return last.map(|last| Found::Number(last as i64));
         }
         let mut counts: Vec<(&[u8], usize)> = Vec::new();

@@ -11,7 +11,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     fields,
-    history::{Action, History, Key, RegionIndex},
+    history::{Action, History, Key, Kind, RegionIndex},
+    key::Pattern,
     streams,
 };
 
@@ -56,7 +57,8 @@ impl<'a> Misses<'a> {
             let expires = matches!(write.action, Action::Set(_, Some(_)) | Action::Expire(_) | Action::Fill(..));
             // A collection ends with its last member.
             let empties = matches!(write.action, Action::Remove(..)) || write.key.is_typed;
-            note(write.key, write.region, expires, empties || write.action == Action::Delete);
+            let expires = expires || write.key.kind == Kind::Pattern(Pattern::Window);
+            note(write.key, write.region, expires, empties || matches!(write.action, Action::Delete | Action::Drain));
         }
         for step in &history.streams {
             // Consumers and trims remove members.

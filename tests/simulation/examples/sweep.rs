@@ -4,8 +4,8 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `warm`, `linked`, `snapshots`, `overtaking` or
-//! `pressed`.
+//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `patterns`, `warm`, `linked`, `snapshots`,
+//! `overtaking` or `pressed`.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
 use std::{collections::BTreeMap, env, panic, process::ExitCode};
@@ -16,8 +16,19 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KINDS: [&str; 10] =
-    ["calm", "stormy", "collections", "streams", "fields", "warm", "linked", "snapshots", "overtaking", "pressed"];
+const KINDS: [&str; 11] = [
+    "calm",
+    "stormy",
+    "collections",
+    "streams",
+    "fields",
+    "patterns",
+    "warm",
+    "linked",
+    "snapshots",
+    "overtaking",
+    "pressed",
+];
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
@@ -33,6 +44,7 @@ fn main() -> ExitCode {
         "collections" => WorldOptions { only, ..WorldOptions::with_collections(seed) },
         "streams" => WorldOptions { only, ..WorldOptions::with_streams(seed) },
         "fields" => WorldOptions { only, ..WorldOptions::with_fields(seed) },
+        "patterns" => WorldOptions { only, ..WorldOptions::with_patterns(seed) },
         "warm" => WorldOptions { only, ..WorldOptions::with_warm_restarts(seed) },
         "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
         "snapshots" => WorldOptions { only, ..WorldOptions::with_snapshots(seed) },

@@ -33,6 +33,7 @@ mod membership;
 mod messages;
 mod notifications;
 mod package;
+mod patterns;
 mod pressure;
 mod processes;
 mod prometheus;

@@ -106,7 +106,7 @@ pub fn encoding_of(key: &mut Key<'_>) -> Option<&'static str> {
     Some(match (view.shape(), view.is_packed()) {
         (Shape::Set, true) if view.iter().all(|(name, _)| number::parse_i64(name).is_some()) => "intset",
         (Shape::Stream, _) => "stream",
-        (Shape::Counter, _) | (_, true) => "listpack",
+        (Shape::Counter | Shape::Bytes | Shape::Sketch, _) | (_, true) => "listpack",
         (Shape::Hash | Shape::Set, false) => "hashtable",
         (Shape::SortedSet, false) => "skiplist",
         (Shape::List, false) => "quicklist",

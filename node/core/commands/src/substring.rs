@@ -7,16 +7,15 @@
 //! APPEND key part               adds bytes at the end
 //! ```
 //!
-//! A command that changes a part of a value keeps its expiry and replicates the whole value. A record is a state, so
-//! appending a byte to a megabyte sends a megabyte. The link decides how often it sends, and sends only the newest
-//! version.
+//! A command that changes a part of a value keeps its expiry. Only that part travels to other regions, as a
+//! [`Patch`].
 //!
 //! These corner cases are those of Redis 7.0: a negative `end` before the first byte selects the first byte, not
 //! nothing, unless `start` is also negative and after `end`; and SETRANGE with an empty part changes nothing, whatever
 //! the offset.
 
 use node_protocol::limits::VALUE_BYTES_MAX;
-use node_store::Class;
+use node_store::{Class, Patch};
 
 use super::{Call, CommandError, Done, integer};
 
@@ -63,7 +62,11 @@ pub fn setrange(call: &mut Call<'_, '_, '_>) -> Done {
         if offset.saturating_add(part.len()) > bytes_max {
             return Err(CommandError::TooLong);
         }
-        Ok(key.overwrite_string(offset, part).inspect(|_| key.notify(Class::String, "setrange"))?)
+        if !key.patch_string(&Patch::Bits(8 * offset..8 * (offset + part.len()), part))? {
+            key.overwrite_string(offset, part)?;
+        }
+        key.notify(Class::String, "setrange");
+        Ok(key.string_length()?)
     })?;
     call.reply.count(length);
     Ok(())
@@ -81,7 +84,11 @@ pub fn append(call: &mut Call<'_, '_, '_>) -> Done {
         if end + part.len() > bytes_max {
             return Err(CommandError::TooLong);
         }
-        Ok(key.overwrite_string(end, part).inspect(|_| key.notify(Class::String, "append"))?)
+        if !key.patch_string(&Patch::Append(part))? {
+            key.overwrite_string(end, part)?;
+        }
+        key.notify(Class::String, "append");
+        Ok(key.string_length()?)
     })?;
     call.reply.count(length);
     Ok(())

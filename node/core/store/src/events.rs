@@ -156,7 +156,7 @@ impl Class {
             Shape::Set => Self::Set,
             Shape::SortedSet => Self::SortedSet,
             Shape::List => Self::List,
-            Shape::Counter => Self::String,
+            Shape::Counter | Shape::Bytes | Shape::Sketch => Self::String,
             Shape::Stream => Self::Stream,
         }
     }
@@ -170,6 +170,7 @@ pub(super) const fn name_of_arrival(shape: Shape, has_shrunk: bool) -> &'static 
         Shape::SortedSet => ("zadd", "zrem"),
         Shape::List => ("rpush", "lrem"),
         Shape::Counter => ("incrby", "incrby"),
+        Shape::Bytes | Shape::Sketch => ("set", "set"),
         Shape::Stream => ("xadd", "xdel"),
     };
     if has_shrunk { removed } else { added }

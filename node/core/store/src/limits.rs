@@ -226,6 +226,16 @@ pub(crate) const STREAM_READINGS_MAX: usize = 256;
 /// delete.
 pub(crate) const MOVED_REMOVALS_MAX: usize = 65_536;
 
+/// A patched string that keeps changing is folded when its patches take one part in this many of its length.
+pub(crate) const FOLDED_SHARE: usize = 8;
+
+/// A fold waits a second longer for each so many bytes of its string, since it copies them under the lock.
+pub(crate) const FOLDED_BYTES_PER_SECOND: usize = 4 << 20;
+
+/// How long patches wait for a region that was removed. Policy: after that they are folded, and if the region returns,
+/// a string that was changed on both sides keeps the later state.
+pub(crate) const ABSENCE_UNFOLDED_MAX: Duration = Duration::from_secs(600);
+
 /// The most cells in the share of a primary. Policy: the two that are closest together for their age are united.
 pub const CELLS_PER_SHARE: usize = 8;
 

@@ -55,13 +55,15 @@ pub struct Client<D> {
     /// How many regions there are.
     pub(super) regions: u8,
     pub(super) random: Pcg64Mcg,
-    /// How many values, bystanders, flushes, changes of members and steps with streams and fields it has sent.
+    /// How many values, bystanders, flushes, changes of members and steps with streams, fields and patterns it has
+    /// sent.
     values: u32,
     pub(super) bystanders: u32,
     pub(super) flushes: u32,
     pub(super) changes: u32,
     pub(super) stream_steps: u32,
     pub(super) field_steps: u32,
+    pub(super) pattern_steps: u32,
 }
 
 impl<D: Door> Client<D> {
@@ -80,6 +82,7 @@ impl<D: Door> Client<D> {
             changes: 0,
             stream_steps: 0,
             field_steps: 0,
+            pattern_steps: 0,
         }
     }
 
@@ -198,7 +201,7 @@ impl<D: Door> Client<D> {
             Action::Increment => vec![owned(&["INCR", &name])],
             Action::Add(value, of) => vec![owned(&["EXISTS", &name]), of.add(&name, value)],
             Action::Remove(value, of) => vec![of.remove(&name, value)],
-            Action::Flush | Action::Fill(..) | Action::Transfer | Action::Track => {
+            Action::Flush | Action::Fill(..) | Action::Transfer | Action::Track | Action::Drain => {
                 unreachable!("{action:?} is not one request for one key")
             }
         };

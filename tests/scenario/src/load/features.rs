@@ -39,6 +39,7 @@ pub(super) enum Feature {
     Flushall,
     Streams,
     Fields,
+    Patterns,
 }
 
 /// How many bystanders each client writes before its first step.
@@ -75,6 +76,7 @@ impl<D: Door> Client<D> {
             Feature::Flushall => self.flush(None).await,
             Feature::Streams => self.on_stream().await,
             Feature::Fields => self.on_fields().await,
+            Feature::Patterns => self.on_pattern().await,
         }
     }
 

@@ -22,6 +22,7 @@
 //! | members | additions, removals and reads of each type, DEL, SET, EXPIRE | as on one server, and never in part |
 //! | streams | XADD, XTRIM, XREADGROUP, XACK | ids increase and differ; the group skips no entry |
 //! | fields | HSETEX, HGETEX, HDEL, DEL, HINCRBY with HPEXPIRE | an expiry ends its value, and nothing else |
+//! | patterns | SETBIT, APPEND, PFADD, INCR with PEXPIRE, DEL, GETDEL | all increments count once; expiries stay |
 //!
 //! Some shared keys, own keys, bystanders and sessions are *typed*: their values are [collections](crate::members) too.
 
@@ -31,6 +32,7 @@ mod door;
 mod features;
 mod fields;
 mod messages;
+mod patterns;
 mod roles;
 mod streams;
 
@@ -158,6 +160,8 @@ pub struct Mix {
     pub streams: u16,
     /// A write or a read of a hash whose fields expire.
     pub fields: u16,
+    /// A step with a bitmap, a log, a HyperLogLog, a buffer that is drained, or the window of a rate limiter.
+    pub patterns: u16,
 }
 
 impl Default for Mix {
@@ -181,12 +185,13 @@ impl Default for Mix {
             flushall: 0,
             streams: 12,
             fields: 12,
+            patterns: 12,
         }
     }
 }
 
 impl Mix {
-    const fn weights(&self) -> [(u16, Feature); 18] {
+    const fn weights(&self) -> [(u16, Feature); 19] {
         [
             (self.set, Feature::Set),
             (self.setex, Feature::Setex),
@@ -206,6 +211,7 @@ impl Mix {
             (self.flushall, Feature::Flushall),
             (self.streams, Feature::Streams),
             (self.fields, Feature::Fields),
+            (self.patterns, Feature::Patterns),
         ]
     }
 
@@ -404,8 +410,9 @@ mod tests {
     fn the_default_mix_uses_every_feature_but_flushall() {
         let sent = run(&Load::default(), 7, 1).sent.take();
         let words: BTreeSet<_> = sent.iter().flat_map(|request| &request.commands).map(|words| &*words[0]).collect();
-        let all = "CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET HDEL HGETALL HGETEX HINCRBY HPEXPIRE HSET HSETEX INCR \
-                   INCRBY LREM MGET PEXPIRE REGION RPUSH SADD SET SREM TYPE XADD XRANGE XREADGROUP ZADD ZINCRBY ZREM";
+        let all = "APPEND CACHE DECRBY DEL EVAL EXISTS FLUSHDB GET GETDEL HDEL HGET HGETALL HGETEX HINCRBY HPEXPIRE \
+                   HSET HSETEX INCR INCRBY LREM MGET PEXPIRE PFADD REGION RPUSH SADD SET SETBIT SREM TYPE XADD XRANGE \
+                   XREADGROUP ZADD ZINCRBY ZREM";
         assert_eq!(words, all.split(' ').collect());
         assert_eq!(sent.iter().map(|request| request.key.database).collect::<BTreeSet<_>>().len(), 3);
         assert_eq!(sent.iter().map(|request| request.key.prefix).collect::<BTreeSet<_>>().len(), 7);

@@ -23,6 +23,7 @@
 //! | [`messages`] | a message arrives at most once, in order and behind its writes; a dropped one is counted |
 //! | [`fields`] | a field lives as long as its latest expiry says, and an expiry undoes no other write |
 //! | [`sums`] | 10: the increments of all regions add up |
+//! | [`patterns`] | bitmaps, logs, HyperLogLogs and buffers count nothing twice; a window keeps its expiry |
 //! | [`flushes`] | 5: a flush ends its database, and nothing else |
 //! | [`whole`] | a transaction or a script is seen whole |
 //! | [`waits`] | no wait says yes early |
@@ -41,6 +42,7 @@ pub mod members;
 pub mod messages;
 pub mod monotone;
 pub mod own_writes;
+pub mod patterns;
 mod reasons;
 pub mod register;
 pub mod sessions;
@@ -96,7 +98,7 @@ pub struct Oracle {
 }
 
 /// All oracles.
-pub const ALL: [Oracle; 25] = [
+pub const ALL: [Oracle; 26] = [
     Oracle::of_reads("written", "every value read was really written", written::judge),
     Oracle::of_reads("monotone", "in a region no key goes back", monotone::judge),
     Oracle::of_reads("stale", "no read is older than what its region had seen", stale::judge),
@@ -116,6 +118,7 @@ pub const ALL: [Oracle; 25] = [
     Oracle::of_writes("streams", "ids increase and differ, and no entry is lost or skipped", streams::judge),
     Oracle::of_writes("fields", "the expiry of a field ends its value, and nothing else", fields::judge),
     Oracle::of_writes("sums", "the increments of all regions add up", sums::judge),
+    Oracle::of_writes("patterns", "nothing counts twice or after its delete, and expiries stay", patterns::judge),
     Oracle::of_writes("flushes", "a flush ends its database and nothing else", flushes::judge),
     Oracle::of_writes("sessions", "a session that is extended lives in every region", sessions::judge),
     Oracle::of_writes("refusals", "no new value is refused", told::judge_refusals),

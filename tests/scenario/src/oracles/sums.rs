@@ -4,12 +4,14 @@
 //! `written` checks that it has counted no more. A counter is not judged in a region that may lack it. A flush is a reset,
 //! and so is an increment in a region that knows no other. After a reset, only the increments of its region must count,
 //! until all regions have caught up.
+//!
+//! The same holds for each [pattern](crate::key::Pattern). What was drained of a buffer counts as well.
 
 use std::time::Duration;
 
 use super::Finding;
 use crate::{
-    history::{Action, Found, History, Kind, Operation},
+    history::{Action, Found, History, Kind, Operation, Outcome},
     order::Order,
 };
 
@@ -19,7 +21,7 @@ const ARRIVAL: Duration = Duration::from_millis(300);
 /// Reports every counter that has lost an increment.
 pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
     let mut finding = Finding::default();
-    for key in order.keys().filter(|key| key.kind == Kind::Counter) {
+    for key in order.keys().filter(|key| matches!(key.kind, Kind::Counter | Kind::Pattern(_))) {
         let all = order.operations(key);
         let is_alone = |one: &Operation| {
             let mut others = history.judged.iter().filter(|other| **other != one.region).peekable();
@@ -28,7 +30,14 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                 && others.peek().is_some()
                 && others.all(|it| history.are_strangers([one.region, *it], one.called))
         };
-        let resets = |one: &Operation| one.action == Action::Flush || one.action == Action::Increment && is_alone(one);
+        let resets = |one: &Operation| match one.action {
+            Action::Flush | Action::Delete => true,
+            // Beside an older node or a stranger, these are plain writes.
+            Action::Increment if key.kind == Kind::Counter => is_alone(one),
+            Action::Increment | Action::Drain => !history.merges_patterns(one),
+            _ => false,
+        };
+        let Some(drained) = drained(all) else { continue };
         let resets: Vec<_> = all.iter().filter(|one| resets(one) && one.may_be_done()).collect();
         let counts = |one: &&&Operation| {
             let is_sent = history.judged.contains(&one.region);
@@ -45,13 +54,19 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
             let is_owed = |one: &&&Operation| !order.misses.may_lack_write(last.region, key, one.called);
             let least = all.iter().filter(counts).filter(is_owed).count() as i64;
             finding.judged += usize::from(least > 0);
-            let sum = if let Some(Found::Number(sum)) = last.found { sum } else { 0 };
+            let sum = drained + if let Some(Found::Number(sum)) = last.found { sum } else { 0 };
             if least > 0 && sum < least {
                 finding.complain(key, format!("{} has counted {sum} of {least} increments", history.place(last)), &[]);
             }
         }
     }
     finding
+}
+
+/// Returns the sum of what was drained, unless a reply was lost.
+pub(super) fn drained(all: &[&Operation]) -> Option<i64> {
+    let drains = all.iter().filter(|one| one.action == Action::Drain && one.may_be_done());
+    drains.map(|one| if let Outcome::Number(number) = one.outcome { Some(number) } else { None }).sum()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use crate::{
     history::{
         Action, ClientId, Flush, Found, History, Key, Kind, Last, Operation, Outcome, RegionIndex, ValueId, View,
     },
-    key::{Fate, Prefix},
+    key::{Fate, Pattern, Prefix},
     load::Node,
     members::{Members, Type},
     messages::{Sent, Subscription},
@@ -89,7 +89,16 @@ impl HistoryBuilder {
 
     /// Increments a counter in both regions at once, and records its final value here.
     pub(crate) fn counts_twice(&mut self, sum: i64) {
-        self.key = COUNTER;
+        self.counts_twice_at(COUNTER, sum);
+    }
+
+    /// The same for the key of a pattern.
+    pub(crate) fn counts_twice_as(&mut self, pattern: Pattern, sum: i64) {
+        self.counts_twice_at(Key::new(Kind::Pattern(pattern), 0), sum);
+    }
+
+    fn counts_twice_at(&mut self, key: Key, sum: i64) {
+        self.key = key;
         [HERE, THERE].into_iter().for_each(|region| self.note(region, 0..1, Action::Increment, Outcome::Number(1)));
         let found = Some(Found::Number(sum));
         self.history.last.push(Last { region: HERE, replica: None, key: self.key, found, expires_ms: -1 });
@@ -221,6 +230,7 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.history.refused_news.insert(HERE, 0);
     scribe.flush(THERE, 80..81, 1);
     scribe.counts_twice(2);
+    scribe.counts_twice_as(Pattern::Bits, 2);
     scribe.key = MEMBERS;
     scribe.add(HERE, 0, 24, Type::Hash);
     scribe.ends_with_members(Type::Hash, &[24]);

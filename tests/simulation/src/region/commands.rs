@@ -117,6 +117,7 @@ impl Process {
                 id => node_commands::execute(id, &mut call).expect("the load sends only commands on keys"),
             };
             done.unwrap_or_else(|error| call.reply.error(error));
+            node_commands::note_keys_read(command, args, call.keyspace);
         }
         drop(keyspace);
         if parsed.request.is_flush() {
@@ -192,7 +193,7 @@ impl Process {
         let mut stripe = self.store.lock(self.store.stripe_of(at.slot));
         let held = stripe.peek(at, name, now.wall)?;
         let (Some(shape), Load::Mixed { journal, .. }) = (held.shape, &self.load) else {
-            return Some(Found::parse(&String::from_utf8_lossy(held.value)));
+            return Some(Found::of_bytes(held.value));
         };
         let (key, view) = (journal.collections.borrow()[name], stripe.view(at, name, shape, false, now.wall).ok()??);
         let (names, last) = (view.iter().map(|(name, _)| name), view.value(LAST.as_bytes()));
@@ -204,7 +205,7 @@ impl Process {
                 )
             }
             Shape::Hash => Type::Hash.found(key, names, last.and_then(|last| str::from_utf8(last).ok()?.parse().ok())),
-            Shape::Counter => unreachable!("a counter is read as a string"),
+            Shape::Counter | Shape::Bytes | Shape::Sketch => unreachable!("these are read as strings"),
             Shape::Set => Type::Set.found(key, names, None),
             Shape::SortedSet => Type::SortedSet.found(key, names, last.map(Score::read)),
             Shape::Stream => {

@@ -133,6 +133,8 @@ pub struct WorldOptions {
     pub has_streams: bool,
     /// Whether it also has hashes whose fields expire.
     pub has_fields: bool,
+    /// Whether it also has bitmaps, logs, HyperLogLogs, buffers and rate limiters.
+    pub has_patterns: bool,
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
     /// That must cost the other regions nothing.
     pub is_cramped: bool,
@@ -177,6 +179,7 @@ impl WorldOptions {
             has_collections: false,
             has_streams: false,
             has_fields: false,
+            has_patterns: false,
             is_cramped: false,
             has_warm_restarts: false,
             restarts_linked: false,
@@ -209,6 +212,18 @@ impl WorldOptions {
     /// As [`with_collections`](Self::with_collections), for a world that also has hashes whose fields expire.
     pub const fn with_fields(seed: u64) -> Self {
         Self { has_fields: true, ..Self::with_collections(seed) }
+    }
+
+    /// Returns the options of a world with patterns. The seed decides of which other kind it is.
+    pub const fn with_patterns(seed: u64) -> Self {
+        let other = match seed % 11 {
+            0..5 => Self::with_collections(seed),
+            5..8 => Self::with_pressure(seed),
+            8 => Self::with_linked_restarts(seed),
+            9 => Self::with_snapshots(seed),
+            _ => Self::with_overtaking(seed),
+        };
+        Self { has_patterns: true, ..other }
     }
 
     /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.

@@ -20,6 +20,8 @@ const SEEDS_WITH_COLLECTIONS: u64 = 32;
 const SEEDS_WITH_STREAMS: u64 = 12;
 /// How many worlds with fields that expire one run has.
 const SEEDS_WITH_FIELDS: u64 = 16;
+/// How many worlds with patterns one run has.
+const SEEDS_WITH_PATTERNS: u64 = 44;
 /// How many worlds with overtaking one run has.
 const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
@@ -33,6 +35,7 @@ const ONCE_FAILED: &str = include_str!("../../../seeds/worlds.txt");
 const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
+const ONCE_FAILED_WITH_PATTERNS: &str = include_str!("../../../seeds/patterns.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../../seeds/streams.txt");
 const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../../seeds/snapshots.txt");
 const ONCE_FAILED_PRESSED: &str = include_str!("../../../seeds/pressed.txt");
@@ -165,6 +168,20 @@ fn regions_keep_their_promises_with_snapshots_in_clusters() {
 }
 
 #[test]
+fn regions_keep_their_promises_with_patterns() {
+    let (seeds, mut keys) = (Seeds::choose(ONCE_FAILED_WITH_PATTERNS, SEEDS_WITH_PATTERNS), 0);
+    for options in seeds.all().map(WorldOptions::with_patterns) {
+        keys += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["patterns"];
+    }
+    println!("{keys} keys of patterns were judged");
+}
+
+#[test]
+fn patterns_detects_lost_pieces() {
+    shows(Broken::LosesRecords, "patterns", WorldOptions::with_patterns, 2);
+}
+
+#[test]
 fn bystanders_detects_a_snapshot_that_is_not_loaded() {
     shows(Broken::LoadsNoSnapshot, "bystanders", WorldOptions::with_warm_restarts, 1);
 }
@@ -238,6 +255,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_patterns: true, .. } => (seed, "with_patterns"),
         WorldOptions { seed, is_pressed: true, .. } => (seed, "under_pressure"),
         WorldOptions { seed, has_snapshots: true, .. } => (seed, "with_snapshots"),
         WorldOptions { seed, restarts_linked: true, .. } => (seed, "with_linked_restarts"),

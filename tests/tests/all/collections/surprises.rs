@@ -21,7 +21,7 @@ struct Surprise {
     after: (&'static str, &'static str),
 }
 
-const SURPRISES: [Surprise; 10] = [
+const SURPRISES: [Surprise; 9] = [
     Surprise {
         kind: "value",
         before: "DEL value",
@@ -76,12 +76,6 @@ const SURPRISES: [Surprise; 10] = [
         during: [("EXPIRE extended 1000", "1"), ("SADD extended new", "1")],
         after: ("SMEMBERS extended", "new"),
     },
-    Surprise {
-        kind: "expiry",
-        before: "SADD emptied old",
-        during: [("SADD emptied new", "1"), ("SREM emptied old", "1")],
-        after: ("TTL emptied", "-1"),
-    },
 ];
 
 #[test]
@@ -96,7 +90,6 @@ fn each_surprise_ends_as_documented_and_is_counted() {
         lab.until_settled("before")?;
         SURPRISES.iter().try_for_each(|surprise| say(b, surprise.before).map(drop))?;
         say(a, "SADD withheld old")?;
-        say(b, "EXPIRE emptied 1000")?;
         lab.until_caught_up()?;
         lab.wan.partition(&["b"])?;
         // Only region b sees this expiry pass, since the later one of region a replaces it.

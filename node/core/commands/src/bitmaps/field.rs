@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use node_protocol::number;
-use node_store::Class;
+use node_store::{Class, Patch};
 
 use super::{mask_of, offset};
 use crate::{Call, CommandError, Done, integer, members::is};
@@ -99,10 +99,14 @@ fn run(call: &mut Call<'_, '_, '_>, operations: &[Operation]) -> Done {
         // The value grows even for a write that fails.
         draft.changes.extend(last_written.map(|last| (last, draft.byte(last))));
         let results: Vec<_> = operations.iter().map(|operation| operation.apply(&mut draft)).collect();
+        let patches = draft.patches(operations, &results);
         let changes = draft.changes.into_iter().filter(|(index, byte)| draft.value.get(*index) != Some(byte));
-        let changes: Vec<_> = changes.collect();
+        let (changes, mut is_patched): (Vec<_>, _) = (changes.collect(), true);
+        for (bits, bytes) in patches {
+            is_patched = is_patched && key.patch_string(&Patch::Bits(bits, &bytes))?;
+        }
         // The last bytes first, so that the value grows once.
-        for run in changes.chunk_by(|one, next| one.0 + 1 == next.0).rev() {
+        for run in changes.chunk_by(|one, next| one.0 + 1 == next.0).rev().filter(|_| !is_patched) {
             key.overwrite_string(run[0].0, &run.iter().map(|(_, byte)| *byte).collect::<Vec<_>>())?;
         }
         if !changes.is_empty() {
@@ -149,6 +153,17 @@ impl Operation {
 impl Draft<'_> {
     fn byte(&self, index: usize) -> u8 {
         self.changes.get(&index).or(self.value.get(index)).copied().unwrap_or(0)
+    }
+
+    /// Returns the bits that were written, with the bytes in which they lie. An operation that has failed only counts if
+    /// it makes the value longer.
+    fn patches(&self, operations: &[Operation], results: &[Option<i128>]) -> Vec<(Range<usize>, Vec<u8>)> {
+        let counts = |(it, result): &(&Operation, &Option<i128>)| {
+            it.writes() && (result.is_some() || it.bits.end > 8 * self.value.len())
+        };
+        let bytes =
+            |bits: &Range<usize>| (bits.start / 8..bits.end.div_ceil(8)).map(|index| self.byte(index)).collect();
+        operations.iter().zip(results).filter(counts).map(|(it, _)| (it.bits.clone(), bytes(&it.bits))).collect()
     }
 
     /// Returns a number whose lowest bits are these.

@@ -1,13 +1,13 @@
 //! Strings as rows of bits. Bit 0 is the highest bit of the first byte. [`field`] has the commands on integers in them.
 //!
-//! A change replicates the whole value, as SETRANGE does.
+//! With other regions, a bit is written even if it has that value here: another write may be on its way.
 
 pub(super) mod field;
 
 use std::ops::Range;
 
 use node_protocol::{limits::VALUE_BYTES_MAX, number, resp::Args};
-use node_store::Class;
+use node_store::{Class, Patch};
 
 use super::{Call, CommandError, Done, integer, members::is};
 
@@ -27,10 +27,12 @@ pub(super) fn setbit(call: &mut Call<'_, '_, '_>) -> Done {
     call.keyspace.with(&call.args[1], |mut key| {
         let (held, mask) = (key.peek_string()?.and_then(|found| found.value.get(offset / 8).copied()), mask_of(offset));
         let byte = held.unwrap_or(0) & !mask | if bit { mask } else { 0 };
-        if held == Some(byte) {
-            _ = key.touch()
-        } else {
-            key.overwrite_string(offset / 8, &[byte])?;
+        match key.patch_string(&Patch::Bits(offset..offset + 1, &[byte]))? {
+            true => {}
+            false if held == Some(byte) => _ = key.touch(),
+            false => _ = key.overwrite_string(offset / 8, &[byte])?,
+        }
+        if held != Some(byte) {
             key.notify(Class::String, "setbit");
         }
         call.reply.integer((held.unwrap_or(0) & mask != 0).into());

@@ -84,7 +84,7 @@ fn collection<'a>(view: View<'a>) -> Option<rdb::Value<'a>> {
         }
         Shape::Stream => rdb::Value::Stream(streams::take(Stream(view)).into()),
         // Commands see a counter as a string.
-        Shape::Counter => return None,
+        Shape::Counter | Shape::Bytes | Shape::Sketch => return None,
     })
 }
 

@@ -16,7 +16,7 @@ impl Members {
     /// Takes a leaf of plain writes of one origin above `floor`, if [setting](Self::set) them one by one would give the
     /// same leaf. Returns their least and their greatest stamp, or `None` if nothing was taken.
     pub(super) fn adopt(&mut self, leaf: Leaf<'_>, floor: Stamp) -> Option<[Stamp; 2]> {
-        if !matches!(self.packed(), Some(([_, 0], _))) || leaf.0.len() > PACKED_BYTES_MAX {
+        if !matches!(self.packed(), Some(([_, 0], _))) || leaf.0.len() > PACKED_BYTES_MAX || self.shape.is_patched() {
             return None;
         }
         let (shape, first) = (self.shape, leaf.members().next()?);
@@ -29,7 +29,7 @@ impl Members {
                 _ if count == 0 => true,
                 Shape::List | Shape::Stream => *previous.name < *member.name,
                 Shape::SortedSet => (number_of(previous.value?), &*previous.name) < (number_of(value), &*member.name),
-                Shape::Hash | Shape::Set | Shape::Counter => true,
+                _ => true,
             };
             let is_repeated = shape.order() == Order::Hashed
                 && std::mem::replace(&mut prints[usize::from(xxh3_64(&member.name) as u8)], true)

@@ -17,6 +17,7 @@ use super::{
     tally::{Tally, Written},
     trim::latest_trim,
 };
+use crate::limits::PIECE_MEMBERS;
 
 /// What a node had of a stream when a client last read its entries.
 #[derive(Debug)]
@@ -40,35 +41,58 @@ impl Reading {
 }
 
 impl Collection {
-    /// Removes all members in a write with this stamp, and returns them. All writes up to `arrived` are here. Does
-    /// nothing if more than `members_max` are later.
-    pub(super) fn drain(&mut self, stamp: Stamp, arrived: Time, members_max: usize) -> Option<Members> {
-        let (shape, view, dropped) = (self.members.shape, self.members.view(), self.head.dropped);
+    /// Removes all members in a write with this stamp. All writes up to `arrived` are here.
+    pub(super) fn drain(&mut self, stamp: Stamp, arrived: Time) {
+        let cleared = self.cleared_by_drain(stamp, arrived);
+        let (removals, count) = self.removals(stamp, cleared, false, usize::MAX);
+        self.end_drain(stamp, cleared, Leaf(&removals), count);
+    }
+
+    /// As [`drain`](Self::drain), and returns the members. Does nothing if more than `members_max` are later.
+    pub(super) fn drain_whole(&mut self, stamp: Stamp, arrived: Time, members_max: usize) -> Option<Members> {
+        let cleared = self.cleared_by_drain(stamp, arrived);
+        let (removals, count) =
+            Some(self.removals(stamp, cleared, true, members_max)).filter(|it| it.1 <= members_max)?;
+        let empty = Members::touched_at(self.members.shape, self.members.touched);
+        let former = mem::replace(&mut self.members, empty);
+        self.end_drain(stamp, cleared, Leaf(&removals), count);
+        Some(former)
+    }
+
+    /// Returns the stamp up to which a drain ends nothing that is not here.
+    fn cleared_by_drain(&self, stamp: Stamp, arrived: Time) -> Stamp {
         // A cell may have grown at its primary, and a remainder has not shown its older part.
         let settled = arrived.min(just_before(self.members.oldest_counted().min(stamp.time)));
-        let cleared = if settled == Time::ZERO || dropped > Time::ZERO { Stamp::ZERO } else { last_at(settled) };
-        // Only the trim stands for the entries that it has ended.
-        let cleared = cleared.max(latest_trim(view));
-        let (mut left, mut count) = (Vec::new(), 0);
-        view.changes(&Place::default(), (cleared.time, 0), |members| {
-            for member in members.filter(|member| member.stamp > cleared) {
-                count += 1;
-                match member.value.map(|_| removal(shape, member, stamp, dropped)) {
-                    None => leaf::append(&mut left, &member),
-                    Some(None) => leaf::append(&mut left, &Member::plain(member.name, None, stamp)),
-                    Some(Some(written)) => leaf::append(&mut left, &written.member(&member.name)),
+        let cleared = if settled == Time::ZERO || self.head.is_partial() { Stamp::ZERO } else { last_at(settled) };
+        // Only a trim stands for the entries that it has ended, and only a base for the writes before it.
+        cleared.max(latest_trim(self.members.view())).max(self.head.base).min(just_under(stamp))
+    }
+
+    /// Returns a leaf that removes the live members after `cleared`, and their number. It stops soon after
+    /// `members_max`. If it `has_removed`, it also has the members that are removed already.
+    fn removals(&self, stamp: Stamp, cleared: Stamp, has_removed: bool, members_max: usize) -> (Vec<u8>, usize) {
+        let (mut leaf, mut count) = (Vec::new(), 0);
+        self.members.view().changes(&Place::default(), (cleared.time, 0), |members| {
+            for member in members.filter(|member| member.stamp > cleared && (has_removed || member.value.is_some())) {
+                count += usize::from(member.value.is_some());
+                match member.value.map(|_| removal(self.members.shape, member, stamp, self.head.dropped)) {
+                    None => leaf::append(&mut leaf, &member),
+                    Some(None) => leaf::append(&mut leaf, &Member::plain(member.name, None, stamp)),
+                    Some(Some(written)) => leaf::append(&mut leaf, &written.member(&member.name)),
                 }
             }
             count <= members_max
         });
-        if count > members_max {
-            return None;
+        (leaf, count)
+    }
+
+    fn end_drain(&mut self, stamp: Stamp, cleared: Stamp, removals: Leaf<'_>, count: usize) {
+        self.clear(cleared);
+        removals.members().for_each(|member| _ = self.members.set(member));
+        if count > PIECE_MEMBERS {
+            // Readers elsewhere get a whole copy at once.
+            self.resend(stamp);
         }
-        let empty = Members::touched_at(shape, self.members.touched);
-        let former = mem::replace(&mut self.members, empty);
-        self.clear(cleared.min(just_under(stamp)));
-        Leaf(&left).members().for_each(|member| _ = self.members.set(member));
-        Some(former)
     }
 
     /// Ends a string that a client has read, in a write with this stamp. That of an absent one is zero. The write

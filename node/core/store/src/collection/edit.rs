@@ -12,6 +12,7 @@ use super::{
     members::Members,
     name::Name,
     order::Shape,
+    patches::Patch,
     tally::Tally,
     trim::TRIMMABLE,
     view::View,
@@ -217,6 +218,12 @@ impl<'e> Edit<'e> {
         member.value.unwrap_or(sum).into()
     }
 
+    /// Changes a part of a string.
+    pub(crate) fn patch(&mut self, patch: &Patch<'_>) {
+        self.begin_put();
+        self.collection.patch(patch, self.stamp);
+    }
+
     /// Puts members, given by their names and values in turn. Returns how many are new.
     pub fn put_all<'w>(&mut self, mut words: impl Iterator<Item = &'w [u8]>) -> usize {
         std::iter::from_fn(|| words.next().zip(words.next())).filter(|(name, value)| self.put(*name, value)).count()
@@ -240,8 +247,13 @@ impl<'e> Edit<'e> {
         }
     }
 
-    /// Removes a member, even if only another region has it, or a former primary. Returns whether it was here.
+    /// Removes a member, even if only another region has it, or a former primary, unless the writer [has
+    /// read](Self::note_read) that it is absent. Returns whether it was here.
     pub fn remove(&mut self, name: &[u8]) -> bool {
+        let has_read_all = self.has_read && self.shape != Shape::Stream && !self.collection.head.is_partial();
+        if has_read_all && self.view().value(name).is_none() {
+            return false;
+        }
         let may_return = || self.sharing == Sharing::Copies && self.stamp.time < self.birth.after(RETURNS_AWAITED);
         (self.sharing >= Sharing::Notices || may_return() || self.view().value(name).is_some()) && self.take(name)
     }
@@ -298,27 +310,33 @@ impl<'e> Edit<'e> {
         self.is_served = false;
     }
 
-    /// Removes the members that are here, as in [`Collection::drain`]. The next one creates the collection anew.
-    pub(crate) fn drain(&mut self, arrived: Time, members_max: usize) -> Option<Members> {
-        let expiry = self.collection.head.expiry.map(|expiry| (self.stamp, expiry));
-        self.begin_write();
-        let former = self.collection.drain(self.stamp, arrived, members_max)?;
-        self.collection.head.kept = expiry;
-        self.collection.head.settle_expiry();
-        self.is_served = false;
-        Some(former)
+    /// Removes the members that are here: see [`Collection::drain`]. The next one creates the collection anew.
+    pub(crate) fn drain(&mut self, arrived: Time) {
+        self.drain_by(|collection, stamp| {
+            collection.drain(stamp, arrived);
+            Some(())
+        });
     }
 
-    /// As [`drain`](Self::drain), for a caller that does not need the members.
-    pub(crate) fn discard(&mut self, arrived: Time) {
-        if let Some(mut former) = self.drain(arrived, usize::MAX) {
-            former.reset(self.shape);
-            self.collection.members.garbage.take_over(&mut former.garbage);
-        }
+    /// The same for [`Collection::drain_whole`].
+    pub(crate) fn drain_whole(&mut self, arrived: Time, members_max: usize) -> Option<Members> {
+        self.drain_by(|collection, stamp| collection.drain_whole(stamp, arrived, members_max))
+    }
+
+    fn drain_by<T>(&mut self, drain: impl FnOnce(&mut Collection, Stamp) -> Option<T>) -> Option<T> {
+        let kept = self.collection.head.expiry.map(|expiry| (self.stamp, expiry));
+        self.begin_write();
+        let drained = drain(self.collection, self.stamp)?;
+        (self.collection.head.kept, self.is_served) = (kept, false);
+        self.collection.head.settle_expiry();
+        Some(drained)
     }
 
     /// See [`Collection::drain_string`].
     pub(crate) fn drain_string(&mut self, string: Stamp) {
+        if self.collection.members.shape != self.shape {
+            self.collection.members.reset(self.shape);
+        }
         self.collection.drain_string(string, self.stamp);
         (self.has_written, self.is_served) = (true, false);
     }

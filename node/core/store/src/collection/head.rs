@@ -34,6 +34,8 @@ pub(crate) struct Head {
     pub(crate) extended: Stamp,
     /// A node that has not seen this stamp gets a whole copy: it may hold members that have ended here.
     pub(crate) resent: Stamp,
+    /// The stamp of the base of a [patched](super::patches) string. It stands for all earlier writes.
+    pub(crate) base: Stamp,
     /// The expiry that was given last, unless that has ended. Then it is the one that is `kept`.
     pub(crate) expiry: Option<Expiry>,
     /// The latest write that saw an expiry, and that expiry. What outlasts a delete keeps it.
@@ -96,6 +98,7 @@ const LATE: u64 = 1 << 13;
 const QUEUED: u64 = 1 << 14;
 const DROPPED: u64 = 1 << 15;
 const KEPT: u64 = 1 << 16;
+const BASE: u64 = 1 << 17;
 /// The fields that are never sent.
 const LOCAL: u64 = COPIED | LATE | QUEUED;
 
@@ -110,6 +113,7 @@ impl Head {
         expiry_stamp: Stamp::ZERO,
         extended: Stamp::ZERO,
         resent: Stamp::ZERO,
+        base: Stamp::ZERO,
         expiry: None,
         kept: None,
         is_anew: false,
@@ -248,6 +252,7 @@ impl Head {
             self.is_queued,
             self.dropped > Time::ZERO,
             self.kept.is_some(),
+            self.base != Stamp::ZERO,
         ];
         let push = |fields: u64, is_present: bool| fields << 1 | u64::from(is_present);
         let fields = stamps.iter().map(|stamp| *stamp != Stamp::ZERO).rfold(others.into_iter().rfold(0, push), push);
@@ -273,6 +278,9 @@ impl Head {
         if let Some((stamp, kept)) = self.kept {
             put_stamp(out, stamp, greatest);
             put_number(out, kept.unix_ms() ^ self.expiry.map_or(0, Expiry::unix_ms));
+        }
+        if fields & BASE != 0 {
+            put_stamp(out, self.base, self.named);
         }
     }
 
@@ -301,6 +309,7 @@ impl Head {
             Some((stamp, Expiry::at_unix_ms(bytes.number()? ^ expiry.map_or(0, Expiry::unix_ms))))
         };
         let kept = if fields & KEPT == 0 { None } else { Some(read_kept()?) };
+        let base = if fields & BASE == 0 { Stamp::ZERO } else { bytes.stamp(named)? };
         let (is_anew, is_queued) = (fields & ANEW != 0, fields & QUEUED != 0);
         Some(Self {
             top,
@@ -311,6 +320,7 @@ impl Head {
             expiry_stamp,
             extended,
             resent,
+            base,
             expiry,
             kept,
             is_anew,
@@ -326,9 +336,9 @@ impl Head {
 
     /// As [`read`](Self::read), for a head that a peer has sent.
     pub(super) fn read_sent(bytes: &mut Reader<'_>, greatest: Stamp) -> Option<Self> {
-        let is_shared = { *bytes }.number().is_some_and(|fields| fields & LOCAL == 0 && fields < 2 * KEPT);
+        let is_shared = { *bytes }.number().is_some_and(|fields| fields & LOCAL == 0 && fields < 2 * BASE);
         let head = Self::read(bytes, greatest).filter(|head| is_shared && head.dropped <= greatest.time)?;
-        let others = head.kept.map(|(stamp, _)| stamp).into_iter().chain([head.greatest()]);
+        let others = head.kept.map(|(stamp, _)| stamp).into_iter().chain([head.base, head.greatest()]);
         head.stamps().into_iter().chain(others).all(|stamp| stamp <= greatest).then_some(head)
     }
 }

@@ -68,6 +68,11 @@ impl<'a> Member<'a> {
         Self { stamp, tally: self.value.map_or(&[], |_| ending::only_expiry(self.tally)), ..self }
     }
 
+    /// Returns the plain write that has set the value of a member without increments.
+    pub(super) fn without_tally(self) -> Self {
+        Self::plain(self.name, self.value, Tally::of(Some(self)).reset().unwrap_or(self.stamp))
+    }
+
     /// Returns when the member expires, unless it is removed.
     #[inline]
     pub(super) fn expiry(self) -> Option<Expiry> {

@@ -14,6 +14,7 @@ use super::{
     leaf::{Leaf, Member, Unpacking},
     order::{Order, Place, Shape, Spot, number_of},
     page::Page,
+    patches::Image,
     tally::Tally,
     tree::{Node, Summary, purge_page},
     trim::TRIM,
@@ -58,6 +59,8 @@ pub(super) struct Large {
     /// The stamp of the write that has moved the members here from another key. None of them counts as earlier.
     pub(super) lifted: Option<Stamp>,
     sifted: Option<Sifted>,
+    /// What readers get of a patched string, unless it has to be built anew.
+    pub(super) image: Option<Box<Image>>,
 }
 
 impl Large {
@@ -229,7 +232,37 @@ impl Members {
     pub(crate) fn bytes(&self) -> usize {
         let of = |large: &Large| large.named.summary.bytes + large.ranked.summary.bytes + size_of::<Large>();
         let sifted = |large: &Large| large.sifted.as_ref().and_then(|it| it.kept.large.as_deref()).map_or(0, of);
-        self.large.as_deref().map_or(0, |large| of(large) + sifted(large))
+        let image = |large: &Large| large.image.as_deref().map_or(0, Image::size);
+        self.large.as_deref().map_or(0, |large| of(large) + sifted(large) + image(large))
+    }
+
+    /// Returns the memory of the members of a large collection, in bytes.
+    pub(super) fn member_bytes(&self) -> usize {
+        self.large.as_ref().map_or(0, |large| large.named.summary.bytes)
+    }
+
+    /// Takes the present image of a patched string. The collection is large afterwards, since only that has room for one.
+    pub(super) fn take_image(&mut self) -> Box<Image> {
+        self.enlarge();
+        let held = self.large.as_mut().and_then(|large| large.image.take());
+        let updated = held.and_then(|mut image| image.update(self.view()).then_some(image));
+        updated.unwrap_or_else(|| Box::new(Image::of(self.view())))
+    }
+
+    /// Puts back what [`take_image`](Self::take_image) has returned.
+    pub(super) fn put_image(&mut self, image: Box<Image>) {
+        self.large.as_mut().expect("taking the image has made the collection large").image = Some(image);
+    }
+
+    /// Keeps the members in another shape.
+    pub(super) fn reshape(&mut self, shape: Shape) {
+        let mut kept = Self::touched_at(shape, self.touched);
+        self.view().changes(&Place::default(), (Time::ZERO, 0), |members| {
+            members.filter(|member| member.value.is_some()).for_each(|member| _ = kept.set(member.without_tally()));
+            true
+        });
+        self.shape = shape;
+        self.become_these(kept);
     }
 
     /// Returns whether there may be a member that was changed up to a time.
@@ -383,6 +416,7 @@ impl Members {
             former.into_iter().for_each(|number| rank(number, None));
             new.into_iter().for_each(|number| rank(number, Some(&ranked)));
         }
+        large.image.take_if(|image| !image.note(name, before.is_some(), value.is_some()));
         if let Some(sifted) = &mut large.sifted {
             sifted.forget(name, touched);
             member.into_iter().for_each(|member| sifted.kept.set_after(*member, sifted.after));
@@ -408,8 +442,11 @@ impl Members {
     /// Moves the members of a small collection into trees.
     #[cold]
     pub(super) fn enlarge(&mut self) {
+        if self.large.is_some() {
+            return;
+        }
         let ((page, _), [named, ranked]) = (mem::take(&mut self.packed), Default::default());
-        self.large.get_or_insert(Box::new(Large {
+        self.large = Some(Box::new(Large {
             named,
             ranked,
             digest: 0,
@@ -418,6 +455,7 @@ impl Members {
             removed_bytes: 0,
             lifted: None,
             sifted: None,
+            image: None,
         }));
         Leaf(&page.bytes).members().for_each(|member| _ = self.set(member));
     }

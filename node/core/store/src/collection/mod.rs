@@ -29,6 +29,7 @@
 //! trim      one member that removes many
 //! head      all that is known beside them
 //! drain     removals of what a client has read
+//! patches   strings that change in parts
 //! edit      a client's write
 //! piece     what a feed sends
 //! merge     what the receiver makes of it
@@ -49,6 +50,7 @@ mod merge;
 mod name;
 mod order;
 mod page;
+mod patches;
 mod piece;
 mod remainder;
 mod removals;
@@ -85,6 +87,7 @@ pub use self::{
     edit::Edit,
     name::{Name, Push},
     order::{Shape, number_of},
+    patches::Patch,
     piece::Piece,
     trim::{TRIM, TRIMMABLE},
     view::{Pair, View},
@@ -162,6 +165,9 @@ impl Collection {
         }
         (head.cleared, head.is_anew) = (stamp, false);
         head.lacks.0.retain(|lacked| *lacked > stamp);
+        if head.base <= stamp {
+            head.base = Stamp::ZERO;
+        }
         if head.dropped > Time::ZERO && last_at(head.dropped) <= stamp {
             head.dropped = Time::ZERO;
         }
@@ -188,13 +194,19 @@ impl Collection {
         self.head.note(stamp);
     }
 
-    /// Makes a new collection the counter that stands for a string or its marker. The `extended` expiry is zero if the
-    /// string has no part.
-    pub(crate) fn begin_with(&mut self, string: &Record<'_>, (extended, expiry): (Stamp, Option<Expiry>)) {
+    /// Makes a new collection of this shape stand for a string or its marker. The `extended` expiry is zero if the string
+    /// has no part.
+    pub(crate) fn begin_with(
+        &mut self,
+        shape: Shape,
+        string: &Record<'_>,
+        (extended, expiry): (Stamp, Option<Expiry>),
+    ) {
         let (head, stamp) = (&mut self.head, string.stamp);
-        self.members.reset(Shape::Counter);
+        self.members.reset(shape);
         if let State::Value { bytes, .. } = string.state {
-            *head = Head::of_string(stamp, expiry);
+            *head =
+                Head { base: if shape.is_patched() { stamp } else { Stamp::ZERO }, ..Head::of_string(stamp, expiry) };
             self.members.set(Member::plain(b"", Some(bytes), stamp));
         }
         if extended > Stamp::ZERO {
@@ -251,6 +263,12 @@ impl Collection {
     /// Gives `stamp` to all that lies beyond `horizon`. If the collection `has_begun`, that counts as a creation, so
     /// feeds send it whole.
     pub(crate) fn restamp(&mut self, horizon: Time, stamp: Stamp, has_begun: bool) {
+        // Patches would lose their order.
+        let image =
+            (self.members.shape.is_patched() && !self.members.view().is_empty()).then(|| self.members.take_image());
+        if image.is_some() {
+            self.members.reset(self.members.shape);
+        }
         let lowered = |old: Stamp, to: Stamp| if old.time > horizon { to } else { old };
         self.members.rebuild(|kept, member @ Member { name, .. }| {
             if member.stamp.time <= horizon {
@@ -280,8 +298,11 @@ impl Collection {
         head.latest.0.retain(|latest| latest.time <= horizon);
         head.lacks.0.retain(|lacked| lacked.time <= horizon);
         head.note(stamp);
-        if lacks_any {
-            head.lack(stamp);
+        head.base = Stamp::ZERO;
+        match image.filter(|_| !lacks_any && !head.is_lacking()) {
+            Some(image) => self.rebase(stamp, image.bytes()),
+            None if lacks_any || self.members.shape.is_patched() && head.is_lacking() => head.lack(stamp),
+            None => {}
         }
     }
 }

@@ -19,6 +19,10 @@ pub enum Shape {
     Counter,
     /// Values, ranked by their names. Some members are trims, which end others.
     Stream,
+    /// A [patched](super::patches) string.
+    Bytes,
+    /// The same, for a HyperLogLog.
+    Sketch,
 }
 
 impl Shape {
@@ -26,14 +30,24 @@ impl Shape {
     pub const ALL: [Self; 5] = [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Stream];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
-        [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Counter, Self::Stream]
+        [Self::Hash, Self::Set, Self::SortedSet, Self::List, Self::Counter, Self::Stream, Self::Bytes, Self::Sketch]
             .get(usize::from(number))
             .copied()
     }
 
+    /// Returns whether clients see a string.
+    pub const fn is_string(self) -> bool {
+        matches!(self, Self::Counter) || self.is_patched()
+    }
+
+    /// Returns whether the members are a base and its patches.
+    pub(crate) const fn is_patched(self) -> bool {
+        matches!(self, Self::Bytes | Self::Sketch)
+    }
+
     /// Returns the order in which a member is found by its name.
     pub(super) const fn order(self) -> Order {
-        if matches!(self, Self::List | Self::Stream) { Order::ByName } else { Order::Hashed }
+        if matches!(self, Self::List | Self::Stream) || self.is_patched() { Order::ByName } else { Order::Hashed }
     }
 }
 

@@ -109,6 +109,7 @@ impl<'a> Piece<'a> {
         let mut if_whole = || if matches!(extent, Extent::Whole { .. }) { bytes.number() } else { Some(0) };
         let (arrived, regions) = (Time::from_ntp64(if_whole()?), if_whole()?);
         let (ends_only_seen, head) = (number & ENDS_ONLY_SEEN != 0, Head::read_sent(bytes, self.stamp)?);
+        (shape.is_patched() || head.base == Stamp::ZERO).then_some(())?;
         Some(Content { shape, extent, ends_only_seen, arrived, regions, head, leaf: Leaf(bytes.0) })
     }
 }
@@ -158,6 +159,23 @@ impl<'a> Content<'a> {
         }
     }
 
+    /// Returns the stamp of the base, if the piece has that of a string.
+    pub(super) fn base(&self) -> Option<Stamp> {
+        let first = self.leaf.members().next().filter(|first| first.name.is_empty() && first.value.is_some());
+        first.map(|first| first.without_tally().stamp)
+    }
+
+    /// Returns the piece for a patched string of this shape, if it is that of a string without increments.
+    pub(super) fn as_base<'l>(&self, shape: Shape, leaf: &'l mut Vec<u8>) -> Option<Content<'l>> {
+        let first = self.leaf.members().next();
+        if self.shape != Shape::Counter || Tally::of(first).has_increments() {
+            return None;
+        }
+        first.filter(|it| it.value.is_some()).into_iter().for_each(|it| leaf::append(leaf, &it.without_tally()));
+        let head = Head { base: self.base().unwrap_or(Stamp::ZERO), ..self.head.clone() };
+        Some(Content { shape, extent: self.extent.clone(), head, leaf: Leaf(leaf), ..*self })
+    }
+
     /// Returns whether the sender has all of the collection, so that it has applied every removal that it has seen.
     pub(super) const fn can_vouch(&self) -> bool {
         !matches!(self.extent, Extent::Partial | Extent::Unsure)
@@ -179,6 +197,11 @@ impl<'a> Content<'a> {
         self.head.resent > Stamp::ZERO && !witness.has_seen(self.head.resent)
     }
 
+    /// Returns whether the piece belongs to the copy that a large [drain](super::drain) sends.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.leaf.members().any(|member| member.stamp == self.head.resent)
+    }
+
     /// Returns the replacement of the key that the piece names, if it only has later changes.
     pub(crate) fn replacement(&self) -> Option<Stamp> {
         let Head { named, cleared, born, .. } = self.head;
@@ -188,7 +211,7 @@ impl<'a> Content<'a> {
 
     /// Returns the changes without the [replacement](Self::replacement) that they follow.
     pub(crate) fn before_replacement(&self) -> Self {
-        let head = Head { cleared: Stamp::ZERO, named: Stamp::ZERO, ..self.head.clone() };
+        let head = Head { cleared: Stamp::ZERO, named: Stamp::ZERO, base: Stamp::ZERO, ..self.head.clone() };
         Self { extent: Extent::Changes, head, ..*self }
     }
 
@@ -336,6 +359,7 @@ impl Cut<'_> {
             expiry_stamp: head.expiry_stamp,
             extended: head.extended,
             resent: if is_copy { head.resent } else { Stamp::ZERO },
+            base: head.base,
             expiry: head.expiry,
             kept: head.kept,
             is_anew: head.is_anew,

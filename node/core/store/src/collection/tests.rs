@@ -109,7 +109,7 @@ proptest! {
         match shape {
             Shape::SortedSet => expected.sort_by_key(|(_, value)| number_of(value)),
             Shape::Hash | Shape::Set => ranked.sort_unstable(),
-            Shape::List | Shape::Counter => {}
+            Shape::List | Shape::Counter | Shape::Bytes | Shape::Sketch => {}
             Shape::Stream => {
                 prop_assert!(expected.iter().enumerate().all(|(rank, (name, _))| view.rank_of(name) == rank));
             }

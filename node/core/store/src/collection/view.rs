@@ -12,6 +12,8 @@ use super::{
     name::Name,
     order::{HASH_STEP, Order, Place, Shape, Spot, number_of},
     page::Marked,
+    patches::Image,
+    tally::Tally,
     tree::{Branching, Summary},
 };
 use crate::records::Expiry;
@@ -86,6 +88,20 @@ impl<'a> View<'a> {
     #[inline]
     pub fn value(&self, name: &[u8]) -> Option<&'a [u8]> {
         self.seek(name)?.1.shown(self.now_ms).map(|(_, value)| value)
+    }
+
+    /// Returns the string that clients see in a counter or in a patched string.
+    pub(crate) fn string(&self) -> &'a [u8] {
+        if self.shape.is_patched() { self.image() } else { self.value(b"").unwrap_or_default() }
+    }
+
+    pub(super) fn image(&self) -> &'a [u8] {
+        self.large.and_then(|large| large.image.as_deref()).map_or(&[], Image::bytes)
+    }
+
+    /// Returns whether a counter has more than a string.
+    pub(super) fn has_increments(&self) -> bool {
+        Tally::of(self.member(b"")).has_increments()
     }
 
     /// Returns the value of a field, and when it expires.

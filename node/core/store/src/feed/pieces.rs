@@ -107,9 +107,10 @@ impl Context<'_> {
             return 0;
         }
         let is_withheld = rule.is_some_and(|(rule, region)| !rule.shares_values_with(region));
-        if is_withheld || self.vocabulary < Vocabulary::Collections {
+        let needed = if stored.shape().is_patched() { Vocabulary::All } else { Vocabulary::Collections };
+        if is_withheld || self.vocabulary < needed {
             let marker = || Record { key, stamp: stored.head().written(), state: State::Evicted };
-            let record = stripe.counter_as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
+            let record = stripe.as_string(entry).filter(|_| !is_withheld).unwrap_or_else(marker);
             return emit(&FeedItem::Record { slot, record });
         }
         let began = Epoch::of(stripe, slot, stored);

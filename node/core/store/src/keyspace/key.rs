@@ -11,8 +11,8 @@ use clock::{Stamp, Time};
 use node_protocol::resp::{ArgsBuf, Reply};
 
 use crate::{
-    Access, Address, Asking, Class, Computed, Edit, EditError, Expiry, Found, HeapFull, Lookup, PastUse, Present,
-    Shape, Stripe, Taken, View,
+    Access, Address, Asking, Class, Computed, Edit, EditError, Expiry, Found, HeapFull, Lookup, PastUse, Patch,
+    Present, Shape, Stripe, Taken, View,
     limits::LENT_BYTES_MIN,
     types::{list, list::End, sum::Amount},
 };
@@ -387,6 +387,16 @@ impl Key<'_> {
         self.change(|stripe, at, key, now| stripe.increment(at, key, (amount, sum), expiry, now))
     }
 
+    /// Changes a part of a string, so that it merges with the changes of other regions. Returns `false`, and does nothing,
+    /// if the caller has to write the value instead. The caller has checked the type.
+    ///
+    /// # Errors
+    /// [`HeapFull`]; nothing changed.
+    #[inline]
+    pub fn patch_string(&mut self, patch: &Patch<'_>) -> Result<bool, HeapFull> {
+        self.change(|stripe, at, key, now| stripe.patch(at, key, patch, now))
+    }
+
     /// Overwrites a string from `offset` on, and fills a gap with zeros. Returns the new length in bytes. The caller
     /// has checked the type, with [`string_length`](Self::string_length).
     ///
@@ -540,7 +550,7 @@ impl Type {
     /// Returns the name that TYPE replies.
     pub const fn name(self) -> &'static str {
         match self {
-            Self::String | Self::Collection(Shape::Counter) => "string",
+            Self::String | Self::Collection(Shape::Counter | Shape::Bytes | Shape::Sketch) => "string",
             Self::Collection(Shape::Hash) => "hash",
             Self::Collection(Shape::Set) => "set",
             Self::Collection(Shape::SortedSet) => "zset",

@@ -66,4 +66,6 @@ pub enum Sabotage {
     NoWhole,
     /// A node stamps by its own clock, whatever its predecessor has promised.
     IgnoresPromises,
+    /// Patches are folded without waiting for the writes that were concurrent with them.
+    FoldsAtOnce,
 }

@@ -57,6 +57,16 @@ impl Stripe {
             entry.filter(|it| it.is_collection() && it.stamp() >= record.stamp).and_then(|it| self.stored(it))
         {
             let head = stored.head();
+            if stored.shape().is_patched() && record.state.kind() == Kind::Value && record.stamp == head.written() {
+                // The sender has folded all patches.
+                let was_hidden = entry.is_some_and(|held| held.kind() != Kind::Value);
+                self.install_anew(at, found, record, now)?;
+                self.end_lack(at.slot, record.key);
+                if was_hidden {
+                    self.note_regained(at, now);
+                }
+                return Ok(Outcome::Applied);
+            }
             if record.state.kind() != Kind::Value
                 || record.stamp <= head.written().max(head.cleared).max(head.lacks.greatest())
             {
@@ -126,8 +136,8 @@ impl Stripe {
         let mut found = self.find(at, part.key);
         let entry = found.map(|handle| Entry::at(&self.heap, handle));
         if let Some(held) = entry.filter(|entry| entry.is_collection() && entry.stamp() >= part.life) {
-            let is_counter = self.counted(held).is_some();
-            return if is_counter { self.apply_part_to_counter(at, part, now) } else { Ok(Outcome::Stale) };
+            let is_string = self.string_in(held).is_some();
+            return if is_string { self.apply_part_to_base(at, part, now) } else { Ok(Outcome::Stale) };
         }
         if let Some(handle) = found {
             found = Some(self.adopt_name(at, handle, part, now)?);

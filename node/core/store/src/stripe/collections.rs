@@ -120,7 +120,7 @@ impl Stripe {
         now: Time,
     ) -> Result<(Open, Stamp, bool), EditError> {
         let value = self.find_value(at, key, now).map(|handle| (handle, Entry::at(&self.heap, handle)));
-        let is_served = value.is_some_and(|(_, held)| shape_of(held).unwrap_or(Shape::Counter) == shape);
+        let is_served = value.is_some_and(|(_, held)| shape_of(held).map_or(shape.is_string(), |held| held == shape));
         if value.is_some() && !is_served && !replaces {
             return Err(EditError::WrongShape);
         }
@@ -129,8 +129,8 @@ impl Stripe {
         let number = held.and_then(number_in);
         let stamp = self.issue(at.slot, held.map_or(Stamp::ZERO, Entry::newest), now);
         let mut open = self.open_numbered(at.slot, key, found, number);
-        if shape == Shape::Counter {
-            self.begin_counter(&mut open);
+        if shape.is_string() {
+            self.begin_string(&mut open, shape);
         }
         if found.is_none() && self.prefixes.rule(key).leaves_out(self.hlc.origin().region()) {
             // Its marker may be forgotten.
@@ -278,10 +278,11 @@ impl Stripe {
     }
 
     /// Leaves a collection as it was stored.
-    pub(super) fn leave_open(&mut self, Open { collection, number, removed_bytes, .. }: Open) {
+    pub(super) fn leave_open(&mut self, Open { mut collection, number, removed_bytes, .. }: Open) {
         match number {
             // A flush may have cleared it. The sweep will store that.
             Some(number) => {
+                collection.render();
                 self.collections.removed_bytes =
                     self.collections.removed_bytes + collection.members.removed_bytes() - removed_bytes;
                 self.collections.put(number, collection);
@@ -299,6 +300,7 @@ impl Stripe {
         mut open: Open,
         used: Option<Time>,
     ) -> Result<(), HeapFull> {
+        open.collection.render();
         let (kind, collection) = (self.kind_of(at.slot, &open.collection), &mut *open.collection);
         let stamp = collection.head.greatest();
         let lapsed = collection.members.lapsed().filter(|lapsed| *lapsed > stamp.time);
@@ -331,7 +333,7 @@ impl Stripe {
             None => self.collections.recycle(collection),
         }
         if kind == Kind::Value {
-            self.waiters.wake(key, shape);
+            if shape.is_patched() { self.collections.folds.add(at) } else { self.waiters.wake(key, shape) }
         }
         self.note_stored(at, stamp.time, expiry, fields);
         // A field that has lapsed may come back. Its key is buried when that field is forgotten.

@@ -63,11 +63,15 @@ impl Stripe {
         if !self.fetches(key, now) || held.is_some_and(|held| held.is_fill() || self.is_replaced_by_holder(held)) {
             return self.delete(at, key, now);
         }
-        let (existed, shape, arrived) = (value.is_some(), held.and_then(shape_of), self.drained_until(at));
+        let (existed, shape, mut arrived) = (value.is_some(), held.and_then(shape_of), self.drained_until(at));
+        if shape.is_some_and(Shape::is_patched) && !self.awaits_absent_patches() {
+            // Other regions may have folded those patches.
+            arrived = self.arrived(at.slot).max(self.settings.frontier());
+        }
         // An expired string is ended as well. Nobody has read an evicted one.
         let string = held.filter(|held| !held.is_collection() && held.expiry().is_some() || existed).map(Entry::stamp);
         let drained = self.edit(at, key, (shape.unwrap_or(Shape::Counter), false), now, |edit| match shape {
-            Some(_) if existed => edit.discard(arrived),
+            Some(_) if existed => edit.drain(arrived),
             _ => edit.drain_string(string.unwrap_or(Stamp::ZERO)),
         });
         drained.map(|()| existed).map_err(|_| HeapFull)
@@ -87,7 +91,7 @@ impl Stripe {
         let (arrived, was_served) = (self.drained_until(at), self.find_value(at, key, now).is_some());
         self.edit(at, key, (Shape::Counter, false), now, |edit| {
             if was_served {
-                edit.discard(arrived);
+                edit.drain(arrived);
             }
             edit.add(b"", b"0", b"0");
             edit.set_expiry(expiry);

@@ -127,8 +127,8 @@ impl Stripe {
         }
         // A string that is set has no earlier expiry.
         let kept = former.filter(|_| !is_written || shown.shape.is_some());
-        // The first increment turns a string into a counter.
-        let kept = if shown.shape == Some(Shape::Counter) { before.shown } else { kept };
+        // The first increment or patch turns a string into a collection.
+        let kept = if shown.shape.is_some_and(Shape::is_string) { before.shown } else { kept };
         if shown.expiry != kept.and_then(|former| former.expiry) {
             tell(Class::Generic, if shown.expiry.is_some() { "expire" } else { "persist" });
         }

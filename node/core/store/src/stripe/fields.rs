@@ -24,7 +24,7 @@ use crate::{
 /// How far stamps may be ahead of their node's clock after a restart or a failover: twice the default `max_drift`.
 ///
 /// Policy: a change that is further ahead may find its field forgotten. The hash is then a miss until it is copied.
-const STAMP_LEAD_MAX: Duration = Duration::from_secs(1);
+pub(super) const STAMP_LEAD_MAX: Duration = Duration::from_secs(1);
 
 /// The hashes of a stripe that have expired fields.
 #[derive(Debug, Default)]

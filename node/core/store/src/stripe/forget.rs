@@ -24,6 +24,7 @@ impl Stripe {
         self.tend_lists();
         self.sweep_flushed(items_max)
             | self.tidy(items_max)
+            | self.fold_due(items_max)
             | self.collect_buried(items_max)
             | self.collect_spared(items_max)
     }
@@ -236,7 +237,7 @@ impl Stripe {
         let entry = Entry::at(&self.heap, handle);
         let is_emptied = |stored: &Stored<'_>| {
             let head = stored.head();
-            head.top > head.cleared && !head.is_lacking() && stored.view().is_empty()
+            head.written() > head.cleared && !head.is_lacking() && stored.view().is_empty()
         };
         let bytes = self.stored(entry).filter(is_emptied).map(|it| entry.key().len() + entry.length() + it.bytes());
         match bytes.filter(|bytes| *bytes <= self.spared_bytes_max()) {

@@ -54,7 +54,7 @@ impl Stripe {
         let (number, shape) = held.and_then(|held| number_in(held).zip(shape_of(held))).expect("it is large");
         if self.fetches(key, now) {
             let arrived = self.drained_until(at);
-            let drained = self.edit(at, key, (shape, false), now, |edit| edit.drain(arrived, MOVED_REMOVALS_MAX));
+            let drained = self.edit(at, key, (shape, false), now, |edit| edit.drain_whole(arrived, MOVED_REMOVALS_MAX));
             if let Some(members) = drained.map_err(|_| HeapFull)? {
                 return Ok(Taken(members));
             }

@@ -59,7 +59,10 @@ impl Stripe {
                 // A forgotten delete may lie between the two creations.
                 let is_awaited = head.born < sent.named && !self.has_seen(slot, sent.named);
                 let may_be_anew = is_awaited && head.cleared < head.born && head.born <= sent.gone;
-                sent.cleared > head.cleared || sent.dropped != head.dropped || may_be_anew
+                sent.cleared > head.cleared
+                    || sent.dropped != head.dropped
+                    || may_be_anew
+                    || sent.resent > head.resent && first.is_drained()
             }
             None => sent.cleared > Stamp::ZERO || held.is_some(),
         };
@@ -113,14 +116,16 @@ impl Stripe {
         record.is_some_and(is_later)
             || sender.source == Source::Region && found.is_some_and(is_repeated)
             || self.has_flushed(at.slot, key, written)
+            // A former primary returns patches that other regions may have folded without them.
+            || sender.source == Source::Replica && arrival.content.shape.is_patched() && found.is_some() && written.time <= self.settings.frontier()
     }
 
     /// Opens the collection that a piece is merged into.
     fn open_for_piece(&mut self, arrival: &Arrival<'_>, found: Option<Handle>) -> Open {
         let (&Arrival { at, key, content, now, .. }, written) = (arrival, arrival.written());
         let mut open = self.open(at.slot, key, found);
-        if content.shape == Shape::Counter {
-            self.begin_counter(&mut open);
+        if content.shape.is_string() {
+            self.begin_string(&mut open, content.shape);
         }
         let Collection { head, members } = &mut *open.collection;
         if found.is_none() {
@@ -189,7 +194,8 @@ impl Stripe {
         if !held.is_readable(now.unix_ms()) || !self.is_news(slot, top) {
             return None;
         }
-        if shape_of(held).unwrap_or(Shape::Counter) != sent.shape && self.are_concurrent(slot, own, top, sender.row) {
+        let is_same = |shape: Shape| shape == sent.shape || shape.is_string() && sent.shape.is_string();
+        if !shape_of(held).map_or(sent.shape.is_string(), is_same) && self.are_concurrent(slot, own, top, sender.row) {
             return Some((Clash::Type, own, top));
         }
         let has_until = |stored: Stored<'_>| stored.head().cleared < cleared && stored.has_any_until(cleared.time);
@@ -201,7 +207,7 @@ impl Stripe {
     /// Returns what another region's record means for the collection of its key.
     ///
     /// Collections arrive as pieces even if they were evicted, so a marker that is news stands for a string. A
-    /// collection with a later change does not need its value, unless it is a counter: the string only ends the earlier
+    /// collection with a later change does not need its value, unless it is a string itself: the string only ends the earlier
     /// members.
     #[inline]
     pub(crate) fn interpret_marker<'r>(&self, at: Address, record: Record<'r>) -> Record<'r> {
@@ -209,7 +215,7 @@ impl Stripe {
             let stored = self.find(at, record.key).and_then(|held| self.stored(Entry::at(&self.heap, held)));
             let is_later =
                 |head: &Head| head.born > record.stamp || head.top > record.stamp && !head.latest.covers(record.stamp);
-            stored.is_some_and(|stored| stored.shape() != Shape::Counter && is_later(&stored.head()))
+            stored.is_some_and(|stored| !stored.shape().is_string() && is_later(&stored.head()))
         };
         let is_of_string = || !self.has_seen(at.slot, record.stamp) && self.prefixes.rule(record.key).is_everywhere();
         let ends = record.state == State::Evicted && is_replaced() && is_of_string();
@@ -232,13 +238,13 @@ impl Stripe {
         if is_known && (is_marker || stamp <= head.cleared) {
             return Ok(Outcome::Stale);
         }
-        let (top, is_counter) = (head.top, stored.shape() == Shape::Counter);
-        if is_counter && record.state.kind() == Kind::Value {
-            return self.apply_under_counter(at, record, row, now);
+        let (top, is_string) = (head.top, stored.shape().is_string());
+        if is_string && record.state.kind() == Kind::Value {
+            return self.apply_as_base(at, record, row, now);
         }
         let straddled = stored.straddling(stamp).filter(|_| !is_marker).map(|last| (Clash::Increment, last, stamp));
         let conflict = straddled.or_else(|| self.is_other_type(held, record).then_some((Clash::Type, top, stamp)));
-        let outlasts = !is_marker && !is_counter && held.kind() == Kind::Value && top > stamp;
+        let outlasts = !is_marker && !is_string && held.kind() == Kind::Value && top > stamp;
         let conflict = conflict.or(outlasts.then_some((Clash::Delete, top, stamp)));
         if let Some(conflict) = conflict.filter(|(_, held, _)| self.are_concurrent(at.slot, *held, stamp, row)) {
             self.note_conflict(key, conflict, now);

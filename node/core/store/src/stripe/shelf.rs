@@ -8,7 +8,7 @@ use std::{
 use clock::{Stamp, Time};
 use node_protocol::{database::Database, slot::Slot};
 
-use super::fields::DueHashes;
+use super::{fields::DueHashes, folds::Folds};
 use crate::{
     collection::{Collection, Garbage, Shape, Stored},
     limits::GARBAGE_NODES_PER_WRITE,
@@ -27,6 +27,7 @@ pub(super) struct Shelf {
     /// Large ones whose later members are being sifted, and where their expiry ends them.
     pub(super) expiring: BTreeMap<u32, Stamp>,
     pub(super) due: DueHashes,
+    pub(super) folds: Folds,
     /// The memory of the large ones, in bytes.
     pub(super) bytes: usize,
     /// What the removed members of all collections count for in the budget of tombstones, in bytes.
@@ -55,11 +56,10 @@ impl Shelf {
         entry.is_collection().then(|| Stored::new(entry.value(), entry.stamp(), large))
     }
 
-    /// Returns the value of an entry, if it has a counter. It is empty unless readers see one.
+    /// Returns the value of an entry, if it has a counter or a patched string. It is empty unless readers see one.
     #[inline(never)]
-    pub(super) fn counted<'s>(&'s self, entry: Entry<'s>) -> Option<&'s [u8]> {
-        let stored = self.stored(entry).filter(|stored| stored.shape() == Shape::Counter)?;
-        Some(stored.view().value(b"").unwrap_or_default())
+    pub(super) fn string_in<'s>(&'s self, entry: Entry<'s>) -> Option<&'s [u8]> {
+        self.stored(entry).filter(|stored| stored.shape().is_string()).map(|stored| stored.view().string())
     }
 
     /// Frees what an entry has accounted for, now that it is gone.

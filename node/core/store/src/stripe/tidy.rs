@@ -173,6 +173,7 @@ impl Stripe {
         let untidy = self.collections.untidy.iter_mut().map(|(_, time)| time);
         let waits = self.collections.copying.values_mut().chain(self.collections.due.passed.values_mut());
         untidy.chain(waits).for_each(|time| *time = limit.min(*time));
+        self.collections.folds.lower(limit);
         self.lacks.lower(limit);
     }
 }

@@ -71,7 +71,8 @@ impl Stripe {
 
     #[inline]
     pub(super) fn present(&self, held: Entry<'_>) -> Present {
-        let (length, shape) = self.counted(held).map_or_else(|| (held.length(), shape_of(held)), |it| (it.len(), None));
+        let (length, shape) =
+            self.string_in(held).map_or_else(|| (held.length(), shape_of(held)), |it| (it.len(), None));
         Present { length, expiry: held.expiry(), stamp: held.newest(), shape }
     }
 
@@ -81,11 +82,11 @@ impl Stripe {
     }
 
     /// Returns the record that is held of a key, whatever its state, as of its latest change. Records no access.
-    /// A collection has none, unless it is a counter with a value.
+    /// A collection has none, unless clients see a string.
     pub fn record(&mut self, at: Address, key: &[u8]) -> Option<Record<'_>> {
         let handle = self.find(at, key).filter(|handle| !self.is_flushed(at.slot, Entry::at(&self.heap, *handle)))?;
         if Entry::at(&self.heap, handle).is_collection() {
-            return self.counter_as_string(Entry::at(&self.heap, handle));
+            return self.as_string(Entry::at(&self.heap, handle));
         }
         Some(Entry::at(&self.heap, handle).plain(&mut self.unpacked).as_of_newest())
     }
@@ -283,7 +284,7 @@ impl Stripe {
 #[inline(always)]
 fn found<'s>(entry: Entry<'s>, collections: &'s Shelf) -> Found<'s> {
     let (value, shape) = match shape_of(entry) {
-        Some(Shape::Counter) => (collections.counted(entry).unwrap_or_default(), None),
+        Some(shape) if shape.is_string() => (collections.string_in(entry).unwrap_or_default(), None),
         shape => (entry.value(), shape),
     };
     Found { value, expiry: entry.expiry(), stamp: entry.newest(), shape }

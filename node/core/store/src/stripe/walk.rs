@@ -111,7 +111,7 @@ impl Stripe {
     /// Returns a record that is the same in regions that agree. The value of a collection is its shape and digest.
     fn comparable<'e>(&'e self, entry: Entry<'e>, now: Time, buffer: &'e mut Vec<u8>) -> Record<'e> {
         let Some(stored) = self.stored(entry) else { return entry.plain(buffer).as_of_newest() };
-        if let Some(string) = self.counter_as_string(entry) {
+        if let Some(string) = self.as_string(entry) {
             return string;
         }
         let view = stored.view_at(now);

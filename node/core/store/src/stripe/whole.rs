@@ -308,7 +308,7 @@ impl Stripe {
             let doubt = if part == Some(Time::ZERO) { Time::ZERO } else { doubt };
             let part = part.filter(|until| *until > Time::ZERO);
             // Any string that the source has forgotten may be the base of a counter in a third region.
-            let lost = if self.counted(entry).is_some() && part.is_none() { lost.max(doubt) } else { lost };
+            let lost = if self.string_in(entry).is_some() && part.is_none() { lost.max(doubt) } else { lost };
             let lost = if is_shared { lost } else { Time::ZERO };
             // Even if the source has ended nothing here, what it has lost may belong to this collection.
             let may_lack = lost > Time::ZERO && end.source == Source::Region && entry.kind() == Kind::Value;

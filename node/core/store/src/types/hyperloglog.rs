@@ -6,8 +6,8 @@
 //! sparse = runs: 00nnnnnn or 01nnnnnn nnnnnnnn for n + 1 zeros, 1vvvvvnn for n + 1 registers with the value v + 1
 //! ```
 //!
-//! The cached count is little-endian, and stale if its highest bit is set. It is never renewed here: a read that wrote
-//! the value could replace the additions of another region.
+//! The cached count is little-endian, and stale if its highest bit is set. It is never renewed here, so a read writes
+//! nothing, and all regions have the same bytes.
 //!
 //! The estimate is that of Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (2017).
 
@@ -34,7 +34,7 @@ pub enum BadSketch {
 }
 
 /// The index of a register, and a value other than zero.
-type Register = (u16, u8);
+pub type Register = (u16, u8);
 
 /// A string with a valid header.
 #[derive(Clone, Copy, Debug)]
@@ -59,27 +59,35 @@ impl<'a> Sketch<'a> {
         self.0
     }
 
-    /// Returns the string with these elements added; `None` if they change nothing.
+    /// Returns whether any of these registers is greater than its own.
     ///
     /// # Errors
     /// [`BadSketch::Damaged`].
-    pub fn with<'e>(self, elements: impl Iterator<Item = &'e [u8]>) -> Result<Option<Vec<u8>>, BadSketch> {
-        let mut raised: Vec<_> = elements.map(register_of).collect();
+    pub fn is_raised_by(self, registers: &[Register]) -> Result<bool, BadSketch> {
         if self.is_dense() {
-            raised.retain(|(index, value)| dense_value(self.0, *index) < *value);
-            return Ok((!raised.is_empty()).then(|| raise_dense(self.0.to_vec(), &raised)));
+            return Ok(registers.iter().any(|(index, value)| dense_value(self.0, *index) < *value));
         }
-        let mut registers = Vec::with_capacity(self.0.len() + raised.len());
-        self.visit(|register| registers.push(register))?;
-        let next = |register: &Register| registers.get(registers.partition_point(|held| held < register));
-        raised.retain(|register| next(register).is_none_or(|(index, _)| *index != register.0));
-        if raised.is_empty() {
-            return Ok(None);
+        let held = self.registers()?;
+        let next = |register: &Register| held.get(held.partition_point(|held| held < register));
+        Ok(registers.iter().any(|register| next(register).is_none_or(|(index, _)| *index != register.0)))
+    }
+
+    /// Returns the string with these registers raised.
+    ///
+    /// # Errors
+    /// [`BadSketch::Damaged`].
+    pub fn with(self, registers: &[Register]) -> Result<Vec<u8>, BadSketch> {
+        if self.is_dense() {
+            let mut bytes = self.0.to_vec();
+            raise_dense(&mut bytes, registers);
+            return Ok(bytes);
         }
-        registers.extend(raised);
-        registers.sort();
-        registers.dedup_by(|later, kept| (later.0 == kept.0).then(|| *kept = *later).is_some());
-        Ok(Some(encode(&registers, false)))
+        Ok(encode(&united(self.registers()?, registers), false))
+    }
+
+    fn registers(self) -> Result<Vec<Register>, BadSketch> {
+        let mut registers = Vec::with_capacity(self.0.len());
+        self.visit(|register| registers.push(register)).map(|()| registers)
     }
 
     /// Returns the estimate.
@@ -153,11 +161,56 @@ impl Union {
         estimate(&histogram)
     }
 
+    /// Adds the elements of another union.
+    #[must_use]
+    pub fn with(mut self, other: &Self) -> Self {
+        self.values.iter_mut().zip(&other.values).for_each(|(value, other)| *value = (*value).max(*other));
+        Self { is_dense: self.is_dense || other.is_dense, ..self }
+    }
+
+    /// Returns the registers that are not zero.
+    pub fn registers(&self) -> Vec<Register> {
+        (0..).zip(self.values.iter().copied()).filter(|(_, value)| *value > 0).collect()
+    }
+
+    /// Returns whether any of the sketches was dense.
+    pub const fn is_dense(&self) -> bool {
+        self.is_dense
+    }
+
     /// Returns the string.
     pub fn bytes(&self) -> Vec<u8> {
-        let registers = (0..).zip(self.values.iter().copied()).filter(|(_, value)| *value > 0);
-        encode(&registers.collect::<Vec<_>>(), self.is_dense)
+        encode(&self.registers(), self.is_dense)
     }
+}
+
+/// Raises registers of a string, unless it is no sketch. The result does not depend on the order or the grouping of such
+/// calls. For that, a sketch becomes dense by a length that never shrinks: about 2 % earlier than in Redis.
+pub(crate) fn raise(bytes: &mut Vec<u8>, mut registers: Vec<Register>, is_dense: bool) {
+    registers.retain(|(index, value)| usize::from(*index) < REGISTERS && (1..=RANK_MAX).contains(&usize::from(*value)));
+    let Ok(sketch) = Sketch::new(bytes) else { return };
+    let is_raised = sketch.is_raised_by(&registers) == Ok(true);
+    if sketch.is_dense() && is_raised {
+        raise_dense(bytes, &registers);
+    } else if !sketch.is_dense()
+        && (is_raised || is_dense)
+        && let Ok(held) = sketch.registers()
+    {
+        let all = united(held, &registers);
+        let starts = [0].into_iter().chain(all.iter().map(|(index, _)| index + 1));
+        let gaps =
+            all.iter().map(|(index, _)| *index).chain([REGISTERS as u16]).zip(starts).map(|(end, start)| end - start);
+        let length = all.len() + gaps.map(|gap| usize::from(gap > 0) + usize::from(gap > 64)).sum::<usize>();
+        *bytes = encode(&all, is_dense || HEADER_BYTES + length > SPARSE_BYTES_MAX);
+    }
+}
+
+/// Returns the greatest value of each register, in their order.
+fn united(mut registers: Vec<Register>, others: &[Register]) -> Vec<Register> {
+    registers.extend(others);
+    registers.sort();
+    registers.dedup_by(|later, kept| (later.0 == kept.0).then(|| *kept = *later).is_some());
+    registers
 }
 
 /// Returns the string with these sorted registers.
@@ -180,7 +233,8 @@ fn encode(registers: &[Register], is_dense: bool) -> Vec<u8> {
     }
     let mut bytes = vec![0; DENSE_BYTES];
     bytes[..4].copy_from_slice(b"HYLL");
-    raise_dense(bytes, registers)
+    raise_dense(&mut bytes, registers);
+    bytes
 }
 
 /// Returns the byte at which a dense register begins, and the bit in it.
@@ -193,17 +247,17 @@ fn dense_value(bytes: &[u8], index: u16) -> u8 {
     (u16::from_le_bytes([bytes[at], bytes.get(at + 1).copied().unwrap_or(0)]) >> shift) as u8 & 63
 }
 
-fn raise_dense(mut bytes: Vec<u8>, registers: &[Register]) -> Vec<u8> {
+fn raise_dense(bytes: &mut [u8], registers: &[Register]) {
     bytes[HEADER_BYTES - 1] |= STALE;
     for &(index, value) in registers {
-        let ((at, shift), held) = (place_of(index), dense_value(&bytes, index));
+        let ((at, shift), held) = (place_of(index), dense_value(bytes, index));
         let flips = (u16::from(held ^ held.max(value)) << shift).to_le_bytes();
         bytes[at..].iter_mut().zip(flips).for_each(|(byte, flips)| *byte ^= flips);
     }
-    bytes
 }
 
-fn register_of(element: &[u8]) -> Register {
+/// Returns the register that an element raises.
+pub fn register_of(element: &[u8]) -> Register {
     let hash = murmur2::murmur64a(element, 0xadc8_3b19);
     ((hash % REGISTERS as u64) as u16, (hash >> INDEX_BITS).trailing_zeros().min(RANK_MAX as u32 - 1) as u8 + 1)
 }
@@ -235,12 +289,12 @@ mod tests {
         prelude::{any, proptest},
     };
 
-    use super::{DENSE_BYTES, Sketch, Union};
+    use super::{DENSE_BYTES, Sketch, Union, raise, register_of};
 
     fn of(numbers: std::ops::Range<u32>, step: usize) -> Vec<u8> {
         let elements: Vec<_> = numbers.map(u32::to_be_bytes).collect();
         elements.chunks(step).fold(Sketch::EMPTY.bytes().to_vec(), |bytes, elements| {
-            Sketch::new(&bytes).unwrap().with(elements.iter().map(|it| &it[..])).unwrap().unwrap_or(bytes)
+            Sketch::new(&bytes).unwrap().with(&elements.iter().map(|it| register_of(it)).collect::<Vec<_>>()).unwrap()
         })
     }
 
@@ -260,12 +314,22 @@ mod tests {
 
     proptest! {
         #[test]
+        fn raising_gives_the_same_bytes_in_any_grouping(count in 1_550..1_750_u32, step in 1..200_usize) {
+            let registers: Vec<_> = (0..count).map(|number| register_of(&number.to_be_bytes())).collect();
+            let [mut whole, mut stepwise] = [(); 2].map(|()| Sketch::EMPTY.bytes().to_vec());
+            raise(&mut whole, registers.clone(), false);
+            registers.chunks(10 * step).rev().for_each(|part| raise(&mut stepwise, part.to_vec(), false));
+            assert_eq!(whole, stepwise);
+            assert_eq!(Sketch::new(&whole).unwrap().count(), Sketch::new(&of(0..count, usize::MAX)).unwrap().count());
+        }
+
+        #[test]
         fn any_runs_are_refused_or_counted_alike_by_all(runs in vec(any::<u8>(), 0..6), at in 16..40_usize) {
             let mut bytes = of(0..20, 20);
             bytes.splice(at..at + runs.len(), runs);
             let (sketch, mut union) = (Sketch::new(&bytes).unwrap(), Union::default());
             assert_eq!(sketch.count(), union.add(sketch).map(|()| union.count()));
-            assert_eq!(sketch.count().is_ok(), sketch.with([&b"new"[..]].into_iter()).is_ok());
+            assert_eq!(sketch.count().is_ok(), sketch.with(&[register_of(b"new")]).is_ok());
         }
     }
 }

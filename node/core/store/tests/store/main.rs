@@ -11,6 +11,7 @@ mod laws;
 mod losses;
 mod news;
 mod parts;
+mod patterns;
 mod spans;
 mod support;
 mod turns;

@@ -118,6 +118,9 @@ impl Collection {
         let head = &mut self.head;
         (head.top, head.named) = (top.max(sent.top), head.named.max(sent.named));
         head.resent = head.resent.max(sent.resent);
+        if sent.base > head.cleared && piece.shape == self.members.shape {
+            head.base = head.base.max(sent.base);
+        }
         head.is_anew |= sent.is_anew && sent.cleared == head.cleared;
     }
 

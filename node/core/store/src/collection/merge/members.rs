@@ -80,6 +80,18 @@ impl Collection {
         if member.stamp <= self.head.cleared {
             return merged.note_if_ended(self.head.cleared, member, witness);
         }
+        if member.stamp <= self.head.base {
+            // The base stands for the patches of its own write. It replaces a fold that has missed an earlier one.
+            let is_base = member.name.is_empty() && member.stamp == self.head.base;
+            match self.members.view().member(b"") {
+                Some(held) if is_base && held.stamp == member.stamp && held.value != member.value => {
+                    self.members.set(member);
+                    return merged.is_regained = true;
+                }
+                _ if is_base => {}
+                _ => return,
+            }
+        }
         if member.stamp.time <= dropped {
             // A write that was dropped or forgotten here may have removed it. A whole copy will tell.
             if !witness.has_seen(member.stamp) {

@@ -39,7 +39,15 @@ impl Collection {
 
     /// Merges a piece, and the members that are `staged` with it.
     pub(super) fn merge_with(&mut self, piece: &Content<'_>, staged: Option<Staged>, witness: &impl Witness) -> Merged {
-        let before = self.head.clone();
+        if self.members.shape.is_patched()
+            && let Some(piece) = piece.as_base(self.members.shape, &mut Vec::new())
+        {
+            return self.merge_with(&piece, None, witness);
+        }
+        if piece.shape.is_patched() {
+            self.meet_patches(piece, witness);
+        }
+        let (before, had_base) = (self.head.clone(), self.has_base());
         let mut merged = Merged { shows_use: piece.head.expiry.is_some(), ..Merged::default() };
         self.merge_head(piece, witness, &mut merged);
 
@@ -64,6 +72,7 @@ impl Collection {
         self.merge_latest(&piece.head, &before, &mut merged);
         self.end_piece(piece, adopts && self.head.lacks == lacks, witness, &mut merged);
         self.merge_creation(piece, dropped, witness, &mut merged);
+        self.check_base(piece, &before, had_base, &mut merged);
 
         self.conclude(piece, &before, dropped, witness, &mut merged);
         merged

@@ -23,7 +23,7 @@ use self::{
     oracle::Turn,
 };
 use crate::support::{
-    nodes::{run, try_to_evict},
+    nodes::{run, transact, try_to_evict},
     seeds::{sample, variable},
 };
 
@@ -34,6 +34,8 @@ enum Type {
     String,
     Counter,
     Hash,
+    /// Each write sets the bit of its number.
+    Bitmap,
 }
 
 /// What a region does to a key.
@@ -43,11 +45,13 @@ enum Deed {
     Set,
     /// Sets the string with an expiry that passes soon.
     SetBriefly,
-    /// Increments the counter, or sets a new field.
+    /// Increments the counter, or sets a new field or bit.
     Add,
     /// Removes the field `a`.
     Remove,
     Delete,
+    /// Reads the key and deletes it, in one transaction.
+    Drain,
     /// Gives the key an expiry that lies beyond the end of the history.
     Expire,
     Evict,
@@ -69,8 +73,9 @@ static PLOTS: LazyLock<Vec<Plot>> = LazyLock::new(|| {
     let mut plots = Vec::new();
     for (of, deeds) in [
         (Type::String, &[Deed::Set, Deed::SetBriefly, Deed::Delete, Deed::Expire, Deed::Evict][..]),
-        (Type::Counter, &[Deed::Set, Deed::Add, Deed::Delete, Deed::Evict]),
-        (Type::Hash, &[Deed::Set, Deed::Add, Deed::Remove, Deed::Delete, Deed::Expire, Deed::Evict]),
+        (Type::Counter, &[Deed::Set, Deed::Add, Deed::Delete, Deed::Drain, Deed::Evict]),
+        (Type::Bitmap, &[Deed::Set, Deed::Add, Deed::Delete, Deed::Drain, Deed::Evict]),
+        (Type::Hash, &[Deed::Set, Deed::Add, Deed::Remove, Deed::Delete, Deed::Drain, Deed::Expire, Deed::Evict]),
     ] {
         let choices: Vec<_> = deeds.iter().flat_map(|deed| [(0, *deed), (1, *deed)]).collect();
         for (deeds, exists) in sequences(&choices).flat_map(|deeds| [(deeds, true), (deeds, false)]) {
@@ -90,8 +95,15 @@ impl Plot {
     /// Does the deed of a turn, and returns what it has found.
     fn act(&self, store: &Store, turn: usize, ms: u64) -> Turn {
         let (Self { key, of, .. }, number) = (self, oracle::number_of(turn));
-        let before = if *of == Type::Hash { String::new() } else { run(store, &format!("GET {key}"), ms).concat() };
+        let before = oracle::served(store, self, ms).unwrap_or_default();
         let line = match (self.deeds[turn].1, of) {
+            (Deed::Drain, _) => {
+                let read = format!("{} {key}", if *of == Type::Hash { "HLEN" } else { "STRLEN" });
+                transact(store, &[&read, &format!("DEL {key}")], ms);
+                return Turn { has_worked: true, before };
+            }
+            (Deed::Set, Type::Bitmap) => format!("SET {key} {}", char::from(number as u8)),
+            (Deed::Add, Type::Bitmap) => format!("SETBIT {key} {} 1", 7 - number.ilog2()),
             (Deed::Evict, _) => return Turn { has_worked: try_to_evict(store, key, ms), before },
             (Deed::Set, Type::Hash) => format!("HSET {key} a {number}"),
             (Deed::Set, _) => format!("SET {key} {number}"),
@@ -114,6 +126,7 @@ fn check(events: [Event; TURNS], broken: Option<Sabotage>) -> BTreeMap<(&'static
                 Type::String => format!("SET {key} 1"),
                 Type::Counter => format!("INCR {key}"),
                 Type::Hash => format!("HSET {key} a 1 z 1"),
+                Type::Bitmap => format!("SETBIT {key} 7 1"),
             };
             run(store, &start, ms);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use node_store::Store;
 
 use super::{Deed, Plot, TURNS, Type, events::Event};
-use crate::support::nodes::run;
+use crate::support::nodes::{read, run};
 
 /// Regions that serve a key serve the same.
 pub(super) const AGREE: &str = "agreement";
@@ -19,8 +19,8 @@ pub(super) const STAYS: &str = "a write stays";
 pub(super) struct Turn {
     /// Whether there was something to evict or to expire.
     pub(super) has_worked: bool,
-    /// The string that its region served.
-    pub(super) before: String,
+    /// What its region served, and whether that had an expiry.
+    pub(super) before: (Fields, bool),
 }
 
 /// The number of each field. A string or a counter has one without a name. Each write has its own bit.
@@ -36,6 +36,8 @@ pub(super) const fn number_of(turn: usize) -> u32 {
 pub(super) fn served(store: &Store, Plot { key, of, .. }: &Plot, ms: u64) -> Served {
     let fields: Fields = if *of == Type::Hash {
         run(store, &format!("HGETALL {key}"), ms).chunks(2).map(|it| (it[0].clone(), it[1].parse().unwrap())).collect()
+    } else if *of == Type::Bitmap {
+        read(store, key.as_bytes(), ms).iter().map(|bytes| (String::new(), bytes[0].into())).collect()
     } else {
         run(store, &format!("GET {key}"), ms).iter().map(|value| (String::new(), value.parse().unwrap())).collect()
     };
@@ -67,8 +69,11 @@ pub(super) fn judge(
         let is_missing =
             |(name, bits): (&String, &u32)| fields.get(name) != Some(bits) && !faults.is_field_in_doubt(name);
         // The expiry is judged where the key never was empty.
-        let is_lasting = plot.exists && plot.deeds.iter().all(|(_, deed)| *deed != Deed::Delete) && !fields.is_empty();
-        if expected.iter().any(is_missing) || is_lasting && has_expiry != expires {
+        let is_lasting = plot.exists && !faults.has(Deed::Delete) && !faults.has(Deed::Drain) && !fields.is_empty();
+        // It also stays with a field whose writer has seen it.
+        let is_kept = |(turn, found): (usize, &Turn)| found.before.1 && fields.contains_key(&turn.to_string());
+        let has_lost_expiry = !has_expiry && turns.iter().enumerate().any(is_kept) && !faults.has_created_again(turns);
+        if expected.iter().any(is_missing) || is_lasting && has_expiry != expires || has_lost_expiry {
             return Err(STAYS);
         }
     }
@@ -90,8 +95,14 @@ fn one_server(plot: &Plot, turns: &[Turn]) -> (Fields, bool) {
             Deed::Add => *fields.entry(String::new()).or_default() += number_of(turn),
             Deed::Remove => _ = fields.remove(first),
             Deed::Delete => (fields, expires) = (Fields::new(), false),
+            Deed::Drain => {
+                for (name, read) in &found.before.0 {
+                    fields.entry(name.clone()).and_modify(|bits| *bits &= !read);
+                }
+                fields.retain(|_, bits| *bits != 0);
+            }
             // The expiry of a string belongs to the value that its writer saw.
-            Deed::Expire if plot.of == Type::Hash || fields.get("") == found.before.parse().ok().as_ref() => {
+            Deed::Expire if plot.of == Type::Hash || fields.get("") == found.before.0.get("") => {
                 (expires, is_brief) = (expires || found.has_worked, is_brief && !found.has_worked);
             }
             Deed::Expire | Deed::Evict => {}
@@ -118,6 +129,11 @@ impl Faults<'_> {
 
     fn has(&self, deed: Deed) -> bool {
         self.plot.deeds.iter().any(|(_, done)| *done == deed)
+    }
+
+    /// Returns whether a client has found the key empty after an expiry was set.
+    fn has_created_again(&self, turns: &[Turn]) -> bool {
+        turns.iter().skip_while(|turn| !turn.before.1).any(|turn| turn.before.0.is_empty())
     }
 
     fn forgets_after(&self, turn: usize) -> bool {
@@ -169,8 +185,8 @@ impl Faults<'_> {
     }
 
     fn is_shared_collection(&self) -> bool {
-        let is_collection = self.plot.of == Type::Hash || self.plot.of == Type::Counter && !self.has(Deed::Set);
-        self.plot.exists && is_collection && !self.has(Deed::Delete)
+        let is_collection = self.plot.of == Type::Hash || self.plot.of != Type::String && !self.has(Deed::Set);
+        self.plot.exists && is_collection && !self.has(Deed::Delete) && !self.has(Deed::Drain)
     }
 
     /// Returns whether a region may have had to forget early that the key itself was deleted, emptied or dropped.
@@ -179,7 +195,9 @@ impl Faults<'_> {
         // Only a region that has the members can say which ones it has removed.
         let is_unsure = |deed| deed == Deed::Remove && self.evictions().next().is_some();
         let ends = |(turn, (_, deed)): (usize, (usize, Deed))| {
-            (matches!(deed, Deed::Delete | Deed::Evict | Deed::SetBriefly) || may_be_empty || is_unsure(deed))
+            (matches!(deed, Deed::Delete | Deed::Drain | Deed::Evict | Deed::SetBriefly)
+                || may_be_empty
+                || is_unsure(deed))
                 && self.forgets_after(turn)
         };
         self.plot.deeds.into_iter().enumerate().any(ends)

@@ -30,9 +30,15 @@ const ANY: [&str; 9] = [
     "PERSIST K",
 ];
 
-const SUBJECTS: [Subject; 8] = [
+const SUBJECTS: [Subject; 10] = [
     Subject { before: &["SET K v PX 800000"], read: &[], changes: &["APPEND K #", "GETDEL K"] },
-    Subject { before: &["INCRBY K 100"], read: &[], changes: &["INCRBY K #", "SET K 5#"] },
+    Subject { before: &["INCRBY K 100"], read: &[], changes: &["INCRBY K #", "SET K 5#", "GETDEL K"] },
+    Subject { before: &["SETBIT K 9 1"], read: &[], changes: &["SETBIT K # 1", "SETBIT K 9 0"] },
+    Subject {
+        before: &["SADD K a"],
+        read: &["SMISMEMBER K a new1 new2"],
+        changes: &["SADD K new#", "SADD K a", "SPOP K"],
+    },
     Subject {
         before: &["SADD K a b kept"],
         read: &["SMISMEMBER K a b kept new1 new2"],
@@ -122,7 +128,7 @@ impl Case {
     /// Returns the case in which the first region ends the same, but by a delete and before the other change.
     fn with_earlier_delete(self) -> Option<Self> {
         let [staying, absent] = self.changes;
-        let ends = ["DEL K", "GETDEL", "RENEW", "SREM", "HDEL", "ZREM", "LREM", "LTRIM", "XACK"];
+        let ends = ["DEL K", "GETDEL", "RENEW", "SREM", "HDEL", "ZREM", "LREM", "LTRIM", "XACK", "SPOP"];
         let delete = match staying {
             "PEXPIRE K 15" => "DEL K",
             "HPEXPIRE K 15 FIELDS 1 n" => "HDEL K n",

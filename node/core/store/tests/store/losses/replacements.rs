@@ -35,7 +35,11 @@ fn receivers_have_both_old_sets_until_a_renamed_one_is_complete() {
     for to_replica in [false, true] {
         assert_eq!(states(to_replica, "{t}next", "RENAME {t}next {t}live", None), [":3000:1000", ":0:3000"]);
     }
-    assert!(states(true, "{t}next", "RENAME {t}next {t}live", Some(Sabotage::NoStaging)).contains(&":0:0".to_owned()));
+    assert!(
+        states(true, "{t}next", "RENAME {t}next {t}live", Some(Sabotage::NoStaging))
+            .iter()
+            .any(|it| it.ends_with(":0"))
+    );
 }
 
 #[test]

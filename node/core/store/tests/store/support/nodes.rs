@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use clock::{Incarnation, Now, Origin, Time};
-use node_commands::{Call, execute};
+use node_commands::{Call, execute, note_keys_read};
 use node_protocol::{
     command_table::resolve,
     database::Database,
@@ -89,6 +89,11 @@ impl<'s> Link<'s> {
     /// Sends everything, and reports what the sender has seen.
     pub(crate) fn flow(&mut self, ms: u64) {
         while !self.step(at_ms(ms), 64 * 1024, || {}) {}
+        self.report(ms);
+    }
+
+    /// Reports what the sender has seen.
+    pub(crate) fn report(&self, ms: u64) {
         let seen = self.from.seen_minima(at_ms(ms));
         self.to.update_matrix(|matrix| matrix.report(self.from.origin(), &seen));
     }
@@ -190,12 +195,28 @@ pub(crate) fn tend(store: &Store, ms: u64) {
 
 /// Returns the lines of a reply, without lengths.
 pub(crate) fn run(store: &Store, line: &str, ms: u64) -> Vec<String> {
+    run_in(&mut Keyspace::new(store, at_ms(ms)), line)
+}
+
+/// Runs commands as one transaction. Returns the lines of the first reply.
+pub(crate) fn transact(store: &Store, lines: &[&str], ms: u64) -> Vec<String> {
+    let keyspace = &mut Keyspace::new(store, at_ms(ms));
+    keyspace.hold_all();
+    let mut replies: Vec<_> = lines.iter().map(|line| run_in(keyspace, line)).collect();
+    replies.swap_remove(0)
+}
+
+fn run_in(keyspace: &mut Keyspace<'_>, line: &str) -> Vec<String> {
     let (args, mut out) = (line.split(' ').collect::<ArgsBuf>(), Vec::new());
-    let (args, keyspace) = (args.as_args(), &mut Keyspace::new(store, at_ms(ms)));
+    let (args, is_inner) = (args.as_args(), keyspace.is_holding());
     let reply = &mut Reply::new(&mut out, Protocol::Resp2);
     let mut call = Call { args, keyspace, reply, value_bytes_max: 1 << 20, random: 1, database: Database::FIRST };
-    execute(resolve(args).unwrap().id, &mut call).unwrap().unwrap();
-    String::from_utf8(out).unwrap().lines().filter(|line| !line.starts_with(['$', '*'])).map(str::to_owned).collect()
+    let command = resolve(args).unwrap();
+    execute(command.id, &mut call).unwrap().unwrap();
+    if is_inner {
+        note_keys_read(command, args, keyspace);
+    }
+    String::from_utf8_lossy(&out).lines().filter(|line| !line.starts_with(['$', '*'])).map(str::to_owned).collect()
 }
 
 /// Returns what a client reads.

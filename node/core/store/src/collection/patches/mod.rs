@@ -1,0 +1,166 @@
+//! Patched strings: bitmaps, HyperLogLogs and strings that grow, whose changes travel without the whole value.
+//!
+//! Such a string is a collection. The member without a name is its *base*: the last value that was set. Every other
+//! member is a *patch*. Readers get the [`Image`]: the base with all patches, in the order of their stamps. So deletes,
+//! expiries and evictions work as for any collection.
+//!
+//! A patch costs more memory than the bits that it sets. Once every region has all patches up to some write, and all
+//! that was concurrent with them, each node *folds* them: it makes their image the base, with the stamp of that write.
+//! A fold is a `SET` that is not sent, since every node can compute it. A node that hears of a fold before its own turn
+//! computes it then; if it cannot, it lacks the base and asks for it. Without later patches, the key is a plain string
+//! again.
+//!
+//! ```text
+//! bytes   the patches of SETBIT, BITFIELD, SETRANGE and APPEND
+//! image   what readers get
+//! ```
+
+mod bytes;
+mod image;
+
+use std::ops::Range;
+
+use clock::{Stamp, Time};
+
+pub(super) use self::image::Image;
+use super::{
+    Collection,
+    head::{Head, just_under},
+    leaf::Member,
+    merge::{Merged, Witness},
+    order::{Place, Shape},
+    piece::Content,
+};
+use crate::{limits::FOLDED_SHARE, types::hyperloglog::Register};
+
+/// A change of a part of a string.
+#[derive(Clone, Debug)]
+pub enum Patch<'a> {
+    /// Sets these bits, and extends the string with zeros if it ends before them. The bytes are those in which the bits
+    /// lie.
+    Bits(Range<usize>, &'a [u8]),
+    /// Adds bytes at the end.
+    Append(&'a [u8]),
+    /// Raises registers of a HyperLogLog, and makes it dense if the flag is set.
+    Registers(&'a [Register], bool),
+}
+
+impl Patch<'_> {
+    /// Returns the shape of the strings with such patches.
+    pub(crate) const fn shape(&self) -> Shape {
+        if matches!(self, Self::Registers(..)) { Shape::Sketch } else { Shape::Bytes }
+    }
+}
+
+impl Collection {
+    /// Adds a client's patch with this stamp.
+    pub(super) fn patch(&mut self, patch: &Patch<'_>, stamp: Stamp) {
+        let members = &mut self.members;
+        let image = members.take_image();
+        let written = image.members_of(patch, stamp);
+        members.put_image(image);
+        written.iter().for_each(|(name, value)| _ = members.set(Member::plain(name, Some(value), stamp)));
+    }
+
+    /// Brings the image up to date, if this is a patched string that readers may get.
+    #[inline]
+    pub(crate) fn render(&mut self) {
+        if self.members.shape.is_patched() && !self.members.view().is_empty() && !self.head.is_lacking() {
+            let image = self.members.take_image();
+            self.members.put_image(image);
+        }
+    }
+
+    /// Folds the patches up to a write, if they take enough memory to be worth a copy of the string.
+    pub(crate) fn fold_if_due(&mut self, write: Stamp) {
+        let length = self.members.view().image().len();
+        let base = self.members.view().value(b"").map_or(0, <[u8]>::len);
+        if self.members.member_bytes().saturating_sub(base) > length / FOLDED_SHARE && write > self.head.base {
+            let image = Image::until(self.members.view(), write);
+            if image.admits_later(self.members.view(), write) {
+                self.rebase(write, image.bytes());
+            }
+        }
+    }
+
+    /// Makes a value the base, in the place of all writes up to a stamp. The expiry stays.
+    pub(super) fn rebase(&mut self, stamp: Stamp, value: &[u8]) {
+        let head = &mut self.head;
+        let (is_folded, extended, expiry) = (head.expiry_since() <= stamp, head.extended, head.expiry);
+        self.clear(just_under(stamp));
+        let head = &mut self.head;
+        if is_folded {
+            head.extended = if extended > stamp { extended } else { Stamp::ZERO };
+            head.give_expiry(stamp, expiry);
+        }
+        (head.base, head.born, head.named) = (stamp, head.born.max(stamp), head.named.max(stamp));
+        // A node that has not seen all of those writes cannot do with later patches.
+        head.resent = head.resent.max(stamp);
+        self.members.set(Member::plain(b"", Some(value), stamp));
+        self.take_base();
+    }
+
+    /// Prepares a string for a piece of a patched one: takes its shape, and makes the fold that it names.
+    pub(super) fn meet_patches(&mut self, piece: &Content<'_>, witness: &impl Witness) {
+        if self.members.shape == Shape::Counter && !self.members.view().has_increments() {
+            self.members.reshape(piece.shape);
+            self.head.base = self.members.view().member(b"").map_or(Stamp::ZERO, |base| base.stamp);
+        }
+        let (head, base) = (&self.head, piece.head.base);
+        // Had the write been a `SET`, it would be the base here.
+        let is_fold =
+            self.members.shape == piece.shape && base > head.base.max(head.cleared) && head.latest.covers(base);
+        let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
+        let has_all = || {
+            let is_complete = witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
+            is_complete && head.dropped <= piece.head.dropped.max(base.time) || piece.base().is_some()
+        };
+        if is_fold && is_served() && has_all() && !self.members.view().is_empty() {
+            self.rebase(base, Image::until(self.members.view(), base).bytes());
+        }
+    }
+
+    /// Returns whether the base is here.
+    pub(super) fn has_base(&self) -> bool {
+        self.head.base > Stamp::ZERO && self.members.view().member(b"").is_some()
+    }
+
+    /// Notes what has become of the base in a merge. It stands for all earlier writes, or is missing, or has ended with
+    /// a delete that one end has forgotten. The head was that of `before`, and the collection `had_base` or not.
+    pub(super) fn check_base(&mut self, piece: &Content<'_>, before: &Head, had_base: bool, merged: &mut Merged) {
+        let (base, sent) = (self.head.base, &piece.head);
+        if base == Stamp::ZERO {
+            return;
+        }
+        self.clear(just_under(base));
+        let is_refused = piece.base() == Some(base) && !self.head.is_partial();
+        let is_ended_there = merged.has_adopted && sent.base == Stamp::ZERO && sent.cleared >= self.head.cleared;
+        if self.has_base() {
+            if base > before.base || !had_base {
+                self.head.born = self.head.born.max(base);
+                self.take_base();
+            }
+        } else if is_refused || is_ended_there || had_base && before.base == base && !self.head.is_partial() {
+            self.head.base = Stamp::ZERO;
+        } else if base.time > self.head.dropped {
+            let known = self.head.lacks.clone();
+            self.head.lack(base);
+            merged.has_new_lack |= self.head.lacks != known;
+            merged.shows_use = true;
+        }
+    }
+
+    /// Ends what the base stands for: the patches with its own stamp, and the lack of earlier writes.
+    fn take_base(&mut self) {
+        let (Self { head, members }, mut folded) = (self, Vec::new());
+        members.view().changes(&Place::default(), (head.base.time, 0), |all| {
+            folded.extend(all.filter(|it| it.stamp == head.base && !it.name.is_empty()).map(|it| it.name.to_vec()));
+            true
+        });
+        folded.iter().for_each(|name| _ = members.forget(name));
+        head.lacks.0.retain(|lacked| *lacked > head.base);
+        for time in [&mut head.lost, &mut head.dropped].into_iter().filter(|time| **time <= head.base.time) {
+            *time = Time::ZERO;
+        }
+    }
+}
