@@ -165,6 +165,10 @@ impl Process {
         let time = if self.broken == Some(Broken::StampsByTheWall) { now.wall } else { issued };
         for key in keys {
             let value = self.found(&stored(key), now);
+            // A drain leaves no stamp on a string that its client has not read.
+            if value.is_none() && matches!(key.kind, Kind::Pattern(_)) {
+                continue;
+            }
             let written = self.written(key, Stamp { time, origin: self.store.origin() }, value);
             self.wrote.push(Written { is_joint, ..written });
         }

@@ -156,7 +156,10 @@ impl World {
         let at = store.address(name);
         let stripe = || store.lock(store.stripe_of(at.slot));
         let held = stripe().probe(at, name, now.wall)?;
-        let stamp = Some(held.stamp).filter(|_| stripe().holds_collection(at, name) == Some(false));
+        // Each node folds patches in its own time.
+        let is_patched =
+            self.journal.collections.borrow().get(name).is_some_and(|it| matches!(it.kind, Kind::Pattern(_)));
+        let stamp = Some(held.stamp).filter(|_| !is_patched && stripe().holds_collection(at, name) == Some(false));
         let expires = held.expiry.map_or(-1, |expiry| i64::try_from(expiry.unix_ms()).unwrap_or(i64::MAX));
         Some((stamp, process.found(name, now)?, expires))
     }

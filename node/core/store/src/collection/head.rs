@@ -146,6 +146,13 @@ impl Head {
         self.top.max(self.latest.greatest())
     }
 
+    /// Returns whether a string with this stamp leaves nothing of the collection.
+    pub(crate) fn is_ended_by(&self, string: Stamp) -> bool {
+        // The drain of a string is among the `latest` writes, and ends only what is `cleared`.
+        let written = self.top.max(self.cleared).max(self.expiry_stamp).max(self.extended);
+        string > written && string >= self.lacks.greatest()
+    }
+
     /// Returns whether something is missing here that has not ended, and without which readers are not served.
     #[inline]
     pub(crate) fn is_lacking(&self) -> bool {

@@ -67,14 +67,13 @@ impl Stripe {
                 }
                 return Ok(Outcome::Applied);
             }
-            if record.state.kind() != Kind::Value
-                || record.stamp <= head.written().max(head.cleared).max(head.lacks.greatest())
-            {
+            if record.state.kind() != Kind::Value || !head.is_ended_by(record.stamp) {
                 let outcome = self.apply_under_collection(at, record, sender_seen, now)?;
                 self.disturb_fill(at, record.key, record.stamp, outcome);
                 return Ok(outcome);
             }
-            // The string ends the collection, which only has a later floor from its slot. That floor decides.
+            // The string ends the collection, whose later stamp is that of a drain or of its slot's floor. The floor
+            // decides.
             found.take().into_iter().for_each(|handle| self.remove(at.slot, at.hash, handle));
             entry = None;
         }

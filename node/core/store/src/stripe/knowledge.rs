@@ -7,7 +7,7 @@ use super::{Source, Stripe};
 use crate::{
     collection::{Content, Head, Verdict, Witness, last_at},
     progress::{Seen, Told, Trace, all_of},
-    records::{Address, Sabotage, bit, regions_in},
+    records::{Address, Sabotage, bit},
 };
 
 /// Where a piece comes from.
@@ -132,11 +132,7 @@ impl<'a> Knowledge<'a> {
         let seen = self.sender.seen.filter(|_| !self.is_copy());
         let ahead =
             |until: Stamp, is_early| seen.map_or(u64::MAX, |seen| self.regions_ahead(seen, until.time, is_early));
-        // A replica may have been promoted before it had anything of a third region.
-        let unmet =
-            regions_in(self.stripe.settings.peers()).filter(|it| self.stripe.known_of(self.slot, *it) == Time::ZERO);
-        let writers = unmet.map(bit).fold(ahead(gone.min(last_at(told.traces.latest)), true), |all, one| all | one);
-        if told.traces.has_key(Trace::of_key(self.key), writers) {
+        if told.traces.has_key(Trace::of_key(self.key), ahead(gone.min(last_at(told.traces.latest)), true)) {
             return gone;
         }
         let floor = told.untraced_of(self.key).part_of(gone, has_had);

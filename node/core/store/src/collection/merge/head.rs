@@ -109,7 +109,7 @@ impl Collection {
     fn merge_shape(&mut self, piece: &Content<'_>) {
         let (sent, top) = (&piece.head, self.head.top);
         if piece.shape != self.members.shape {
-            if sent.top > top {
+            if sent.top > top || top == Stamp::ZERO {
                 self.members.reset(piece.shape);
             }
             self.clear(top.min(sent.top));

@@ -113,17 +113,23 @@ fn fold_waits_for_an_append_that_was_made_without_knowing_its_patches() {
     for broken in [None, Some(Sabotage::FoldsAtOnce)] {
         let [us, eu] = &regions_with(&["SET k abc"]);
         broken.into_iter().for_each(|rule| us.settings().sabotage(rule));
-        let mut back = Link::new(eu, us, 9);
-        run(us, "SETRANGE k 5 x", 10);
-        back.flow(11);
-        run(eu, "APPEND k !", 12);
-        Link::new(us, eu, 13).flow(13);
-        for ms in [14, 15] {
+        let (mut forth, mut back) = (Link::new(us, eu, 3), Link::new(eu, us, 3));
+        for ms in [1_000, 2_000, 3_000, 4_000] {
+            [&mut forth, &mut back].into_iter().for_each(|link| link.flow(ms));
+            tend(us, ms);
+        }
+        run(us, "SETRANGE k 5 x", 5_010);
+        back.flow(5_011);
+        run(eu, "APPEND k !", 5_012);
+        forth.flow(5_013);
+        // These reports overtake the append.
+        for ms in [15_000, 15_001] {
             back.report(ms);
             tend(us, ms);
         }
-        (1..5).for_each(|second| settle(&[us, eu], 1_000 * second));
-        let [here, there] = [us, eu].map(|store| read(store, b"k", 5_000));
+        assert_eq!(is_plain(us, "k"), broken.is_some());
+        (16..22).for_each(|second| settle(&[us, eu], 1_000 * second));
+        let [here, there] = [us, eu].map(|store| read(store, b"k", 22_000));
         assert_eq!(here.as_deref() == Some(b"abc!\0x") && here == there, broken.is_none(), "{here:?} {there:?}");
     }
 }
