@@ -76,7 +76,7 @@ pub const INTEREST_PATTERNS_MAX: usize = 128;
 /// The same for the length of a pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 256;
 
-/// The most young names whose times an interest lists. Policy: the others count as old as the oldest of them.
+/// The most young names whose times an interest lists. Policy: the older ones count as old as the oldest of them.
 pub const INTEREST_YOUNG_MAX: usize = 768;
 
 /// How long a message that a region does not want is held, in case that a subscription is on its way.

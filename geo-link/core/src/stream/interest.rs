@@ -143,10 +143,14 @@ impl Interest {
     }
 
     fn note_young(&mut self, name: u32, since: u64) {
-        if self.young.len() < INTEREST_YOUNG_MAX || self.young.contains_key(&name) {
-            self.young.entry(name).and_modify(|known| *known = since.min(*known)).or_insert(since);
-        } else {
-            self.note_unlisted(since);
+        self.young.entry(name).and_modify(|known| *known = since.min(*known)).or_insert(since);
+        if self.young.len() > INTEREST_YOUNG_MAX {
+            // The older half goes. An earlier interest has probably named it.
+            let mut names: Vec<_> = self.young.iter().map(|(name, since)| (*since, *name)).collect();
+            for &(since, name) in &*names.select_nth_unstable(INTEREST_YOUNG_MAX / 2).0 {
+                self.young.remove(&name);
+                self.note_unlisted(since);
+            }
         }
     }
 
