@@ -21,6 +21,9 @@ from limits.storage import RedisStorage
 DEADLINE_SECONDS = 20
 """How long a condition may take to become true."""
 
+FULL_REGION = 1
+"""The region whose memory is full for a while."""
+
 guide = types.ModuleType('guide')
 for block in re.findall(r'```python\n(.*?)```', (pathlib.Path(__file__).parents[3] / 'docs/recipes.md').read_text(), re.S):
     exec(block, guide.__dict__)
@@ -32,6 +35,12 @@ def until(read: Callable[[], Any], expected: Any) -> None:
     while (found := read()) != expected:
         assert time.monotonic() < end, f'{found!r} is not {expected!r}'
         time.sleep(0.05)
+
+
+def is_refusal(error: BaseException | None) -> bool:
+    """Returns whether an error comes from full memory."""
+    kinds = redis.exceptions.OutOfMemoryError, redis.exceptions.ExecAbortError
+    return error is not None and (isinstance(error, kinds) or is_refusal(error.__cause__ or error.__context__))
 
 
 class Recipe:
@@ -53,7 +62,7 @@ class Recipe:
             self.step(region, self.clients[region], next(self.numbers))
             self.steps[region] += 1
         except Exception as error:
-            if 'maxmemory' not in f'{error!r} {error.__context__!r}':
+            if region != FULL_REGION or not is_refusal(error):
                 self.errors.append(repr(error))
 
     def judge(self) -> None:

@@ -129,36 +129,36 @@ impl World {
     }
 
     fn are_equal(&self, keys: &Keys) -> bool {
-        let is_held = |place: usize, name| self.suitability(&self.regions[place], name).is_some();
+        let is_held = |place: usize, key, name| self.key_state(&self.regions[place], key, name).is_some();
         // The listed region may have got only a marker, and is still asking for the value.
         let mut listed =
             keys.iter().filter(|(key, _)| key.prefix == Prefix::Listed && matches!(key.kind, Kind::Bystander(_)));
-        listed.all(|(_, name)| is_held(LISTED.0.into(), name) || !self.members().any(|at| is_held(at, name)))
-            && keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(_, name)| {
-                let standing: Vec<_> =
-                    self.members().map(|at| (&self.regions[at], self.suitability(&self.regions[at], name))).collect();
-                let Some(some @ (.., expires)) = standing.iter().find_map(|(_, state)| state.as_ref()) else {
-                    return true;
-                };
-                let may_evict = |region: &Region| region.evicts() && (!region.fills() || *expires >= 0);
-                standing.iter().all(|(region, state)| state.as_ref().map_or_else(|| may_evict(region), |it| it == some))
-            })
+        listed.all(|(key, name)| {
+            is_held(LISTED.0.into(), *key, name) || !self.members().any(|at| is_held(at, *key, name))
+        }) && keys.iter().filter(|(key, _)| key.is_everywhere()).all(|(key, name)| {
+            let standing: Vec<_> =
+                self.members().map(|at| (&self.regions[at], self.key_state(&self.regions[at], *key, name))).collect();
+            let Some(some @ (.., expires)) = standing.iter().find_map(|(_, state)| state.as_ref()) else {
+                return true;
+            };
+            let may_evict = |region: &Region| region.evicts() && (!region.fills() || *expires >= 0);
+            standing.iter().all(|(region, state)| state.as_ref().map_or_else(|| may_evict(region), |it| it == some))
+        })
     }
 
     /// Returns the state of a key at the primary of its slot.
-    pub(super) fn suitability(&self, region: &Region, name: &[u8]) -> KeyState {
-        self.key_state_at(region.owner(name)?, name)
+    pub(super) fn key_state(&self, region: &Region, key: Key, name: &[u8]) -> KeyState {
+        self.key_state_at(region.owner(name)?, key, name)
     }
 
     /// Returns the state of a key at a node.
-    pub(super) fn key_state_at(&self, process: &Process, name: &[u8]) -> KeyState {
+    pub(super) fn key_state_at(&self, process: &Process, key: Key, name: &[u8]) -> KeyState {
         let (store, now) = (&process.store, process.clock.at(self.now));
         let at = store.address(name);
         let stripe = || store.lock(store.stripe_of(at.slot));
         let held = stripe().probe(at, name, now.wall)?;
         // Each node folds patches in its own time.
-        let is_patched =
-            self.journal.collections.borrow().get(name).is_some_and(|it| matches!(it.kind, Kind::Pattern(_)));
+        let is_patched = matches!(key.kind, Kind::Pattern(_));
         let stamp = Some(held.stamp).filter(|_| !is_patched && stripe().holds_collection(at, name) == Some(false));
         let expires = held.expiry.map_or(-1, |expiry| i64::try_from(expiry.unix_ms()).unwrap_or(i64::MAX));
         Some((stamp, process.found(name, now)?, expires))
@@ -223,7 +223,7 @@ impl World {
         let regions = || (0..).map(RegionIndex).zip(&self.regions);
         for ((key, name), (place, region)) in keys.iter().flat_map(|key| regions().map(move |region| (key, region))) {
             for (nth, index) in region.holders(slot(key.number)).into_iter().enumerate() {
-                let state = self.key_state_at(&region.processes[index], name);
+                let state = self.key_state_at(&region.processes[index], *key, name);
                 let (found, expires_ms) = state.map_or((None, -1), |(_, found, expires)| (Some(found), expires));
                 let last =
                     Last { region: place, replica: (nth > 0).then(|| index.to_string()), key: *key, found, expires_ms };

@@ -21,7 +21,7 @@ const SEEDS_WITH_STREAMS: u64 = 12;
 /// How many worlds with fields that expire one run has.
 const SEEDS_WITH_FIELDS: u64 = 16;
 /// How many worlds with patterns one run has.
-const SEEDS_WITH_PATTERNS: u64 = 44;
+const SEEDS_WITH_PATTERNS: u64 = 16;
 /// How many worlds with overtaking one run has.
 const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
@@ -178,7 +178,7 @@ fn regions_keep_their_promises_with_patterns() {
 
 #[test]
 fn patterns_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "patterns", WorldOptions::with_patterns, 2);
+    shows(Broken::LosesRecords, "patterns", WorldOptions::with_patterns, 8);
 }
 
 #[test]

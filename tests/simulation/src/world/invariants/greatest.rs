@@ -56,8 +56,9 @@ impl World {
                     let id = region.make.id;
                     return Err(format!("{id} holds {held:?} of {key}, but {greatest:?} was written"));
                 }
-                let standing =
-                    self.suitability(region, &greatest.name).filter(|(stamp, ..)| *stamp == Some(greatest.stamp));
+                let standing = self
+                    .key_state(region, greatest.key, &greatest.name)
+                    .filter(|(stamp, ..)| *stamp == Some(greatest.stamp));
                 if let Some((_, found, _)) = standing.filter(|(_, found, _)| Some(found) != greatest.value.as_ref()) {
                     return Err(format!("{key} has the value {found} instead of {greatest:?}"));
                 }

@@ -17,13 +17,13 @@ impl World {
         // Each node ends the fills of rows by its own clock.
         for (key, name) in keys.iter().filter(|(key, _)| key.kind != Kind::Row) {
             let Some((shard, primary)) = map.owner(Slot::of(name)).zip(region.owner(name)) else { continue };
-            let held = self.key_state_at(primary, name);
+            let held = self.key_state_at(primary, *key, name);
             // A former primary may keep a value that was lost with it, and that no other region could send.
             if held.is_none() && !key.is_everywhere() && !key.is_filled() && !region.injuries.is_empty() {
                 continue;
             }
             for (node, _) in map.replicas(shard) {
-                let found = self.key_state_at(&region.processes[region.index_of(node)], name);
+                let found = self.key_state_at(&region.processes[region.index_of(node)], *key, name);
                 if found != held {
                     let id = region.make.id;
                     return Err(format!("{node:?} of {id} holds {found:?} of {key}, and its primary {held:?}"));
