@@ -14,7 +14,7 @@
 
 use clock::Now;
 use node_protocol::resp::Args;
-use node_store::{Class, Expiry, keyspace::Key};
+use node_store::{Class, Expiry, HeapFull, keyspace::Key};
 
 use super::{Call, CommandError, Done, condition::Condition, expire::ExpiryForm};
 
@@ -28,9 +28,7 @@ pub fn set(call: &mut Call<'_, '_, '_>) -> Done {
     if args.len() == 3 {
         // The most common form.
         let (key, value) = (&args[1], &args[2]);
-        call.keyspace.with(key, |mut key| {
-            if value == b"0" && key.was_read() { key.set_read(value, None) } else { key.set(value, None) }
-        })?;
+        call.keyspace.with(key, |mut key| write(&mut key, value, None))?;
         call.reply.ok();
         return Ok(());
     }
@@ -99,7 +97,7 @@ fn set_with_end(call: &mut Call<'_, '_, '_>, form: ExpiryForm, command: &'static
     let (args, now) = (call.args, call.keyspace.now());
     let expiry = form.positive(&args[2], command, now.unix_ms())?;
     let (key, value) = (&args[1], &args[3]);
-    call.keyspace.with(key, |mut key| key.set(value, Some(expiry)))?;
+    call.keyspace.with(key, |mut key| write(&mut key, value, Some(expiry)))?;
     call.reply.ok();
     Ok(())
 }
@@ -128,9 +126,15 @@ pub(super) fn store(
         key.set_string(value, expiry)?;
         key.notify(Class::String, "set");
     } else {
-        key.set(value, expiry)?;
+        write(&mut key, value, expiry)?;
     }
     Ok(true)
+}
+
+/// Sets a key. If that restarts a counter which the client has read, the increments that have not arrived stay.
+#[inline(always)]
+fn write(key: &mut Key<'_>, value: &[u8], expiry: Option<Expiry>) -> Result<(), HeapFull> {
+    if value == b"0" && key.was_read() { key.set_read(value, expiry) } else { key.set(value, expiry) }
 }
 
 /// The expiry of the written value.

@@ -18,7 +18,7 @@ use super::{
     records::{Sabotage, bit},
 };
 use crate::{
-    limits::{BUDGET_SHARES, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
+    limits::{BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
     progress::Succession,
 };
 
@@ -372,9 +372,9 @@ impl Settings {
         self.tombstone_budget.load(Relaxed)
     }
 
-    /// Returns the budget that applies: at most half of the memory limit.
+    /// Returns the budget that applies: at most half of the memory limit, unless that is tiny.
     pub fn tombstone_bytes_max(&self) -> usize {
-        self.tombstone_budget().min(self.max_memory().wrapping_sub(1) / 2)
+        self.tombstone_budget().min((self.max_memory().wrapping_sub(1) / 2).max(LIMITED_TOMBSTONE_BYTES_MIN))
     }
 
     /// Returns whether the oldest tombstones and markers have to be forgotten early.

@@ -36,7 +36,9 @@ pub fn judge<'a>(history: &'a History, order: &Order<'a>) -> Finding {
                 let what = format!("{} has {left} beside {drained} drained, of {most} increments", history.place(last));
                 finding.complain(key, what, &[]);
             }
-            if pattern == Pattern::Window && left > 0 && last.expires_ms < 0 && !history.has_older_peer {
+            // Real replicas are not asked for expiries.
+            let has_no_end = last.replica.is_none() && last.expires_ms < 0;
+            if pattern == Pattern::Window && left > 0 && has_no_end && !history.has_older_peer {
                 finding.complain(key, format!("{} has a window that never ends", history.place(last)), &[]);
             }
         }

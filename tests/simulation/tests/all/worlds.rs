@@ -188,7 +188,7 @@ fn bystanders_detects_a_snapshot_that_is_not_loaded() {
 
 #[test]
 fn fields_detects_lost_pieces() {
-    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 2);
+    shows(Broken::LosesRecords, "fields", WorldOptions::with_fields, 7);
 }
 
 #[test]

@@ -246,12 +246,20 @@ fn range(call: &mut Call<'_, '_, '_>, is_reversed: bool) -> Done {
         count = integer(value)?.try_into().unwrap_or(0);
     }
     look_at_entries(call, 1, |stream, reply| {
+        let least = Some(*ids.start());
         match count {
-            0 if stream.exists() => reply.null_array(),
-            _ if is_reversed => _ = write_all(reply, stream.reversed(ids).take(count), write_entry),
-            _ => _ = write_all(reply, stream.range(ids).take(count), write_entry),
+            0 if stream.exists() => {
+                reply.null_array();
+                None
+            }
+            _ if is_reversed => {
+                least.filter(|_| write_all(reply, stream.reversed(ids).take(count), write_entry) < count)
+            }
+            _ => {
+                write_all(reply, stream.range(ids).take(count), write_entry);
+                least
+            }
         }
-        Ok(())
     })
 }
 

@@ -34,15 +34,21 @@ fn look(call: &mut Call<'_, '_, '_>, at: usize, answer: impl FnOnce(Stream<'_>, 
     call.keyspace.with(&call.args[at], |mut key| answer(Stream(key.read_collection(Shape::Stream)?), reply))
 }
 
-/// As [`look`], for a reply with entries.
+/// As [`look`], for a reply with entries. `answer` returns the least id that it has asked for, unless it has stopped
+/// before that. A later trim relies only on a read that has left out no earlier entry.
 fn look_at_entries(
     call: &mut Call<'_, '_, '_>,
     at: usize,
-    answer: impl FnOnce(Stream<'_>, &mut Reply<'_>) -> Done,
+    answer: impl FnOnce(Stream<'_>, &mut Reply<'_>) -> Option<Id>,
 ) -> Done {
     let reply = &mut *call.reply;
     call.keyspace.with(&call.args[at], |mut key| {
-        answer(Stream(key.read_collection(Shape::Stream)?), reply).map(|()| key.note_entries_read())
+        let stream = Stream(key.read_collection(Shape::Stream)?);
+        let least = answer(stream, reply);
+        if least.is_some_and(|least| stream.after(Id::MIN).next().is_none_or(|first| least <= first.id)) {
+            key.note_entries_read();
+        }
+        Ok(())
     })
 }
 

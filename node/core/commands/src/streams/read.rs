@@ -96,7 +96,9 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
                     events.extend(reader.0.note_consumer(edit, reader.1, now_ms, is_active).then_some(NEW_CONSUMER));
                     Ok(())
                 })?;
-                call.keyspace.with(&call.args[at], |mut key| key.note_entries_read());
+                if !matches!(start, Start::After(_)) {
+                    call.keyspace.with(&call.args[at], |mut key| key.note_entries_read());
+                }
             }
             None => look_at_entries(call, at, |stream, reply| {
                 is_served = match start {
@@ -104,7 +106,7 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
                     Start::Last => write_all(reply, stream.last().into_iter(), write_entry) > 0,
                     Start::End | Start::Due => false,
                 };
-                Ok(())
+                if let Start::After(id) = start { id.next() } else { None }
             })?,
         }
         if is_served { served += 1 } else { call.reply.truncate(before) }

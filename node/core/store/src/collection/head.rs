@@ -146,6 +146,11 @@ impl Head {
         self.top.max(self.latest.greatest())
     }
 
+    /// Returns whether nothing was written after the latest delete or replacement.
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.top <= self.cleared || just_under(self.top) == self.cleared
+    }
+
     /// Returns whether a string with this stamp leaves nothing of the collection.
     pub(crate) fn is_ended_by(&self, string: Stamp) -> bool {
         // The drain of a string is among the `latest` writes, and ends only what is `cleared`.
@@ -211,10 +216,10 @@ impl Head {
         }
     }
 
-    /// Returns the time to live, if the creator of the collection has given it at once, as in `INCR` and `EXPIRE`.
+    /// Returns the time to live, if the creator has given it in a second write, as with `INCR` and `EXPIRE`.
     pub(super) fn first_lifetime(&self) -> Option<Duration> {
-        let (given, named) = (self.expiry_stamp, self.named);
-        let is_first = given.origin == named.origin && named <= given && given.time < named.time.after(CREATION_SPAN);
+        let (given, named) = (self.expiry_stamp.max(self.extended), self.named);
+        let is_first = given.origin == named.origin && named < given && given.time < named.time.after(CREATION_SPAN);
         self.expiry.filter(|_| is_first).map(|expiry| Time::from_unix_ms(expiry.unix_ms()).since(given.time))
     }
 

@@ -134,11 +134,11 @@ impl<'a> Content<'a> {
         Self::of_counter(Head::of_string(string.stamp, expiry), Leaf(leaf))
     }
 
-    /// Returns the change that a part of a string makes to a counter.
-    pub(crate) fn of_part(&Part { life, stamp, change: Change::Expiry(expiry), .. }: &Part<'_>) -> Self {
+    /// Returns the change that a part of a string makes to a collection of this shape.
+    pub(crate) fn of_part(&Part { life, stamp, change: Change::Expiry(expiry), .. }: &Part<'_>, shape: Shape) -> Self {
         let mut head = Head { top: life, expiry_stamp: life, extended: stamp, expiry, ..Head::EMPTY };
         head.note(stamp);
-        Self::of_counter(head, Leaf::default())
+        Self { shape, ..Self::of_counter(head, Leaf::default()) }
     }
 
     /// Returns the whole copy of a collection that has no member, and has forgotten all up to `gone`.
@@ -165,10 +165,23 @@ impl<'a> Content<'a> {
         first.map(|first| first.without_tally().stamp)
     }
 
-    /// Returns the piece for a patched string of this shape, if it is that of a string without increments.
+    /// Returns whether the source still has the patches that a base with this stamp stands for.
+    pub(super) fn has_unfolded(&self, base: Stamp) -> bool {
+        let has_older = || self.leaf.members().any(|member| member.value.is_some() && member.stamp <= base);
+        self.shape.is_patched() && self.head.latest.covers(base) && self.head.cleared < just_under(base) && has_older()
+    }
+
+    /// Returns whether the piece only has a plain string, or the drain of one. That fits any shape of string.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.shape == Shape::Counter
+            && self.head.is_unchanged()
+            && !Tally::of(self.leaf.members().next()).has_increments()
+    }
+
+    /// Returns the piece for a patched string of this shape, if it [is plain](Self::is_plain).
     pub(super) fn as_base<'l>(&self, shape: Shape, leaf: &'l mut Vec<u8>) -> Option<Content<'l>> {
         let first = self.leaf.members().next();
-        if self.shape != Shape::Counter || Tally::of(first).has_increments() {
+        if !self.is_plain() {
             return None;
         }
         first.filter(|it| it.value.is_some()).into_iter().for_each(|it| leaf::append(leaf, &it.without_tally()));
@@ -211,7 +224,11 @@ impl<'a> Content<'a> {
 
     /// Returns the changes without the [replacement](Self::replacement) that they follow.
     pub(crate) fn before_replacement(&self) -> Self {
-        let head = Head { cleared: Stamp::ZERO, named: Stamp::ZERO, base: Stamp::ZERO, ..self.head.clone() };
+        let mut head = Head { cleared: Stamp::ZERO, named: Stamp::ZERO, base: Stamp::ZERO, ..self.head.clone() };
+        if head.expiry_stamp.max(head.extended) <= self.head.named {
+            // The replacement must not count as arrived for the sake of its expiry.
+            head.end_expiry();
+        }
         Self { extent: Extent::Changes, head, ..*self }
     }
 

@@ -202,8 +202,9 @@ impl<'a> Tally<'a> {
                 Err(index) => self.shares.insert(index, share),
             }
         }
+        // Two regions may have made different patches the base with one stamp.
         let bases = self.base.into_iter().chain(other.base);
-        let base = bases.max_by_key(|base| (base.stamp, base.value.is_none(), !base.is_stand_in));
+        let base = bases.max_by_key(|base| (base.stamp, base.value.is_none(), !base.is_stand_in, base.value));
         let lives_on = |it: &Ending| base.is_none_or(|base| (base.stamp, base.value.is_none()) < (it.life, true));
         let ending = self.ending.into_iter().chain(other.ending).reduce(Ending::join).filter(lives_on);
         base.iter().for_each(|base| self.clear(base.stamp));

@@ -120,7 +120,9 @@ impl Stripe {
         now: Time,
     ) -> Result<(Open, Stamp, bool), EditError> {
         let value = self.find_value(at, key, now).map(|handle| (handle, Entry::at(&self.heap, handle)));
-        let is_served = value.is_some_and(|(_, held)| shape_of(held).map_or(shape.is_string(), |held| held == shape));
+        let converted = value.filter(|_| !replaces).and_then(|(_, held)| self.string_of_other_shape(held, shape));
+        let is_served = value.is_some_and(|(_, held)| shape_of(held).map_or(shape.is_string(), |held| held == shape))
+            || converted.is_some();
         if value.is_some() && !is_served && !replaces {
             return Err(EditError::WrongShape);
         }
@@ -129,8 +131,10 @@ impl Stripe {
         let number = held.and_then(number_in);
         let stamp = self.issue(at.slot, held.map_or(Stamp::ZERO, Entry::newest), now);
         let mut open = self.open_numbered(at.slot, key, found, number);
-        if shape.is_string() {
-            self.begin_string(&mut open, shape);
+        match converted {
+            Some(string) => open.collection.convert(shape, &string, stamp),
+            None if shape.is_string() => self.begin_string(&mut open, shape),
+            None => {}
         }
         if found.is_none() && self.prefixes.rule(key).leaves_out(self.hlc.origin().region()) {
             // Its marker may be forgotten.

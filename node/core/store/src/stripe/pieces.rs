@@ -194,7 +194,7 @@ impl Stripe {
         if !held.is_readable(now.unix_ms()) || !self.is_news(slot, top) {
             return None;
         }
-        let is_same = |shape: Shape| shape == sent.shape || shape.is_string() && sent.shape.is_string();
+        let is_same = |shape: Shape| shape == sent.shape || shape.is_string() && sent.is_plain();
         if !shape_of(held).map_or(sent.shape.is_string(), is_same) && self.are_concurrent(slot, own, top, sender.row) {
             return Some((Clash::Type, own, top));
         }

@@ -2,7 +2,8 @@
 //!
 //! Both are collections, and clients see a string. A string that is incremented or patched becomes the base of such a
 //! collection, and a later plain write makes it a string again. So they are one type here: each takes in the other,
-//! where other types would end it. A counter has one member, which has no name and a [tally](crate::collection).
+//! where other types would end it. Increments and patches do not mix: the value so far becomes the base of the other
+//! shape, and if they are concurrent, they clash as two types do. A counter has one member, which has no name and a [tally](crate::collection).
 
 use clock::{Stamp, Time};
 
@@ -56,8 +57,19 @@ impl Stripe {
     fn can_be(&mut self, shape: Shape, at: Address, key: &[u8], now: Time) -> bool {
         let Some(held) = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle)) else { return true };
         // Other regions do not have a fill. And a base stands for all patches with its stamp.
-        let is_base_new = shape.is_patched() && self.joint == Joint::At(held.stamp());
-        shape_of(held).map_or(!held.is_fill() && !is_base_new, |held| held == shape || !held.is_string())
+        let is_new = self.joint == Joint::At(held.stamp());
+        match self.stored(held) {
+            None => !(held.is_fill() || is_new && shape.is_patched()),
+            Some(stored) if stored.shape() == shape || !stored.shape().is_string() => true,
+            Some(stored) => !is_new && !stored.head().is_partial() && self.fetches(key, now),
+        }
+    }
+
+    /// Returns the value of a string that has to be converted for a write of this shape.
+    #[inline]
+    pub(super) fn string_of_other_shape(&self, held: Entry<'_>, shape: Shape) -> Option<Vec<u8>> {
+        let is_other = shape.is_string() && shape_of(held).is_some_and(|held| held != shape);
+        is_other.then(|| self.string_in(held))?.map(<[u8]>::to_vec)
     }
 
     /// Returns the value of an entry, if it has a counter or a patched string.
@@ -97,8 +109,8 @@ impl Stripe {
 
     /// The same for a part of a string.
     pub(super) fn apply_part_to_base(&mut self, at: Address, part: &Part<'_>, now: Time) -> Result<Outcome, HeapFull> {
-        let row = &Seen::new();
-        let sender = Sender::of_string(row);
-        self.apply_content(at, part.key, &Content::of_part(part), None, sender, now)
+        let held = self.find(at, part.key).and_then(|handle| shape_of(Entry::at(&self.heap, handle)));
+        let (row, shape) = (&Seen::new(), held.filter(|held| held.is_string()).unwrap_or(Shape::Counter));
+        self.apply_content(at, part.key, &Content::of_part(part, shape), None, Sender::of_string(row), now)
     }
 }

@@ -90,6 +90,9 @@ impl Collection {
                 if !(is_before_end && spot >= from.spot() && may_show(member) && member.oldest() <= gone) {
                     continue;
                 }
+                if shape.is_string() && member.name.is_empty() && piece.has_unfolded(member.stamp) {
+                    continue;
+                }
                 let mut tally = Tally::of(Some(member));
                 let terms = tally.terms_in_doubt(&Tally::of(sent(&member.name)), gone);
                 // The field may have lapsed at a source that has not seen its extension.

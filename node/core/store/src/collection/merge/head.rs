@@ -109,10 +109,14 @@ impl Collection {
     fn merge_shape(&mut self, piece: &Content<'_>) {
         let (sent, top) = (&piece.head, self.head.top);
         if piece.shape != self.members.shape {
+            // A string of another shape may have the last write of the former one as its base.
+            let (ended, are_strings) = (top.min(sent.top), piece.shape.is_string() && self.members.shape.is_string());
             if sent.top > top || top == Stamp::ZERO {
                 self.members.reset(piece.shape);
+                self.head.base = Stamp::ZERO;
+                self.head.lacks.0.retain(|lacked| *lacked > ended);
             }
-            self.clear(top.min(sent.top));
+            self.clear(if are_strings && ended > Stamp::ZERO { just_under(ended) } else { ended });
         }
         self.clear(sent.cleared);
         let head = &mut self.head;
@@ -129,7 +133,12 @@ impl Collection {
         self.merge_kept_expiry(piece, witness, merged);
         let sent = &piece.head;
         let [ours, theirs] = [&self.head, sent].map(|it| it.expiry_stamp.max(it.extended));
-        if (sent.expiry_stamp, sent.extended) <= (self.head.expiry_stamp, self.head.extended) {
+        let order = (sent.expiry_stamp, sent.extended).cmp(&(self.head.expiry_stamp, self.head.extended));
+        if order.is_eq() && piece.shape.is_string() && theirs > Stamp::ZERO && sent.expiry > self.head.expiry {
+            // Two regions have converted a string after the same write, and only one knew of this expiry.
+            (self.head.expiry, merged.is_regained) = (sent.expiry, true);
+        }
+        if order.is_le() {
             if theirs == Stamp::ZERO && ours > Stamp::ZERO && self.has_ended_there(ours, piece, witness) {
                 self.head.end_expiry();
                 merged.is_regained = true;

@@ -78,7 +78,8 @@ impl Collection {
     }
 
     /// Notes the writes that the source has dropped, unless they were here `before` its piece.
-    pub(super) fn take_lacks(&mut self, sent: &Head, before: &Head, witness: &impl Witness) {
+    pub(super) fn take_lacks(&mut self, piece: &Content<'_>, before: &Head, witness: &impl Witness) {
+        let (sent, ended) = (&piece.head, if piece.shape == self.members.shape { Stamp::ZERO } else { piece.head.top });
         let is_here = |stamp: Stamp| {
             // A creation arrives with all that its origin has written before.
             let is_born = stamp.origin == before.born.origin && stamp <= before.born;
@@ -93,7 +94,7 @@ impl Collection {
         let is_given_up = |stamp: Stamp| {
             is_whole && before.born < stamp && witness.own_region_if_only_peer() == Some(stamp.origin.region())
         };
-        let lacked = sent.lacks.iter().filter(|stamp| !is_here(*stamp) && !is_given_up(*stamp));
+        let lacked = sent.lacks.iter().filter(|stamp| *stamp > ended && !is_here(*stamp) && !is_given_up(*stamp));
         lacked.for_each(|stamp| self.head.lack(stamp));
     }
 

@@ -81,10 +81,14 @@ impl Collection {
             return merged.note_if_ended(self.head.cleared, member, witness);
         }
         if member.stamp <= self.head.base {
-            // The base stands for the patches of its own write. It replaces a fold that has missed an earlier one.
+            // The base stands for the patches of its own write. It replaces a fold that has missed an earlier one,
+            // unless that was sent to all later.
             let is_base = member.name.is_empty() && member.stamp == self.head.base;
             match self.members.view().member(b"") {
                 Some(held) if is_base && held.stamp == member.stamp && held.value != member.value => {
+                    if piece.head.resent < self.head.resent && !witness.is_copy() {
+                        return;
+                    }
                     self.members.set(member);
                     return merged.is_regained = true;
                 }

@@ -54,7 +54,7 @@ impl Collection {
         self.find_lacks(piece, &before, witness);
         let (dropped, known_lacks) = (self.head.dropped_by(&piece.head), self.head.lacks.clone());
         if dropped > Time::ZERO {
-            self.take_lacks(&piece.head, &before, witness);
+            self.take_lacks(piece, &before, witness);
             self.take_lost(piece, &before, witness, &mut merged);
             self.meet_remainder(piece, dropped, witness);
         }
@@ -66,7 +66,7 @@ impl Collection {
         }
         self.note_lost_expiry(piece, &before, witness, &mut merged);
 
-        self.take_lacks(&piece.head, &before, witness);
+        self.take_lacks(piece, &before, witness);
         self.note_new_lacks(&known_lacks, &mut merged);
         self.take_lost(piece, &before, witness, &mut merged);
         self.merge_latest(&piece.head, &before, &mut merged);

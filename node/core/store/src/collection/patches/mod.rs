@@ -75,7 +75,9 @@ impl Collection {
     pub(crate) fn fold_if_due(&mut self, write: Stamp) {
         let length = self.members.view().image().len();
         let base = self.members.view().value(b"").map_or(0, <[u8]>::len);
-        if self.members.member_bytes().saturating_sub(base) > length / FOLDED_SHARE && write > self.head.base {
+        if self.members.member_bytes().saturating_sub(base) > length / FOLDED_SHARE
+            && write > self.head.base.max(self.head.cleared)
+        {
             let image = Image::until(self.members.view(), write);
             if image.admits_later(self.members.view(), write) {
                 self.rebase(write, image.bytes());
@@ -100,16 +102,27 @@ impl Collection {
         self.take_base();
     }
 
+    /// Gives a string with this value another shape, before a client's write with this stamp. That is a fold which
+    /// other nodes cannot compute, so they get a whole copy.
+    pub(crate) fn convert(&mut self, shape: Shape, value: &[u8], stamp: Stamp) {
+        self.members.reset(shape);
+        self.rebase(self.head.top.max(self.head.extended), value);
+        if !shape.is_patched() {
+            self.head.base = Stamp::ZERO;
+        }
+        self.resend(stamp);
+    }
+
     /// Prepares a string for a piece of a patched one: takes its shape, and makes the fold that it names.
     pub(super) fn meet_patches(&mut self, piece: &Content<'_>, witness: &impl Witness) {
-        if self.members.shape == Shape::Counter && !self.members.view().has_increments() {
+        if self.members.shape == Shape::Counter && self.head.is_unchanged() && !self.members.view().has_increments() {
             self.members.reshape(piece.shape);
             self.head.base = self.members.view().member(b"").map_or(Stamp::ZERO, |base| base.stamp);
         }
         let (head, base) = (&self.head, piece.head.base);
         // Had the write been a `SET`, it would be the base here.
-        let is_fold =
-            self.members.shape == piece.shape && base > head.base.max(head.cleared) && head.latest.covers(base);
+        let is_here = || head.latest.covers(base) && (witness.is_copy() || witness.is_settled(base));
+        let is_fold = self.members.shape == piece.shape && base > head.base.max(head.cleared) && is_here();
         let is_served = || !head.is_lacking() && head.has_begun(|named| witness.has_seen(named));
         let has_all = || {
             let is_complete = witness.is_copy() && piece.can_vouch() || witness.has_all_until(base.time);
@@ -138,6 +151,8 @@ impl Collection {
         if self.has_base() {
             if base > before.base || !had_base {
                 self.head.born = self.head.born.max(base);
+                // The copies of this node would take it for a fold.
+                merged.is_regained |= before.latest.covers(base);
                 self.take_base();
             }
         } else if is_refused || is_ended_there || had_base && before.base == base && !self.head.is_partial() {

@@ -18,7 +18,7 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::{FeedItem, OwnedItem, stage::Stage};
 use crate::{
-    collection::{Piece, Staged},
+    collection::{Content, Piece, Staged},
     limits::KEPT_MAX,
     memory::{Entry, Handle, HeapFull},
     node::Store,
@@ -486,7 +486,9 @@ impl Intake {
         let has_list = sender.told.is_some_and(|told| told.list.is_some());
         let is_judged = has_list && content.ends_only_seen && content.head.gone > Stamp::ZERO;
         let is_kept = || self.source == Source::Original || !piece.is_unsure() || is_judged;
-        if self.whole.contains_key(&slot) && stripe.holds_collection(at, piece.key) != Some(false) && is_kept() {
+        let is_same = |held: Entry<'_>| held.is_collection() || is_folded(held, content);
+        let held = || stripe.find(at, piece.key).map(|handle| Entry::at(&stripe.heap, handle));
+        if self.whole.contains_key(&slot) && held().is_none_or(is_same) && is_kept() {
             self.note_kept(slot, piece.key);
         }
         let reveals_gap = match (self.source, outcome) {
@@ -636,6 +638,11 @@ fn make_way_for_old(stripe: &mut Stripe, at: Address, key: &[u8], stamp: Stamp) 
 /// former primary has received during its hand-over.
 fn may_be_passed(stripe: &Stripe, slot: Slot, write: Stamp) -> bool {
     write.origin.region() == stripe.hlc.origin().region() || write.time <= stripe.arrived(slot)
+}
+
+/// Returns whether an entry is the string that the patches of a piece were folded into.
+fn is_folded(held: Entry<'_>, sent: &Content<'_>) -> bool {
+    sent.shape.is_patched() && held.kind() == Kind::Value && sent.head.latest.iter().any(|it| it == held.stamp())
 }
 
 /// Returns whether a newcomer's write has lost against a record that some regions have forgotten by now.

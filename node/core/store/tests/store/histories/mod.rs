@@ -5,6 +5,7 @@
 //! side by side, each in a slot of its own. Regions only hear each other when an event says so.
 //!
 //! To follow one history, set `MERIDIAN_TEST_EVENTS` and `MERIDIAN_TEST_KEY` to the events and the key of a violation.
+//! `MERIDIAN_TEST_TYPE` selects the keys of one [`Type`].
 
 mod events;
 mod oracle;
@@ -82,6 +83,8 @@ static PLOTS: LazyLock<Vec<Plot>> = LazyLock::new(|| {
             plots.push(Plot { key: keys.next().expect("there are enough slots"), of, exists, deeds });
         }
     }
+    let only: Option<String> = variable("MERIDIAN_TEST_TYPE");
+    plots.retain(|plot| only.as_ref().is_none_or(|only| *only == format!("{:?}", plot.of)));
     plots
 });
 
@@ -151,7 +154,7 @@ fn check(events: [Event; TURNS], broken: Option<Sabotage>) -> BTreeMap<(&'static
 }
 
 /// Sequences of events that have revealed a bug.
-const ONCE_FAILED: [[Event; TURNS]; 16] = {
+const ONCE_FAILED: [[Event; TURNS]; 17] = {
     use Event::{Failover, ForgetEarly, Full, Join, Nothing, Restart, Send, Settle, Wait};
     [
         [Send(0, 1), Send(1, 0), Wait],
@@ -170,6 +173,7 @@ const ONCE_FAILED: [[Event; TURNS]; 16] = {
         [Join, Send(1, 0), Failover],
         [Send(1, 2), ForgetEarly(1), Send(1, 0)],
         [Nothing, Join, ForgetEarly(1)],
+        [Full, Send(1, 2), Nothing],
     ]
 };
 

@@ -20,6 +20,8 @@ fn write_that_a_reader_has_not_got_outlasts_its_removal() {
         ("SET k 5", "INCRBY k 2", &["GETDEL k"], "GET k", "2"),
         ("INCRBY k 5", "INCRBY k 2", &["GETSET k 0"], "GET k", "2"),
         ("INCRBY k 5", "INCRBY k 2", &["GET k", "SET k 0"], "GET k", "2"),
+        ("INCRBY k 5", "INCRBY k 2", &["GET k", "SET k 0 EX 900"], "GET k", "2"),
+        ("INCRBY k 5", "INCRBY k 2", &["GET k", "SETEX k 900 0"], "GET k", "2"),
         ("INCRBYFLOAT k 0.1", "INCRBYFLOAT k 0.2", &["GET k", "DEL k"], "GET k", "0.2"),
         ("SET k old", "SET k new", &["GETDEL k"], "GET k", "new"),
         ("SET k old", "SET k new", &["DELEX k IFEQ old"], "GET k", "new"),
@@ -89,6 +91,8 @@ fn trim_up_to_an_entry_that_was_read_leaves_the_entries_that_came_later() {
         assert_eq!(run(eu, "XRANGE k - + COUNT 1", 22)[0], first[0]);
         if arrives_before_the_trim {
             Link::new(us, eu, 23).flow(23);
+            // These readers do not get the late entry.
+            ["XREVRANGE k + - COUNT 1", "XREAD STREAMS k $"].into_iter().for_each(|line| _ = run(eu, line, 23));
         }
         assert_eq!(run(eu, &format!("XTRIM k MINID {}", last[0]), 24), [":1"]);
         assert_eq!(agreed(regions, "XLEN k", 30), ":2");

@@ -59,6 +59,18 @@ fn counter_expires_although_a_cut_fell_between_its_creation_and_its_expiry() {
 }
 
 #[test]
+fn write_after_an_expiry_that_is_still_on_its_way_has_none() {
+    for write in ["INCR k", "SETBIT k 7 1", "APPEND k 1", "PFADD k a"] {
+        let regions @ [us, eu] = &regions_with(&[write]);
+        (1..6).for_each(|second| settle(&[us, eu], 1_000 * second));
+        run(us, "PEXPIRE k 1000", 6_000);
+        run(eu, write, 7_500);
+        settle(&[us, eu], 8_000);
+        assert_eq!(agreed(regions, "PTTL k", 9_000), ":-1", "{write}");
+    }
+}
+
+#[test]
 fn every_window_of_a_limiter_ends() {
     let first = variable("MERIDIAN_TEST_SEED").unwrap_or(0);
     for seed in first..first + variable("MERIDIAN_TEST_SEEDS").unwrap_or(120 / u64::from(sample())) {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::support::{
     at_ms,
-    nodes::{Link, evict, node, read, run, settle, settle_and_ask, tend, transact},
+    nodes::{Link, evict, links, node, read, run, settle, settle_and_ask, tend, transact},
     seeds::{sample, variable},
 };
 
@@ -42,6 +42,31 @@ fn delete_ends_what_is_older_and_the_expiry_stays() {
             run(&regions[0], other, 10);
             run(&regions[1], new, 20);
             assert_eq!(agreed(&regions, line, 30), reply, "{new} after {other}");
+        }
+    }
+}
+
+#[test]
+fn counter_takes_patches_and_a_patched_number_takes_increments() {
+    for (before, first, second, left) in [
+        ("APPEND k 1", "INCR k", "INCR k", "3"),
+        ("APPEND k 77", "DEL k", "INCR k", "1"),
+        ("INCRBY k 77", "DEL k", "APPEND k b", "b"),
+        ("INCRBY k 77", "SET k new", "APPEND k b", "newb"),
+        ("INCR k", "APPEND k a", "APPEND k b", "1ab"),
+        ("INCR k", "SETBIT k 5 1", "SETBIT k 6 1", "7"),
+    ] {
+        // One region may have folded before the other.
+        for folding in [0..0, 0..1, 1..2, 0..2] {
+            let regions @ [us, eu] = &regions_with(&[before]);
+            let mut links = links(&[us, eu], 3);
+            for ms in (1..6).map(|second| 1_000 * second) {
+                (0..3).for_each(|_| links.iter_mut().for_each(|link| link.flow(ms)));
+                regions[folding.clone()].iter().for_each(|store| tend(store, ms));
+            }
+            run(us, first, 6_000);
+            run(eu, second, 6_010);
+            assert_eq!(agreed(regions, "GET k", 6_020), left, "{before}, {first} and {second}; {folding:?}");
         }
     }
 }
@@ -105,6 +130,39 @@ fn random_changes_end_as_on_one_server() {
     let first = variable("MERIDIAN_TEST_SEED").unwrap_or(0);
     for seed in first..first + variable("MERIDIAN_TEST_SEEDS").unwrap_or(120 / u64::from(sample())) {
         assert_eq!(difference(seed), None, "MERIDIAN_TEST_SEED={seed}");
+    }
+}
+
+#[test]
+fn regions_agree_on_any_mixture_of_increments_patches_and_expiries() {
+    const LINES: [&str; 11] = [
+        "INCR k",
+        "INCR k",
+        "APPEND k 1",
+        "APPEND k 0",
+        "SETBIT k 6 1",
+        "SETRANGE k 0 4",
+        "SET k 7",
+        "DEL k",
+        "GETDEL k",
+        "PEXPIRE k 900",
+        "PEXPIRE k 90000",
+    ];
+    let first = variable("MERIDIAN_TEST_SEED").unwrap_or(0);
+    for seed in first..first + variable("MERIDIAN_TEST_SEEDS").unwrap_or(120 / u64::from(sample())) {
+        let nodes = Nodes::new();
+        let mut regions = Regions::new(&nodes, seed);
+        for turn in 0..400 {
+            // Each key gets a few writes, so that a later one does not hide a difference.
+            let (store, key) = (regions.step(), format!(" {{k}}{}", turn / 5));
+            run(store, &LINES.choose(&mut regions.random).unwrap().replacen(" k", &key, 1), regions.ms);
+        }
+        regions.rest(12);
+        for key in (0..80).map(|number| format!("{{k}}{number}")) {
+            let state = |store| ["GET", "PEXPIRETIME"].map(|look| run(store, &format!("{look} {key}"), regions.ms));
+            let states: Vec<_> = nodes.all().map(state).collect();
+            assert!(states.iter().all(|it| *it == states[0]), "MERIDIAN_TEST_SEED={seed}: {key} is {states:?}");
+        }
     }
 }
 

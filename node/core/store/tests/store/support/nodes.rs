@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use clock::{Incarnation, Now, Origin, Time};
-use node_commands::{Call, execute, note_keys_read};
+use node_commands::{Call, CommandError, execute, note_keys_read};
 use node_protocol::{
     command_table::resolve,
     database::Database,
@@ -212,7 +212,11 @@ fn run_in(keyspace: &mut Keyspace<'_>, line: &str) -> Vec<String> {
     let reply = &mut Reply::new(&mut out, Protocol::Resp2);
     let mut call = Call { args, keyspace, reply, value_bytes_max: 1 << 20, random: 1, database: Database::FIRST };
     let command = resolve(args).unwrap();
-    execute(command.id, &mut call).unwrap().unwrap();
+    match execute(command.id, &mut call).unwrap() {
+        // That depends on what other regions have written.
+        Err(CommandError::NotAnInteger) => return Vec::new(),
+        done => done.unwrap(),
+    }
     if is_inner {
         note_keys_read(command, args, keyspace);
     }

@@ -110,7 +110,7 @@ impl World {
         let region = &self.regions[&id];
         region.store.settings().set_tombstone_budget(0);
         each_stripe(&region.store, |stripe| _ = stripe.collect(items));
-        region.store.settings().set_tombstone_budget(region.config.budget);
+        region.config.limit(&region.store, region.store.settings().max_memory());
         self.note(format!("{id} forgets early"));
     }
 

@@ -275,7 +275,8 @@ impl World {
             self.forget_early_incarnations(&store);
         }
         each_stripe(&store, |stripe| _ = stripe.watermark(start));
-        store.settings().set_max_memory(self.regions[&id].config.max_memory);
+        let config = &self.regions[&id].config;
+        config.limit(&store, config.max_memory);
         self.note(format!("{id} fails over to {}", store.origin()));
         self.restart(id, store, start);
     }

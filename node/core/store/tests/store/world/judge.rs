@@ -20,7 +20,7 @@ impl World {
         self.note("everything is restored".to_owned());
         let anew = self.random.random_ratio(1, 2);
         // A region that may evict nothing only catches up once it has room.
-        self.regions.values().for_each(|region| region.store.settings().set_max_memory(0));
+        self.regions.values().for_each(|region| region.config.limit(&region.store, 0));
         for link in self.links.values_mut().filter(|link| anew || !link.up || link.intake.is_behind()) {
             *link = Link::new(true);
         }

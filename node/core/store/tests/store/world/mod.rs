@@ -172,6 +172,14 @@ struct Config {
     budget: usize,
 }
 
+impl Config {
+    /// Limits the memory of a node. Its tombstones get at most half of that, however little it is.
+    fn limit(&self, store: &Store, max_memory: usize) {
+        store.settings().set_tombstone_budget(self.budget.min(max_memory.wrapping_sub(1) / 2));
+        store.settings().set_max_memory(max_memory);
+    }
+}
+
 /// A replica that only follows when a step says so.
 struct Copy {
     store: Store,
@@ -377,8 +385,7 @@ impl World {
             hash_seed: HASH_SEED,
         });
         store.settings().set_policy(config.policy);
-        store.settings().set_tombstone_budget(config.budget);
-        store.settings().set_max_memory(config.max_memory);
+        config.limit(&store, config.max_memory);
         if let Some(rule) = &self.rule {
             store.set_owned(timed::slots(), 0);
             timed::set_rule(&store, rule.clone());
