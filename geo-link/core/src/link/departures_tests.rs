@@ -127,7 +127,9 @@ fn message_that_is_later_than_its_subscription_is_sent_when_that_becomes_known()
 #[test]
 fn message_that_went_before_its_subscription_became_known_is_counted() {
     let mut link = Link::of_version(PROTOCOL_VERSION);
-    ["reply", "reply", "other"].map(|channel| link.departures.push(message(channel, b""), Behind::Shard, NOW));
+    for channel in ["reply", "reply", "other"] {
+        link.departures.push(message(channel, b""), Behind::Shard, NOW);
+    }
     link.departures.follow(&mut link.sender, NOW.after(2 * MESSAGE_HOLD));
     link.subscribe("reply", NOW.wall);
     assert_eq!((link.departures.waiting(), link.departures.take_dropped()), (0, 2));

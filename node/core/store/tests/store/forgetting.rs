@@ -171,11 +171,6 @@ shows_in_collections! {
 }
 
 #[test]
-fn detects_increments_that_are_united_too_early() {
-    shows_in(Broken::Rule(Sabotage::EarlyFold), 220, World::with_counters);
-}
-
-#[test]
 fn increments_of_all_regions_add_up() {
     judge_members(ONCE_FAILED_COUNTERS, World::with_counters, "add_up");
 }

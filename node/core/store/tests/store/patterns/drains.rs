@@ -1,6 +1,6 @@
 //! What has read a key removes only what it has read.
 
-use node_store::Store;
+use node_store::{Sabotage, Store};
 use rand::RngExt;
 
 use super::{
@@ -80,6 +80,17 @@ fn delete_after_a_miss_ends_the_fills_of_other_regions() {
     transact(&regions[1], &["GET k", "DEL k"], 20);
     settle(&regions.each_ref(), 30);
     assert_eq!(read(&regions[0], b"k", 40), None);
+}
+
+#[test]
+fn reset_takes_a_later_increment_only_if_that_is_united_too_early() {
+    for (broken, left) in [(None, "102"), (Some(Sabotage::EarlyFold), "100")] {
+        let regions @ [us, eu] = &regions_with(&["INCR k"]);
+        broken.into_iter().for_each(|rule| us.settings().sabotage(rule));
+        run(eu, "SET k 100", 50);
+        run(us, "INCRBY k 2", 100);
+        assert_eq!(agreed(regions, "GET k", 200), left);
+    }
 }
 
 #[test]
