@@ -5,10 +5,10 @@
 //! already and is left as it is.
 //!
 //! # Ready
-//! A cluster is ready when three things hold. All its nodes know the map and the voters. Each node reports that it may serve its slots
-//! (`cluster_state:ok` in `CLUSTER INFO`, which for a primary means that it has its lease). Each replica follows its
-//! primary (`master_link_status:up` in `INFO`). A node that requires a password reports neither, so the map alone
-//! decides.
+//! A cluster is ready when three things hold. All its nodes know the map and the voters. Each node reports that it may
+//! serve its slots (`cluster_state:ok` in `CLUSTER INFO`, which for a primary means that it has its lease). Each
+//! replica follows its primary (`master_link_status:up` in `INFO`). A node that requires a password reports neither, so
+//! the map alone decides.
 
 use std::net::SocketAddr;
 

@@ -146,7 +146,8 @@ class CacheAside(Recipe):
             guide.read_row(client, name, lambda: (self.rows[name], time.sleep(0.02))[0])
 
     def check(self) -> None:
-        self.everywhere(lambda it: {name: guide.read_row(it, name, lambda: row) for name, row in self.rows.items()}, self.rows)
+        for name, row in self.rows.items():
+            self.everywhere(lambda client: guide.read_row(client, name, lambda: row), row)
 
 
 class Tags(Recipe):

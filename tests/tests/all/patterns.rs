@@ -112,6 +112,7 @@ fn bit_costs_few_bytes_on_the_link_and_no_memory_once_regions_are_quiet() {
         }
         b.until_result(&["BITCOUNT", "active"], &CHANGES)?;
         let each = (sent()? - before) / CHANGES as f64;
+        println!("a bit costs {each:.0} bytes");
         ensure!((10.0..=150.0).contains(&each), "a bit costs {each} bytes");
         until("the patches are folded", || {
             let used = [a.run::<usize>(&["MEMORY", "USAGE", "active"])?, b.run(&["MEMORY", "USAGE", "active"])?];

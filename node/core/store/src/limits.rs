@@ -215,8 +215,8 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 /// The increments of a primary that begin within this time are one cell. Clocks do not agree any better.
 pub const CELL_SPAN: Duration = Duration::from_millis(10);
 
-/// A memory limit does not lower the budget for tombstones below this. Without any, a node would put every queue that runs
-/// empty in doubt at other regions.
+/// A memory limit does not lower the budget for tombstones below this. Without any, a node would put every queue that
+/// runs empty in doubt at other regions.
 pub(crate) const LIMITED_TOMBSTONE_BYTES_MIN: usize = 1 << 20;
 
 /// An expiry that the creator of a collection gives it within this time belongs to the creation.

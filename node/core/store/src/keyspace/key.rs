@@ -387,8 +387,8 @@ impl Key<'_> {
         self.change(|stripe, at, key, now| stripe.increment(at, key, (amount, sum), expiry, now))
     }
 
-    /// Changes a part of a string, so that it merges with the changes of other regions. Returns `false`, and does nothing,
-    /// if the caller has to write the value instead. The caller has checked the type.
+    /// Changes a part of a string, so that it merges with the changes of other regions. Returns `false`, and does
+    /// nothing, if the caller has to write the value instead. The caller has checked the type.
     ///
     /// # Errors
     /// [`HeapFull`]; nothing changed.

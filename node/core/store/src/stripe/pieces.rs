@@ -113,11 +113,12 @@ impl Stripe {
             held.stamp() > written || held.stamp() == written && held.kind() != Kind::Evicted && !is_drained(held)
         };
         let is_repeated = |held| sender.seen.is_none() && self.has_outlived(at.slot, held, written);
+        // A former primary returns patches that other regions may have folded without them.
+        let is_too_late = || arrival.content.shape.is_patched() && written.time <= self.settings.frontier();
         record.is_some_and(is_later)
             || sender.source == Source::Region && found.is_some_and(is_repeated)
             || self.has_flushed(at.slot, key, written)
-            // A former primary returns patches that other regions may have folded without them.
-            || sender.source == Source::Replica && arrival.content.shape.is_patched() && found.is_some() && written.time <= self.settings.frontier()
+            || sender.source == Source::Replica && found.is_some() && is_too_late()
     }
 
     /// Opens the collection that a piece is merged into.
@@ -207,8 +208,8 @@ impl Stripe {
     /// Returns what another region's record means for the collection of its key.
     ///
     /// Collections arrive as pieces even if they were evicted, so a marker that is news stands for a string. A
-    /// collection with a later change does not need its value, unless it is a string itself: the string only ends the earlier
-    /// members.
+    /// collection with a later change does not need its value, unless it is a string itself: the string only ends the
+    /// earlier members.
     #[inline]
     pub(crate) fn interpret_marker<'r>(&self, at: Address, record: Record<'r>) -> Record<'r> {
         let is_replaced = || {

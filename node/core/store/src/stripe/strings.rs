@@ -3,7 +3,8 @@
 //! Both are collections, and clients see a string. A string that is incremented or patched becomes the base of such a
 //! collection, and a later plain write makes it a string again. So they are one type here: each takes in the other,
 //! where other types would end it. Increments and patches do not mix: the value so far becomes the base of the other
-//! shape, and if they are concurrent, they clash as two types do. A counter has one member, which has no name and a [tally](crate::collection).
+//! shape, and if they are concurrent, they clash as two types do. A counter has one member, which has no name and a
+//! [tally](crate::collection).
 
 use clock::{Stamp, Time};
 
@@ -40,8 +41,8 @@ impl Stripe {
         self.edit(at, key, (Shape::Counter, false), now, |edit| Some(edit.add(b"", amount, sum)))
     }
 
-    /// Changes a part of a string, so that only this part travels: a client's write. Returns `false`, and does nothing, if
-    /// the whole value has to be written instead.
+    /// Changes a part of a string, so that only this part travels: a client's write. Returns `false`, and does nothing,
+    /// if the whole value has to be written instead.
     ///
     /// # Errors
     /// [`HeapFull`]; nothing changed.

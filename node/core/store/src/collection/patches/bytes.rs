@@ -2,7 +2,8 @@
 //!
 //! | name | value |
 //! |---|---|
-//! | `NARROW` or `WIDE`, first bit (4 bytes), twice the number of bits, plus one if they extend the string | index, bytes |
+//! | `NARROW` or `WIDE`, first bit (4 bytes), twice the number of bits, plus one if they extend the string | index,
+//! bytes |
 //! | `APPEND`, stamp, index (4 bytes) | index, least offset, bytes |
 //!
 //! The *index* orders the patches of one transaction. A later patch of the same bits replaces the earlier one, so a cut
