@@ -170,6 +170,8 @@ impl Faults<'_> {
             for write in &mut writes {
                 match event {
                     Event::Send(from, to) if write.by == Some(from) => write.send(from, to),
+                    // A full region takes a value that makes room.
+                    Event::Full if write.by == Some(0) && self.replaces_patches() => write.send(0, 1),
                     Event::Settle => write.by.into_iter().for_each(|by| (0..3).for_each(|to| write.send(by, to))),
                     Event::Join => {
                         (write.got[2], write.held[2]) = (write.got[1], write.held[1] && !self.has_dropped(1))
@@ -182,6 +184,10 @@ impl Faults<'_> {
         // The others may have let the value expire before its extension has come.
         let was_extended = self.has(Deed::SetBriefly) && self.has(Deed::Expire) && self.evictions().next().is_some();
         was_extended || writes.iter().any(|write| write.held == [false; 3])
+    }
+
+    fn replaces_patches(&self) -> bool {
+        self.plot.of == Type::Bitmap && self.plot.exists && self.plot.deeds[0] == (0, Deed::Set)
     }
 
     fn is_shared_collection(&self) -> bool {
