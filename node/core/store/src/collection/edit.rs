@@ -91,7 +91,7 @@ impl<'e> Edit<'e> {
         Self { reading, ..self }
     }
 
-    /// Notes that the writer has read the members that it removes. Their other writes then [stay](super::drain).
+    /// Notes that the writer has read the members that it removes. Their other writes then stay.
     pub const fn note_read(&mut self) {
         self.has_read = self.fetches;
     }

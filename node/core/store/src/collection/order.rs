@@ -19,7 +19,7 @@ pub enum Shape {
     Counter,
     /// Values, ranked by their names. Some members are trims, which end others.
     Stream,
-    /// A [patched](super::patches) string.
+    /// A patched string.
     Bytes,
     /// The same, for a HyperLogLog.
     Sketch,

@@ -171,7 +171,7 @@ impl Faults<'_> {
                 match event {
                     Event::Send(from, to) if write.by == Some(from) => write.send(from, to),
                     // A full region takes a value that makes room.
-                    Event::Full if write.by == Some(0) && self.replaces_patches() => write.send(0, 1),
+                    Event::Full if write.by == Some(0) && self.replaces_patches_in(turn) => write.send(0, 1),
                     Event::Settle => write.by.into_iter().for_each(|by| (0..3).for_each(|to| write.send(by, to))),
                     Event::Join => {
                         (write.got[2], write.held[2]) = (write.got[1], write.held[1] && !self.has_dropped(1))
@@ -186,8 +186,11 @@ impl Faults<'_> {
         was_extended || writes.iter().any(|write| write.held == [false; 3])
     }
 
-    fn replaces_patches(&self) -> bool {
-        self.plot.of == Type::Bitmap && self.plot.exists && self.plot.deeds[0] == (0, Deed::Set)
+    /// Returns whether the second region still has patches in this turn, which a value of the first replaces.
+    fn replaces_patches_in(&self, turn: usize) -> bool {
+        let delivers = |event: &Event| matches!(event, Event::Send(0, 1) | Event::Settle | Event::Full);
+        let is_replaced = self.plot.of == Type::Bitmap && self.plot.exists && self.plot.deeds[0] == (0, Deed::Set);
+        is_replaced && !self.events[..turn].iter().any(delivers)
     }
 
     fn is_shared_collection(&self) -> bool {
