@@ -180,6 +180,37 @@ tests:
               runbook: "Let consumers drain the queues, delete keys, or raise maxmemory in eu-west. The link catches up by itself."
       - { eval_time: 2m, alertname: MeridianRegionFull }
 
+  - name: trouble with a home is critical after half a minute, and a short move is none
+    interval: 5s
+    input_series:
+      - series: meridian_home_rules{instance="us:7102", state="disputed"}
+        values: 0x11 1x11 0x12
+      - series: meridian_home_rules{instance="eu:7202", state="moving"}
+        values: 1x3 0x32
+      - series: meridian_home_rules{instance="eu:7202", state="unreachable"}
+        values: 0x11 2x11 0x12
+    alert_rule_test:
+      - { eval_time: 1m25s, alertname: MeridianHomesDisagree }
+      - { eval_time: 30s, alertname: MeridianHomeUnavailable }
+      - eval_time: 1m30s
+        alertname: MeridianHomesDisagree
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: "us:7102", state: disputed }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianHomesDisagree.md"
+              summary: "us:7102 and another region disagree about a home"
+              description: "The other region has other rules, or a version that knows no homes. Writes of those keys get NOHOME."
+              runbook: "`meridian region status` names the prefix and the region. Give all regions the same [[prefix]] rules, or upgrade."
+      - eval_time: 1m30s
+        alertname: MeridianHomeUnavailable
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: "eu:7202" }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianHomeUnavailable.md"
+              summary: "eu:7202 refuses writes of keys with a home"
+              description: "The home cannot be reached, or waits for the writes of another region. Other keys are served."
+              runbook: "`meridian region status` names the reason. If the home is lost: `meridian region home --force`."
+
   - name: forgetting early is a warning at once, and resolves five minutes after it stops
     interval: 5s
     input_series:

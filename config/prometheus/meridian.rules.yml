@@ -102,6 +102,29 @@ groups:
   - name: meridian-nodes
     interval: 5s
     rules:
+      # Longer than a reload takes to reach all nodes.
+      - alert: MeridianHomesDisagree
+        expr: meridian_home_rules{state="disputed"} > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} and another region disagree about a home"
+          description: "The other region has other rules, or a version that knows no homes. Writes of those keys get NOHOME."
+          runbook: "`meridian region status` names the prefix and the region. Give all regions the same [[prefix]] rules, or upgrade."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianHomesDisagree.md"
+
+      - alert: MeridianHomeUnavailable
+        expr: sum without (state) (meridian_home_rules{state=~"moving|filling|unreachable"}) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes of keys with a home"
+          description: "The home cannot be reached, or waits for the writes of another region. Other keys are served."
+          runbook: "`meridian region status` names the reason. If the home is lost: `meridian region home --force`."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianHomeUnavailable.md"
+
       # Half of the default of max_drift, so that there is time to act before a link is held.
       - alert: MeridianClockSkew
         expr: abs(meridian_clock_offset_seconds) > 0.25

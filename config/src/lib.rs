@@ -42,7 +42,7 @@ pub use node::{
     MaxmemoryPolicy, Memory, Node, NodeConfig, Peer, PubsubDefault, Region, Slowlog, Snapshot, Tls, TlsFiles,
 };
 pub use overrides::{Overrides, PeerArg};
-pub use prefix::{Prefix, Reach};
+pub use prefix::{Prefix, Reach, Reads};
 pub use process::Process;
 pub use report::{Problem, Problems, Report};
 use serde::de::DeserializeOwned;

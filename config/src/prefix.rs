@@ -6,12 +6,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::{RegionName, values::duration};
 
-/// `[[prefix]]`: the rule for the keys that begin with a text. The longest prefix of a key decides alone.
+/// `[[prefix]]`: the rule for the keys that begin with a text. The longest prefix of a key decides alone, and one
+/// for its database comes first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Prefix {
     /// The text; the empty one stands for all keys.
+    #[serde(default)]
     pub starts_with: String,
+    /// The database of these keys; `None` means all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<u8>,
+    /// The one region that carries out their writes, until an operator moves the home.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<RegionName>,
+    /// Where keys with a home are read.
+    #[serde(default)]
+    pub reads: Reads,
     /// What of these keys leaves the region.
     #[serde(default)]
     pub reach: Reach,
@@ -50,11 +61,26 @@ pub enum Reach {
     Nothing,
 }
 
+/// Where keys with a home are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Reads {
+    /// In the client's region.
+    #[default]
+    Local,
+    /// At the home.
+    Home,
+}
+
 impl Prefix {
     /// Returns what all nodes have to agree on in these rules, in a fixed order. Times may differ from region to
     /// region.
     pub fn common(rules: &[Self]) -> impl PartialEq + Serialize {
-        let common = rules.iter().map(|rule| (&rule.starts_with, rule.reach, &rule.regions, rule.ship_fills));
+        let keys = |rule: &Self| match rule.database {
+            Some(database) => format!("{database}\0{}", rule.starts_with),
+            None => rule.starts_with.clone(),
+        };
+        let common = rules.iter().map(|rule| (keys(rule), rule.reach, &rule.regions, rule.ship_fills));
         common.collect::<BTreeSet<_>>()
     }
 }

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     incoming,
     limits::{DIAL_MAX, INCOMING_MAX},
+    line,
     region::Region,
     tls::{self, Credentials},
     turned_away::RejectedConnections,
@@ -36,6 +37,9 @@ pub(crate) trait Service: Send + Sync + 'static {
         ending: &CancellationToken,
         turned_away: &RejectedConnections,
     ) -> impl Future<Output = ()> + Send;
+
+    /// Brings a [line](crate::line) of the region `from` to a node.
+    fn serve_line(&self, from: String, stream: TlsStream<TcpStream>) -> impl Future<Output = ()> + Send;
 }
 
 impl Service for Region {
@@ -56,6 +60,10 @@ impl Service for Region {
         turned_away: &RejectedConnections,
     ) {
         incoming::serve(self, names, None, stream, &addr.to_string(), ending, turned_away).await;
+    }
+
+    async fn serve_line(&self, from: String, stream: TlsStream<TcpStream>) {
+        self.host.on_line(from, Box::new(stream));
     }
 }
 
@@ -135,8 +143,16 @@ async fn serve(
         }
     };
     match greeted {
-        Ok((stream, names)) => {
-            door.serve(names, stream, addr, shutdown, turned_away).await;
+        Ok((mut stream, names)) => {
+            let opened = shutdown.run_until_cancelled(timeout(door.timeout(), line::is_opened(&mut stream))).await;
+            match (opened, names.iter().find(|name| door.knows(name))) {
+                (Some(Ok(true)), Some(from)) => {
+                    shutdown.run_until_cancelled(door.serve_line(from.clone(), stream)).await;
+                }
+                (Some(Ok(_)), _) => door.serve(names, stream, addr, shutdown, turned_away).await,
+                (Some(Err(_)), _) => turned_away.note("malformed", &addr.to_string(), &"no greeting in time"),
+                (None, _) => {}
+            }
         }
         Err(why) => turned_away.note("tls", &addr.to_string(), &why),
     }

@@ -25,7 +25,9 @@ use crate::{
     accept,
     dial::Dial,
     limits::FAREWELL,
+    line::Duplex,
     options::{GatewayOptions, Peer, TlsMaterial},
+    outgoing::Connect,
     region::Region,
     streams::Streams,
     tls::{self, Credentials, TlsError},
@@ -71,6 +73,11 @@ pub trait Host: Send + Sync + 'static {
     /// Delivers a message of another region to the subscribers of this one.
     fn deliver(&self, message: Message<'_>) {
         let _ = message;
+    }
+
+    /// Takes over a [line](crate::line) of the region `from`.
+    fn on_line(&self, from: String, stream: Box<dyn Duplex>) {
+        let _ = (from, stream);
     }
 }
 
@@ -158,6 +165,11 @@ impl Gateway {
     /// Returns the ends of the streams that this gateway connects.
     pub const fn streams(&self) -> &Arc<Streams> {
         &self.streams
+    }
+
+    /// Returns the way to a peer.
+    pub fn way_to(&self, peer: &Peer) -> impl Connect<Stream: Duplex + 'static> + use<> {
+        Dial { peer: peer.clone(), credentials: self.credentials.clone() }
     }
 
     /// Replaces the certificates for new connections. Existing links stay up.

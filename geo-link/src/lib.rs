@@ -18,6 +18,7 @@
 //!
 //! Every gateway uses `dial`, `accept`, `peers` and `tls`. The [`Gateway`] inside a lone node connects its streams
 //! directly. A gateway process forwards them: outgoing ones through a [`tunnel`], incoming ones through a [`Splitter`].
+//! Both also carry the [lines](line) of keys with a home.
 
 mod accept;
 mod audit;
@@ -27,6 +28,7 @@ mod fairness;
 mod gateway;
 mod incoming;
 pub mod limits;
+pub mod line;
 mod metrics;
 pub mod names;
 mod options;

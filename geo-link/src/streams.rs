@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Host, audit, incoming,
+    line::Duplex,
     options::{LinkOptions, Peer},
     outgoing::{self, Connect},
     region::Region,
@@ -77,6 +78,11 @@ impl Streams {
     {
         let names = vec![from.to_owned()];
         incoming::serve(&self.region, names, Some(slots), stream, through, ending, &self.turned_away).await;
+    }
+
+    /// Hands a [line](crate::line) that a gateway has brought from the region `from` to the host.
+    pub fn receive_line(&self, from: String, stream: Box<dyn Duplex>) {
+        self.region.host.on_line(from, stream);
     }
 }
 

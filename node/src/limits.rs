@@ -337,6 +337,53 @@ pub(crate) const PRIMARY_RECHECK: Duration = Duration::from_millis(100);
 /// How often the wait of a client for other regions is checked: a fraction of a heartbeat.
 pub(crate) const REGION_RECHECK: Duration = Duration::from_millis(10);
 
+/// How long a line to a home may be silent. Then it is closed, and its errands are uncertain.
+pub(crate) const LINE_SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// After how much silence an end of a line sends a heartbeat.
+pub(crate) const LINE_HEARTBEAT: Duration = Duration::from_millis(400);
+
+/// The first and the longest pause before a line is dialled again.
+pub(crate) const LINE_REDIAL: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(500)];
+
+/// The same for a region whose version knows no homes, which logs each attempt.
+pub(crate) const LINE_REDIAL_OLDER: Duration = Duration::from_secs(5);
+
+/// How long errands wait for a line that is new, or was closed by a failover. Afterwards they are refused at once.
+pub(crate) const LINE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The longest frame of a line. A larger errand is refused; one with larger replies is uncertain.
+pub(crate) const LINE_FRAME_BYTES_MAX: usize = 1 << 30;
+
+/// How many bytes may wait at one end of a line. Beyond it errands are refused.
+pub(crate) const LINE_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// How many errands of one line may run or wait at a home. Further ones are refused.
+pub(crate) const LINE_ERRANDS_MAX: usize = 65_536;
+
+/// How many lines of other regions may wait to be served, and how many are served. Further ones are closed.
+pub(crate) const LINES_WAITING: usize = 256;
+pub(crate) const LINES_MAX: usize = 4_096;
+
+/// How many requests of a pipeline travel in one errand, and up to which size further ones join.
+pub(crate) const ERRAND_REQUESTS_MAX: usize = 4_096;
+pub(crate) const ERRAND_BYTES_MAX: usize = 1024 * 1024;
+
+/// How long requests wait for a home that moves, or has just started. Afterwards they are refused at once.
+pub(crate) const HOME_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How long a reply waits until its write has come from the home. Then reads of its slots go there until it has.
+pub(crate) const HOME_ECHO_MAX: Duration = Duration::from_millis(100);
+
+/// How often a node looks whether the writes and moves that it waits for have come.
+pub(crate) const HOME_TEND_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How many homes move to a region at a time. Further ones wait.
+pub(crate) const ARRIVALS_MAX: usize = 32;
+
+/// How many rules the status names. `REGION HOMES` lists all.
+pub(crate) const STATUS_HOMES_MAX: usize = 32;
+
 /// Keys that HOTKEYS GET lists, and of which the proxy keeps copies. Policy: the hottest.
 pub const HOT_KEYS: usize = 16;
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::within_durations;
-use crate::{Prefix, Problem, Problems, Reach, limits};
+use crate::{Prefix, Problem, Problems, Reach, Reads, limits};
+
+const DATABASES: u8 = 16;
 
 pub(super) fn check_prefixes(rules: &[Prefix], problems: &mut Problems) {
     let mut known = BTreeSet::new();
@@ -15,7 +17,26 @@ pub(super) fn check_prefixes(rules: &[Prefix], problems: &mut Problems) {
         let mut require = |holds: bool, key, what: &str, help: &str| {
             problems.require(holds, || Problem::new(what).at(at(key)).help(help));
         };
-        require(known.insert(&rule.starts_with), "starts_with", "this prefix has two rules", "keep one of them");
+        let is_new = known.insert((rule.database, &rule.starts_with));
+        require(is_new, "starts_with", "this prefix has two rules", "keep one of them");
+        require(
+            rule.database.is_none_or(|number| number < DATABASES),
+            "database",
+            "there is no such database",
+            "choose one from 0 to 15",
+        );
+        require(
+            rule.home.is_none() || rule.reach == Reach::Values && rule.regions.is_none(),
+            "home",
+            "the values of keys with a home reach all regions",
+            "remove `reach` and `regions`, or `home`",
+        );
+        require(
+            rule.home.is_some() || rule.reads == Reads::Local,
+            "reads",
+            "these keys have no home at which they could be read",
+            "add `home`, or remove `reads`",
+        );
         require(
             !rule.starts_with.ends_with('*'),
             "starts_with",

@@ -15,7 +15,7 @@ mod stream;
 
 use std::{
     collections::BTreeMap,
-    fmt,
+    fmt, io,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
@@ -26,7 +26,7 @@ pub use geo_link_core::link::{Owner, Owners};
 use geo_link_core::{link::LinkId, stream::Applied};
 use serde::Serialize;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncWrite, copy, split},
     net::TcpStream,
     sync::watch,
 };
@@ -35,9 +35,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     accept::{self, Service},
+    line::Duplex,
     metrics::BytesMetrics,
     options::{LinkOptions, Peer},
     peers::{Entry, Peers},
+    region::entropy,
     tls::Credentials,
     turned_away::RejectedConnections,
 };
@@ -54,6 +56,9 @@ pub trait Nodes: Send + Sync + 'static {
 
     /// Connects to an owner, for its part of a stream that comes from the region `from`.
     fn connect(&self, owner: Owner, from: String) -> impl Future<Output = Result<Self::Stream, Self::Error>> + Send;
+
+    /// Connects to an owner, for a [line](crate::line) that comes from the region `from`.
+    fn connect_line(&self, to: Owner, from: String) -> impl Future<Output = Result<Self::Stream, Self::Error>> + Send;
 }
 
 /// The state that all incoming streams of a gateway share.
@@ -203,6 +208,28 @@ impl<N: Nodes> Service for Splitter<N> {
         turned_away: &RejectedConnections,
     ) {
         stream::serve(self, names, stream, addr, ending, turned_away).await;
+    }
+
+    async fn serve_line(&self, from: String, mut stream: TlsStream<TcpStream>) {
+        let Some(source) = self.peers.find(|peer| peer.name == from) else { return };
+        // Any primary will do, since it forwards to the others.
+        let mut owners: Vec<Owner> = self.nodes.owners().borrow().iter().cloned().collect();
+        let first = entropy().checked_rem(owners.len() as u64).unwrap_or_default();
+        owners.rotate_left(first as usize);
+        for owner in owners {
+            let Ok(mut node) = self.nodes.connect_line(owner, from.clone()).await else { continue };
+            let carried = source.gone.run_until_cancelled(copy_until_either_ends(&mut stream, &mut node)).await;
+            return tracing::debug!(from, ?carried, "a line has ended");
+        }
+    }
+}
+
+/// Forwards bytes in both directions. The node notices silence, and then ends its side.
+async fn copy_until_either_ends(one: &mut impl Duplex, other: &mut impl Duplex) -> io::Result<u64> {
+    let ((mut from_one, mut to_one), (mut from_other, mut to_other)) = (split(one), split(other));
+    tokio::select! {
+        copied = copy(&mut from_one, &mut to_other) => copied,
+        copied = copy(&mut from_other, &mut to_one) => copied,
     }
 }
 

@@ -84,6 +84,10 @@ impl Nodes for Reach {
         });
         Ok(near)
     }
+
+    async fn connect_line(&self, to: Owner, from: String) -> Result<Self::Stream, Self::Error> {
+        self.connect(to, from).await
+    }
 }
 
 struct Cluster {

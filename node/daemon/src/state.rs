@@ -8,6 +8,7 @@
 //! - `former-node-ids` has the ids before that.
 //! - `run` counts the node's starts.
 //! - `regions` has the changes that operators made to the other regions, as JSON, in a region of one node.
+//! - `homes` has the moves of homes, as JSON, in a region of one node.
 //! - `libraries` has the libraries of functions, as MessagePack.
 //! - `users` has the changes that commands made to the users, as MessagePack. Only its owner may read it.
 //! - `snapshot` is a copy of the data, if one was saved: see `snapshots`.
@@ -41,13 +42,14 @@ use std::{
 
 use clock::{State, StateError, limits::STATE_BYTES_MAX};
 use node_acl::Saved;
-use node_cluster::{Id, NodeId, ParseIdError, Regions, Run, Texts, limits::LIBRARY_BYTES_MAX};
+use node_cluster::{Id, NodeId, ParseIdError, Regions, Run, Texts, homes::Titles, limits::LIBRARY_BYTES_MAX};
 
 const STATE: &str = "state";
 const NODE_ID: &str = "node-id";
 const FORMER_NODE_IDS: &str = "former-node-ids";
 const RUN: &str = "run";
 const REGIONS: &str = "regions";
+const HOMES: &str = "homes";
 const LIBRARIES: &str = "libraries";
 const USERS: &str = "users";
 const LOCK: &str = "lock";
@@ -94,6 +96,14 @@ pub(crate) enum StateDirError {
     /// The file with the operators' changes to the other regions does not have the format of this build.
     #[error("{path}: {error}; restore it, or remove it if the node's configuration file has all other regions")]
     BrokenRegions {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with the file.
+        error: serde_json::Error,
+    },
+    /// The file of the moves of homes cannot be understood.
+    #[error("{path}: {error}; restore it, or remove it if another region knows where the homes are")]
+    BrokenHomes {
         /// The file.
         path: PathBuf,
         /// What is wrong with the file.
@@ -227,6 +237,25 @@ impl StateDir {
         self.replace(REGIONS, &serde_json::to_vec_pretty(regions).map_err(broken)?)
     }
 
+    /// Returns the moves of homes.
+    ///
+    /// # Errors
+    /// [`StateDirError`] if the file exists but cannot be read.
+    pub(crate) fn titles(&self) -> Result<Titles, StateDirError> {
+        let path = self.path.join(HOMES);
+        let Some(content) = read_at_most(&path, HOMES_BYTES_MAX)? else { return Ok(Titles::default()) };
+        serde_json::from_slice(&content).map_err(|error| StateDirError::BrokenHomes { path, error })
+    }
+
+    /// Persists the moves of homes.
+    ///
+    /// # Errors
+    /// [`StateDirError`]; then either the old or the new content is on disk.
+    pub(crate) fn write_titles(&self, titles: &Titles) -> Result<(), StateDirError> {
+        let broken = |error| StateDirError::BrokenHomes { path: self.path.join(HOMES), error };
+        self.replace(HOMES, &serde_json::to_vec(titles).map_err(broken)?)
+    }
+
     /// Returns the libraries of functions; none if there is no such file, or if it cannot be read. The node starts
     /// without them then: another node may have them, and clients load them again.
     pub(crate) fn libraries(&self) -> Texts {
@@ -356,6 +385,9 @@ const NODE_ID_BYTES_MAX: usize = 64;
 
 /// More than the changes to all regions need.
 const REGIONS_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// More than a million moved homes need.
+const HOMES_BYTES_MAX: usize = 1 << 30;
 
 /// More than the changes to users need, with the digests of a file of 100,000 users.
 const USERS_BYTES_MAX: usize = 32 << 20;

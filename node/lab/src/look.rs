@@ -58,6 +58,21 @@ pub(super) struct Status {
     pub(super) forgotten_early: u64,
     /// The ends of links at this node.
     pub(super) links: Links,
+    /// The rules that name a home.
+    #[serde(default)]
+    pub(super) homes: Homes,
+}
+
+/// The rules of a node that name a home.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Homes {
+    rules: Vec<Home>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Home {
+    /// Why writes wait or are refused.
+    problem: Option<String>,
 }
 
 /// The ends of links at one node.
@@ -237,6 +252,7 @@ impl Snapshot {
         }
         let links = plan.pairs().map(|(from, to)| Link::between(plan, self, from, to));
         missing.extend(links.filter_map(|link| link.missing()));
+        missing.extend(self.nodes.iter().flatten().filter_map(|status| status.homes.rules.first()?.problem.clone()));
         missing
     }
 }

@@ -91,6 +91,12 @@ impl Clients {
         Some(Admission { client, clients: self.clone() })
     }
 
+    /// Creates the client of an errand from another region. It is not listed, and does not count as connected.
+    pub(crate) fn visitor(&self, now: Duration) -> Arc<Client> {
+        let (id, nowhere) = (self.last_id.fetch_add(1, Relaxed) + 1, SocketAddr::from(([0, 0, 0, 0], 0)));
+        Arc::new(Client::new(id, nowhere, nowhere, -1, now, self.buffers.clone()))
+    }
+
     /// Returns all clients that are not being closed, in the order of their arrival.
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
         self.matching(|_| true)

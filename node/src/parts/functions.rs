@@ -93,6 +93,11 @@ impl Functions {
         self.texts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns whether there is a library of this name.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.texts().agreed.get(name).is_some_and(|text| text.code.is_some())
+    }
+
     /// Returns the present version of the texts.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Relaxed)

@@ -112,6 +112,11 @@ impl Nodes for Reach {
         let first = rmp_serde::to_vec_named(&Opening::Stream(inbound)).unwrap_or_default();
         self.bus.peer(owner.address).connect(&first).await
     }
+
+    async fn connect_line(&self, to: Owner, from: String) -> Result<BusStream, DialError> {
+        let first = rmp_serde::to_vec_named(&Opening::Line { region: from }).unwrap_or_default();
+        self.bus.peer(to.address).connect(&first).await
+    }
 }
 
 impl fmt::Debug for Reach {

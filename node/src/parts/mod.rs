@@ -7,6 +7,7 @@ pub(crate) mod copies;
 pub(crate) mod failure;
 pub(crate) mod functions;
 pub mod gateway_streams;
+pub mod homes;
 pub(crate) mod hot_keys;
 pub(crate) mod latency;
 pub mod mark;

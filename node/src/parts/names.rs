@@ -48,6 +48,12 @@ pub const FORGOTTEN_EARLY_TOTAL: &str = "meridian_forgotten_early_total";
 pub const FRONTIER_AGE_SECONDS: &str = "meridian_frontier_age_seconds";
 /// Of a gateway.
 pub const GATEWAY_NODES: &str = "meridian_gateway_nodes";
+/// By `home`.
+pub const HOME_ERRAND_SECONDS: &str = "meridian_home_errand_seconds";
+/// By `home` and `outcome`: `done`, `refused`, `uncertain`.
+pub const HOME_REQUESTS_TOTAL: &str = "meridian_home_requests_total";
+/// By `state`.
+pub const HOME_RULES: &str = "meridian_home_rules";
 pub const GATEWAY_NODES_ATTACHED: &str = "meridian_gateway_nodes_attached";
 pub const HITS_TOTAL: &str = "meridian_hits_total";
 pub const HOT_KEYS: &str = "meridian_hot_keys";

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use clock::RegionId;
-use node_cluster::{LinkOrders, Peer, RegionChange, Regions};
+use node_cluster::{LinkOrders, Peer, RegionChange, Regions, homes::HomeChange};
 use tokio::sync::mpsc;
 
 use crate::limits::REGION_CHANGES_WAITING;
@@ -31,6 +31,8 @@ pub enum OperatorRequest {
     Change(RegionChange),
     /// Gives new stamps to the records that this node stamped in the future.
     Restamp,
+    /// Changes the titles of homes.
+    Homes(HomeChange),
 }
 
 /// Too many changes are under way to accept another.

@@ -19,7 +19,8 @@ use std::{
 use clock::{Now, Origin, Time};
 use config::{Listen, NodeConfig};
 use geo_link::{
-    Gateway, GatewayEvent, GatewayOptions, Host, LinkOptions, LinksStatus, Peer, Region, Streams, TlsError, TlsMaterial,
+    Connect, Gateway, GatewayEvent, GatewayOptions, Host, InState, InStatus, LinkOptions, LinksStatus, Peer, Region,
+    Streams, TlsError, TlsMaterial, line::Duplex,
 };
 use geo_link_core::stream::Message;
 use node_cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
@@ -28,7 +29,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX},
-    parts::{cluster::replication::traffic, snapshots::Merge},
+    parts::{
+        cluster::replication::{RegionRoute, traffic},
+        snapshots::Merge,
+    },
     server::Server,
 };
 
@@ -127,6 +131,28 @@ impl Links {
     /// Returns the ends of the streams, if this node has links.
     pub fn streams(&self) -> Option<Arc<Streams>> {
         self.ends().as_ref().map(|ends| ends.streams.clone())
+    }
+
+    /// Connects to a gateway of another region.
+    ///
+    /// # Errors
+    /// Why that is not possible, for clients and operators.
+    pub(crate) async fn dial(server: &Server, peer: &Peer) -> Result<Box<dyn Duplex>, String> {
+        async fn by(way: impl Connect<Stream: Duplex + 'static>) -> Result<Box<dyn Duplex>, String> {
+            Ok(Box::new(way.connect().await.map_err(|error| error.to_string())?))
+        }
+        if let Some(gateways) = server.cluster.gateways() {
+            return by(RegionRoute { region: peer.id, gateways }).await;
+        }
+        let way = server.links.ends().as_ref().and_then(|ends| Some(ends.gateway.as_ref()?.way_to(peer)));
+        by(way.ok_or("this node has no gateway")?).await
+    }
+
+    /// Returns whether this primary has what each other region has had since this process started.
+    pub(crate) fn has_heard_all(&self, server: &Server, now: Now) -> bool {
+        let uptime = now.monotonic.saturating_sub(server.started.monotonic).as_secs_f64();
+        let is_current = |link: &&InStatus| link.state == InState::Streaming && link.lag_seconds < uptime;
+        self.is_complete() && self.status(now).r#in.iter().filter(is_current).count() == server.regions.all().len()
     }
 
     /// Returns whether this node has received all data that the other regions had when it started.
@@ -262,6 +288,12 @@ impl Host for Process {
 
     fn withholds(&self) -> bool {
         self.1.withholds()
+    }
+
+    fn on_line(&self, from: String, stream: Box<dyn Duplex>) {
+        if let Some(server) = self.0.upgrade() {
+            server.homes.let_in((from, stream));
+        }
     }
 
     fn deliver(&self, message: Message<'_>) {

@@ -41,6 +41,7 @@ use crate::{
         cluster::Cluster,
         copies::Copies,
         functions::Functions,
+        homes::Homes,
         hot_keys::HotKeys,
         latency::LatencyMonitor,
         mark::{Failure, Mark},
@@ -107,6 +108,8 @@ pub struct Server {
     pub regions: OtherRegions,
     /// The rules for key prefixes, as they are configured.
     pub(crate) prefixes: std::sync::Mutex<Vec<config::Prefix>>,
+    /// Which region carries out the writes of which keys.
+    pub homes: Homes,
     /// The traffic per second.
     pub rates: Rates,
     /// The keys that are used most.
@@ -174,12 +177,13 @@ impl Server {
         notifications::configure(&store, &config.node.notify_keyspace_events);
         notifications::listen(&store, &channels, &cluster, &clock);
         Self {
-            // The last two are those of the spare worker, and of the worker for long scripts.
-            stats: Stats::new(config.node.worker_count() + 2),
-            turns: Turns::new(config.node.worker_count() + 2),
-            hot_keys: HotKeys::new(config.node.worker_count() + 2),
+            // The last three are those of the spare worker, and of the workers for long scripts and for homes.
+            stats: Stats::new(config.node.worker_count() + 3),
+            turns: Turns::new(config.node.worker_count() + 3),
+            hot_keys: HotKeys::new(config.node.worker_count() + 3),
             copies: Copies::default(),
             started: clock.now(),
+            homes: Homes::new(config.region.name.as_str(), clock.now().wall),
             prefixes: Default::default(),
             run_id: random_digits(),
             admission: Secret::new(random_digits()),

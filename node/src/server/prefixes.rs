@@ -1,10 +1,13 @@
-//! Gives the store its rules for key prefixes. The configuration names regions, and the store knows only their ids, so
-//! the rules are made again when regions come and go.
+//! Applies the rules for key prefixes. The configuration names regions, and the store knows only their ids, so its
+//! rules are made again when regions come and go.
 
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 
-use config::Prefix;
-use node_cluster::Peer;
+use config::{Prefix, Reads};
+use node_cluster::{
+    Peer,
+    homes::{HomeRule, Keys, Standing},
+};
 use node_store::{Prefixes, Reach, Rule, content_of};
 
 use crate::server::Server;
@@ -20,12 +23,19 @@ impl Server {
     pub fn apply_prefixes(&self, new: Option<&[Prefix]>) {
         // Held to the end, so that the last call decides.
         let mut configured = self.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
-        match new {
-            Some(new) => *configured = new.to_vec(),
-            None if configured.iter().all(|prefix| prefix.regions.is_none()) => return,
-            None => {}
+        if let Some(new) = new {
+            *configured = new.to_vec();
         }
-        let rules = configured.iter().map(|prefix| (&prefix.starts_with, self.rule(prefix))).collect();
+        let homes: Vec<_> = configured.iter().map(home_rule).collect();
+        self.homes.change(|facts| {
+            let heard = |peer: &Peer| (peer.name.clone(), facts.peers.get(&peer.name).cloned().flatten());
+            facts.peers = self.regions.all().iter().map(heard).collect();
+            Arc::make_mut(&mut facts.own).rules.clone_from(&homes);
+        });
+        if new.is_none() && configured.iter().all(|prefix| prefix.regions.is_none() && prefix.home.is_none()) {
+            return;
+        }
+        let rules = Keys::map(homes.iter().zip(&*configured).map(|(home, prefix)| (&home.keys, self.rule(prefix))));
         let common = serde_json::to_vec(&Prefix::common(&configured)).expect("texts and lists are valid JSON");
         let checksum = if configured.is_empty() { 0 } else { content_of(&common) };
         self.store.set_prefixes(Prefixes { rules, checksum });
@@ -34,7 +44,12 @@ impl Server {
     fn rule(&self, prefix: &Prefix) -> Rule {
         let (own, peers) = (&self.config.region, self.regions.all());
         let known = peers.iter().map(|peer| (peer.name.as_str(), peer.id)).chain([(own.name.as_str(), own.id)]);
+        let table = self.homes.table();
+        let home = table.as_ref().and_then(|table| table.of_rule(&home_rule(prefix).keys));
+        let title = home.filter(|home| home.standing == Standing::Here).and_then(|home| home.title.as_ref());
         Rule {
+            deposed: title
+                .map(|title| known.clone().filter_map(|(name, id)| Some((id, *title.deposed.get(name)?))).collect()),
             reach: match prefix.reach {
                 config::Reach::Values => Reach::Values,
                 config::Reach::Invalidations => Reach::Invalidations,
@@ -50,6 +65,14 @@ impl Server {
             election: prefix.election,
             is_evictable: !prefix.no_evict,
         }
+    }
+}
+
+fn home_rule(prefix: &Prefix) -> HomeRule {
+    HomeRule {
+        keys: Keys { database: prefix.database, starts_with: prefix.starts_with.clone() },
+        home: prefix.home.as_ref().map(ToString::to_string),
+        reads_at_home: prefix.reads == Reads::Home,
     }
 }
 

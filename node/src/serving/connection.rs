@@ -47,7 +47,6 @@ use tokio_util::io::poll_read_buf;
 
 use super::{
     backlog::Backlog,
-    proxy::Proxied,
     requests::{Next, Pending, Requests},
     session::Session,
     socket::ClientSocket,
@@ -123,7 +122,9 @@ impl Connection {
                 if !self.wire.stream.is_batched(output.len()) {
                     yield_to_ready_connections(&worker.yielded).await;
                 }
-                if !worker.may_acknowledge(&mut self.requests.session) {
+                let session = &mut self.requests.session;
+                let is_copied = !session.cluster.awaits_copy || Box::pin(worker.until_copied(session)).await;
+                if !is_copied || !worker.may_acknowledge(session) {
                     break;
                 }
                 let Wire { stream, backlog, .. } = &mut self.wire;
@@ -232,7 +233,18 @@ impl Connection {
     /// Forwards the collected requests to other nodes, and returns the replies.
     async fn forward(&mut self, worker: &Worker) -> io::Result<(Vec<u8>, Next)> {
         let (wire, Requests { session, pending, .. }) = (&mut self.wire, &mut self.requests);
-        let (may_wait, mut output) = (session.proxied.as_deref().is_some_and(Proxied::may_wait), worker.take_output());
+        if session.homebound.as_ref().is_some_and(|run| run.takes_more()) && !pending.is_due() {
+            // The rest of a pipeline would take another round trip between regions.
+            poll_fn(|cx| {
+                wire.read_ahead(cx, pending, worker, |_, pending| !pending.is_due());
+                Poll::Ready(())
+            })
+            .await;
+            if pending.is_due() {
+                return Ok((Vec::new(), Next::Execute));
+            }
+        }
+        let (may_wait, mut output) = (session.may_wait(), worker.take_output());
         let next = {
             let mut done = pin!(worker.forward(session, &mut output));
             // Only the other nodes know whether it has to wait. Their silence shows it.

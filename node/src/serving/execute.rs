@@ -4,7 +4,7 @@
 //! 1. The command is unknown or malformed.
 //! 2. The client is not authenticated, lacks a permission, or only listens to a channel.
 //! 3. A key is too long (Meridian only).
-//! 4. The keys belong to another node.
+//! 4. The keys have their home in another region (Meridian only), or belong to another node.
 //! 5. This node is still loading its data.
 //! 6. A script has been running for long, and holds the keys.
 //! 7. The node is out of memory.
@@ -20,9 +20,14 @@
 //!
 //! From here on a request names its keys as they are stored: in a database other than 0, with a prefix.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
+use arc_swap::Guard;
 use clock::Now;
+use node_cluster::homes::Table;
 use node_protocol::{
     command_table,
     command_table::{Command, CommandId, Flags, Group, Rejection},
@@ -31,7 +36,7 @@ use node_protocol::{
 use node_store::keyspace::{Keyspace, KnownKey};
 
 use super::{
-    call,
+    call, homes,
     routed::Routed,
     session::{Replies, Session},
     wait::{Asked, Reason},
@@ -86,6 +91,7 @@ pub(crate) enum Flow {
 pub(crate) struct Turn<'w> {
     pub(super) now: Now,
     routed: Routed<'w>,
+    homes: Guard<Option<Arc<Table>>>,
     /// When the last command ended, or the turn began.
     pub(super) ticks: u64,
     /// Whether the persisted mark covers a write of this turn.
@@ -131,6 +137,8 @@ impl Worker {
         Turn {
             now,
             routed: Routed::begin(self, now.monotonic),
+            // After the turn has begun, so that a move of a home can wait for it.
+            homes: self.server.homes.table(),
             ticks: self.ticks.raw(),
             covered: self.server.mark.covers(now.wall),
             note_from_nanos,
@@ -210,7 +218,7 @@ impl Worker {
         output: &mut Vec<u8>,
         turn: &mut Turn<'_>,
     ) -> Flow {
-        let (user, start) = (self.server.users.get(&args[1]), output.len());
+        let (user, start) = (self.server.user_of(&args[1]), output.len());
         if user.is_none() {
             Reply::new(output, session.protocol).error("NOPERM The node that has the keys does not know this user");
             return self.finish_refused(session, None, output, start);
@@ -286,6 +294,12 @@ impl Worker {
         let scripted = is(Flags::NO_MANDATORY_KEYS)
             && !command.is(Flags::READONLY)
             && !(session.cluster.readonly && routed.is_replica());
+        let table = turn.homes.as_deref();
+        if (table.is_some_and(|table| homes::may_concern(table, command, args)) || session.homebound.is_some())
+            && let Some(admitted) = self.admit_homed(table, session, (command, args), routed)
+        {
+            return admitted;
+        }
         if session.proxied.is_some()
             && let Some(admitted) = self.admit_proxied(session, command, args, writes || scripted, routed)
         {
@@ -315,6 +329,7 @@ impl Worker {
         }
         if is(Flags::NO_MANDATORY_KEYS) {
             routed.share_with_scripts(self);
+            self.script_homes.borrow_mut().clone_from(&turn.homes);
             session.refusal = if routed.is_replica() {
                 Some(Failure::text("READONLY You can't write against a read only replica."))
             } else {
@@ -497,7 +512,7 @@ fn is_on_behalf(session: &Session, args: Args<'_>) -> bool {
     session.is_node() && args.len() > 2 && args[0] == *ON_BEHALF.as_bytes() && is_script()
 }
 
-const fn delayed(session: &mut Session, why: Reason) -> Admission {
+pub(super) const fn delayed(session: &mut Session, why: Reason) -> Admission {
     session.wait.reason = why;
     Admission::Later
 }

@@ -3,7 +3,8 @@
 //! # The proxy
 //! A proxy checks a request itself, and forwards it as a node, which may do everything. Only the commands of a script
 //! are not known beforehand. So the script of a restricted user is sent as `MERIDIAN-AS user EVAL …`, and the node
-//! that runs it checks them. A node without users refuses that as an unknown command, and runs nothing.
+//! that runs it checks them. A node without users refuses that as an unknown command, and runs nothing. No
+//! node knows a user of another region, so its rules follow its name, after a line break.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -15,7 +16,7 @@ use node_protocol::{
 };
 
 use crate::{
-    parts::{clients::Client, failure::Failure, parameters::is_secret},
+    parts::{clients::Client, failure::Failure, parameters::is_secret, users::guest},
     server::Server,
     serving::{
         command::{self},
@@ -26,6 +27,15 @@ use crate::{
 
 /// The word before the name of the user for whom a proxy forwards a script.
 pub(crate) const ON_BEHALF: &str = "MERIDIAN-AS";
+
+/// Returns the word after [`ON_BEHALF`] for a user. Only the name of a guest has a space.
+pub(crate) fn word_for(user: &User) -> Vec<u8> {
+    if user.name().contains(' ') {
+        [user.name().as_bytes(), b"\n", &user.stored()].concat()
+    } else {
+        user.name().into()
+    }
+}
 
 /// The error for clients on other machines while `default` needs no password.
 const PROTECTED: Failure = Failure::text(
@@ -46,11 +56,18 @@ pub(crate) struct Login {
     version: u64,
     /// The user whose script a proxy has forwarded, while it runs.
     pub(crate) on_behalf: Option<Arc<User>>,
+    /// The user of another region for whom an errand runs.
+    guest: Option<Arc<User>>,
     /// The version that this client has made, until its reply is sent.
     pub(crate) unsettled: Option<u64>,
 }
 
 impl Login {
+    /// Creates the login of an errand.
+    pub(crate) fn of_visitor(guest: Option<Arc<User>>) -> Self {
+        Self { user: Some(Arc::new(User::unrestricted(node_acl::NODE))), is_free: true, guest, ..Self::default() }
+    }
+
     /// Returns the user, if the client has logged in.
     #[inline]
     pub(crate) fn user(&self) -> Option<&User> {
@@ -59,7 +76,7 @@ impl Login {
 
     /// Returns the user whose permissions limit the commands of a script, unless they have no limits.
     pub(crate) fn of_script(&self) -> Option<&User> {
-        self.on_behalf.as_deref().or(self.user().filter(|_| !self.is_free))
+        self.on_behalf.as_deref().or(self.guest.as_deref()).or(self.user().filter(|_| !self.is_free))
     }
 }
 
@@ -79,6 +96,14 @@ impl Session {
 }
 
 impl Server {
+    /// Returns the user for whom a proxy has forwarded a script; see [`word_for`].
+    pub(crate) fn user_of(&self, word: &[u8]) -> Option<Arc<User>> {
+        match word.iter().position(|byte| *byte == b'\n') {
+            Some(end) => guest(&command::utf8(&word[..end]), &word[end + 1..]).ok(),
+            None => self.users.get(word),
+        }
+    }
+
     /// Logs a new or reset connection in as `default` if that needs no password, and otherwise out.
     pub(crate) fn welcome(&self, session: &mut Session) {
         let user = self.users.default_user();
@@ -136,7 +161,7 @@ impl Server {
     #[cold]
     fn renew(&self, session: &mut Session) {
         let version = self.users.version();
-        if let Some(before) = session.login.user().filter(|_| !session.is_node()) {
+        if let Some(before) = session.login.user().filter(|_| !session.is_node() && !session.is_visitor) {
             let keeps = |user: &Arc<User>| session.subscriptions.as_ref().is_none_or(|it| it.are_allowed(user));
             let user = self.users.get(before.name().as_bytes()).filter(keeps);
             session.closing |= user.is_none();

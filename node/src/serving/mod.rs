@@ -14,6 +14,7 @@ pub(crate) mod call;
 mod command;
 mod connection;
 pub(crate) mod execute;
+pub(crate) mod homes;
 mod login;
 mod monitor;
 pub(crate) mod proxy;

@@ -47,6 +47,11 @@ impl Requests {
         Self { session, parser: Parser::new(), pending: Pending::default() }
     }
 
+    /// Creates requests that have all arrived.
+    pub(super) fn of_bytes(session: Session, bytes: Vec<u8>) -> Self {
+        Self { pending: Pending { bytes, start: 0, needed: 0 }, ..Self::new(session) }
+    }
+
     /// Executes the complete requests in bytes that were just read, and keeps the rest. Returns the replies.
     #[inline]
     pub(super) fn execute(&mut self, worker: &Worker, input: &[u8]) -> (Vec<u8>, Next) {

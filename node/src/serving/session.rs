@@ -6,10 +6,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use node_acl::User;
 use node_protocol::{database::Database, resp::Protocol};
 use node_store::BufferedValue;
 
-use super::{proxy::Proxied, wait::Wait};
+use super::{homes::Run, proxy::Proxied, wait::Wait};
 use crate::{
     parts::{
         channels::Subscriptions, clients::Client, cluster::Cluster, failure::Failure, monitor::Monitoring,
@@ -56,6 +57,8 @@ pub(crate) struct ClusterSession {
     pub(crate) has_written: bool,
     /// Whether the client has written anything that WAIT has not confirmed.
     pub(crate) awaits_replicas: bool,
+    /// Whether the next replies wait for a replica, because they concern keys with a home.
+    pub(crate) awaits_copy: bool,
     /// How often the node had given slots away before the first of those writes.
     pub(crate) gives: Option<u64>,
 }
@@ -89,6 +92,10 @@ pub(crate) struct Session {
     pub(crate) cluster: ClusterSession,
     /// The proxy's state, if this is a client of the proxy.
     pub(crate) proxied: Option<Box<Proxied>>,
+    /// The requests that are about to go to the home of their keys.
+    pub(crate) homebound: Option<Box<Run>>,
+    /// Whether this is an errand at its home.
+    pub(crate) is_visitor: bool,
     /// The open transaction and the watched keys. Boxed, since few clients have any.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Whether the connection ends after the reply to this command.
@@ -116,8 +123,20 @@ impl Session {
             over_tls: false,
             cluster: ClusterSession::default(),
             proxied: None,
+            homebound: None,
+            is_visitor: false,
             transaction: None,
             closing: false,
+        }
+    }
+
+    /// Creates the state of an errand. Its region has checked the requests, so only scripts are limited, by `guest`.
+    pub(crate) fn of_visitor(client: Arc<Client>, guest: Option<Arc<User>>, in_cluster: bool) -> Self {
+        Self {
+            login: Login::of_visitor(guest),
+            is_visitor: true,
+            proxied: in_cluster.then(Box::default),
+            ..Self::new(client)
         }
     }
 
@@ -150,6 +169,11 @@ impl Session {
 
     /// Returns whether requests wait to be forwarded. Their replies come first.
     pub(crate) fn has_run(&self) -> bool {
-        self.proxied.as_ref().is_some_and(|proxied| proxied.has_run())
+        self.homebound.is_some() || self.proxied.as_ref().is_some_and(|proxied| proxied.has_run())
+    }
+
+    /// Returns whether the run is a request that asks to wait.
+    pub(crate) fn may_wait(&self) -> bool {
+        self.homebound.as_deref().is_some_and(Run::may_wait) || self.proxied.as_deref().is_some_and(Proxied::may_wait)
     }
 }

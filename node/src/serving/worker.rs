@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use node_cluster::Routing;
+use node_cluster::{Routing, homes::Table};
 use node_protocol::resp::Pipeline;
 use node_store::Address;
 use tokio::{
@@ -79,6 +79,8 @@ pub struct Worker {
     handshakes: Semaphore,
     /// The routing of the latest turn with a script. It holds for the whole script, whatever changes meanwhile.
     pub(crate) script_routing: RefCell<Arc<Routing>>,
+    /// The homes of that turn.
+    pub(super) script_homes: RefCell<Option<Arc<Table>>>,
 }
 
 impl Worker {
@@ -91,12 +93,22 @@ impl Worker {
         runtime.block_on(Rc::new(Self { aside: Some(aside), ..Self::new(server, index) }).serve(arrivals))
     }
 
+    /// Runs the worker for homes until the node stops.
+    pub fn run_for_homes(server: Arc<Server>, index: usize, aside: Aside) -> io::Result<()> {
+        let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+        let kept = runtime.block_on(Rc::new(Self { aside: Some(aside), ..Self::new(server, index) }).keep_homes());
+        // A name look-up may hang for too long.
+        runtime.shutdown_timeout(geo_link::limits::FAREWELL);
+        kept
+    }
+
     /// Creates a worker without connections.
     pub(crate) fn new(server: Arc<Server>, index: usize) -> Self {
         let ticks = quanta::Clock::new();
         Self {
             stats: server.stats.of_worker(index),
             script_routing: RefCell::new(Arc::clone(&server.cluster.routing())),
+            script_homes: RefCell::default(),
             server,
             index,
             input: RefCell::new(vec![0; READ_BYTES].into()),

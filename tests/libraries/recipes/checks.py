@@ -62,8 +62,11 @@ class Recipe:
             self.step(region, self.clients[region], next(self.numbers))
             self.steps[region] += 1
         except Exception as error:
-            if region != FULL_REGION or not is_refusal(error):
+            if not self.may_fail(region, error):
                 self.errors.append(repr(error))
+
+    def may_fail(self, region: int, error: Exception) -> bool:
+        return region == FULL_REGION and is_refusal(error)
 
     def judge(self) -> None:
         assert not self.errors and min(self.steps) > 10, (self.errors[:3], self.steps)
@@ -282,24 +285,86 @@ class Queues(Recipe):
         until(self.work, sorted(self.added))
 
 
-class Locks(Recipe):
+class RecipeWithHome(Recipe):
+    """A recipe whose keys have their home in the first region. Other regions may have no way there for a while."""
+
+    def may_fail(self, region: int, error: Exception) -> bool:
+        return region != 0 and str(error).startswith(('NOHOME', 'UNCERTAIN'))
+
+
+class Locks(RecipeWithHome):
     """There is one holder at a time."""
 
     name = 'Locks'
 
     def begin(self) -> None:
-        self.holders: list[int] = []
+        self.holders: dict[int, list[int]] = collections.defaultdict(list)
 
     def step(self, region: int, client: redis.Redis, number: int) -> None:
-        lock = guide.global_lock(self.clients[0], 'report')
+        # A lock that was not released holds until its timeout, so the name changes.
+        name = number // 30
+        lock = guide.global_lock(client, str(name))
+        lock.blocking_timeout = 0.2
         if lock.acquire():
-            self.holders.append(number)
+            self.holders[name].append(number)
             time.sleep(0.01)
-            assert self.holders.pop() == number and not self.holders
+            assert self.holders[name].pop() == number and not self.holders[name]
             lock.release()
 
     def check(self) -> None:
-        self.everywhere(lambda client: client.exists('lock:report'), 0)
+        assert [guide.global_lock(client, 'last').acquire() for client in self.clients[::-1]] == [True, False, False]
+
+
+class UniqueIds(RecipeWithHome):
+    """No id is given twice."""
+
+    name = 'Unique ids'
+
+    def begin(self) -> None:
+        self.ids: list[int] = []
+
+    def step(self, region: int, client: redis.Redis, number: int) -> None:
+        self.ids.extend(guide.next_ids(client, 'orders', 3))
+
+    def check(self) -> None:
+        assert len(set(self.ids)) == len(self.ids) == 3 * sum(self.steps)
+
+
+class IdempotencyKeys(RecipeWithHome):
+    """Each request is the first at most once, although all regions get it."""
+
+    name = 'Idempotency keys'
+
+    def begin(self) -> None:
+        self.firsts: list[int] = []
+
+    def step(self, region: int, client: redis.Redis, number: int) -> None:
+        if guide.is_first(client, str(number // 4)):
+            self.firsts.append(number // 4)
+
+    def check(self) -> None:
+        assert 10 < len(self.firsts) == len(set(self.firsts))
+
+
+class ExactLimits(RecipeWithHome):
+    """Each user gets the limit, unless a reply was lost."""
+
+    name = 'Exact limits'
+
+    def begin(self) -> None:
+        self.admitted: list[int] = []
+        self.lost: list[int] = []
+
+    def step(self, region: int, client: redis.Redis, number: int) -> None:
+        self.lost.append(user := number // 12)
+        if guide.take_one(client, str(user), 5):
+            self.admitted.append(user)
+        self.lost.remove(user)
+
+    def check(self) -> None:
+        admitted = collections.Counter(self.admitted)
+        for user in range(max(admitted)):
+            assert 5 - self.lost.count(user) <= admitted[user] <= 5, (user, admitted[user])
 
 
 class Chat(Recipe):
@@ -333,4 +398,4 @@ class Chat(Recipe):
         self.everywhere(lambda client: sorted(entry[b'line'] for _, entry in client.xrange('lobby:history')), history)
 
 
-RECIPES: list[type[Recipe]] = Recipe.__subclasses__()
+RECIPES: list[type[Recipe]] = [leaf for kind in Recipe.__subclasses__() for leaf in kind.__subclasses__() or [kind]]

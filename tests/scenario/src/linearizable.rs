@@ -22,6 +22,10 @@ pub enum Action {
     Delete(Option<bool>),
     /// `GET`.
     Read(Option<u64>),
+    /// `SET NX` of a holder, and whether it has got the lock; `None` if the reply was lost.
+    Lock(u64, Option<bool>),
+    /// The delete of a lock if this is its holder, and whether it was; `None` if the reply was lost.
+    Unlock(u64, Option<bool>),
 }
 
 /// An operation.
@@ -45,6 +49,11 @@ impl Action {
             Self::Delete(None) => Some(None),
             Self::Delete(Some(was_there)) => (state.is_some() == was_there).then_some(None),
             Self::Read(value) => (state == value).then_some(state),
+            Self::Lock(holder, got) => got.is_none_or(|got| got == state.is_none()).then_some(state.or(Some(holder))),
+            Self::Unlock(holder, was) => {
+                let holds = state == Some(holder);
+                was.is_none_or(|was| was == holds).then_some(state.filter(|_| !holds))
+            }
         }
     }
 }

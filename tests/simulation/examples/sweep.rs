@@ -4,7 +4,7 @@
 //! sweep FIRST COUNT KIND [ORACLE]     one line for each world that fails, and a summary
 //! sweep SEED 0 KIND [ORACLE [KEY]]    the trace of one world, with all that happens to a key, and its verdict
 //! ```
-//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `patterns`, `warm`, `linked`, `snapshots`,
+//! The kind is `calm`, `stormy`, `collections`, `streams`, `fields`, `patterns`, `homes`, `warm`, `linked`, `snapshots`,
 //! `overtaking` or `pressed`.
 //! With the name of an oracle or invariant, only that one judges; `all` stands for all.
 
@@ -16,13 +16,14 @@ use simulation::{World, WorldOptions};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const KINDS: [&str; 11] = [
+const KINDS: [&str; 12] = [
     "calm",
     "stormy",
     "collections",
     "streams",
     "fields",
     "patterns",
+    "homes",
     "warm",
     "linked",
     "snapshots",
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
         "streams" => WorldOptions { only, ..WorldOptions::with_streams(seed) },
         "fields" => WorldOptions { only, ..WorldOptions::with_fields(seed) },
         "patterns" => WorldOptions { only, ..WorldOptions::with_patterns(seed) },
+        "homes" => WorldOptions { only, ..WorldOptions::with_homes(seed) },
         "warm" => WorldOptions { only, ..WorldOptions::with_warm_restarts(seed) },
         "linked" => WorldOptions { only, ..WorldOptions::with_linked_restarts(seed) },
         "snapshots" => WorldOptions { only, ..WorldOptions::with_snapshots(seed) },

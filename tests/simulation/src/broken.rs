@@ -134,6 +134,14 @@ pub enum Broken {
     OvertakenReportsCount,
     /// A successor takes over although it has started again and is empty.
     SuccessorInAnyRun,
+
+    // Homes.
+    /// A home replies before a replica has the write.
+    HomeWaitsForNobody,
+    /// A home that has started answers before it has heard the other regions.
+    HomeServesEmpty,
+    /// A new home begins before the last writes of the former one have arrived.
+    HomeBeginsEarly,
 }
 
 impl Broken {

@@ -20,6 +20,7 @@ mod fault_combinations;
 mod fills;
 mod first_deployment;
 mod gateway;
+mod homes;
 mod kubernetes;
 mod late_writes;
 mod layers;

@@ -28,7 +28,10 @@ fn recipes_hold_in_three_regions_through_a_cut_failovers_and_full_memory() {
     // When the program starts, it takes a processor for seconds. No primary should lose its lease for that.
     let settings = ["--node-set=cluster.proxy=127.0.0.1:0", "--node-set=cluster.lease=10s"];
     let rules = ["--prefix=row:,reach=deletes,hold=2s", "--node-set=memory.maxmemory_policy=noeviction"];
-    with_lab(&[&["--primaries=1", "--replicas=1"][..], &settings, &rules].concat(), |lab| {
+    let homes =
+        ["lock:", "id:", "once:", "quota:"].map(|prefix| format!("--prefix={prefix},home=us-east,no_evict=true"));
+    let homes = homes.each_ref().map(String::as_str);
+    with_lab(&[&["--primaries=1", "--replicas=1"][..], &settings, &rules, &homes].concat(), |lab| {
         let lab: &Lab = lab;
         let mut command = python();
         command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("libraries/recipes/main.py")).stdout(Stdio::piped());

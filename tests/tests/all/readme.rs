@@ -29,7 +29,7 @@ fn every_command_of_the_readme_does_what_it_says() {
         note("SKIPPED: the commands of the README need redis-cli and curl");
         return;
     }
-    with_lab(&[], |lab| {
+    with_lab(&["--prefix", "lock:,home=us-east"], |lab| {
         let pages = ["README.md", LAB].map(|page| fs::read_to_string(root().join(page)));
         let steps =
             pages.into_iter().map(|page| -> Result<_> { Ok(steps(&page?)) }).collect::<Result<Vec<_>>>()?.concat();
@@ -121,7 +121,7 @@ fn shell_commands(readme: &str) -> Vec<String> {
 fn run(lab: &Lab, step: &Step) -> Result<()> {
     match step.command.as_str() {
         // The lab is already running, and the tests are already running.
-        "cargo run --release -- lab" | "cargo test --workspace" => Ok(()),
+        "cargo run --release -- lab --prefix lock:,home=us-east" | "cargo test --workspace" => Ok(()),
         command if command.contains("-- node ") => run_node(command),
         command => run_in_shell(lab, command, &step.prints),
     }

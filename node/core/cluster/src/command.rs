@@ -5,6 +5,7 @@ use node_protocol::slot::{Slot, SlotSet};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    homes::{HomeChange, HomeRefused},
     id::{Epoch, Id, NodeId, Run, ShardId},
     map::Addresses,
     regions::{RegionChange, RegionRefused},
@@ -145,6 +146,8 @@ pub enum MapCommand {
         /// The birth of the next incarnation, which may be earlier than that of the present one.
         at: Time,
     },
+    /// Changes the titles of homes. Versions up to 0.3.0 cannot read it.
+    SetHomes(HomeChange),
 }
 
 /// A shard of a new cluster.
@@ -216,6 +219,8 @@ pub enum MapEvent {
     Weighed(ShardId),
     /// The set of other regions has changed.
     Regions,
+    /// The titles of homes have changed.
+    Homes,
     /// A shard has a younger incarnation than the one that other regions knew.
     Outlived(ShardId),
     /// A shard has a new incarnation, which begins by restamping.
@@ -273,4 +278,7 @@ pub enum Refused {
     /// The change of another region was refused.
     #[error(transparent)]
     Region(#[from] RegionRefused),
+    /// The move of a home was refused.
+    #[error(transparent)]
+    Home(#[from] HomeRefused),
 }

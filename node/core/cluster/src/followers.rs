@@ -11,6 +11,7 @@ use clock::Time;
 
 use super::{
     id::{Epoch, NodeId},
+    map::{ClusterMap, Health},
     transfers::Following,
 };
 
@@ -94,6 +95,16 @@ impl Followers {
     /// Returns how many followers have everything up to a time.
     pub fn count(&self, until: Time) -> usize {
         self.0.values().filter(|follower| follower.until >= until).count()
+    }
+
+    /// Returns whether a failover keeps what the log contained at a moment: a replica has that, or none could succeed.
+    /// Those cannot that have failed by the `map`, or are loading their first copy.
+    pub fn keep(&self, moment: Duration, map: &ClusterMap, is_loading: impl Fn(NodeId) -> bool) -> bool {
+        let may_succeed = |(node, follower): (NodeId, &Follower)| {
+            map.node(node).is_some_and(|it| it.health == Health::Up)
+                && (follower.until > Time::ZERO || !is_loading(node))
+        };
+        self.0.values().any(|follower| follower.as_of >= moment) || !self.iter().any(may_succeed)
     }
 
     /// Returns how many followers are connected and have acknowledged something within `lag_max`.

@@ -58,6 +58,7 @@ pub mod feeds;
 mod followers;
 pub mod gateways;
 pub mod gossip;
+pub mod homes;
 pub mod hot_copy;
 mod id;
 mod lease;

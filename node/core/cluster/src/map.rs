@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     command::{FoundShard, Founder, Joins, MapCommand, MapEvent, Refused},
+    homes::Titles,
     id::{Epoch, Id, NodeId, Run, ShardId},
     owners::Owners,
     regions::{RegionChange, Regions},
@@ -49,6 +50,9 @@ pub struct ClusterMap {
     /// How far the [epoch of claims](Self::claim_epoch) is ahead of `epoch`.
     #[serde(default)]
     claim_lead: u64,
+    /// The moves of homes.
+    #[serde(default, skip_serializing_if = "Titles::is_empty")]
+    titles: Titles,
 }
 
 /// A node.
@@ -213,6 +217,11 @@ impl ClusterMap {
         &self.regions
     }
 
+    /// Returns the moves of homes.
+    pub const fn titles(&self) -> &Titles {
+        &self.titles
+    }
+
     /// Returns a node.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id)
@@ -331,6 +340,7 @@ impl ClusterMap {
             MapCommand::StopMove { slots } => self.stop_move(slots),
             MapCommand::SetWeight { shard, weight } => self.set_weight(*shard, *weight),
             MapCommand::SetRegion(change) => self.set_region(change),
+            MapCommand::SetHomes(change) => self.titles.apply(change).map(|()| MapEvent::Homes).map_err(Refused::from),
             MapCommand::Outlive { shard, incarnation, last, at } => self.outlive(*shard, *incarnation, *last, *at),
             MapCommand::Restamp { shard, incarnation, at } => self.restamp(*shard, *incarnation, *at),
         }?;

@@ -21,6 +21,11 @@ pub enum Opening {
     },
     /// A gateway delivers a primary's part of a stream from another region.
     Stream(InboundStream),
+    /// A gateway delivers a line with the errands of another region.
+    Line {
+        /// That region, according to its certificate.
+        region: String,
+    },
 }
 
 /// The purpose of a feed.

@@ -78,6 +78,7 @@ pub use self::{
     },
     memory::{BufferedValue, Census, Counters, HeapFull, LogPosition, Share},
     node::{OutOfMemory, ParseTokenError, Reached, Store, StoreOptions, StripeGuard, Token, Wait},
+    prefix_map::PrefixMap,
     progress::{Claim, Forgetting, Forgotten, Matrix, Seen, SeenTable, Succession, are_traces},
     records::{
         Address, Change, Clash, Conflict, Expiry, Fill, Flush, KeyHash, Kind, Ledger, Life, Outcome, Part, PartOutcome,

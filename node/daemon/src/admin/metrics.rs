@@ -19,7 +19,10 @@ use clock::Now;
 use meridian_node::{
     machine::{container, process},
     parts::names,
-    server::{Server, status::ClusterStatus},
+    server::{
+        Server,
+        status::{ClusterStatus, HomesStatus},
+    },
 };
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -53,6 +56,8 @@ pub(crate) fn install() -> anyhow::Result<PrometheusHandle> {
     let held = Matcher::Full(names::SLOTS_HELD_SECONDS.to_owned());
     let builder = PrometheusBuilder::new().set_buckets_for_metric(delay, &DELAY_BUCKETS)?;
     let builder = builder.set_buckets_for_metric(held, &DELAY_BUCKETS)?;
+    let builder =
+        builder.set_buckets_for_metric(Matcher::Full(names::HOME_ERRAND_SECONDS.to_owned()), &DELAY_BUCKETS)?;
     let recorder = builder.idle_timeout(MetricKindMask::GAUGE, Some(Duration::ZERO)).build_recorder();
     let handle = HANDLE.get_or_init(|| recorder.handle()).clone();
     metrics::set_global_recorder(recorder)?;
@@ -96,6 +101,10 @@ pub(super) fn publish(server: &Server, now: Now) {
         counter!(names::CLUSTER_FAILOVERS_TOTAL).increment(0);
     }
     server.links.refresh_metrics(now);
+    let states = HomesStatus::of(server).map(|homes| homes.states).unwrap_or_default();
+    for state in HomesStatus::STATES {
+        gauge!(names::HOME_RULES, "state" => state).set(states.get(state).copied().unwrap_or_default() as f64);
+    }
 }
 
 fn publish_own(server: &Server, now: Now) {
@@ -181,6 +190,12 @@ fn describe() {
     describe_gauge!(names::SNAPSHOT_OUTDATED, "1 if the start found an intact snapshot whose keys cannot be served");
     describe_gauge!(names::SNAPSHOTS_REFUSED, "refused snapshots in the state directory");
     describe_gauge!(names::SNAPSHOTS_KEPT, "snapshots that are merged when another region appears");
+    describe_gauge!(names::HOME_RULES, "rules for prefixes that name a home, by their state at this node");
+    describe_counter!(names::HOME_REQUESTS_TOTAL, "requests of this node's clients that had to go to a home");
+    describe_histogram!(
+        names::HOME_ERRAND_SECONDS,
+        "how long a request or a pipeline took that went to another region"
+    );
     describe_gauge!(names::BUILD_INFO, "1, with the version as a label");
     describe_gauge!(
         names::CERTIFICATE_END_TIMESTAMP_SECONDS,

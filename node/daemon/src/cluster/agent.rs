@@ -136,6 +136,8 @@ impl NodeAgent {
                 changed = maps.changed() => match changed {
                     Ok(()) => {
                         let map = maps.borrow_and_update().clone();
+                        // First, so that a new primary never serves by older titles than its map has.
+                        self.parts.server.homes.follow(map.titles());
                         self.call(|sequencer, node| sequencer.handle_map(node, map));
                         self.follow_regions().await;
                         self.followed.notify_waiters();

@@ -4,7 +4,7 @@
 //! by which it routes.
 
 use meridian_node::parts::regions::OperatorRequest;
-use node_cluster::{MapCommand, RegionChange, sequencer::limits::CHANGE_MAX};
+use node_cluster::{MapCommand, RegionChange, homes::HomeChange, sequencer::limits::CHANGE_MAX};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +25,7 @@ impl NodeAgent {
                 wish = wishes.recv() => match wish {
                     Some(OperatorRequest::Change(change)) => self.change_region(change).await,
                     Some(OperatorRequest::Restamp) => self.restamp().await,
+                    Some(OperatorRequest::Homes(change)) => self.change_homes(change).await,
                     None => return,
                 },
                 () = server.links.refused.notified() => self.rejoin().await,
@@ -38,6 +39,16 @@ impl NodeAgent {
         match self.propose_change(&command, CHANGE_MAX).await {
             Ok(()) => tracing::info!(change, "the other regions were changed"),
             Err(error) => tracing::warn!(%error, change, "cannot change the other regions"),
+        }
+    }
+
+    async fn change_homes(&self, change: HomeChange) {
+        let (map, mut titles) = (self.map(), self.map().titles().clone());
+        // A node repeats its request until the map has it.
+        if (titles.apply(&change).is_err() || titles != *map.titles())
+            && let Err(error) = self.propose_change(&MapCommand::SetHomes(change), CHANGE_MAX).await
+        {
+            tracing::warn!(%error, "cannot move a home");
         }
     }
 

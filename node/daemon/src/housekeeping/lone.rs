@@ -1,6 +1,6 @@
 //! The decisions that a lone node takes itself, with its state directory in place of a Raft group.
 //!
-//! Each is on disk before it takes effect: a change to the other regions, and a new incarnation.
+//! Each is on disk before it takes effect: a change to the other regions, the move of a home, and a new incarnation.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use meridian_node::{
     parts::regions::OperatorRequest,
     server::{Server, links::Links},
 };
-use node_cluster::{RegionChange, limits::RESTAMP_DRIFTS};
+use node_cluster::{RegionChange, homes::HomeChange, limits::RESTAMP_DRIFTS};
 use node_store::{Ahead, Restamping};
 use tokio::sync::mpsc;
 
@@ -35,6 +35,7 @@ impl Lone {
             match request {
                 OperatorRequest::Change(change) => self.change_regions(&change),
                 OperatorRequest::Restamp => self.restamp(),
+                OperatorRequest::Homes(change) => self.change_homes(&change),
             }
         }
     }
@@ -57,6 +58,22 @@ impl Lone {
         if let Some(peers) = self.server.regions.follow(&next) {
             self.server.set_peers(&peers);
         }
+    }
+
+    /// Changes the titles of homes. A node without a directory learns them from other regions after a start.
+    fn change_homes(&self, change: &HomeChange) {
+        let (former, mut next) = (self.server.homes.titles(), self.server.homes.titles());
+        if let Err(error) = next.apply(change) {
+            return tracing::warn!(%error, "cannot move a home");
+        }
+        if next == former {
+            return;
+        }
+        if let Some(Err(error)) = self.disk.as_ref().map(|disk| disk.lock().dir.write_titles(&next)) {
+            return tracing::error!(%error, "cannot persist the move of a home, so it stays where it is");
+        }
+        self.server.homes.follow(&next);
+        tracing::info!("a home has moved");
     }
 
     /// Continues in a younger incarnation, in which records from the future get new stamps.

@@ -17,6 +17,7 @@ pub(crate) fn event(event: &MapEvent) -> String {
         MapEvent::Moved(slots, shard) => format!("slots {slots} belong to shard {shard}"),
         MapEvent::Stays(slots) => format!("slots {slots} stay with their shard"),
         MapEvent::Weighed(shard) => format!("shard {shard} has another weight"),
+        MapEvent::Homes => "a home has moved".to_owned(),
         MapEvent::Regions => "the other regions have changed".to_owned(),
         MapEvent::Outlived(shard) => format!("shard {shard} continues in a new incarnation"),
         MapEvent::Restamped(shard) => format!("shard {shard} restamps its records"),

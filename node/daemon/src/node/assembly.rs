@@ -106,6 +106,9 @@ impl Node {
             address,
         };
         let server = Arc::new(Server::new(parts));
+        if let Some(dir) = dir.as_ref().filter(|_| id.is_none()) {
+            server.homes.follow(&dir.titles()?);
+        }
         server.apply_prefixes(Some(&server.config.prefixes));
         server.functions.restore(dir.as_ref().map(StateDir::libraries).unwrap_or_default());
         server.users.restore(dir.as_ref().map(StateDir::users).transpose()?.unwrap_or_default());
@@ -386,6 +389,10 @@ fn start_workers(server: &Arc<Server>, count: usize) -> anyhow::Result<Workers> 
     let ((aside, jobs), script_server) = (Aside::new(), server.clone());
     threads.push(spawn("long-scripts", move || {
         or_stop(&script_server.clone(), "worker", jobs.run(script_server, count + 1));
+    })?);
+    let (home_server, home_aside) = (server.clone(), aside.clone());
+    threads.push(spawn("homes", move || {
+        or_stop(&home_server.clone(), "worker", Worker::run_for_homes(home_server, count + 2, home_aside));
     })?);
     // The last one is the spare worker.
     for index in 0..=count {

@@ -52,6 +52,9 @@ pub(super) const CHANGE_MAX: Duration = Duration::from_secs(10);
 /// millions. Policy: the command fails and says so; the restamp may still happen.
 pub(super) const RESTAMP_MAX: Duration = Duration::from_secs(60);
 
+/// How long the move of a home may take, including a backlog of its writes. Policy: as for [`CHANGE_MAX`].
+pub(super) const HOME_MOVE_MAX: Duration = Duration::from_secs(60);
+
 /// How often to check whether a change is done.
 pub(super) const CHANGE_POLL: Duration = Duration::from_millis(50);
 

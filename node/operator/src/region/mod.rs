@@ -3,11 +3,12 @@
 //! ```text
 //! connection   one node, every byte counted             replies   parses the answers of nodes
 //! contact      one region: its map, its primaries       limits    limits and timeouts
-//! peers        add, remove, pause, resume, limit        restamp, status, verify: one subcommand each
+//! peers        add, remove, pause, resume, limit        home, restamp, status, verify: one subcommand each
 //! ```
 
 pub mod connection;
 mod contact;
+mod home;
 mod limits;
 mod peers;
 mod replies;
@@ -32,6 +33,7 @@ pub enum RegionCommand {
     Pause(peers::PauseArgs),
     Resume(peers::ResumeArgs),
     Limit(peers::LimitArgs),
+    Home(home::HomeArgs),
     Restamp(restamp::RestampArgs),
     Status(status::StatusArgs),
     Verify(verify::VerifyArgs),
@@ -63,6 +65,7 @@ pub fn run(command: RegionCommand) -> anyhow::Result<ExitCode> {
             RegionCommand::Pause(args) => peers::pause(args).await,
             RegionCommand::Resume(args) => peers::resume(args).await,
             RegionCommand::Limit(args) => peers::limit(args).await,
+            RegionCommand::Home(args) => home::run(args).await,
             RegionCommand::Restamp(args) => restamp::run(args).await,
             RegionCommand::Status(args) => status::run(args).await,
             RegionCommand::Verify(args) => verify::run(args).await,

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::Args;
 use config::{PeerAddress, Size};
+use node_cluster::homes::Keys;
 use serde_json::{Value, json};
 
 use super::{
@@ -65,8 +66,11 @@ pub(super) async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
         }
         lines.push(head(&format!("{} (id {})", identity.name, identity.id), &nodes, complete, peers.len()));
         lines.extend(peers.iter().flat_map(|peer| [peer.line()].into_iter().chain(peer.error_lines())));
-        let peers: Vec<_> = peers.iter().map(Peer::json).collect();
-        all.push(json!({ "name": identity.name, "id": identity.id, "complete": complete, "peers": peers }));
+        let (peers, homes): (Vec<_>, _) = (peers.iter().map(Peer::json).collect(), homes(&nodes));
+        lines.extend(home_lines(homes));
+        all.push(
+            json!({ "name": identity.name, "id": identity.id, "complete": complete, "peers": peers, "homes": homes }),
+        );
     }
     let failures: BTreeSet<_> = failures.iter().map(ToString::to_string).collect();
     if !lines.is_empty() && !failures.is_empty() {
@@ -75,6 +79,38 @@ pub(super) async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     lines.extend(failures.iter().map(|failure| Line::default().with(Style::Bad, failure)));
     Output::new(args.json).table(&lines, &json!({ "regions": all, "errors": failures }))?;
     Ok(if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns what the primary with the most problems says about homes.
+fn homes(nodes: &[Value]) -> &Value {
+    let problems = |homes: &&Value| rules(homes).filter(|rule| rule["problem"].is_string()).count();
+    nodes.iter().map(|node| &node["homes"]).max_by_key(problems).unwrap_or(&Value::Null)
+}
+
+fn rules(homes: &Value) -> impl Iterator<Item = &Value> {
+    homes["rules"].as_array().into_iter().flatten()
+}
+
+fn home_lines(homes: &Value) -> Vec<Line> {
+    let line = |rule: &Value| {
+        let text = |name: &str| rule[name].as_str().unwrap_or_default().to_owned();
+        let keys = Keys { database: rule["database"].as_u64().map(|it| it as u8), starts_with: text("starts_with") };
+        match rule["problem"].as_str() {
+            Some(problem) => Line::default().with(Style::Bad, format!("  {problem}")),
+            None => Line::default().with(Style::Plain, format!("  the home of {keys} is {}", text("home"))),
+        }
+    };
+    let mut lines: Vec<_> = rules(homes).map(line).collect();
+    let all: u64 = homes["states"].as_object().into_iter().flatten().filter_map(|(_, count)| count.as_u64()).sum();
+    let more = all.saturating_sub(lines.len() as u64);
+    lines
+        .extend((more > 0).then(|| Line::default().with(Style::Dim, format!("  {more} more: REGION HOMES lists all"))));
+    lines
+}
+
+/// Returns how far the primaries with these statuses lag behind a region, if they have seen it.
+pub(super) fn lag_of(region: &str, nodes: &[Value]) -> Option<f64> {
+    Some(Peer::of(region, nodes).lag_seconds).filter(|lag| *lag < UNKNOWN_SECONDS)
 }
 
 /// Returns the other regions that a node knows, from its status.

@@ -371,6 +371,11 @@ fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::rename(new, path)
 }
 
+/// Returns a user of another region, given its stored rules.
+pub(crate) fn guest(name: &str, rules: &[u8]) -> Result<Arc<User>, node_acl::Fault> {
+    User::restore(name, rules, Dialect { hash: sha256, all_channels: false }).map(Arc::new)
+}
+
 fn dialect(auth: &Auth) -> Dialect {
     Dialect { hash: sha256, all_channels: auth.acl_pubsub_default == PubsubDefault::Allchannels }
 }

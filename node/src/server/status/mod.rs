@@ -5,6 +5,7 @@
 
 pub mod access;
 mod cluster;
+mod homes;
 mod keys;
 mod overview;
 
@@ -14,6 +15,7 @@ use serde::Serialize;
 
 pub use self::{
     cluster::ClusterStatus,
+    homes::HomesStatus,
     keys::KeyList,
     overview::{Overview, Summary, Unavailable, inspect_other},
 };
@@ -47,6 +49,8 @@ pub struct Status {
     /// The node's state in its cluster, if it is in one.
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<ClusterStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    homes: Option<HomesStatus>,
 }
 
 /// The node's other ports, at the same address as this server; 0 if there is none.
@@ -96,6 +100,7 @@ impl Status {
             frontier_age_seconds: now.wall.since(store.settings().frontier()).as_secs_f64(),
             links: server.links.status(now),
             cluster: ClusterStatus::of(server, now),
+            homes: HomesStatus::of(server),
         }
     }
 }

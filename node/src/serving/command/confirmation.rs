@@ -38,6 +38,7 @@ pub(crate) struct Confirmation {
     is_of_node: bool,
     /// In monotonic time; `None` if the client waits without a limit.
     deadline: Option<Duration>,
+    began: Duration,
 }
 
 /// What a client waits for.
@@ -84,7 +85,7 @@ impl Confirmation {
             Question::Token(token) => Wait::for_token(&server.store, token.clone()),
         };
         let is_of_node = command.id == CommandId::RegionConfirm;
-        Some(Self { question, wait, is_of_node, deadline: (!timeout.is_zero()).then(|| now + timeout) })
+        Some(Self { question, wait, is_of_node, began: now, deadline: (!timeout.is_zero()).then(|| now + timeout) })
     }
 
     /// Returns whether there is nothing left to wait for at `now`. A node that is no longer primary ends the wait.
@@ -119,8 +120,10 @@ impl Confirmation {
             }
             return sleep(REGION_RECHECK).await;
         }
+        let is_token = matches!(self.question, Question::Token(_));
+        let pause = if is_token { token_recheck(now.saturating_sub(self.began)) } else { REGION_RECHECK };
         match (changed, left) {
-            (None, _) => sleep(left.map_or(REGION_RECHECK, |left| left.min(REGION_RECHECK))).await,
+            (None, _) => sleep(left.map_or(pause, |left| left.min(pause))).await,
             // A move may end the wait without a word of a replica.
             (Some(changed), _) => {
                 _ = timeout(left.map_or(PRIMARY_RECHECK, |left| left.min(PRIMARY_RECHECK)), changed).await;
@@ -155,6 +158,11 @@ impl Confirmation {
         let is_idle = || server.cluster.replication().is_some_and(|shared| shared.progress.serving().is_none());
         self.wait.is_void(&server.store) || is_idle()
     }
+}
+
+/// Returns the pause before the next look at a token. One that comes with a reply from a home is about to be reached.
+pub(crate) fn token_recheck(waited: Duration) -> Duration {
+    (waited / 2).clamp(Duration::from_micros(1), REGION_RECHECK)
 }
 
 fn replicated(server: &Server, until: Time) -> usize {

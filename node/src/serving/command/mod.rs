@@ -43,8 +43,8 @@ pub(crate) use self::{
     cache::{FILLING, FillWait},
     channels::refusal_to_subscriber,
     client::{describe as describe_client, kills_asker},
-    confirmation::{Confirmation, Question},
-    region::stamp,
+    confirmation::{Confirmation, Question, token_recheck},
+    region::{rule_of, stamp},
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},
     words::utf8,
 };
@@ -276,6 +276,9 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
             Err(Failure::from(format!("ERR {name} is refused: replicas are managed by `meridian cluster`")))
         }
         C::RegionStatus => region::status(call),
+        C::RegionHome => region::home(call),
+        C::RegionHomes => region::homes(call),
+        C::RegionReleased => region::released(call),
         C::RegionLag => region::lag(call),
         C::RegionWait => region::wait(call),
         C::RegionToken => region::token(call),

@@ -57,6 +57,9 @@ struct Outcome<'a> {
 impl Worker {
     /// Forwards the collected run, and appends the replies in order.
     pub(crate) async fn forward(&self, session: &mut Session, output: &mut Vec<u8>) {
+        if session.homebound.is_some() {
+            return Box::pin(self.forward_home(session, output)).await;
+        }
         let Some(proxied) = session.proxied.as_mut() else { return };
         let mut run = proxied.take_run();
         let mut has_written = false;

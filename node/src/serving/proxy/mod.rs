@@ -68,6 +68,7 @@ mod plan;
 mod scripts;
 mod spans;
 mod survey;
+mod tokens;
 mod upstream;
 mod waits;
 mod written;
@@ -82,7 +83,7 @@ use node_protocol::{
 };
 use node_store::keyspace::Keyspace;
 
-pub(crate) use self::{everyone::Postponed, upstream::Upstreams};
+pub(crate) use self::{everyone::Postponed, plan::encode, upstream::Upstreams};
 use self::{
     plan::{Join, Request, Subrequest, Target},
     spans::{APART, together},
@@ -289,7 +290,9 @@ impl Worker {
             CommandId::Wait | CommandId::RegionWait | CommandId::RegionAwait => {
                 return Request::wait(command, args).map_or(Plan::Here, alone);
             }
-            CommandId::RegionToken => return alone(Request::everywhere(command, args, Join::Tokens, &routed.map())),
+            CommandId::RegionToken | CommandId::RegionReleased => {
+                return alone(Request::everywhere(command, args, Join::Tokens, &routed.map()));
+            }
             CommandId::ScriptExists | CommandId::ScriptFlush | CommandId::ScriptKill | CommandId::ScriptLoad => {
                 let join = self.manage_scripts(command, args, routed.is_replica());
                 return alone(Request::everywhere(command, args, join, &routed.map()));
@@ -404,9 +407,7 @@ impl Worker {
                 finders.push(Some((["PING"].into_iter().collect(), Database::FIRST)));
                 continue;
             }
-            let runs_anywhere =
-                matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch | C::Publish | C::Spublish);
-            if !runs_anywhere && !finds_keys(command) && command.keys_of(args).next().is_none() {
+            if !runs_anywhere(command) && !finds_keys(command) && command.keys_of(args).next().is_none() {
                 return Ok(None);
             }
             if command.id == C::Select {
@@ -429,6 +430,12 @@ impl Worker {
         )?;
         Ok(Some(Request { selects, later, ..request }))
     }
+}
+
+/// Returns whether a command without keys may be part of a transaction at another node.
+pub(super) fn runs_anywhere(command: &Command) -> bool {
+    use CommandId as C;
+    matches!(command.id, C::Ping | C::Echo | C::Time | C::Select | C::Unwatch | C::Publish | C::Spublish)
 }
 
 /// Returns whether a command finds keys by itself, so that it needs a primary and the client's database.

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     parts::{failure::Failure, signal::Signal},
-    serving::login::ON_BEHALF,
+    serving::login::{ON_BEHALF, word_for},
 };
 
 /// A request that other nodes answer.
@@ -160,8 +160,7 @@ impl Subrequest {
     /// Makes a script, which `args` are, run with the permissions of a user, if there is one.
     pub(super) fn on_behalf(mut self, user: Option<&User>, args: Args<'_>) -> Self {
         if let Some(user) = user {
-            let words: ArgsBuf =
-                [ON_BEHALF.as_bytes(), user.name().as_bytes()].into_iter().chain(args.iter()).collect();
+            let words: ArgsBuf = [ON_BEHALF.as_bytes(), &word_for(user)].into_iter().chain(args.iter()).collect();
             self.bytes.clear();
             encode(words.as_args(), &mut self.bytes);
         }
@@ -314,7 +313,7 @@ impl Request {
 }
 
 /// Encodes a request: an array of bulk strings, in the same format as such a reply.
-pub(super) fn encode(args: Args<'_>, bytes: &mut Vec<u8>) {
+pub(crate) fn encode(args: Args<'_>, bytes: &mut Vec<u8>) {
     let mut request = Reply::new(bytes, Protocol::Resp2);
     request.array(args.len());
     args.iter().for_each(|word| request.bulk(word));

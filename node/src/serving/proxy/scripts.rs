@@ -13,9 +13,9 @@ use super::plan::Join;
 use crate::serving::worker::Worker;
 
 impl Worker {
-    /// Returns the request that runs a script or a function on another node, within `database`. `args` has the keys as
-    /// they are stored.
-    pub(super) fn script_request(&self, command: &Command, args: Args<'_>, database: Database) -> ArgsBuf {
+    /// Returns a request as another node takes it within `database`: with the names of its keys, and the text of its
+    /// script. `args` has the keys as they are stored.
+    pub(in crate::serving) fn script_request(&self, command: &Command, args: Args<'_>, database: Database) -> ArgsBuf {
         let (mut runtime, scripts) = (self.scripts.borrow_mut(), &self.server.scripts);
         let mut words: Vec<&[u8]> = args.iter().collect();
         for index in command.key_indexes(args) {

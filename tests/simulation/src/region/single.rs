@@ -93,7 +93,7 @@ impl Region {
 
     /// Keeps the clock mark ahead of the clock and of the stamps that were `reached`. A real node does this before it
     /// assigns such a stamp.
-    pub(super) fn keep_mark(&mut self, reached: Time) {
+    pub(crate) fn keep_mark(&mut self, reached: Time) {
         let process = &mut self.processes[0];
         let now = process.clock.at(self.now).wall;
         let (Some(marks), Some(disk)) = (&mut process.marks, &mut self.disk) else { return };

@@ -18,6 +18,7 @@
 //! members    regions that are added and removed
 //! warm       restarts from snapshots
 //! workers    the clients of the shared load
+//! homes      keys with a home, and its moves
 //! misrule    rules that are broken on purpose
 //! verdict    the final state, and the judgement of the oracles
 //! ```
@@ -29,6 +30,7 @@
 mod alarm;
 mod faults;
 mod gateways;
+mod homes;
 mod inbound;
 mod incoming;
 mod invariants;
@@ -62,6 +64,7 @@ pub(crate) use self::pressure::Pressure;
 pub use self::verdict::Verdict;
 use self::{
     gateways::{Gateway, Splitting},
+    homes::Homes,
     inbound::Inbound,
     incoming::IncomingEnd,
     invariants::{BATCH_BYTES, Invariants, WINDOW_BYTES},
@@ -135,6 +138,8 @@ pub struct WorldOptions {
     pub has_fields: bool,
     /// Whether it also has bitmaps, logs, HyperLogLogs, buffers and rate limiters.
     pub has_patterns: bool,
+    /// Whether clients also use keys with a home. All regions then stay, and none is short of memory.
+    pub has_homes: bool,
     /// Whether the last of three regions has no clients and evicts all the time, and the only faults break its links.
     /// That must cost the other regions nothing.
     pub is_cramped: bool,
@@ -180,6 +185,7 @@ impl WorldOptions {
             has_streams: false,
             has_fields: false,
             has_patterns: false,
+            has_homes: false,
             is_cramped: false,
             has_warm_restarts: false,
             restarts_linked: false,
@@ -224,6 +230,17 @@ impl WorldOptions {
             _ => Self::with_overtaking(seed),
         };
         Self { has_patterns: true, ..other }
+    }
+
+    /// Returns the options of a world with homes. The seed decides of which other kind it is.
+    pub const fn with_homes(seed: u64) -> Self {
+        let other = match seed % 7 {
+            0..4 => Self::new(seed, !seed.is_multiple_of(7)),
+            4 => Self::with_linked_restarts(seed),
+            5 => Self::with_snapshots(seed),
+            _ => Self::with_overtaking(seed),
+        };
+        Self { has_homes: true, is_cramped: false, ..other }
     }
 
     /// As [`with_collections`](Self::with_collections), for a world in which records overtake others on links.
@@ -304,6 +321,7 @@ pub struct World {
     regions: Vec<Region>,
     journal: Rc<Journal>,
     workers: Workers,
+    homes: Option<Homes>,
     network: Network<Frame<Vec<u8>>>,
     lines: BTreeMap<(usize, usize), LineId>,
     /// The longest one-way delay of a line without faults.
@@ -390,6 +408,8 @@ enum Event {
     WakeWorker(usize),
     /// A region evicts a settled key.
     Evict,
+    /// Keys with a home take a step.
+    Homes,
     /// Bystanders are looked for.
     Sight,
     /// Slots move in a region whose writes cannot leave it.
@@ -434,6 +454,7 @@ impl World {
             WorldOptions { is_pressed: true, seed, .. } => {
                 (pressed.0 % 2, Pressure::ALL[seed as usize % Pressure::ALL.len()])
             }
+            WorldOptions { has_homes: true, .. } => (usize::MAX, pressed.1),
             _ => pressed,
         };
         // A dead region or a long cut fills the budgets of all others.
@@ -443,9 +464,9 @@ impl World {
         let do_nodes_fail = is_stormy && !random.random_ratio(1, ONLY_LINKS);
         let mut load = draw_load(&mut random, &options);
         // The invariants do not follow flushes into the databases of bursts.
-        load.mix.flushall = if options.is_strained { 0 } else { load.mix.flushall };
+        load.mix.flushall = if options.is_strained || options.has_homes { 0 } else { load.mix.flushall };
         let journal = Rc::new(Journal::new(load, count, options.watched.and_then(Watch::new)));
-        let stays = options.shape.is_some() || options.is_strained || options.is_cramped;
+        let stays = options.shape.is_some() || options.is_strained || options.is_cramped || options.has_homes;
         let plan = if stays { Plan::Stays } else { Plan::of(random.random_range(0..10)) };
         let plan = if options.restarts_alone() { Plan::Joins } else { plan };
         let plan = if options.has_dying_region { Plan::Dies } else { plan };
@@ -519,6 +540,7 @@ impl World {
             regions,
             journal,
             workers: Workers::default(),
+            homes: options.has_homes.then(|| Homes::new(options.seed)),
             random,
         };
         world.lay_lines();
@@ -544,7 +566,8 @@ impl World {
         self.pass(Duration::from_millis(500))?;
         let keys = self.settle()?;
         self.check_at_rest(&keys)?;
-        let verdict = self.judge(&keys)?;
+        let mut verdict = self.judge(&keys)?;
+        verdict.judged.extend(self.judge_homes()?.map(|judged| ("homes", judged)));
         self.end_idleness();
         self.wait_for("lag", |world| world.check_low_lag(1))?;
         self.check_relayed_lag()?;
@@ -554,6 +577,7 @@ impl World {
     /// Starts the clients, the operators and the faults, once all regions are ready.
     fn set_to_work(&mut self) -> Result<(), String> {
         self.start_workers();
+        self.tend_homes();
         self.pass(HEAD_START)?;
         self.handle(Event::Sight);
         for region in &mut self.regions {
@@ -701,6 +725,7 @@ impl World {
             Event::GatewayLeft(end) => self.lose_incoming(end),
             Event::Owners(gateway, owners) => self.hear_owners(gateway, owners),
             Event::WakeWorker(worker) => self.wake_worker(worker),
+            Event::Homes => self.tend_homes(),
             Event::Evict => self.evict_settled(),
             Event::Sight => {
                 self.sight_bystanders();

@@ -22,6 +22,8 @@ const SEEDS_WITH_STREAMS: u64 = 12;
 const SEEDS_WITH_FIELDS: u64 = 16;
 /// How many worlds with patterns one run has.
 const SEEDS_WITH_PATTERNS: u64 = 16;
+/// How many worlds with homes one run has.
+const SEEDS_WITH_HOMES: u64 = 28;
 /// How many worlds with overtaking one run has.
 const SEEDS_WITH_OVERTAKING: u64 = 12;
 /// How many worlds with warm restarts one run has.
@@ -36,6 +38,7 @@ const ONCE_FAILED_STRAINED: &str = include_str!("../../../seeds/strained.txt");
 const ONCE_FAILED_WITH_COLLECTIONS: &str = include_str!("../../../seeds/members.txt");
 const ONCE_FAILED_WITH_FIELDS: &str = include_str!("../../../seeds/fields.txt");
 const ONCE_FAILED_WITH_PATTERNS: &str = include_str!("../../../seeds/patterns.txt");
+const ONCE_FAILED_WITH_HOMES: &str = include_str!("../../../seeds/homes.txt");
 const ONCE_FAILED_WITH_STREAMS: &str = include_str!("../../../seeds/streams.txt");
 const ONCE_FAILED_SNAPSHOTS: &str = include_str!("../../../seeds/snapshots.txt");
 const ONCE_FAILED_PRESSED: &str = include_str!("../../../seeds/pressed.txt");
@@ -182,6 +185,23 @@ fn patterns_detects_lost_pieces() {
 }
 
 #[test]
+fn regions_keep_their_promises_with_homes() {
+    let mut replies = 0;
+    for options in Seeds::choose(ONCE_FAILED_WITH_HOMES, SEEDS_WITH_HOMES).all().map(WorldOptions::with_homes) {
+        replies += World::new(options).run().unwrap_or_else(|wrong| fail(options, &wrong)).judged["homes"];
+    }
+    println!("{replies} replies of homes were judged");
+    assert!(replies > 0);
+}
+
+#[test]
+fn homes_detects_each_broken_rule() {
+    shows(Broken::HomeWaitsForNobody, "homes", WorldOptions::with_homes, 1);
+    shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 1);
+    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 1);
+}
+
+#[test]
 fn bystanders_detects_a_snapshot_that_is_not_loaded() {
     shows(Broken::LoadsNoSnapshot, "bystanders", WorldOptions::with_warm_restarts, 1);
 }
@@ -255,6 +275,7 @@ fn fail(options: WorldOptions, wrong: &str) -> ! {
     let mut world = World::new(WorldOptions { is_traced: true, ..options });
     let _ = world.run();
     let (seed, test) = match options {
+        WorldOptions { seed, has_homes: true, .. } => (seed, "with_homes"),
         WorldOptions { seed, has_patterns: true, .. } => (seed, "with_patterns"),
         WorldOptions { seed, is_pressed: true, .. } => (seed, "under_pressure"),
         WorldOptions { seed, has_snapshots: true, .. } => (seed, "with_snapshots"),

@@ -184,6 +184,19 @@ fn pages_of_a_dead_shard_and_of_a_replica_that_does_not_return_help() {
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
+fn page_of_a_lost_home_helps() {
+    monitored(&of_one_node(&["--regions=a,b", "--prefix=lock:,home=a"]), |lab, alerts| {
+        lab.regions[0].kill()?;
+        alerts.fires("MeridianHomeUnavailable")?;
+        shows(|| operate_regions(&lab.regions[1..], &["status"]), &["there is no way to a"])?;
+        operate_regions(&lab.regions[1..], &["home", "lock:", "--to=b", "--force", "--yes"])?;
+        lab.regions[1].run::<()>(&["SET", "lock:report", "1"])?;
+        alerts.resolves("MeridianHomeUnavailable")
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
 fn page_of_a_clock_that_was_ahead_helps() {
     monitored(&of_one_node(&["--regions=a,b", "--clock-offset=a=1h"]), |lab, alerts| {
         alerts.fires("MeridianClockSkew")?;

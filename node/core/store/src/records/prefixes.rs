@@ -11,8 +11,7 @@
 
 use std::time::Duration;
 
-use clock::RegionId;
-use node_protocol::database::Database;
+use clock::{RegionId, Time};
 
 use super::{
     record::{Record, State},
@@ -50,6 +49,8 @@ pub struct Rule {
     pub election: Duration,
     /// Whether values may be evicted.
     pub is_evictable: bool,
+    /// At a home that was moved by force: the regions whose writes after a time are undone.
+    pub deposed: Option<Vec<(RegionId, Time)>>,
 }
 
 impl Rule {
@@ -62,6 +63,7 @@ impl Rule {
         ships_fills: false,
         election: Duration::ZERO,
         is_evictable: true,
+        deposed: None,
     };
 
     /// Returns what `region` may receive of a record.
@@ -119,7 +121,7 @@ impl Rule {
 /// The rules of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Prefixes {
-    /// The longest prefix of a key's name decides, in every database.
+    /// The longest prefix of a key's name decides; one for its database comes first.
     pub rules: PrefixMap<Rule>,
     /// Equal in regions whose rules agree about what leaves them; zero without rules.
     pub checksum: u64,
@@ -135,7 +137,7 @@ impl Prefixes {
 
     #[inline(never)]
     fn search(&self, key: &[u8]) -> Option<&Rule> {
-        self.rules.longest(Database::split(key).1)
+        self.rules.of_key(key)
     }
 
     /// Returns for how long any key's last write decides about its fills.

@@ -1,6 +1,7 @@
 //! The store from outside: its laws, and seeded worlds of several stores.
 
 mod conflicts;
+mod deposed;
 mod eviction;
 mod feeds;
 mod fills;

@@ -91,6 +91,7 @@ function draw() {
   if (!model) return;
   show("regions", views.regions(model, lab));
   show("links", views.links(model, lab));
+  show("homes", views.homes(model));
   show("lab", lab?.panel(model));
   show("shards", views.shards(model, lab));
 }

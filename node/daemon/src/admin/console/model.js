@@ -42,7 +42,17 @@ import { duration, plural } from "./dom.js";
  * @property {Tone} tone
  * @property {string} [error]
  */
-/** @typedef {{regions: Region[], links: Link[], lab?: any}} Model */
+/**
+ * @typedef {object} Home A rule that names a home, as the primaries of one region see it.
+ * @property {string} region That region.
+ * @property {string} starts_with
+ * @property {?number} database
+ * @property {string} home
+ * @property {string} reads
+ * @property {string} state
+ * @property {?string} problem Why its writes wait or are refused.
+ */
+/** @typedef {{regions: Region[], links: Link[], homes: Home[], lab?: any}} Model */
 
 /** The lag in seconds above which a link is marked. */
 const LAG_MAX = 2;
@@ -74,7 +84,15 @@ export function build({ regions: overviews, lab }, before) {
     const known = overview ? asked(overview, earlier) : lab ? { tone: "bad", state: "no answer" } : heard(name, links);
     return { name, color: COLORS[(id - 1) % COLORS.length], ...known };
   });
-  return { regions, links, lab };
+  return { regions, links, homes: overviews.flatMap(homes), lab };
+}
+
+/** Returns each rule once, with the problem that any primary has with it.
+ * @type {(overview: Overview) => Home[]} */
+function homes(overview) {
+  const rules = primaries(overview).flatMap((node) => node.figures?.status.homes?.rules ?? []);
+  rules.sort((a, b) => Boolean(a.problem) - Boolean(b.problem));
+  return [...new Map(rules.map((rule) => [`${rule.database} ${rule.starts_with}`, { ...rule, region: overview.name }])).values()];
 }
 
 /** @type {(overview: Overview, earlier?: Region) => Partial<Region>} */
@@ -132,7 +150,7 @@ function link(from, to, overviews) {
 
 /** Returns the most important fact: its tone, a title and a detail.
  * @type {(model: Model) => [Tone, string, string]} */
-export function headline({ regions, links }) {
+export function headline({ regions, links, homes }) {
   const worst = greatest(links.map((link) => link.lag).filter(Number.isFinite));
   const lag = Number.isNaN(worst) ? "" : `The greatest known lag is ${duration(worst)}.`;
   const failed = regions.find(({ state }) => state === "unavailable" || state === "no answer");
@@ -145,6 +163,8 @@ export function headline({ regions, links }) {
     const title = hub ? `${hub} has lost contact with ${new Intl.ListFormat("en").format(others)}` : `${down.length} links are down`;
     return ["bad", title, `Writes follow when the links return. ${lag}`];
   }
+  const stuck = homes.find(({ problem, state }) => problem && state !== "moving");
+  if (stuck) return ["bad", `${stuck.region} refuses writes of keys with a home`, `Reason: ${stuck.problem}.`];
   const unwell = regions.flatMap((region) => region.nodes ?? []).filter((node) => !isWell(node)).length;
   if (unwell) return ["warn", `${plural(unwell, "node")} ${unwell === 1 ? "is" : "are"} not ready`, lag];
   for (const [tone, words] of [["warn", "not current"], ["unknown", "in an unknown state"]]) {

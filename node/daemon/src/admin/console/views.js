@@ -65,6 +65,19 @@ export function links(model, controls) {
   ];
 }
 
+/** @type {(model: Model) => Child} */
+export function homes({ homes }) {
+  const tone = ({ problem, state }) => (!problem ? "good" : state === "moving" ? "warn" : "bad");
+  return homes.length > 0 && [
+    heading("Homes", "The region that carries out the writes of a prefix. Of many rules, those with a problem are shown first"),
+    h("div.scroll", {}, h("table.nodes", {},
+      h("tr", {}, ["Seen from", "Prefix", "Database", "Home", "Reads", "State"].map((name) => h("th", { scope: "col" }, name))),
+      homes.toSorted((a, b) => Boolean(b.problem) - Boolean(a.problem)).map((rule) => h("tr", { title: rule.problem },
+        [rule.region, JSON.stringify(rule.starts_with), `${rule.database ?? "all"}`, rule.home, rule.reads].map((text) => h("td", {}, text)),
+        h("td", {}, pill(tone(rule), rule.state)))))),
+  ];
+}
+
 /** Draws the regions around a globe, with one arc for each link.
  * @type {(model: Model) => Child} */
 function map({ regions, links }) {

@@ -38,7 +38,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::streams::traffic;
+pub(crate) use self::streams::{RegionRoute, traffic};
 pub use self::{drops::Drops, followers::Followers, progress::Progress, streams::Links};
 use crate::{
     limits::{CATCH_UP_CHECK_INTERVAL, FEEDS_WAITING},
@@ -347,6 +347,9 @@ impl Replication {
         let (dialled_by, purpose) = match rmp_serde::from_slice(&first) {
             Ok(Opening::Feed { from, purpose }) => (from, purpose),
             Ok(Opening::Stream(inbound)) => return self.let_in(inbound, stream),
+            Ok(Opening::Line { region }) => {
+                return self.shared.links.iter().next().map_or((), |links| links.pass_line(region, stream));
+            }
             Err(error) => {
                 tracing::warn!(%from, %error, "cannot read the purpose of a feed connection");
                 return;

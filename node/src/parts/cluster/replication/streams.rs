@@ -82,6 +82,11 @@ impl Links {
         self.streams.end_incarnation();
     }
 
+    /// Passes on a line that a gateway brings.
+    pub(super) fn pass_line(&self, from: String, stream: BusStream) {
+        self.streams.receive_line(from, Box::new(stream));
+    }
+
     /// Receives a stream that a gateway brings, until it ends or `ending` is cancelled. Closes the stream if there are
     /// too many.
     pub(super) fn let_in(
@@ -138,9 +143,9 @@ impl Drop for Arrived {
 }
 
 /// The route to another region.
-struct RegionRoute {
-    region: RegionId,
-    gateways: Arc<Gateways>,
+pub(crate) struct RegionRoute {
+    pub(crate) region: RegionId,
+    pub(crate) gateways: Arc<Gateways>,
 }
 
 impl Connect for RegionRoute {
@@ -157,7 +162,7 @@ impl Connect for RegionRoute {
 }
 
 /// A stream that breaks when it should no longer use its gateway.
-struct Guarded {
+pub(crate) struct Guarded {
     stream: BusStream,
     displaced: Pin<Box<dyn Future<Output = Suitability> + Send>>,
 }

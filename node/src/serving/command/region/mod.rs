@@ -9,11 +9,13 @@
 //! have moved, the node asks their owners with CONFIRM.
 //!
 //! - ADD and REMOVE change the set of other regions; PAUSE, RESUME and LIMIT control the links with them: see `peers`.
+//! - HOME, HOMES and RELEASED concern keys with a home: see `homes`.
 //! - RESTAMP repairs stamps that lie in the future: see `restamp`.
 //! - `meridian region verify` uses DIGEST, ROWS, FETCH and MERGE: see `digest`, `rows` and `record`. The primary of the
 //!   slots has to execute them; other nodes reply MOVED, as for a key.
 
 mod digest;
+mod homes;
 mod peers;
 mod record;
 mod restamp;
@@ -29,14 +31,15 @@ use node_protocol::{
 };
 use node_store::Reached;
 
-pub(crate) use self::record::stamp;
 pub(super) use self::{
     digest::digest,
+    homes::{home, homes, released},
     peers::{add, limit, pause, remove, resume},
     record::{fetch, merge, version, watch},
     restamp::restamp,
     rows::rows,
 };
+pub(crate) use self::{homes::rule_of, record::stamp};
 use super::{
     Context, Done, Failure, Question,
     words::{

@@ -236,6 +236,7 @@ impl<'h, 's> Host<'h, 's> {
         };
         let allowed =
             self.rights.check(command).and_then(|()| self.worker.server.check_in_script(self.session, command, args));
+        let allowed = allowed.and_then(|()| self.worker.admit_homed_in_script(self.session, command, args));
         allowed.inspect_err(|failure| self.worker.note_inner_refusal(command, failure))?;
         if (command.is(Flags::ALL_KEYS) || command.is(Flags::PATTERNS))
             && self.worker.server.swap.is_running()

@@ -17,13 +17,15 @@ mod runtime;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use node_protocol::{
-    command_table::{Command, CommandId, Flags},
+    command_table::{Command, CommandId, Flags, resolve},
     database::Database,
     number,
     resp::{Args, ArgsBuf},
 };
-use script::ScriptError;
+use script::{Library, ScriptError};
 
 pub(crate) use self::runtime::Runtime;
 use self::{
@@ -103,7 +105,7 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
     } else {
         worker.server.store.make_room(keyspace.now().wall).is_err()
     };
-    let reads_only = node_protocol::command_table::resolve(args).is_ok_and(|command| command.is(Flags::READONLY));
+    let reads_only = resolve(args).is_ok_and(|command| command.is(Flags::READONLY));
     let rights = Rights::new(worker, session, program.flags(), reads_only, is_full)?;
     let mut reach = program.reached().get();
     loop {
@@ -172,6 +174,17 @@ pub(crate) fn only_reads(worker: &Worker, session: &Session, command: &Command, 
         transaction::queued(session).all(|(command, args)| reads(command, args))
     } else {
         reads(command, args)
+    }
+}
+
+impl Worker {
+    /// Returns the library of the function that a request calls, if it calls one that this node knows.
+    pub(crate) fn library_of(&self, args: Args<'_>) -> Option<Arc<Library>> {
+        let command = resolve(args).ok().filter(|it| matches!(it.id, CommandId::Fcall | CommandId::FcallRo))?;
+        let Program::Function(known) = self.scripts.borrow_mut().program(&self.server, command, args)? else {
+            return None;
+        };
+        Some(known.library.clone())
     }
 }
 

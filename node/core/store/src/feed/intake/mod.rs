@@ -8,6 +8,7 @@
 //! Two kinds of items are not applied when they come: a replacement waits for all its pieces (`waiting`), and a store
 //! without room passes over additions (`full`).
 
+mod deposed;
 mod full;
 mod waiting;
 
@@ -352,6 +353,16 @@ impl Intake {
         takes_additions: bool,
     ) -> Result<(), HeapFull> {
         let (is_foreign, own) = (self.source == Source::Region, stripe.hlc.origin().region());
+        if is_foreign
+            && !stripe.prefixes.rules.is_empty()
+            && let Some((slot, key)) = item.slot().zip(item.key())
+            && stripe.prefixes.rule(key).deposed.is_some()
+            && deposed::undo(stripe, slot, key, item, now.wall)?
+        {
+            self.note_kept(slot, key);
+            self.count(Outcome::Refused);
+            return Ok(());
+        }
         let outcome = match *item {
             FeedItem::Record { slot, record } => {
                 let at = stripe.address(slot, record.key);

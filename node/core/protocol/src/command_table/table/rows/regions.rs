@@ -138,6 +138,11 @@ rows! { $ regions:
         "0.1.0" "O(1)" "key:key" "Returns the record of a key: its stamp, its state, its expiry and its value" in shell;
     RegionHelp "region|help" 2 [LOADING STALE] [] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "" "Prints this help" => help::help;
+    RegionHome "region|home" -4 [ADMIN NOSCRIPT NO_MULTI] [DANGEROUS] Region NO_KEYS NO_TIPS
+        "0.4.0" "O(1)" "prefix region [DB index:integer] [force=(FORCE)]"
+        "Moves the home of the keys with a prefix to another region" in shell;
+    RegionHomes "region|homes" 2 [LOADING STALE] [] Region NO_KEYS VARIES
+        "0.4.0" "O(N), where N is the number of rules" "" "Lists the rules that name a home, with their states" in shell;
     RegionLag "region|lag" -2 [LOADING STALE] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of regions" "[region]" "Returns how far this region lags behind others"
         in shell;
@@ -151,6 +156,9 @@ rows! { $ regions:
         "Merges a record as if another region had sent it" in shell;
     RegionPause "region|pause" -3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.2.0" "O(1)" "name [by]" "Pauses the links to a region, which remains a member" in shell;
+    RegionReleased "region|released" -2 [ADMIN NOSCRIPT NO_MULTI] [] Region NO_KEYS VARIES
+        "0.4.0" "O(1)" "[move=(prefix term:integer [DB index:integer])]"
+        "Returns a token once this node follows a move of a home, or without one, once it may be a home" in shell;
     RegionRemove "region|remove" 3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
         "0.1.0" "O(1)" "name" "Removes a region for good; if it returns, it counts as a new one" in shell;
     RegionRestamp "region|restamp" -2 [ADMIN NOSCRIPT NO_MULTI] [DANGEROUS] Region NO_KEYS VARIES

@@ -1,0 +1,167 @@
+//! What a node does with a key that has a home. All decisions about homes follow from the [`Facts`].
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use clock::Time;
+use node_protocol::database::Database;
+use node_store::PrefixMap;
+
+use super::{Charter, HomeChange, Keys, Title, Titles};
+
+/// What a node knows about homes.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The name of its region.
+    pub region: String,
+    /// Its rules, and the titles that its region has agreed on.
+    pub own: Arc<Charter>,
+    /// The other regions, with what each has last said to this process.
+    pub peers: BTreeMap<String, Option<Arc<Charter>>>,
+    /// When the process started.
+    pub started: Time,
+    /// Whether it has heard all regions and has their data, or is a copy of a node that had.
+    pub is_filled: bool,
+}
+
+/// The home of the keys of one rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Home {
+    /// The keys.
+    pub keys: Keys,
+    /// The region, as far as this node knows.
+    pub region: String,
+    /// Whether reads go there, too.
+    pub reads_at_home: bool,
+    /// What this node may do.
+    pub standing: Standing,
+    /// The latest move.
+    pub title: Option<Title>,
+}
+
+/// What a node may do with the keys of a rule.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It carries out their writes.
+    Here,
+    /// It sends their writes to another region.
+    Away,
+    /// The home is moving to its region.
+    Arriving,
+    /// Its region is the home, but it has not heard all others since it started.
+    Filling,
+    /// This other region gives them another home, or none.
+    Disputed(String),
+}
+
+/// The homes of all keys at one node.
+#[derive(Debug)]
+pub struct Table {
+    /// Ordered by their keys.
+    homes: Vec<Home>,
+    /// The place in `homes` for each rule that has one.
+    places: PrefixMap<Option<usize>>,
+    /// For each byte, whether a stored key that begins with it can have a home.
+    first_bytes: [bool; 256],
+    /// What other regions know, and this one has not agreed on yet.
+    news: Titles,
+}
+
+impl Facts {
+    /// Decides about each rule.
+    pub fn table(&self) -> Table {
+        let heard = || self.peers.iter().filter_map(|(name, charter)| Some((name, charter.as_deref()?)));
+        let (mut titles, mut news) = (self.own.titles.clone(), Titles::default());
+        let mut rules: Vec<_> = self.own.rules.iter().filter(|rule| rule.home.is_some()).collect();
+        rules.sort_by_key(|rule| &rule.keys);
+        for (keys, (_, charter)) in rules.iter().flat_map(|rule| heard().map(|peer| (&rule.keys, peer))) {
+            if let Some(title) = charter.titles.of(keys).filter(|title| titles.adopt(keys, title)) {
+                news.adopt(keys, title);
+            }
+        }
+        let disputes: Vec<_> = heard().map(|(name, theirs)| (name, self.own.disputed_by(theirs, &titles))).collect();
+        let homes = rules.iter().filter_map(|rule| {
+            let (keys, region, title) = (&rule.keys, rule.home_after(&titles)?, titles.of(&rule.keys));
+            let standing = match disputes.iter().find(|(_, disputed)| disputed.contains(keys)) {
+                Some((by, _)) => Standing::Disputed((*by).clone()),
+                None if region != self.region => Standing::Away,
+                None if news.of(keys).is_some() || title.is_some_and(|it| it.from.is_some()) => Standing::Arriving,
+                None if self.is_filled || title.is_some_and(|it| it.is_forced && it.term > self.started) => {
+                    Standing::Here
+                }
+                None => Standing::Filling,
+            };
+            let (keys, region, title) = (keys.clone(), region.to_owned(), title.cloned());
+            Some(Home { keys, region, reads_at_home: rule.reads_at_home, standing, title })
+        });
+        Table::new(homes.collect(), &self.own, news)
+    }
+
+    /// Returns the regions that this process has never heard.
+    pub fn unheard(&self) -> impl Iterator<Item = &str> {
+        self.peers.iter().filter(|(_, charter)| charter.is_none()).map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the change that gives a home of this region to another one.
+    pub fn leave(&self, home: &Home, to: &str, now: Time) -> HomeChange {
+        let (former, keys) = (home.title.as_ref(), home.keys.clone());
+        let next = Title::handed(former, &self.region, to, now);
+        HomeChange::Leave { keys, term: former.map_or(Time::ZERO, |title| title.term), next }
+    }
+
+    /// Returns the change that makes this region a home without asking.
+    pub fn force(&self, home: &Home, now: Time) -> HomeChange {
+        let title = Title::forced(home.title.as_ref(), &self.region, self.peers.keys().map(String::as_str), now);
+        HomeChange::Adopt(vec![(home.keys.clone(), title)].into())
+    }
+}
+
+impl Table {
+    fn new(homes: Vec<Home>, charter: &Charter, news: Titles) -> Self {
+        let place = |keys: &Keys| homes.binary_search_by_key(&keys, |home| &home.keys).ok();
+        let places = Keys::map(charter.rules.iter().map(|rule| (&rule.keys, place(&rule.keys))));
+        let mut first_bytes = [false; 256];
+        for Keys { database, starts_with } in homes.iter().map(|home| &home.keys) {
+            let is_concerned = |of: &Database| database.is_none_or(|number| usize::from(number) == of.number());
+            for database in Database::all().take(database.map_or(2, |_| Database::COUNT)).filter(is_concerned) {
+                match database.stored(starts_with.as_bytes()).first() {
+                    Some(first) => first_bytes[usize::from(*first)] = true,
+                    None => first_bytes.fill(true),
+                }
+            }
+        }
+        Self { homes, places, first_bytes, news }
+    }
+
+    /// Returns `false` for most keys without a home, at almost no cost.
+    #[inline(always)]
+    pub fn may_have(&self, key: &[u8]) -> bool {
+        key.first().is_none_or(|first| self.first_bytes[usize::from(*first)])
+    }
+
+    /// Returns the home of a key as it is stored.
+    pub fn of_key(&self, key: &[u8]) -> Option<&Home> {
+        self.homes.get((*self.places.of_key(key)?)?)
+    }
+
+    /// Returns the home of a rule.
+    pub fn of_rule(&self, keys: &Keys) -> Option<&Home> {
+        self.homes.binary_search_by_key(&keys, |home| &home.keys).ok().map(|place| &self.homes[place])
+    }
+
+    /// Returns the homes of all rules that have one.
+    pub fn all(&self) -> &[Home] {
+        &self.homes
+    }
+
+    /// Returns the change with which the region agrees on what it has heard from others, if it has to.
+    pub fn news(&self) -> Option<HomeChange> {
+        (!self.news.is_empty()).then(|| HomeChange::Adopt(self.news.clone()))
+    }
+
+    /// Returns whether the region has agreed on the title of this term, or a later one. In a former home, a turn with
+    /// this table therefore writes none of these keys.
+    pub fn has_agreed(&self, keys: &Keys, term: Time) -> bool {
+        let title = self.of_rule(keys).and_then(|home| home.title.as_ref());
+        title.is_some_and(|title| title.term >= term) && self.news.of(keys).is_none()
+    }
+}

@@ -1,0 +1,223 @@
+//! The decisions about homes, and regions that take them on stale knowledge, in any order.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use clock::Time;
+use node_protocol::database::Database;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+
+use super::{Charter, Facts, Home, HomeChange, HomeRule, Keys, Standing, Table, Titles};
+
+const REGIONS: [&str; 3] = ["a", "b", "c"];
+
+#[test]
+fn longest_prefix_decides_and_one_for_the_database_comes_first() {
+    let rules = [(None, "lock:", "a"), (None, "lock:local:", ""), (Some(3), "", "b"), (Some(15), "x", "c")];
+    let table = facts("a", &rules, &[]).table();
+    let home = |database, key: &str| {
+        let key = Database::new(database).unwrap().stored(key.as_bytes());
+        let found = table.of_key(&key).map(|home| home.region.as_str());
+        assert!(found.is_none() || table.may_have(&key));
+        found
+    };
+    assert_eq!([home(0, "lock:1"), home(7, "lock:1"), home(3, "lock:1"), home(3, "")], ["a", "a", "b", "b"].map(Some));
+    assert_eq!([home(0, "lock:local:1"), home(0, "x"), home(15, "x")], [None, None, Some("c")]);
+    assert!(!table.may_have(b"user:1"));
+}
+
+#[test]
+fn rule_is_disputed_if_a_peer_gives_any_of_its_keys_another_home() {
+    let own = [(None, "lock:", "a"), (None, "id:", "a")];
+    let disputed = |theirs: &[Rule<'_>]| {
+        let table = facts("a", &own, &[("b", theirs)]).table();
+        let homes = table.all().iter().filter(|home| home.standing == Standing::Disputed("b".to_owned()));
+        homes.map(|home| home.keys.starts_with.clone()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(disputed(&own), "");
+    assert_eq!(disputed(&[]), "id: lock:");
+    assert_eq!(disputed(&[own[1], (None, "lock:", "b")]), "lock:");
+    assert_eq!(disputed(&[own[0], own[1], (None, "lock:x", "")]), "lock:");
+    assert_eq!(disputed(&[own[0], own[1], (None, "lock:x", "a"), (None, "other", "b")]), "");
+    assert_eq!(disputed(&[own[0], own[1], (Some(2), "l", "c")]), "lock:");
+    assert_eq!(disputed(&[own[1], (Some(0), "lock:", "a")]), "lock:");
+    assert_eq!(disputed(&[(None, "", "a")]), "");
+}
+
+#[test]
+fn forced_move_deposes_a_region_until_it_is_the_home_again() {
+    let rules = [(None, "", "a")];
+    let mut b = facts("b", &rules, &[("a", &rules), ("c", &rules)]);
+    let force = b.force(&b.table().all()[0], Time::from_unix_ms(5));
+    Arc::make_mut(&mut b.own).titles.apply(&force).unwrap();
+    let HomeChange::Leave { next, .. } = b.leave(&b.table().all()[0], "c", Time::from_unix_ms(4)) else { panic!() };
+    assert_eq!(next.deposed, [("a".to_owned(), Time::from_unix_ms(5))].into());
+    assert!(next.term > Time::from_unix_ms(5));
+}
+
+#[test]
+fn there_is_one_home_at_most_and_one_in_the_end() {
+    let moves: usize =
+        (0..2_000).map(|seed| World::run(seed, false, None).unwrap_or_else(|why| panic!("seed {seed}: {why}"))).sum();
+    assert!(moves > 2_000, "only {moves} moves have ended");
+}
+
+#[test]
+fn forced_moves_end_with_one_home() {
+    (0..1_000).for_each(|seed| _ = World::run(seed, true, None).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
+}
+
+#[test]
+fn each_broken_rule_gives_two_homes() {
+    for broken in [Broken::BeginsEarly, Broken::ServesUnheard, Broken::LeavesTwice] {
+        assert!((0..2_000).any(|seed| World::run(seed, false, Some(broken)).is_err()), "{broken:?} goes unnoticed");
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Broken {
+    /// A successor asks only one node of the former home.
+    BeginsEarly,
+    /// A node that has started does not wait for the other regions.
+    ServesUnheard,
+    /// A region agrees to give away a home that it no longer has.
+    LeavesTwice,
+}
+
+/// Three regions of two nodes. Each node learns late of everything.
+struct World {
+    agreed: [Titles; 3],
+    nodes: Vec<Facts>,
+    /// The changes that nodes have requested of their regions.
+    wanted: Vec<(usize, HomeChange)>,
+    now: Time,
+    broken: Option<Broken>,
+    moves: usize,
+}
+
+impl World {
+    /// Returns how many moves have ended.
+    fn run(seed: u64, forces: bool, broken: Option<Broken>) -> Result<usize, String> {
+        let mut random = StdRng::seed_from_u64(seed);
+        // In some worlds a region has another home in its file.
+        let is_disputed = !forces && seed.is_multiple_of(4);
+        let nodes = (0..6).map(|node| started(node, if is_disputed && node >= 4 { "c" } else { "a" })).collect();
+        let mut world =
+            Self { agreed: Default::default(), nodes, wanted: Vec::new(), now: Time::ZERO, broken, moves: 0 };
+        for _ in 0..600 {
+            world.now = world.now.next();
+            let (node, other) = (random.random_range(0..6), random.random_range(0..6));
+            match random.random_range(0..100) {
+                0 => world.restart(node),
+                1 if forces => world.order(node, None),
+                2..10 => world.order(node, Some(other / 2)),
+                10..25 if !world.wanted.is_empty() => world.agree(random.random_range(0..world.wanted.len())),
+                25..45 => world.follow(node),
+                45..65 => world.step(node),
+                _ => world.hear(node, other),
+            }
+            if !forces && world.homes().len() > 1 {
+                return Err(format!("the homes are {:?}", world.homes()));
+            }
+        }
+        for (node, other) in (0..10).flat_map(|_| (0..36).map(|pair| (pair / 6, pair % 6))) {
+            world.hear(node, other);
+            world.step(node);
+            (0..world.wanted.len()).for_each(|_| world.agree(0));
+            world.follow(node);
+        }
+        let named: BTreeSet<_> = world.nodes.iter().map(|node| home(&node.table()).region.clone()).collect();
+        let is_right =
+            if is_disputed { world.homes().is_empty() } else { world.homes().len() == 1 && named.len() == 1 };
+        if is_right {
+            Ok(world.moves)
+        } else {
+            Err(format!("in the end the homes are {:?} of {named:?}", world.homes()))
+        }
+    }
+
+    fn homes(&self) -> BTreeSet<&str> {
+        self.nodes.iter().filter(|node| home(&node.table()).standing == Standing::Here).map(|it| &*it.region).collect()
+    }
+
+    /// Starts a process again. It has the titles of its region, and has heard nothing.
+    fn restart(&mut self, node: usize) {
+        let configured = self.nodes[node].own.rules[0].home.clone().unwrap();
+        self.nodes[node] = Facts { started: self.now, ..started(node, &configured) };
+        self.follow(node);
+    }
+
+    fn order(&mut self, node: usize, to: Option<usize>) {
+        let (facts, table) = (&self.nodes[node], self.nodes[node].table());
+        let change = match to {
+            None => facts.force(home(&table), self.now),
+            Some(to) if to != node / 2 && home(&table).standing == Standing::Here => {
+                facts.leave(home(&table), REGIONS[to], self.now)
+            }
+            Some(_) => return,
+        };
+        self.wanted.push((node / 2, change));
+    }
+
+    fn agree(&mut self, index: usize) {
+        let (region, change) = match self.wanted.remove(index) {
+            (region, HomeChange::Leave { keys, next, .. }) if self.broken == Some(Broken::LeavesTwice) => {
+                (region, HomeChange::Adopt(vec![(keys, next)].into()))
+            }
+            wanted => wanted,
+        };
+        let is_applied = self.agreed[region].apply(&change).is_ok();
+        self.moves += usize::from(is_applied && matches!(change, HomeChange::Leave { .. }));
+    }
+
+    fn follow(&mut self, node: usize) {
+        Arc::make_mut(&mut self.nodes[node].own).titles.clone_from(&self.agreed[node / 2]);
+    }
+
+    fn hear(&mut self, node: usize, other: usize) {
+        let (region, charter) = (self.nodes[other].region.clone(), self.nodes[other].own.clone());
+        self.nodes[node].peers.entry(region).and_modify(|heard| *heard = Some(charter));
+    }
+
+    fn step(&mut self, node: usize) {
+        let facts = &mut self.nodes[node];
+        facts.is_filled |= facts.unheard().next().is_none() || self.broken == Some(Broken::ServesUnheard);
+        let table = facts.table();
+        let Home { keys, standing, title, .. } = home(&table);
+        let arrival = || {
+            let title = title.as_ref().filter(|_| *standing == Standing::Arriving)?;
+            let former = self.nodes.iter().filter(|node| Some(&node.region) == title.from.as_ref());
+            let mut asked = former.take(if self.broken == Some(Broken::BeginsEarly) { 1 } else { 2 });
+            let is_released = asked.all(|node| node.table().has_agreed(keys, title.term));
+            is_released.then(|| HomeChange::Adopt(vec![(keys.clone(), title.settled(self.now))].into()))
+        };
+        let change = table.news().or_else(arrival);
+        self.wanted.extend(change.map(|change| (node / 2, change)));
+    }
+}
+
+/// A database, a prefix, and a home unless that is empty.
+type Rule<'a> = (Option<u8>, &'a str, &'a str);
+
+fn charter(rules: &[Rule<'_>]) -> Arc<Charter> {
+    let rule = |(database, prefix, home): &Rule<'_>| HomeRule {
+        keys: Keys { database: *database, starts_with: (*prefix).to_owned() },
+        home: (!home.is_empty()).then(|| (*home).to_owned()),
+        reads_at_home: false,
+    };
+    Arc::new(Charter { rules: rules.iter().map(rule).collect(), titles: Titles::default() })
+}
+
+fn facts(region: &str, rules: &[Rule<'_>], peers: &[(&str, &[Rule<'_>])]) -> Facts {
+    let peers = peers.iter().map(|(name, rules)| ((*name).to_owned(), Some(charter(rules)))).collect();
+    Facts { region: region.to_owned(), own: charter(rules), peers, started: Time::ZERO, is_filled: true }
+}
+
+fn started(node: usize, home: &str) -> Facts {
+    let (region, others) = (REGIONS[node / 2], REGIONS.into_iter().filter(|name| *name != REGIONS[node / 2]));
+    let peers = others.map(|name| (name.to_owned(), None)).collect();
+    Facts { peers, is_filled: false, ..facts(region, &[(None, "", home)], &[]) }
+}
+
+fn home(table: &Table) -> &Home {
+    &table.all()[0]
+}
