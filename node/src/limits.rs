@@ -378,6 +378,9 @@ pub(crate) const HOME_ECHO_MAX: Duration = Duration::from_millis(100);
 /// How often a node looks whether the writes and moves that it waits for have come.
 pub(crate) const HOME_TEND_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How long a move waits for the last writes of the former home. Then it asks for them again.
+pub(crate) const ARRIVAL_MAX: Duration = Duration::from_secs(50);
+
 /// How many homes move to a region at a time. Further ones wait.
 pub(crate) const ARRIVALS_MAX: usize = 32;
 

@@ -48,6 +48,13 @@ fn main() -> Result<()> {
         println!("{name:<26}{:>8}{:>8}", count(&node, Request::GET)?, count(&node, Request::SET)?);
     }
     drop(node);
+    for (name, start) in [("5,000 other homes", "tenant"), ("that begin like the keys", "key:tenant")] {
+        let rules: String =
+            (0..5_000).map(|it| format!("[[prefix]]\nstarts_with = '{start}{it}:'\nhome = 'elsewhere'\n")).collect();
+        let node = LoneNode::start(&wrapper, &rules)?;
+        Flood::of_each(Request::SET, KEYS).send_all(node.port, KEYS)?;
+        println!("{name:<26}{:>8}{:>8}", count(&node, Request::GET)?, count(&node, Request::SET)?);
+    }
     count_replication()
 }
 

@@ -135,7 +135,7 @@ impl Session {
         Self {
             login: Login::of_visitor(guest),
             is_visitor: true,
-            proxied: in_cluster.then(Box::default),
+            proxied: in_cluster.then(|| Box::new(Proxied::of_errand())),
             ..Self::new(client)
         }
     }

@@ -1,121 +1,149 @@
 //! Finds the longest of several prefixes that a key begins with.
 //!
-//! Every write asks, and most keys have none of the prefixes. So a table of first bytes answers before any search.
+//! Every write asks, and most keys have none of the prefixes. So a table of first bytes answers before any search, and
+//! then one of hashes of the first few bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node_protocol::database::Database;
 
-/// Values by prefix.
+/// Values by prefix. A prefix concerns one database, or all.
 #[derive(Clone, Debug)]
 pub struct PrefixMap<T> {
-    /// Ordered by prefix.
-    entries: Vec<(Box<[u8]>, T)>,
-    /// For each byte, whether a key that begins with it can have one of the prefixes.
+    /// The prefixes for all databases, in order.
+    common: Vec<Entry<T>>,
+    /// Those for each database, as keys are stored there.
+    own: BTreeMap<Database, Vec<Entry<T>>>,
+    /// For each byte, whether a stored key that begins with it can have one of the prefixes.
     first_bytes: [bool; 256],
-    /// The prefixes that concern one database, as keys are stored there.
-    databases: Vec<(Database, Self)>,
+    /// The same for each hash of a key's head: as many of its first eight bytes as the shortest prefix has.
+    heads: Vec<bool>,
+    head_mask: u64,
 }
 
+type Entry<T> = (Box<[u8]>, T);
+
+/// With this many places for each head, few other keys share one.
+const PLACES_PER_HEAD: usize = 64;
+
 impl<T> PrefixMap<T> {
-    /// Creates a map of prefixes of which each concerns one database, or all.
-    pub fn with_databases<'p>(entries: impl IntoIterator<Item = (Option<Database>, &'p [u8], T)>) -> Self {
-        let mut groups = BTreeMap::<_, Vec<_>>::new();
+    /// Creates a map of prefixes, each with its database unless it concerns all.
+    pub fn with_databases<P: AsRef<[u8]>>(entries: impl IntoIterator<Item = (Option<Database>, P, T)>) -> Self {
+        let (mut map, mut stored) = (Self::default(), Vec::new());
         for (database, prefix, value) in entries {
-            groups.entry(database).or_default().push((database.unwrap_or_default().stored(prefix), value));
+            let concerned = Database::all().filter(|other| database.is_none_or(|own| own == *other));
+            stored.extend(concerned.map(|database| database.stored(prefix.as_ref())));
+            let entries = database.map_or(&mut map.common, |database| map.own.entry(database).or_default());
+            entries.push((database.unwrap_or_default().stored(prefix.as_ref()).into(), value));
         }
-        let mut map: Self = groups.remove(&None).into_iter().flatten().collect();
-        let of_database = |(database, entries): (Option<_>, Vec<_>)| Some((database?, entries.into_iter().collect()));
-        map.databases = groups.into_iter().filter_map(of_database).collect();
+        map.own.values_mut().chain([&mut map.common]).for_each(|all| all.sort_by(|one, other| one.0.cmp(&other.0)));
+        map.head_mask = stored.iter().map(|prefix| head_of(&[0xff; 8][..prefix.len().min(8)])).min().unwrap_or(0);
+        let heads: BTreeSet<_> = stored.iter().map(|prefix| head_of(prefix) & map.head_mask).collect();
+        map.heads = vec![false; heads.len() * PLACES_PER_HEAD];
+        for prefix in &stored {
+            let place = map.place_of(prefix);
+            map.heads[place] = true;
+            match prefix.first() {
+                Some(first) => map.first_bytes[usize::from(*first)] = true,
+                None => map.first_bytes.fill(true),
+            }
+        }
         map
     }
 
+    /// Returns `false` for nearly all stored keys without a value, at almost no cost.
+    #[inline(always)]
+    pub fn may_have(&self, key: &[u8]) -> bool {
+        key.first().is_none_or(|first| self.first_bytes[usize::from(*first)]) && self.has_head(key)
+    }
+
+    #[inline(never)]
+    fn has_head(&self, key: &[u8]) -> bool {
+        self.heads.get(self.place_of(key)) == Some(&true)
+    }
+
+    #[inline]
+    fn place_of(&self, key: &[u8]) -> usize {
+        let hash = (head_of(key) & self.head_mask).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        ((u128::from(hash) * self.heads.len() as u128) >> 64) as usize
+    }
+
     /// Returns the value for a key as it is stored: that of its longest prefix for its database, or else for all.
-    #[inline]
+    #[inline(always)]
     pub fn of_key(&self, key: &[u8]) -> Option<&T> {
+        if self.may_have(key) { self.search(key) } else { None }
+    }
+
+    #[inline(never)]
+    fn search(&self, key: &[u8]) -> Option<&T> {
         let (database, name) = Database::split(key);
-        let own = self.databases.iter().find(|(of, _)| *of == database);
-        own.and_then(|(_, own)| own.longest(key)).or_else(|| self.longest(name))
-    }
-
-    /// Returns the value of the longest prefix of `key`.
-    #[inline]
-    pub fn longest(&self, key: &[u8]) -> Option<&T> {
-        if key.first().is_some_and(|first| !self.first_bytes[usize::from(*first)]) {
-            return None;
-        }
-        self.search(key)
-    }
-
-    fn search(&self, mut key: &[u8]) -> Option<&T> {
-        loop {
-            let after = self.entries.partition_point(|(prefix, _)| **prefix <= *key);
-            let (prefix, value) = &self.entries[after.checked_sub(1)?];
-            let common = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
-            if common == prefix.len() {
-                return Some(value);
-            }
-            // A longer prefix of the key would lie between this entry and the key.
-            key = &key[..common];
-        }
+        self.own.get(&database).and_then(|own| longest(own, key)).or_else(|| longest(&self.common, name))
     }
 
     /// Returns whether there is no prefix.
     #[inline]
     pub const fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.databases.is_empty()
+        self.heads.is_empty()
     }
 
     /// Returns the prefixes, as keys are stored, and their values.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
-        let all = self.entries.iter().chain(self.databases.iter().flat_map(|(_, own)| &own.entries));
-        all.map(|(prefix, value)| (&**prefix, value))
+        self.common.iter().chain(self.own.values().flatten()).map(|(prefix, value)| (&**prefix, value))
+    }
+}
+
+/// Returns the first eight bytes, or fewer and zeros.
+#[inline]
+fn head_of(key: &[u8]) -> u64 {
+    let of_short = || key.iter().rev().fold(0, |head, byte| head << 8 | u64::from(*byte));
+    key.first_chunk().map_or_else(of_short, |head| u64::from_le_bytes(*head))
+}
+
+fn longest<'e, T>(entries: &'e [Entry<T>], mut key: &[u8]) -> Option<&'e T> {
+    loop {
+        let after = entries.partition_point(|(prefix, _)| **prefix <= *key);
+        let (prefix, value) = &entries[after.checked_sub(1)?];
+        let common = prefix.iter().zip(key).take_while(|(one, other)| one == other).count();
+        if common == prefix.len() {
+            return Some(value);
+        }
+        // A longer prefix of the key would lie between this entry and the key.
+        key = &key[..common];
     }
 }
 
 impl<T> Default for PrefixMap<T> {
     fn default() -> Self {
-        Self { entries: Vec::new(), first_bytes: [false; 256], databases: Vec::new() }
+        Self { common: Vec::new(), own: BTreeMap::new(), first_bytes: [false; 256], heads: Vec::new(), head_mask: 0 }
     }
 }
 
 impl<P: AsRef<[u8]>, T> FromIterator<(P, T)> for PrefixMap<T> {
     fn from_iter<I: IntoIterator<Item = (P, T)>>(entries: I) -> Self {
-        let mut map = Self::default();
-        for (prefix, value) in entries {
-            match prefix.as_ref().first() {
-                Some(first) => map.first_bytes[usize::from(*first)] = true,
-                None => map.first_bytes.fill(true),
-            }
-            map.entries.push((prefix.as_ref().into(), value));
-        }
-        map.entries.sort_by(|(one, _), (other, _)| one.cmp(other));
-        map
+        Self::with_databases(entries.into_iter().map(|(prefix, value)| (None, prefix, value)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proptest::{collection::vec, prop_assert_eq, proptest};
+    use proptest::{collection::vec, option, prop_assert_eq, proptest};
 
     use super::{Database, PrefixMap};
 
-    #[test]
-    fn prefix_for_the_database_of_a_key_comes_first() {
-        let [first, third] = [0, 3].map(|number| Database::new(number).unwrap());
-        let entries = [(None, "lock:", 1), (Some(third), "", 2), (Some(first), "job", 3)];
-        let map = PrefixMap::with_databases(entries.map(|(of, prefix, value)| (of, prefix.as_bytes(), value)));
-        let found = |database, key: &str| map.of_key(&Database::new(database).unwrap().stored(key.as_bytes())).copied();
-        assert_eq!([0, 1, 3].map(|database| found(database, "lock:a")), [Some(1), Some(1), Some(2)]);
-        assert_eq!([0, 1, 3].map(|database| found(database, "jobs")), [Some(3), None, Some(2)]);
-    }
-
     proptest! {
         #[test]
-        fn finds_the_longest_prefix(prefixes in vec(vec(0..3_u8, 0..4), 0..12), key in vec(0..3_u8, 0..6)) {
-            let map: PrefixMap<usize> = prefixes.iter().map(|prefix| (prefix, prefix.len())).collect();
-            let longest = prefixes.iter().filter(|prefix| key.starts_with(prefix)).map(Vec::len).max();
-            prop_assert_eq!(map.longest(&key).copied(), longest);
+        fn finds_the_longest_prefix_for_the_database_or_else_for_all(
+            start in vec(0..2_u8, 0..10),
+            prefixes in vec((option::of(0..3_i64), vec(0..3_u8, 0..4)), 0..12),
+            (number, key) in (0..3_i64, vec(0..3_u8, 0..6)),
+        ) {
+            let entry = |(of, prefix): &(Option<i64>, Vec<u8>)| {
+                (of.and_then(Database::new), [&start[..], prefix].concat(), (of.is_some(), prefix.len()))
+            };
+            let map = PrefixMap::with_databases(prefixes.iter().map(entry));
+            let fitting = prefixes.iter().filter(|(of, prefix)| of.is_none_or(|of| of == number) && key.starts_with(prefix));
+            let stored = Database::new(number).unwrap().stored(&[&start[..], &key].concat());
+            prop_assert_eq!(map.of_key(&stored).copied(), fitting.map(|it| entry(it).2).max());
         }
     }
 }

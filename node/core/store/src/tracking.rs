@@ -22,7 +22,7 @@ use std::{
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
-use node_protocol::{database::Database, slot::Slot};
+use node_protocol::slot::Slot;
 
 use super::{memory::free, records::KeyHash};
 use crate::{limits::NOTES_PER_HOLD, prefix_map::PrefixMap};
@@ -218,7 +218,7 @@ impl Readers {
 
     #[inline]
     fn follows(&self, key: &[u8]) -> bool {
-        self.prefixes.as_ref().is_some_and(|prefixes| prefixes.longest(Database::split(key).1).is_some())
+        self.prefixes.as_ref().is_some_and(|prefixes| prefixes.of_key(key).is_some())
     }
 
     #[cold]

@@ -8,7 +8,10 @@ use std::{
     io, mem,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64, AtomicUsize,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
 };
 
@@ -19,11 +22,13 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
     sync::{Notify, oneshot},
     task::yield_now,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::lock;
-use crate::limits::{LINE_FRAME_BYTES_MAX, LINE_HEARTBEAT, LINE_QUEUE_BYTES_MAX, LINE_SILENCE_MAX, READ_BYTES};
+use crate::limits::{
+    FORWARD_PAUSE, LINE_FRAME_BYTES_MAX, LINE_HEARTBEAT, LINE_QUEUE_BYTES_MAX, LINE_SILENCE_MAX, READ_BYTES,
+};
 
 /// Why a line has ended.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +43,17 @@ pub(crate) enum Ended {
     Malformed,
     #[error("the connection was lost: {0}")]
     Lost(#[from] io::Error),
+}
+
+/// Why an errand was not sent.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unsent {
+    #[error("too many requests wait for the way there")]
+    Full,
+    #[error("the connection is closed")]
+    Closed,
+    #[error("it is too large")]
+    TooLarge,
 }
 
 /// The frames that wait to be written, at either end.
@@ -120,6 +136,7 @@ async fn read(mut stream: impl AsyncRead + Unpin, mut receive: impl FnMut(Errand
 pub(crate) struct Line {
     pub(crate) outbox: Outbox,
     last: AtomicU64,
+    is_draining: AtomicBool,
     /// The errands without an outcome, one for each client at most. `None` once the line has ended.
     open: Mutex<Option<BTreeMap<u64, oneshot::Sender<Outcome>>>>,
 }
@@ -133,27 +150,44 @@ pub(crate) struct Sent {
 
 impl Line {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { outbox: Outbox::default(), last: AtomicU64::new(0), open: Mutex::new(Some(BTreeMap::new())) })
+        Arc::new(Self {
+            outbox: Outbox::default(),
+            last: AtomicU64::new(0),
+            is_draining: AtomicBool::new(false),
+            open: Mutex::new(Some(BTreeMap::new())),
+        })
     }
 
     /// Sends an errand.
     ///
     /// # Errors
-    /// Why it was not sent.
-    pub(crate) fn send(self: &Arc<Self>, errand: Errand) -> Result<Sent, &'static str> {
+    /// [`Unsent`]
+    pub(crate) fn send(self: &Arc<Self>, errand: Errand) -> Result<Sent, Unsent> {
         if self.outbox.is_full() {
-            return Err("too many requests wait for the way there");
+            return Err(Unsent::Full);
         }
         let (number, (done, outcome)) = (self.last.fetch_add(1, Relaxed), oneshot::channel());
-        lock(&self.open).as_mut().ok_or("the connection was lost")?.insert(number, done);
+        lock(&self.open)
+            .as_mut()
+            .filter(|_| !self.is_draining.load(SeqCst))
+            .ok_or(Unsent::Closed)?
+            .insert(number, done);
         let sent = Sent { line: self.clone(), number, outcome };
-        if self.outbox.push(&ErrandFrame::Errand(number, errand)) { Ok(sent) } else { Err("the request is too large") }
+        if self.outbox.push(&ErrandFrame::Errand(number, errand)) { Ok(sent) } else { Err(Unsent::TooLarge) }
     }
 
     /// Hands an outcome to its client.
     pub(crate) fn finish(&self, number: u64, outcome: Outcome) {
         if let Some(done) = self.forget(number) {
             _ = done.send(outcome);
+        }
+    }
+
+    /// Takes no more errands, and waits until all have an outcome.
+    pub(crate) async fn drain(&self) {
+        self.is_draining.store(true, SeqCst);
+        while lock(&self.open).as_ref().is_some_and(|open| !open.is_empty()) {
+            sleep(FORWARD_PAUSE).await;
         }
     }
 

@@ -17,7 +17,10 @@ use super::{
 };
 use crate::{
     limits::{FORWARD_PAUSE, HOME_ECHO_MAX, HOME_PATIENCE, LINE_PATIENCE},
-    parts::{homes::Way, names},
+    parts::{
+        homes::{Way, line::Unsent},
+        names,
+    },
     serving::{
         command::{Question, UNBLOCKED, stamp, token_recheck},
         session::Session,
@@ -119,6 +122,7 @@ impl Worker {
         match self.server.homes.way_to(&home.region) {
             Some(Way::Open(line)) => match line.send(errand) {
                 Ok(sent) => Ok(sent.outcome(unblocked).await),
+                Err(why @ Unsent::Closed) => Err(Failed::Again(why.to_string())),
                 Err(why) => Err(Failed::Refused(format!("the request was not sent to {}: {why}", home.region))),
             },
             Some(Way::Closed(since, _)) if self.server.clock.now().monotonic < since + LINE_PATIENCE => {
@@ -134,7 +138,7 @@ impl Worker {
         let is_own = || !server.cluster.is_replica() && server.store.owned().is_none_or(|owned| owned.has_all(slots));
         while is_own() {
             // A script that runs for long would stop this worker at its stripes.
-            if !server.scripts.is_any_long() && token.is_reached(&server.store) && is_own() {
+            if !server.scripts.is_any_long() && token.is_reached_in(&server.store, slots) && is_own() {
                 return true;
             }
             let waited = server.clock.now().monotonic.saturating_sub(began);
@@ -181,6 +185,10 @@ fn settle(session: &mut Session, orders: &mut [&mut Order], mut bytes: &[u8]) ->
 
 /// Returns the reason, if a reply says that its request was not carried out and should be sent again.
 fn asks_again(kind: &Kind, reply: &Value) -> Option<String> {
+    if let (Kind::Blocking(_, until, signal), Value::Null) = (kind, reply) {
+        let goes_on = signal.unblocked().is_none() && until.is_none_or(|until| Instant::now() < until);
+        return goes_on.then(|| "the home has ended the wait early".to_owned());
+    }
     // The proxy repeats the refusal of a transaction for each of its commands.
     let first = if let (Kind::Exec(_), Value::Array(replies)) = (kind, reply) { replies.first()? } else { reply };
     let Value::Error(error) = first else { return None };

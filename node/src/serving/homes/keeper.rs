@@ -1,7 +1,7 @@
 //! The worker for homes. It has no connections. It dials the lines of this node, serves those of other regions, and
 //! takes the steps that the [table](node_cluster::homes::Table) calls for.
 
-use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, io, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, io, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use geo_link::line::OPENING;
@@ -15,6 +15,7 @@ use node_protocol::{
 };
 use tokio::{
     io::AsyncWriteExt,
+    sync::watch,
     task::{AbortHandle, JoinSet, yield_now},
     time::{sleep, timeout},
 };
@@ -22,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     limits::{
-        ARRIVALS_MAX, HOME_PATIENCE, HOME_TEND_INTERVAL, LINE_ERRANDS_MAX, LINE_PATIENCE, LINE_REDIAL,
-        LINE_REDIAL_OLDER, LINES_MAX,
+        ARRIVAL_MAX, ARRIVALS_MAX, HOME_TEND_INTERVAL, LINE_ERRANDS_MAX, LINE_PATIENCE, LINE_REDIAL, LINE_REDIAL_OLDER,
+        LINE_SILENCE_MAX, LINES_MAX,
     },
     parts::{
         homes::{
@@ -41,25 +42,33 @@ impl Worker {
     pub(in crate::serving) async fn keep_homes(self: Rc<Self>) -> io::Result<()> {
         let mut callers = self.server.homes.take_callers().ok_or(io::ErrorKind::AlreadyExists)?;
         let (mut served, mut dialled, mut dialling) = (JoinSet::new(), JoinSet::new(), Vec::new());
-        let (mut steps, mut is_due) = (JoinSet::new(), true);
+        let (changed, mut steps) = (watch::Sender::new(()), JoinSet::new());
+        // Each may wait for long, and none for another.
+        steps.spawn_local(self.clone().after_each(changed.subscribe(), Self::fill));
+        steps.spawn_local(self.clone().after_each(changed.subscribe(), Self::agree));
+        steps.spawn_local(self.clone().after_each(changed.subscribe(), Self::catch_up));
         loop {
-            if is_due && steps.is_empty() {
-                steps.spawn_local(self.clone().take_steps());
-                is_due = false;
-            }
             tokio::select! {
-                () = self.server.stopping.cancelled() => return Ok(()),
+                () = self.server.stopping.cancelled() => break,
                 () = self.server.homes.changed.notified() => {
                     self.follow_table(&mut dialled, &mut dialling).await;
-                    is_due = true;
+                    changed.send_replace(());
                 }
                 Some(caller) = callers.recv() => if served.len() < LINES_MAX {
                     served.spawn_local(self.clone().serve_line(caller));
                 },
-                Some(_) = steps.join_next() => {}
+                Some(Err(panic)) = steps.join_next() => return Err(panic.into()),
                 Some(_) = served.join_next() => {}
                 Some(_) = dialled.join_next() => {}
             }
+        }
+        _ = timeout(LINE_SILENCE_MAX, async { while served.join_next().await.is_some() {} }).await;
+        Ok(())
+    }
+
+    async fn after_each(self: Rc<Self>, mut changes: watch::Receiver<()>, step: impl AsyncFn(&Self)) {
+        while changes.changed().await.is_ok() {
+            step(&self).await;
         }
     }
 
@@ -123,16 +132,24 @@ impl Worker {
     async fn use_line(&self, peer: &Peer) -> Result<Ended, String> {
         let mut stream = Links::dial(&self.server, peer).await?;
         stream.write_all(&OPENING).await.map_err(|error| error.to_string())?;
-        let line = Ending(Line::new());
+        let (line, leaving) = (Ending(Line::new()), CancellationToken::new());
         let receive = |frame| match frame {
             ErrandFrame::Charter(charter) => {
                 self.hear(peer, charter);
                 self.server.homes.set_way(&peer.name, Some(Way::Open(line.0.clone())));
             }
             ErrandFrame::Outcome(number, outcome) => line.0.finish(number, outcome),
+            ErrandFrame::Leaving => leaving.cancel(),
             _ => {}
         };
-        Ok(line.0.outbox.pump(stream, receive).await)
+        let drained = async {
+            leaving.cancelled().await;
+            line.0.drain().await;
+        };
+        tokio::select! {
+            ended = line.0.outbox.pump(stream, receive) => Ok(ended),
+            () = drained => Ok(Ended::Closed),
+        }
     }
 
     fn hear(&self, peer: &Peer, charter: Charter) {
@@ -146,7 +163,7 @@ impl Worker {
     async fn serve_line(self: Rc<Self>, (from, stream): Caller) {
         let is_welcome =
             || self.server.regions.all().iter().any(|peer| peer.name == from && peer.orders.paused.is_none());
-        if !is_welcome() || !self.server.cluster.map().is_founded() {
+        if !is_welcome() || !self.server.cluster.map().is_founded() || self.server.ending.is_cancelled() {
             return;
         }
         let (outbox, ended) = (Rc::new(Outbox::default()), CancellationToken::new());
@@ -176,18 +193,23 @@ impl Worker {
                 _ = charters.changed().await;
             }
         };
+        let leave = async {
+            tokio::select! {
+                () = self.server.ending.cancelled() => {}
+                () = self.server.stopping.cancelled() => {}
+            }
+            outbox.push(&ErrandFrame::Leaving);
+            ended.cancel();
+            std::future::pending().await
+        };
         tokio::select! {
             biased;
             () = tell => {}
+            () = leave => {}
             reason = outbox.pump(stream, receive) => tracing::debug!(from, %reason, "a line has ended"),
         }
         ended.cancel();
         while visits.join_next().await.is_some() {}
-    }
-
-    /// Takes steps until the table calls for no more.
-    async fn take_steps(self: Rc<Self>) {
-        tokio::join!(self.fill(), self.agree(), self.catch_up());
     }
 
     /// Finds out when this node may begin as a home.
@@ -226,15 +248,26 @@ impl Worker {
                 _ if first.is_none_or(|shard| shard.primary != server.cluster.me) => {}
                 Some(news) => _ = server.regions.want(OperatorRequest::Homes(news)),
                 None => {
-                    let arrivals = stream::iter(arriving).map(|home| timeout(HOME_PATIENCE * 12, self.arrive(home)));
-                    let settled = arrivals.buffer_unordered(ARRIVALS_MAX).filter_map(async |it| it.ok().flatten());
-                    let mut chunks = std::pin::pin!(settled.ready_chunks(ARRIVALS_MAX));
-                    while let Some(titles) = chunks.next().await {
-                        _ = server.regions.want(OperatorRequest::Homes(HomeChange::Adopt(titles.into())));
+                    let outdated = async {
+                        while server.homes.table().as_ref().is_some_and(|now| Arc::ptr_eq(now, &table)) {
+                            sleep(HOME_TEND_INTERVAL).await;
+                        }
+                    };
+                    tokio::select! {
+                        () = self.arrive_all(arriving) => {}
+                        () = outdated => continue,
                     }
                 }
             }
             sleep(HOME_TEND_INTERVAL).await;
+        }
+    }
+
+    async fn arrive_all(&self, arriving: Vec<&Home>) {
+        let arrivals = stream::iter(arriving).map(|home| self.arrive(home)).buffer_unordered(ARRIVALS_MAX);
+        let mut settled = pin!(arrivals.filter_map(async |title| title).ready_chunks(ARRIVALS_MAX));
+        while let Some(titles) = settled.next().await {
+            _ = self.server.regions.want(OperatorRequest::Homes(HomeChange::Adopt(titles.into())));
         }
     }
 
@@ -251,7 +284,7 @@ impl Worker {
         );
         let token = token_in(line.send(errand.clone()).ok()?.outcome(std::future::pending()).await)?;
         let (all, token, released) = (SlotSet::all(), token.parse().ok()?, self.server.clock.now().wall);
-        self.until_reached(&token, &all, HOME_PATIENCE * 10).await.then_some(())?;
+        self.until_reached(&token, &all, ARRIVAL_MAX).await.then_some(())?;
         token_in(self.visit(errand, std::future::pending()).await)?;
         Some((home.keys.clone(), title.settled(released)))
     }

@@ -119,8 +119,8 @@ impl Worker {
 /// Returns whether these are whole requests of the kinds that go home. Another region may not administer this one.
 fn is_proper(mut requests: &[u8]) -> bool {
     use CommandId as C;
-    let (mut parser, limits) = (Parser::new(), Limits { authenticated: true, ..Limits::default() });
-    while let Ok(Parsed::Request { args, consumed }) = parser.parse(requests, &limits) {
+    let mut parser = Parser::new();
+    while let Ok(Parsed::Request { args, consumed }) = parser.parse(requests, &Limits::DEFAULT) {
         let goes_home = |command: &Command| {
             !command.keys.is_empty() && !command.is(Flags::ADMIN) && command.group != Group::Pubsub
                 || runs_anywhere(command)

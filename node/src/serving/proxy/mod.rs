@@ -144,6 +144,11 @@ pub(super) const OF_ALL_SHARDS: &str = "ERR a command on all keys is not allowed
      shards. Send it outside the transaction.";
 
 impl Proxied {
+    /// Creates the state of an errand, whose replies are all held at once anyway.
+    pub(super) fn of_errand() -> Self {
+        Self { requests_max: RUN_REQUESTS_MAX, ..Self::default() }
+    }
+
     /// Returns whether any request waits to be forwarded.
     pub(super) fn has_run(&self) -> bool {
         !self.run.is_empty()

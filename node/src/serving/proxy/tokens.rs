@@ -23,7 +23,7 @@ impl Worker {
             while server.scripts.is_any_long() {
                 sleep(TURN_PAUSE).await;
             }
-            tokens.push(server.store.token().to_string());
+            tokens.push(server.store.token_of(slots).to_string());
         }
         (!tokens.is_empty()).then(|| tokens.join(","))
     }

@@ -4,10 +4,10 @@ use std::{fs, process::Command, thread, time::Duration};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
-    Lab, Region, Release, of_one_node, operate_regions, until, until_feeds, with_lab, with_released_lab,
+    Lab, Region, Release, meanwhile, of_one_node, operate_regions, until, until_feeds, with_lab, with_released_lab,
 };
 
-use super::{PROXIES, RULES, move_home, with_lone_nodes};
+use super::{PROXIES, RULES, move_home, set_delay, with_lone_nodes};
 use crate::wire::Wire;
 
 /// Returns the reply to a request on a new connection.
@@ -191,6 +191,39 @@ fn region_linked_with_a_version_without_homes_refuses() {
         builds.new.replace(&mut lab.regions[1].nodes[0])?;
         reload(lab, &lab.regions[1], rule)?;
         until_reply(&lab.regions[1], "SET h:lock 1", "+OK")
+    });
+}
+
+#[test]
+fn node_that_stops_in_order_fails_no_request_and_ends_no_wait() {
+    with_lab(&[&["--regions=a,b", "--wan=none", "--primaries=1", "--replicas=2"], &RULES[..]].concat(), |lab| {
+        set_delay(lab, 20)?;
+        let [mut counting, mut waiting] = [(); 2].map(|()| Wire::connect(&lab.regions[1].addr).expect("it is up"));
+        waiting.send(&["BLPOP h:jobs 0"])?;
+        let mut ids = 1..;
+        let count = || {
+            let (reply, id) = (counting.ask("INCR h:id")?, ids.next().unwrap_or_default());
+            ensure!(reply == format!(":{id}"), "{reply} instead of {id}");
+            Ok(())
+        };
+        let [primary, replica, _] = &mut lab.regions[0].nodes[..] else { panic!("three nodes") };
+        until_feeds(primary, replica)?;
+        meanwhile(Duration::ZERO, count, || primary.terminate())?;
+        ensure!(counting.ask("RPUSH h:jobs last")? == ":1" && waiting.receive()?.1.ends_with("last"));
+        Ok(())
+    });
+}
+
+#[test]
+fn region_that_has_never_heard_a_third_one_still_follows_moves() {
+    with_lone_nodes(5, &[], |lab| {
+        lab.wan.partition(&["c"])?;
+        lab.regions[1].nodes[0].restart()?;
+        until_reply(&lab.regions[1], "SET h:up 1", "+OK")?;
+        lab.regions[0].run::<()>(&["REGION", "HOME", "h:", "b"])?;
+        until_reply(&lab.regions[0], "SET h:up 1", "-NOHOME b, the home of")?;
+        lab.wan.heal()?;
+        until_reply(&lab.regions[2], "INCR h:up", ":2")
     });
 }
 

@@ -46,7 +46,7 @@ const DIALOGUE: &[(&str, &str)] = &[
     ("MULTI", "+OK"),
     ("INCR h:@n", "+QUEUED"),
     ("INCR of-b:@n", "+QUEUED"),
-    ("EXEC", "-CROSSHOME"),
+    ("EXEC", "-EXECABORT Transaction discarded because of: CROSSHOME"),
     ("GET h:@n", "$1 9"),
     ("BLPOP h:@list 0", "*2 $"),
     ("BLPOP h:@empty 0.05", "*-1"),

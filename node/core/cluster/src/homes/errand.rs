@@ -20,6 +20,8 @@ pub enum ErrandFrame {
     Unblock(u64),
     /// How the errand with this number has ended.
     Outcome(u64, Outcome),
+    /// From a node that is about to stop: send no more errands, and close the line when all have ended.
+    Leaving,
     /// Sent in place of silence.
     Heartbeat,
 }

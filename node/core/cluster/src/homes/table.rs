@@ -3,13 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use clock::Time;
-use node_protocol::database::Database;
 use node_store::PrefixMap;
 
 use super::{Charter, HomeChange, Keys, Title, Titles};
 
 /// What a node knows about homes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     /// The name of its region.
     pub region: String,
@@ -60,8 +59,6 @@ pub struct Table {
     homes: Vec<Home>,
     /// The place in `homes` for each rule that has one.
     places: PrefixMap<Option<usize>>,
-    /// For each byte, whether a stored key that begins with it can have a home.
-    first_bytes: [bool; 256],
     /// What other regions know, and this one has not agreed on yet.
     news: Titles,
 }
@@ -119,23 +116,13 @@ impl Table {
     fn new(homes: Vec<Home>, charter: &Charter, news: Titles) -> Self {
         let place = |keys: &Keys| homes.binary_search_by_key(&keys, |home| &home.keys).ok();
         let places = Keys::map(charter.rules.iter().map(|rule| (&rule.keys, place(&rule.keys))));
-        let mut first_bytes = [false; 256];
-        for Keys { database, starts_with } in homes.iter().map(|home| &home.keys) {
-            let is_concerned = |of: &Database| database.is_none_or(|number| usize::from(number) == of.number());
-            for database in Database::all().take(database.map_or(2, |_| Database::COUNT)).filter(is_concerned) {
-                match database.stored(starts_with.as_bytes()).first() {
-                    Some(first) => first_bytes[usize::from(*first)] = true,
-                    None => first_bytes.fill(true),
-                }
-            }
-        }
-        Self { homes, places, first_bytes, news }
+        Self { homes, places, news }
     }
 
-    /// Returns `false` for most keys without a home, at almost no cost.
+    /// Returns `false` for most keys without a rule, at almost no cost.
     #[inline(always)]
     pub fn may_have(&self, key: &[u8]) -> bool {
-        key.first().is_none_or(|first| self.first_bytes[usize::from(*first)])
+        self.places.may_have(key)
     }
 
     /// Returns the home of a key as it is stored.

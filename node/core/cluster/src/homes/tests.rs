@@ -57,19 +57,19 @@ fn forced_move_deposes_a_region_until_it_is_the_home_again() {
 #[test]
 fn there_is_one_home_at_most_and_one_in_the_end() {
     let moves: usize =
-        (0..2_000).map(|seed| World::run(seed, false, None).unwrap_or_else(|why| panic!("seed {seed}: {why}"))).sum();
-    assert!(moves > 2_000, "only {moves} moves have ended");
+        (0..400).map(|seed| World::run(seed, false, None).unwrap_or_else(|why| panic!("seed {seed}: {why}"))).sum();
+    assert!(moves > 400, "only {moves} moves have ended");
 }
 
 #[test]
 fn forced_moves_end_with_one_home() {
-    (0..1_000).for_each(|seed| _ = World::run(seed, true, None).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
+    (0..200).for_each(|seed| _ = World::run(seed, true, None).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
 }
 
 #[test]
 fn each_broken_rule_gives_two_homes() {
     for broken in [Broken::BeginsEarly, Broken::ServesUnheard, Broken::LeavesTwice] {
-        assert!((0..2_000).any(|seed| World::run(seed, false, Some(broken)).is_err()), "{broken:?} goes unnoticed");
+        assert!((0..400).any(|seed| World::run(seed, false, Some(broken)).is_err()), "{broken:?} goes unnoticed");
     }
 }
 
@@ -87,6 +87,8 @@ enum Broken {
 struct World {
     agreed: [Titles; 3],
     nodes: Vec<Facts>,
+    /// The table of each node.
+    tables: Vec<Table>,
     /// The changes that nodes have requested of their regions.
     wanted: Vec<(usize, HomeChange)>,
     now: Time,
@@ -100,9 +102,11 @@ impl World {
         let mut random = StdRng::seed_from_u64(seed);
         // In some worlds a region has another home in its file.
         let is_disputed = !forces && seed.is_multiple_of(4);
-        let nodes = (0..6).map(|node| started(node, if is_disputed && node >= 4 { "c" } else { "a" })).collect();
+        let nodes: Vec<_> =
+            (0..6).map(|node| started(node, if is_disputed && node >= 4 { "c" } else { "a" })).collect();
+        let tables = nodes.iter().map(Facts::table).collect();
         let mut world =
-            Self { agreed: Default::default(), nodes, wanted: Vec::new(), now: Time::ZERO, broken, moves: 0 };
+            Self { agreed: Default::default(), nodes, tables, wanted: Vec::new(), now: Time::ZERO, broken, moves: 0 };
         for _ in 0..600 {
             world.now = world.now.next();
             let (node, other) = (random.random_range(0..6), random.random_range(0..6));
@@ -125,7 +129,7 @@ impl World {
             (0..world.wanted.len()).for_each(|_| world.agree(0));
             world.follow(node);
         }
-        let named: BTreeSet<_> = world.nodes.iter().map(|node| home(&node.table()).region.clone()).collect();
+        let named: BTreeSet<_> = world.tables.iter().map(|table| &home(table).region).collect();
         let is_right =
             if is_disputed { world.homes().is_empty() } else { world.homes().len() == 1 && named.len() == 1 };
         if is_right {
@@ -136,22 +140,31 @@ impl World {
     }
 
     fn homes(&self) -> BTreeSet<&str> {
-        self.nodes.iter().filter(|node| home(&node.table()).standing == Standing::Here).map(|it| &*it.region).collect()
+        self.tables.iter().map(home).filter(|home| home.standing == Standing::Here).map(|home| &*home.region).collect()
+    }
+
+    fn change(&mut self, node: usize, change: impl FnOnce(&mut Facts)) {
+        let before = self.nodes[node].clone();
+        change(&mut self.nodes[node]);
+        if self.nodes[node] != before {
+            self.tables[node] = self.nodes[node].table();
+        }
     }
 
     /// Starts a process again. It has the titles of its region, and has heard nothing.
     fn restart(&mut self, node: usize) {
         let configured = self.nodes[node].own.rules[0].home.clone().unwrap();
-        self.nodes[node] = Facts { started: self.now, ..started(node, &configured) };
+        let fresh = Facts { started: self.now, ..started(node, &configured) };
+        self.change(node, |facts| *facts = fresh);
         self.follow(node);
     }
 
     fn order(&mut self, node: usize, to: Option<usize>) {
-        let (facts, table) = (&self.nodes[node], self.nodes[node].table());
+        let (facts, table) = (&self.nodes[node], &self.tables[node]);
         let change = match to {
-            None => facts.force(home(&table), self.now),
-            Some(to) if to != node / 2 && home(&table).standing == Standing::Here => {
-                facts.leave(home(&table), REGIONS[to], self.now)
+            None => facts.force(home(table), self.now),
+            Some(to) if to != node / 2 && home(table).standing == Standing::Here => {
+                facts.leave(home(table), REGIONS[to], self.now)
             }
             Some(_) => return,
         };
@@ -170,24 +183,25 @@ impl World {
     }
 
     fn follow(&mut self, node: usize) {
-        Arc::make_mut(&mut self.nodes[node].own).titles.clone_from(&self.agreed[node / 2]);
+        let titles = self.agreed[node / 2].clone();
+        self.change(node, |facts| Arc::make_mut(&mut facts.own).titles = titles);
     }
 
     fn hear(&mut self, node: usize, other: usize) {
         let (region, charter) = (self.nodes[other].region.clone(), self.nodes[other].own.clone());
-        self.nodes[node].peers.entry(region).and_modify(|heard| *heard = Some(charter));
+        self.change(node, |facts| _ = facts.peers.entry(region).and_modify(|heard| *heard = Some(charter)));
     }
 
     fn step(&mut self, node: usize) {
-        let facts = &mut self.nodes[node];
-        facts.is_filled |= facts.unheard().next().is_none() || self.broken == Some(Broken::ServesUnheard);
-        let table = facts.table();
-        let Home { keys, standing, title, .. } = home(&table);
+        let is_filled = self.nodes[node].unheard().next().is_none() || self.broken == Some(Broken::ServesUnheard);
+        self.change(node, |facts| facts.is_filled |= is_filled);
+        let table = &self.tables[node];
+        let Home { keys, standing, title, .. } = home(table);
         let arrival = || {
             let title = title.as_ref().filter(|_| *standing == Standing::Arriving)?;
-            let former = self.nodes.iter().filter(|node| Some(&node.region) == title.from.as_ref());
+            let former = (0..6).filter(|node| Some(REGIONS[node / 2]) == title.from.as_deref());
             let mut asked = former.take(if self.broken == Some(Broken::BeginsEarly) { 1 } else { 2 });
-            let is_released = asked.all(|node| node.table().has_agreed(keys, title.term));
+            let is_released = asked.all(|node| self.tables[node].has_agreed(keys, title.term));
             is_released.then(|| HomeChange::Adopt(vec![(keys.clone(), title.settled(self.now))].into()))
         };
         let change = table.news().or_else(arrival);

@@ -72,16 +72,38 @@ pub enum ParseTokenError {
 impl Store {
     /// Returns a token for everything that this node has written, and for what it has taken over from others.
     pub fn token(&self) -> Token {
-        let (owned, until) = (self.owned(), self.written_until());
+        self.token_until(self.written_until())
+    }
+
+    /// Returns a token that need only cover these slots. It locks only their stripes.
+    pub fn token_of(&self, slots: &SlotSet) -> Token {
+        let issued = self.indexes_of(slots).map(|index| self.lock(index).issued()).max();
+        self.token_until(issued.unwrap_or(Time::ZERO).max(self.moves().taken_at))
+    }
+
+    /// Returns a token that only a watermark from after this call reaches. So it also covers what this node has got of
+    /// origins that have ended.
+    pub fn token_after(&self, now: Time) -> Token {
+        let promised = (0..self.stripes()).map(|index| self.lock(index).watermark(Time::ZERO));
+        self.token_until(promised.fold(now.max(self.written_until()), Time::max).next())
+    }
+
+    fn token_until(&self, until: Time) -> Token {
+        let owned = self.owned();
         let slots = owned.filter(|owned| owned.ranges().len() <= TOKEN_RANGES_MAX).map(|owned| (*owned).clone());
         let given_until = if slots.is_some() { self.moves().given_newest.min(until) } else { Time::ZERO };
         Token(vec![Writes { origin: self.origin(), until, slots, given_until }])
     }
 
+    fn indexes_of(&self, slots: &SlotSet) -> impl Iterator<Item = usize> {
+        let stripes = self.stripes_with(slots);
+        (0..self.stripes()).filter(move |index| stripes >> index & 1 == 1)
+    }
+
     /// Returns those of `slots` that have seen `origin` less far than `time`.
     fn unseen(&self, slots: &SlotSet, origin: Origin, time: Time) -> SlotSet {
         let mut unseen = SlotSet::new();
-        for index in 0..self.stripes() {
+        for index in self.indexes_of(slots) {
             let stripe = self.lock(index);
             let runs = slots.ranges_in(stripe.slots()).flat_map(|slots| stripe.seen().runs_in(&slots, origin));
             runs.filter(|(_, seen)| *seen < time).for_each(|(slots, _)| unseen.insert_range(&slots));
@@ -111,11 +133,16 @@ impl Token {
     /// Returns whether the slots that a node owns have everything that the token covers. Writes of its own region
     /// always count as present.
     pub fn is_reached(&self, store: &Store) -> bool {
-        let (owned, matrix) = (store.owned_or_all(), store.matrix());
+        self.is_reached_in(store, &store.owned_or_all())
+    }
+
+    /// As [`is_reached`](Self::is_reached), for some of the slots that the node owns.
+    pub fn is_reached_in(&self, store: &Store, slots: &SlotSet) -> bool {
+        let matrix = store.matrix();
         // The base says nothing about a region that is not linked.
         let base = || (0..store.stripes()).map(|index| store.lock(index).seen().base_maximum()).max();
         let is_unknown = |writes: &Writes| matrix.has_left(writes.origin.region()) && Some(writes.until) <= base();
-        self.foreign(store.origin()).all(|writes| !is_unknown(writes) && writes.have_arrived(store, &matrix, &owned))
+        self.foreign(store.origin()).all(|writes| !is_unknown(writes) && writes.have_arrived(store, &matrix, slots))
     }
 
     /// Returns a time before the token was made, unless all its writes are of the region of `own`.

@@ -132,12 +132,7 @@ impl Prefixes {
     #[inline(always)]
     pub fn rule(&self, key: &[u8]) -> &Rule {
         static DEFAULT: Rule = Rule::DEFAULT;
-        if self.rules.is_empty() { &DEFAULT } else { self.search(key).unwrap_or(&DEFAULT) }
-    }
-
-    #[inline(never)]
-    fn search(&self, key: &[u8]) -> Option<&Rule> {
-        self.rules.of_key(key)
+        self.rules.of_key(key).unwrap_or(&DEFAULT)
     }
 
     /// Returns for how long any key's last write decides about its fills.

@@ -60,7 +60,7 @@ fn former_home_overwrites_nothing() {
         Link::new(home, &copy, ms).flow(ms);
         for key in 0..KEYS {
             let state =
-                |store| [TYPES[key % TYPES.len()].1, "PEXPIRETIME k"].map(|line| run(store, &named(line, key), ms));
+                |store| [TYPES[key % TYPES.len()].1, "PEXPIRETIME k"].map(|line| read(store, &named(line, key), ms));
             for (place, store) in stores.iter().chain([&copy]).enumerate() {
                 assert_eq!(state(store), state(&alone), "MERIDIAN_TEST_SEED={seed}: key {key} at {place}");
             }
@@ -70,4 +70,11 @@ fn former_home_overwrites_nothing() {
 
 fn named(line: &str, key: usize) -> String {
     line.replacen(" k", &format!(" {{k}}{key}"), 1)
+}
+
+/// The fields of a hash have no order.
+fn read(store: &Store, line: &str, ms: u64) -> Vec<Vec<String>> {
+    let mut pairs: Vec<_> = run(store, line, ms).chunks(2).map(<[_]>::to_vec).collect();
+    pairs.sort_by_key(|pair| line.starts_with("HGETALL").then(|| pair[0].clone()));
+    pairs
 }

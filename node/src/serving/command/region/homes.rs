@@ -68,6 +68,9 @@ pub(in crate::serving::command) fn home(call: Context<'_, '_, '_>) -> Done {
         (true, true, _) => server.homes.facts().force(home, now),
         (true, false, _) => return Err(format!("ERR to force the move, send this command to a node of {to}").into()),
         _ if home.standing != Standing::Here => return Err(Failure::text("ERR the home is moving, try again")),
+        _ if !server.homes.facts().is_filled => {
+            return Err(Failure::text("ERR the home has not heard all regions since it started; only FORCE moves it"));
+        }
         (false, _, Some(Way::Open(_))) => server.homes.facts().leave(home, &to, now),
         (false, _, Some(Way::Closed(_, why))) => return Err(format!("ERR there is no way to {to}: {why}").into()),
         (false, _, None) => return Err(format!("ERR no such region '{to}'").into()),
@@ -78,12 +81,13 @@ pub(in crate::serving::command) fn home(call: Context<'_, '_, '_>) -> Done {
 /// `REGION RELEASED [prefix term [DB index]]`. Returns a token for the writes of this primary, once a replica has them.
 ///
 /// With a move, that happens when all turns of this node follow it; in the new home, also when the writes of earlier
-/// homes are here. Without one, it happens when this node may be a home.
+/// homes are here; in the former one, when it is filled. Without one, it happens when this node may be a home.
 pub(in crate::serving::command) fn released(call: Context<'_, '_, '_>) -> Done {
     refuse_replica(&call)?;
     let (server, now) = (call.worker.server.clone(), call.keyspace.now());
+    let is_filled = server.homes.facts().is_filled;
     if call.args.len() == 2 {
-        server.homes.facts().is_filled.then_some(()).ok_or(Failure::text("ERR this node has not heard all regions"))?;
+        is_filled.then_some(()).ok_or(Failure::text("ERR this node has not heard all regions"))?;
     } else {
         let term = call.args.get(3).and_then(|term| utf8(term).parse().ok()).ok_or(Failure::NOT_AN_INTEGER)?;
         let (keys, table) = (rule_of(call.args)?.0, server.homes.in_force.load_full());
@@ -91,6 +95,9 @@ pub(in crate::serving::command) fn released(call: Context<'_, '_, '_>) -> Done {
             table.as_ref().filter(|it| it.has_agreed(&keys, Time::from_ntp64(term))).and_then(|it| it.of_rule(&keys));
         let home = home.ok_or(Failure::text("TRYAGAIN this node does not follow that move yet"))?;
         let (links, is_successor) = (server.links.status(now).r#in, home.standing == Standing::Arriving);
+        if !is_successor && !is_filled {
+            return Err(Failure::text("TRYAGAIN this node has started, and may lack writes that other regions have"));
+        }
         let mut earlier = home.title.iter().filter(|_| is_successor).flat_map(|title| &title.earlier);
         let lacks = |(region, until): (&String, &Time)| {
             links.iter().any(|link| link.from == *region && link.lag_seconds > now.wall.since(*until).as_secs_f64())
@@ -100,6 +107,6 @@ pub(in crate::serving::command) fn released(call: Context<'_, '_, '_>) -> Done {
         }
     }
     call.session.cluster.awaits_copy = true;
-    call.reply.text(&server.store.token().to_string());
+    call.reply.text(&server.store.token_after(now.wall).to_string());
     Ok(())
 }

@@ -13,6 +13,7 @@ use node_protocol::{
     database::Database,
     limits::VALUE_BYTES_MAX,
     resp::{ArgsBuf, Protocol, Reply, Value, value::Decoder},
+    slot::SlotSet,
 };
 use node_store::{Token, keyspace::Keyspace};
 use rand::RngExt;
@@ -22,6 +23,9 @@ use crate::{names, world::NAMES};
 
 /// The numbers of the slots with a counter. The first also has the lock.
 const NUMBERS: u32 = 4;
+
+/// How often a client tries to find the node that serves, in each step.
+const TRIES: usize = 4;
 
 /// How long an errand waits for a replica.
 const COPY_MAX: Duration = Duration::from_secs(1);
@@ -61,11 +65,11 @@ impl Errand {
 }
 
 impl Homes {
-    /// Sends an errand now and then, and takes the earlier ones further.
+    /// Sends an errand, and takes the earlier ones further.
     pub(super) fn serve(&mut self, world: &mut World) -> Result<(), String> {
         self.account_for_losses(world);
-        if !world.journal.is_over.get() && self.random.random_ratio(1, 2) {
-            self.send(world);
+        if !world.journal.is_over.get() {
+            (0..TRIES).find_map(|_| self.send(world));
         }
         (0..self.errands.len()).try_for_each(|index| self.advance(world, index))
     }
@@ -139,7 +143,7 @@ impl Homes {
             if errand.is_given_up || !world.may_acknowledge(at, moment) {
                 return Ok(());
             }
-            errand.token = Some(process.store.token());
+            errand.token = Some(process.store.token_of(&SlotSet::from_iter([slot])));
             return self.judge(index);
         };
         for region in (0..world.regions.len()).filter(|region| *region != at.0 && !errand.is_lost) {
@@ -148,7 +152,8 @@ impl Homes {
                 continue;
             };
             let serves = world.is_running(place) && process.would_write(slot, process.clock.at(world.now).monotonic);
-            if !serves || process.speaks.is_none() || !token.is_reached(&process.store) {
+            if !serves || process.speaks.is_none() || !token.is_reached_in(&process.store, &SlotSet::from_iter([slot]))
+            {
                 continue;
             }
             errand.holders.insert(region);

@@ -126,7 +126,7 @@ impl Homes {
                 continue;
             };
             let (node, to) = (&self.nodes[&place], self.random.random_range(0..world.regions.len()));
-            let is_ordered = self.random.random_ratio(1, 25) && to != region && !world.are_faults_suspended;
+            let is_ordered = self.random.random_ratio(1, 20) && to != region && !world.are_faults_suspended;
             let change = match node.home().standing {
                 _ if !world.is_running(place) || self.random.random_ratio(2, 3) => None,
                 _ if node.table.news().is_some() => node.table.news(),
@@ -169,8 +169,9 @@ impl Homes {
         };
         for (shard, at) in primaries(from).filter(|(_, at)| follows(*at) && world.has_line(place.0, from)) {
             let process = world.process(at);
-            if process.has_lease(process.clock.at(world.now).monotonic) {
-                arrival.tokens.entry(shard).or_insert_with(|| process.store.token().to_string());
+            let now = process.clock.at(world.now);
+            if process.has_lease(now.monotonic) && self.nodes[&at].facts.is_filled {
+                arrival.tokens.entry(shard).or_insert_with(|| process.store.token_after(now.wall).to_string());
             }
         }
         primaries(from).all(|(shard, _)| arrival.tokens.contains_key(&shard)).then_some(())?;
