@@ -61,7 +61,7 @@ impl Reloading {
         parameters.protected_mode.store(config.auth.protected_mode, Relaxed);
         parameters.read_only.store(config.node.read_only, Relaxed);
         logging::set_level(&config.log);
-        self.server.apply_prefixes(Some(&config.prefixes));
+        self.server.reload_prefixes(&config.prefixes);
         if let Some(peers) = self.server.regions.configure(links::peers(&config.peers)) {
             self.server.set_peers(&peers);
         }

@@ -19,6 +19,17 @@ impl Server {
         self.links.set_peers(peers);
     }
 
+    /// Applies the rules of a configuration that was read again, unless they change a home.
+    pub fn reload_prefixes(&self, new: &[Prefix]) {
+        let (rules, facts) = (new.iter().map(home_rule).collect::<Vec<_>>(), self.homes.facts().clone());
+        match facts.moved_by(&rules) {
+            Some(HomeRule { keys, .. }) => tracing::error!(
+                "the rules for prefixes stay as they are: move the home of {keys} with `meridian region home` first"
+            ),
+            None => self.apply_prefixes(Some(new)),
+        }
+    }
+
     /// Applies new rules, or the last ones again.
     pub fn apply_prefixes(&self, new: Option<&[Prefix]>) {
         // Held to the end, so that the last call decides.

@@ -91,7 +91,7 @@ pub(crate) enum Flow {
 pub(crate) struct Turn<'w> {
     pub(super) now: Now,
     routed: Routed<'w>,
-    homes: Guard<Option<Arc<Table>>>,
+    pub(super) homes: Guard<Option<Arc<Table>>>,
     /// When the last command ended, or the turn began.
     pub(super) ticks: u64,
     /// Whether the persisted mark covers a write of this turn.

@@ -96,6 +96,8 @@ pub(crate) struct Session {
     pub(crate) homebound: Option<Box<Run>>,
     /// Whether this is an errand at its home.
     pub(crate) is_visitor: bool,
+    /// Whether a request has got `ASKHOME`. All later ones for a home then get it, so that none overtakes the first.
+    pub(crate) is_turned_away: bool,
     /// The open transaction and the watched keys. Boxed, since few clients have any.
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Whether the connection ends after the reply to this command.
@@ -125,6 +127,7 @@ impl Session {
             proxied: None,
             homebound: None,
             is_visitor: false,
+            is_turned_away: false,
             transaction: None,
             closing: false,
         }

@@ -6,7 +6,7 @@
 //!
 //! WATCH remembers the version of a key, which is the stamp of its value. EXEC compares the versions, and gives up if
 //! they differ. That includes writes from another region, evictions and expiries. A stamp is never issued twice, so a
-//! value cannot disappear and return unnoticed.
+//! value cannot disappear and return unnoticed. The store has versions for absent keys, too.
 //!
 //! EXEC checks the permissions for all commands again, and executes none if one is missing.
 //!

@@ -239,6 +239,9 @@ pub struct History {
     /// All steps with hashes whose fields expire.
     #[serde(skip)]
     pub fields: Vec<fields::Step>,
+    /// The ids that counters with a home have given, in the order of their replies.
+    #[serde(skip)]
+    pub ids: Vec<Operation>,
     /// All published messages.
     #[serde(skip)]
     pub messages: Messages,

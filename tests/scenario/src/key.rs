@@ -108,6 +108,8 @@ pub enum Prefix {
     Filled,
     /// Fills that were made with a token reach all regions.
     Shipped,
+    /// The keys have a home, at first in the first region.
+    Homed,
 }
 
 /// The region that the rule of [`Prefix::Listed`] names.
@@ -164,6 +166,7 @@ impl Prefix {
             Self::Listed => "listed:",
             Self::Filled => "filled:",
             Self::Shipped => "shipped:",
+            Self::Homed => "homed:",
         }
     }
 }

@@ -27,6 +27,7 @@ use node_cluster::{
     Addresses, Assignment, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Opening, Report, Run,
     control::{Request, Response},
     gossip::{Gossip, GossipOptions},
+    homes::{ErrandFrame, Facts, Outcome},
 };
 use node_commands::{Call, execute};
 use node_protocol::{
@@ -63,6 +64,7 @@ pub const TARGETS: &[Target] = &[
     ("rdb_files", rdb_files),
     ("payloads", payloads),
     ("tunnel_greetings", tunnel_greetings),
+    ("errands", errands),
     ("gossip", gossip),
     ("map_commands", map_commands),
     ("reports", reports),
@@ -290,6 +292,19 @@ pub fn tunnel_greetings(bytes: &[u8]) {
     }
     let verdict = greeting::hear(&mut &*bytes).now_or_never();
     drop(verdict.expect("reading from memory does not wait"));
+}
+
+/// Decodes a frame of a line. A node derives its table of homes from a charter, and reads the token of an outcome.
+pub fn errands(bytes: &[u8]) {
+    match rmp_serde::from_slice(bytes) {
+        Ok(ErrandFrame::Charter(told)) => {
+            let (own, peers) = (seeds::charter().into(), [("b".to_owned(), Some(told.into()))].into());
+            let facts = Facts { region: "a".to_owned(), own, peers, started: NOW.wall, is_filled: true };
+            drop(facts.table().news());
+        }
+        Ok(ErrandFrame::Outcome(_, Outcome::Done { token, .. })) => tokens(token.as_bytes()),
+        _ => {}
+    }
 }
 
 fn node(number: u8) -> NodeId {

@@ -12,6 +12,7 @@ use node_cluster::{
     Epoch, Founder, Id, InboundStream, Joins, MapCommand, MovingSlots, Opening, Purpose, Report, Run, ShardId,
     control::{Request, Response},
     gossip::{Gossip, GossipOptions},
+    homes::{Charter, Errand, ErrandFrame, HomeRule, Keys, Outcome, Titles},
 };
 use node_protocol::{
     database::Database,
@@ -61,6 +62,13 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
             [&[0, 0, 0, 10], &b"\xa9Connected"[..]].concat(),
             [&[0, 0, 0, 15], &b"\x81\xa7Refused\xa4Full"[..]].concat(),
         ],
+        "errands" => {
+            let errand = Errand { requests: b"INCR a\r\n".into(), slots: SlotSet::all(), ..Errand::default() };
+            let outcome = Outcome::Done { replies: b":1\r\n".into(), token: String::new() };
+            let frames =
+                [ErrandFrame::Charter(charter()), ErrandFrame::Errand(1, errand), ErrandFrame::Outcome(1, outcome)];
+            frames.iter().map(encoded).collect()
+        }
         "snapshots" => super::snapshots::seeds(),
         "rdb_files" => super::rdb::files(),
         "payloads" => super::rdb::unsealed_payloads(),
@@ -102,6 +110,15 @@ fn openings() -> Vec<Opening> {
 
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
+}
+
+pub(super) fn charter() -> Charter {
+    let rule = |(database, starts_with, home): (_, &str, &str)| HomeRule {
+        keys: Keys { database, starts_with: starts_with.to_owned() },
+        home: Some(home.to_owned()),
+        reads_at_home: false,
+    };
+    Charter { rules: [(None, "lock:", "a"), (Some(3), "", "b")].map(rule).into(), titles: Titles::default() }
 }
 
 fn encoded(value: &impl serde::Serialize) -> Vec<u8> {

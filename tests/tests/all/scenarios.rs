@@ -67,8 +67,19 @@ fn large_values_cross_a_thin_link_while_slots_move_and_a_primary_dies() -> Resul
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
-    let oracles =
-        ["bystanders", "members", "streams", "fields", "flushes", "whole", "sessions", "fills", "tracking", "messages"];
+    let oracles = [
+        "bystanders",
+        "members",
+        "streams",
+        "fields",
+        "flushes",
+        "whole",
+        "sessions",
+        "fills",
+        "tracking",
+        "messages",
+        "ids",
+    ];
     passes_and_judges("lone-region", &oracles)
 }
 

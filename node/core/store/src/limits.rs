@@ -17,6 +17,10 @@ pub const RESTAMP_HORIZON: Duration = Duration::from_secs(10);
 /// that have since arrived with slots from another shard.
 pub const KEPT_MAX: usize = 100_000;
 
+/// For how many absent keys of a stripe WATCH notices a value that comes and goes: the last ones that were watched, and
+/// at most twice as many. With this number each half takes 50 kB.
+pub(crate) const VACANCIES_MAX: usize = 1_750;
+
 /// Notes of readers that are examined during one hold of a stripe's lock. Policy: the next hold continues.
 pub const NOTES_PER_HOLD: usize = 512;
 

@@ -29,10 +29,13 @@ const PLACES_PER_HEAD: usize = 64;
 impl<T> PrefixMap<T> {
     /// Creates a map of prefixes, each with its database unless it concerns all.
     pub fn with_databases<P: AsRef<[u8]>>(entries: impl IntoIterator<Item = (Option<Database>, P, T)>) -> Self {
-        let (mut map, mut stored) = (Self::default(), Vec::new());
+        let (mut map, mut starts, mut stored) = (Self::default(), BTreeSet::new(), Vec::new());
         for (database, prefix, value) in entries {
-            let concerned = Database::all().filter(|other| database.is_none_or(|own| own == *other));
-            stored.extend(concerned.map(|database| database.stored(prefix.as_ref())));
+            let start = &prefix.as_ref()[..prefix.as_ref().len().min(8)];
+            if starts.insert((database, start.len(), head_of(start))) {
+                let concerned = Database::all().filter(|other| database.is_none_or(|own| own == *other));
+                stored.extend(concerned.map(|database| database.stored(start)));
+            }
             let entries = database.map_or(&mut map.common, |database| map.own.entry(database).or_default());
             entries.push((database.unwrap_or_default().stored(prefix.as_ref()).into(), value));
         }

@@ -47,6 +47,7 @@ use operator::{
 use run::Run;
 use scenario::{
     Deed, Expectation, Scenario,
+    key::Prefix,
     verdict::{Claim, Verdict},
 };
 use tokio::runtime;
@@ -149,6 +150,7 @@ fn lab_of(args: &LabArgs, scenario: &Scenario) -> Result<LabArgs, String> {
             .iter()
             .cloned()
             .chain(scenario.load.rules().iter().map(|rule| prefix(scenario, rule)))
+            .chain(scenario.load.has_rules().then(|| home(scenario)))
             .collect(),
         clock_offset: clocks.map(offset).collect(),
         prometheus: expects_alerts(scenario).then_some(limits::ALERTS_FASTER),
@@ -171,6 +173,12 @@ fn prefix(scenario: &Scenario, (starts_with, rule): &(String, Rule)) -> toml::Va
         table.insert("regions".to_owned(), names.collect::<Vec<_>>().into());
     }
     table.into()
+}
+
+/// Returns the rule for the keys of the load that have a home.
+fn home(scenario: &Scenario) -> toml::Value {
+    let (starts_with, home) = (Prefix::Homed.text(), scenario.regions[0].name().as_str());
+    toml::toml! { starts_with = starts_with home = home no_evict = true }.into()
 }
 
 /// All that a run needs before its first process starts.

@@ -15,7 +15,7 @@ use super::{
     contact::{Region, meet},
     limits::{CHANGE_POLL, HOME_MOVE_MAX},
     replies,
-    status::lag_of,
+    status::{lag_of, peers},
 };
 use crate::{
     UsageError,
@@ -86,11 +86,13 @@ pub(super) async fn run(HomeArgs { prefix, database, to, force, common }: HomeAr
     let number = database.map(|number| number.to_string());
     let words = ["REGION", "HOME", &keys.starts_with, to].into_iter().chain(number.iter().flat_map(|it| ["DB", it]));
     let words: Vec<_> = words.chain(force.then_some("FORCE")).map(str::as_bytes).collect();
-    regions[asked].ask(&primary, &words).await?;
-    let deadline = Instant::now() + HOME_MOVE_MAX;
-    for region in &mut regions {
-        while let Some(why) = obstacle(region, &keys, to).await {
-            ensure!(Instant::now() < deadline, "the move is not done, but may still happen: {why}");
+    regions[asked].ask(&primary, &words).await.context("`meridian region status` shows whether the home moves")?;
+    let (deadline, from) = (Instant::now() + HOME_MOVE_MAX, before.home.as_str());
+    // The region that was asked comes first. The others may still have an even earlier home.
+    regions.swap(0, asked);
+    for (place, region) in regions.iter_mut().enumerate() {
+        while let Some(why) = obstacle(region, &keys, to, (place == 0).then_some(from)).await? {
+            ensure!(Instant::now() < deadline, "the move is not done: {why}. To call it off, move the home to {from}");
             sleep(CHANGE_POLL).await;
         }
     }
@@ -104,7 +106,7 @@ async fn risks(region: &mut Region, former: &str) -> anyhow::Result<Vec<String>>
     for primary in region.primaries() {
         statuses.push(region.status(&primary).await?);
     }
-    let lacked = match lag_of(former, &statuses).filter(|_| former != to) {
+    let lacked = match lag_of(former, &statuses).filter(|_| statuses.iter().all(|it| peers(it).contains(&former))) {
         Some(seconds) => format!("what {former} has written in the last {seconds:.1} s"),
         None => "any write that only another region has".to_owned(),
     };
@@ -115,21 +117,26 @@ async fn risks(region: &mut Region, former: &str) -> anyhow::Result<Vec<String>>
     ])
 }
 
-/// Returns why some primary of a region does not send writes to the new home yet.
-async fn obstacle(region: &mut Region, keys: &Keys, to: &str) -> Option<String> {
+/// Returns why some primary of a region does not send writes to the new home yet. If its `former` home is known, any
+/// third one is an error.
+async fn obstacle(region: &mut Region, keys: &Keys, to: &str, former: Option<&str>) -> anyhow::Result<Option<String>> {
     for primary in region.primaries() {
         match look(region, &primary, keys).await {
             Ok(Seen { home, problem: None }) if home == to => {}
             Ok(Seen { home, problem }) => {
-                return Some(problem.unwrap_or(format!("{primary} still has the home {home}")));
+                ensure!(
+                    home == to || former.is_none_or(|it| it == home),
+                    "another command has moved the home to {home}"
+                );
+                return Ok(Some(problem.unwrap_or(format!("{primary} still has the home {home}"))));
             }
             Err(error) => {
                 _ = region.read_map().await;
-                return Some(error.to_string());
+                return Ok(Some(error.to_string()));
             }
         }
     }
-    None
+    Ok(None)
 }
 
 async fn look(region: &mut Region, node: &str, keys: &Keys) -> anyhow::Result<Seen> {

@@ -165,7 +165,7 @@ fn settle(session: &mut Session, orders: &mut [&mut Order], mut bytes: &[u8]) ->
             return Err(Failed::Uncertain("its replies cannot be read".to_owned()));
         };
         if let Some(why) = asks_again(&order.kind, last) {
-            refusal = Some(why);
+            refusal.get_or_insert(why);
         } else if refusal.is_none() || order.writes {
             // A read follows the write before it.
             order.reply = Some(match &order.kind {

@@ -12,7 +12,7 @@
 //! the proxy takes this way even in the home region, without a line: the owner of its key may know of a move first.
 //!
 //! A node that is not the home, or not yet, answers a visitor with `ASKHOME`, and has then changed nothing. Only such a
-//! request is sent again.
+//! request is sent again. So are all that follow it: a connection that was turned away once is no longer served.
 
 mod forward;
 mod keeper;
@@ -25,7 +25,7 @@ use node_cluster::homes::{Home, Standing, Table};
 use node_protocol::{
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
-    resp::Args,
+    resp::{Args, Value},
 };
 
 pub(crate) use self::run::Run;
@@ -44,13 +44,19 @@ use crate::{
 };
 
 /// The code of an error after which a request may be sent again, to the home that is known by then.
-const ASK_HOME: &str = "ASKHOME";
+pub(super) const ASK_HOME: &str = "ASKHOME";
 
 const CROSS_HOME: Failure = Failure::text(
     "CROSSHOME Keys in request have different homes, or some have none. Send them apart, or give them one [[prefix]].",
 );
 const NOT_ON_KEYS: Failure = Failure::text("ERR a transaction on keys with a home takes only commands on keys");
+const FILLING: Failure = Failure::text("TRYAGAIN the home of these keys has started, and waits for their data");
 const NO_FILLS: Failure = Failure::text("ERR keys with a home take no fills; use GET and SET");
+
+/// Returns whether a reply turns its request away.
+pub(super) fn turns_away(reply: &Value) -> bool {
+    matches!(reply, Value::Error(why) if why.starts_with(ASK_HOME.as_bytes()))
+}
 
 /// Returns `false` for most requests that have nothing to do with homes, at almost no cost.
 #[inline(always)]
@@ -78,18 +84,20 @@ impl Worker {
             Err(failure) => return Some(Admission::No(failure)),
         };
         let (is_guest, obstacle) = (session.is_visitor || session.is_node(), homes.iter().find(|it| !is_here(it)));
-        if obstacle.is_none() && (is_guest || session.proxied.is_none()) {
+        if obstacle.is_none() && !session.is_turned_away && (is_guest || session.proxied.is_none()) {
             let keys = requests(session, command, args).flat_map(|(command, args)| command.keys_of(args));
             let runs_here = routed.serves(keys, true) && routed.leads();
             session.cluster.awaits_copy |= runs_here;
             return session.homebound.is_some().then_some(Admission::BehindRun);
         }
         let refusal = obstacle.filter(|home| is_guest || matches!(home.standing, Standing::Disputed(_)));
-        if let Some(home) = refusal {
+        if let Some(home) = refusal.or(homes.first().filter(|_| session.is_turned_away)) {
             if command.id == CommandId::Exec && !session.has_run() {
                 transaction::forget(session);
             }
-            return Some(Admission::No(self.not_here(home)));
+            let (may_change, why) = self.not_here(home);
+            session.is_turned_away |= may_change;
+            return Some(Admission::No(format!("{} {why}", if may_change { ASK_HOME } else { "NOHOME" }).into()));
         }
         if self.server.parameters.read_only.load(std::sync::atomic::Ordering::Relaxed) && writes(session, command) {
             return behind_run();
@@ -119,7 +127,8 @@ impl Worker {
         if command.id == CommandId::RegionHome {
             // The home gives itself away, unless that is forced.
             let (keys, is_forced) = rule_of(args)?;
-            return Ok(table.of_rule(&keys).filter(|_| !is_forced).into_iter().collect());
+            let is_asked = |home: &&Home| !is_forced && !home.may_return_to(&String::from_utf8_lossy(&args[3]));
+            return Ok(table.of_rule(&keys).filter(is_asked).into_iter().collect());
         }
         let is_idle = command.id == CommandId::Exec && !transaction::can_execute(session);
         let is_misplaced = command.id == CommandId::Watch && transaction::is_open(session);
@@ -141,18 +150,24 @@ impl Worker {
         let is_mixed = has_others || homes.iter().any(|home| home.region != first.region);
         let watches = command.id == CommandId::Watch
             || command.id == CommandId::Exec && transaction::watched(session).next().is_some();
-        // An invalidation could overtake a value that comes from the home.
-        let may_read_there = session.tracking.is_none();
+        // An invalidation could overtake a value that comes from the home, and `$` would change its meaning in a move.
+        let may_read_there =
+            session.tracking.is_none() && !(command.id == CommandId::Xread && args.iter().any(|word| word == b"$"));
         if watches || writes(session, command) || may_read_there && homes.iter().any(|home| home.reads_at_home) {
             return if is_mixed { Err(CROSS_HOME) } else { Ok(homes) };
         }
         let follows_run = session.homebound.as_ref().is_some_and(|run| run.has_room(first, command));
-        let is_read_there = may_read_there && !is_mixed && !session.is_node() && (is_behind || follows_run);
+        let is_filling = homes.iter().any(|home| home.standing == Standing::Filling);
+        if session.is_node() {
+            return if is_filling && !is_mixed { Err(FILLING) } else { Ok(Vec::new()) };
+        }
+        let is_read_there =
+            may_read_there && !is_mixed && (is_behind || follows_run || is_filling || session.is_visitor);
         Ok(if is_read_there { homes } else { Vec::new() })
     }
 
-    /// Returns the error for a request that this node does not carry out, or not yet.
-    fn not_here(&self, home: &Home) -> Failure {
+    /// Returns whether a request that this node does not carry out may be sent again, and the reason.
+    fn not_here(&self, home: &Home) -> (bool, String) {
         let (server, now) = (&self.server, self.server.clock.now());
         let may_change = match home.standing {
             Standing::Here | Standing::Away => true,
@@ -161,7 +176,7 @@ impl Worker {
             Standing::Disputed(_) => false,
         };
         let why = server.state_of(home).1.unwrap_or_else(|| format!("the home of {} is {}", home.keys, home.region));
-        format!("{} {why}", if may_change { ASK_HOME } else { "NOHOME" }).into()
+        (may_change, why)
     }
 
     /// Checks a command of a script, whose keys the request need not have named.

@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     limits::{FORWARD_HOPS_MAX, FORWARD_MAX, FORWARD_PAUSE},
-    serving::{command::stamp, session::Session, transaction, worker::Worker},
+    serving::{command::stamp, homes::turns_away, session::Session, transaction, worker::Worker},
 };
 
 /// The node that another node redirects to.
@@ -95,6 +95,7 @@ impl Worker {
         proxied.run.splice(..0, run.drain(answered..));
         let answers =
             run.iter().flat_map(|request| &request.subrequests).filter_map(|subrequest| subrequest.answer.as_ref());
+        session.is_turned_away |= session.is_visitor && answers.clone().any(|answer| turns_away(&answer.value));
         proxied.note_replies(run.len(), answers.map(|answer| answer.bytes.len()).sum());
         for request in &mut run {
             request.watch_keys(session);
@@ -372,8 +373,12 @@ fn address_of(map: &ClusterMap, node: Option<NodeId>) -> Result<String, &'static
 fn is_for_elsewhere(error: &[u8]) -> bool {
     // A region that takes no writes uses another text, and its refusal is final.
     let of_replica = [&b"READONLY You can't write against"[..], b"ERR ask the primary"];
-    let codes = [&b"MOVED "[..], b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN "];
-    codes.iter().chain(&of_replica).any(|code| error.starts_with(code))
+    is_redirection(error) || of_replica.iter().any(|text| error.starts_with(text))
+}
+
+/// Returns whether an error has one of the codes that make a node send its request again.
+pub(in crate::serving) fn is_redirection(error: &[u8]) -> bool {
+    [&b"MOVED "[..], b"ASK ", b"TRYAGAIN ", b"CROSSSLOT ", b"CLUSTERDOWN "].iter().any(|code| error.starts_with(code))
 }
 
 impl Redirection {

@@ -83,6 +83,7 @@ use node_protocol::{
 };
 use node_store::keyspace::Keyspace;
 
+pub(super) use self::forward::is_redirection;
 pub(crate) use self::{everyone::Postponed, plan::encode, upstream::Upstreams};
 use self::{
     plan::{Join, Request, Subrequest, Target},
@@ -128,6 +129,8 @@ impl Default for Proxied {
 enum Plan {
     /// This node answers.
     Here,
+    /// It fails here, wherever its keys are.
+    Fail,
     /// It is queued for EXEC.
     Queue,
     /// Other nodes answer it. If it is `alone`, no other request may share its run.
@@ -236,7 +239,7 @@ impl Worker {
             Plan::Queue if command.is(Flags::NO_MULTI) => {
                 Some(Admission::No(Failure::text("ERR Command not allowed inside a transaction")))
             }
-            Plan::Queue => Some(Admission::Yes),
+            Plan::Queue | Plan::Fail => Some(Admission::Yes),
             Plan::No(failure) => Some(Admission::No(failure)),
         }
     }
@@ -287,7 +290,7 @@ impl Worker {
                 return self.plan_transaction(session, writes, routed);
             }
             CommandId::Watch if !transaction::is_open(session) => return alone(Request::watch(command.keys_of(args))),
-            CommandId::Watch => return Plan::Here,
+            CommandId::Watch => return Plan::Fail,
             CommandId::CacheLargest => return Plan::Here,
             CommandId::Get if let Some(reply) = self.answer_hot_key(session, &args[1], routed) => {
                 return Plan::Forward { request: Request::answered(reply), alone: false };
@@ -374,7 +377,7 @@ impl Worker {
     /// Plans EXEC. It runs here if all its keys are here, and otherwise on the nodes of its keys.
     fn plan_transaction(&self, session: &Session, writes: bool, routed: &Routed<'_>) -> Plan {
         if !transaction::can_execute(session) {
-            return Plan::Here;
+            return Plan::Fail;
         }
         let (queued, mut watched) = (transaction::queued(session), transaction::watched(session).map(|(key, _)| key));
         if transaction::queued_flags(session).contains(Flags::ALL_KEYS) && routed.map().owners().nth(1).is_some() {

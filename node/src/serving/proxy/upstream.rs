@@ -24,7 +24,7 @@ use node_protocol::resp::{ArgsBuf, Protocol, Value};
 use socket2::SockRef;
 use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
 
-use super::super::worker::Worker;
+use super::super::{homes::turns_away, worker::Worker};
 use crate::{
     limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
     parts::signal::Signal,
@@ -107,7 +107,8 @@ impl Worker {
         let bytes_max = self.server.parameters.output_bytes_max();
         self.while_running(address, batch, upstream.exchange(batch, bytes_max, answers)).await.map_err(Broken::Lost)?;
         let mut idle = pool.idle.borrow_mut();
-        let may_be_closed = batch.signal.as_ref().is_some_and(|signal| signal.unblocked().is_some());
+        let may_be_closed = batch.signal.as_ref().is_some_and(|signal| signal.unblocked().is_some())
+            || answers.iter().any(|answer| turns_away(&answer.value));
         if idle.len() < UPSTREAMS_MAX && !may_be_closed && answers.len() == batch.replies {
             idle.push(upstream);
         }

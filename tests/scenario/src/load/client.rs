@@ -33,6 +33,8 @@ pub enum Role {
     Publisher,
     /// It listens to the messages of all regions, and reads what they announce.
     Subscriber,
+    /// It takes ids from counters with a home.
+    Ids,
 }
 
 /// A client's place in a run.
@@ -95,6 +97,7 @@ impl<D: Door> Client<D> {
             Role::Tracking => self.track().await,
             Role::Publisher => self.publish().await,
             Role::Subscriber => self.subscribe().await,
+            Role::Ids => self.take_ids().await,
         }
     }
 

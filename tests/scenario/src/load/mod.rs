@@ -19,6 +19,7 @@
 //! | pieces | two SET in a transaction, MGET | registers; both writes are seen, or none |
 //! | rows | CACHE GET, CACHE SET, SET, GET, DEL, with every reach | no old row, and no value beyond its reach |
 //! | tracked | GET with tracking, SET | each change is announced |
+//! | ids | INCR of a key with a home, REGION HOME | no id is given twice |
 //! | members | additions, removals and reads of each type, DEL, SET, EXPIRE | as on one server, and never in part |
 //! | streams | XADD, XTRIM, XREADGROUP, XACK | ids increase and differ; the group skips no entry |
 //! | fields | HSETEX, HGETEX, HDEL, DEL, HINCRBY with HPEXPIRE | an expiry ends its value, and nothing else |
@@ -31,6 +32,7 @@ mod collections;
 mod door;
 mod features;
 mod fields;
+mod homes;
 mod messages;
 mod patterns;
 mod roles;
@@ -264,18 +266,24 @@ impl Load {
             (Role::Tracking, usize::from(D::HAS_SERVERS)),
             (Role::Publisher, usize::from(D::HAS_SERVERS)),
             (Role::Subscriber, usize::from(D::HAS_SERVERS)),
+            (Role::Ids, usize::from(D::HAS_SERVERS && self.has_rules())),
         ];
         let roles = || counts.into_iter().flat_map(|(role, count)| std::iter::repeat_n(role, count));
         let seats = regions.flat_map(|region| roles().map(move |role| (region, role)));
         seats.zip(0..).map(|((region, role), id)| Seat { id: ClientId(id), region, role }).collect()
     }
 
-    /// Returns the rules that all nodes need, by prefix.
+    /// Returns whether nodes have rules for prefixes. Whole servers then also give [`Prefix::Homed`] a home.
+    pub const fn has_rules(&self) -> bool {
+        self.mix.reach > 0
+    }
+
+    /// Returns the rules that all stores need, by prefix.
     ///
     /// # Panics
     /// Never: the first region has an id.
     pub fn rules(&self) -> Vec<(String, Rule)> {
-        if self.mix.reach == 0 {
+        if !self.has_rules() {
             return Vec::new();
         }
         let plain = Rule { hold: self.hold, fill_timeout: self.hold, ..Rule::DEFAULT };

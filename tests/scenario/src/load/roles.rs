@@ -19,7 +19,7 @@ use crate::{
 const SESSIONS: u32 = 2;
 /// How many times a session is extended within its time to live.
 const TOUCHES: u32 = 6;
-/// How much longer than others the clients that wait, track or publish pause.
+/// How much longer than others the clients that wait, track, publish or take ids pause.
 pub(super) const SLOWER: u32 = 5;
 /// The timeout of one waiting command. A client repeats it while it has patience, and the load goes on.
 const WAIT_STEP: Duration = Duration::from_millis(200);

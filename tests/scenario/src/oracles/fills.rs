@@ -72,7 +72,7 @@ pub fn judge_reach<'a>(history: &'a History, order: &Order<'a>) -> Finding {
         let is_fill = matches!(write.action, Action::Fill(..));
         let is_sent = match write.key.prefix {
             Prefix::Plain => !is_fill,
-            Prefix::Shipped => true,
+            Prefix::Shipped | Prefix::Homed => true,
             Prefix::Listed => !is_fill && region == LISTED,
             Prefix::Invalidations | Prefix::Deletes | Prefix::Nothing | Prefix::Filled => false,
         };

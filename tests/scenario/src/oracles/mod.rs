@@ -24,6 +24,7 @@
 //! | [`fields`] | a field lives as long as its latest expiry says, and an expiry undoes no other write |
 //! | [`sums`] | 10: the increments of all regions add up |
 //! | [`patterns`] | bitmaps, logs, HyperLogLogs and buffers count nothing twice; a window keeps its expiry |
+//! | [`homes`] | a counter with a home gives no id twice |
 //! | [`flushes`] | 5: a flush ends its database, and nothing else |
 //! | [`whole`] | a transaction or a script is seen whole |
 //! | [`waits`] | no wait says yes early |
@@ -37,6 +38,7 @@ pub mod fields;
 pub mod fills;
 pub mod finality;
 pub mod flushes;
+pub mod homes;
 pub mod ledger;
 pub mod members;
 pub mod messages;
@@ -98,7 +100,7 @@ pub struct Oracle {
 }
 
 /// All oracles.
-pub const ALL: [Oracle; 26] = [
+pub const ALL: [Oracle; 27] = [
     Oracle::of_reads("written", "every value read was really written", written::judge),
     Oracle::of_reads("monotone", "in a region no key goes back", monotone::judge),
     Oracle::of_reads("stale", "no read is older than what its region had seen", stale::judge),
@@ -119,6 +121,7 @@ pub const ALL: [Oracle; 26] = [
     Oracle::of_writes("fields", "the expiry of a field ends its value, and nothing else", fields::judge),
     Oracle::of_writes("sums", "the increments of all regions add up", sums::judge),
     Oracle::of_writes("patterns", "nothing counts twice or after its delete, and expiries stay", patterns::judge),
+    Oracle::of_writes("ids", "a counter with a home gives no id twice", homes::judge),
     Oracle::of_writes("flushes", "a flush ends its database and nothing else", flushes::judge),
     Oracle::of_writes("sessions", "a session that is extended lives in every region", sessions::judge),
     Oracle::of_writes("refusals", "no new value is refused", told::judge_refusals),

@@ -62,6 +62,11 @@ impl HistoryBuilder {
         self.history.operations.push(operation);
     }
 
+    pub(crate) fn id(&mut self, region: RegionIndex, times: Range<u64>, id: i64) {
+        self.note(region, times, Action::Increment, Outcome::Number(id));
+        self.history.ids.extend(self.history.operations.pop());
+    }
+
     pub(crate) fn set(&mut self, region: RegionIndex, times: Range<u64>, number: u32) {
         self.note(region, times, Action::Set(value(number), None), Outcome::Done);
     }
@@ -225,6 +230,7 @@ pub(crate) fn well() -> HistoryBuilder {
     scribe.ends([Some(23), Some(23)]);
     scribe.key = Key::new(Kind::Account(HERE, 0), 0);
     scribe.view(5, [Some(Found::Number(-1)), Some(Found::Number(1)), None, None]);
+    scribe.id(HERE, 0..1, 1);
     scribe.key = Key::new(Kind::Tracked(HERE), 0);
     scribe.note(HERE, 0..1, Action::Track, Outcome::Was(true));
     scribe.history.refused_news.insert(HERE, 0);

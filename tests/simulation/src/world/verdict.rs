@@ -210,7 +210,7 @@ impl World {
             "refusals" => !history.forgets_early && history.outsiders.is_empty(),
             "flushes" => !history.flushes.is_empty(),
             // Only real servers have these.
-            "announced" | "drops" | "messages" | "tracking" => false,
+            "announced" | "drops" | "ids" | "messages" | "tracking" => false,
             _ => true,
         }
     }

@@ -88,6 +88,7 @@ fn home_that_restarts_empty_answers_when_it_has_what_every_region_has() {
                 "-NOHOME a, the home of prefix \"h:\", has started and waits for the data of c",
             )?;
         }
+        ensure!(ask(lab.region("a"), "GET h:lock")?.starts_with("-NOHOME"));
         lab.wan.heal()?;
         until_reply(lab.region("b"), "SET h:other 1", "+OK")?;
         ensure!(ask(lab.region("b"), "SET h:lock 2 NX")? == "$-1");
@@ -164,10 +165,29 @@ fn former_home_overwrites_nothing_after_a_forced_move() {
 }
 
 #[test]
+fn move_to_a_region_without_room_can_be_called_off() {
+    with_lone_nodes(5, &["--prefix=kept:,home=a,no_evict=true", "--node-set=b:memory.maxmemory=5mb"], |lab| {
+        let (a, value) = (lab.region("a"), "v".repeat(20_000));
+        (0..400).try_for_each(|number| a.run::<()>(&["SET", &format!("kept:{number}"), &value]))?;
+        ensure!(ask(a, "INCR kept:id")? == ":1" && ask(a, "REGION HOME kept: b")? == "+OK");
+        until_reply(a, "SET kept:other 1", "-NOHOME the home of prefix \"kept:\" is moving to b")?;
+        move_home(lab, "kept:", "a")?;
+        ensure!(ask(lab.region("c"), "INCR kept:id")? == ":2" && ask(a, "STRLEN kept:399")? == ":20000");
+        Ok(())
+    });
+}
+
+#[test]
 fn regions_that_disagree_refuse() {
     with_lone_nodes(5, &[], |lab| {
         let c = lab.region("c");
         reload(lab, c, |file| file.replace(r#"home = "b""#, r#"home = "c""#))?;
+        let log = || fs::read_to_string(lab.dir.path().join("c.log"));
+        until("c keeps the home", || Ok(log()?.contains("the rules for prefixes stay as they are").then_some(())))?;
+        ensure!(ask(c, "SET of-b:lock 1")? == "+OK");
+        lab.regions[2].nodes[0].kill()?;
+        lab.regions[2].nodes[0].restart()?;
+        let c = lab.region("c");
         for region in &lab.regions {
             until_reply(region, "SET of-b:lock 1", "-NOHOME")?;
             until("it shows", || Ok((region.metric("meridian_home_rules{state=\"disputed\"}")? == 1.0).then_some(())))?;
@@ -218,6 +238,7 @@ fn node_that_stops_in_order_fails_no_request_and_ends_no_wait() {
 fn region_that_has_never_heard_a_third_one_still_follows_moves() {
     with_lone_nodes(5, &[], |lab| {
         lab.wan.partition(&["c"])?;
+        lab.regions[1].nodes[0].kill()?;
         lab.regions[1].nodes[0].restart()?;
         until_reply(&lab.regions[1], "SET h:up 1", "+OK")?;
         lab.regions[0].run::<()>(&["REGION", "HOME", "h:", "b"])?;

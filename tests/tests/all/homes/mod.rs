@@ -3,7 +3,10 @@
 mod failures;
 mod libraries;
 
-use std::thread;
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread,
+};
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{Lab, Region, of_one_node, operate_regions, until, with_lab};
@@ -48,6 +51,25 @@ const DIALOGUE: &[(&str, &str)] = &[
     ("INCR of-b:@n", "+QUEUED"),
     ("EXEC", "-EXECABORT Transaction discarded because of: CROSSHOME"),
     ("GET h:@n", "$1 9"),
+    ("WATCH h:@absent", "+OK"),
+    ("SET h:@absent 1", "+OK"),
+    ("DEL h:@absent", ":1"),
+    ("MULTI", "+OK"),
+    ("SET h:@absent 2", "+QUEUED"),
+    ("EXEC", "*-1"),
+    ("WATCH h:@absent", "+OK"),
+    ("DEL h:@absent", ":0"),
+    ("MULTI", "+OK"),
+    ("SET h:@absent 2", "+QUEUED"),
+    ("WATCH h:@absent", "-ERR WATCH inside MULTI"),
+    ("EXEC", "*1 +OK"),
+    ("MULTI", "+OK"),
+    ("INCR h:@n", "+QUEUED"),
+    ("NOPE", "-ERR unknown command"),
+    ("EXEC", "-EXECABORT"),
+    ("EVAL redis.call('INCR',KEYS[1])~return~redis.error_reply('TRYAGAIN~x') 1 h:@once", "-"),
+    ("EVAL redis.call('INCR',KEYS[1])~error({err='ASKHOME~x'}) 1 h:@once", "-"),
+    ("GET h:@once", "$1 2"),
     ("BLPOP h:@list 0", "*2 $"),
     ("BLPOP h:@empty 0.05", "*-1"),
     ("LPOP h:@n", "-WRONGTYPE"),
@@ -149,6 +171,46 @@ fn pipeline_takes_one_errand() {
         ensure!(b.metric("meridian_home_requests_total{home=\"a\",outcome=\"done\"}")? <= 101.0);
         Ok(())
     });
+}
+
+#[test]
+fn large_value_goes_home_whole() {
+    with_lone_nodes(3, &[], |lab| {
+        let value = "x".repeat(3 << 20);
+        lab.region("b").run::<()>(&["SET", "h:large", &value])?;
+        ensure!(lab.region("a").run::<String>(&["GET", "h:large"])? == value);
+        Ok(())
+    });
+}
+
+#[test]
+fn moves_keep_the_order_of_a_pipeline() {
+    with_lab(
+        &[&["--regions=a,b", "--wan=none", "--primaries=2", "--replicas=0", PROXIES], &RULES[..]].concat(),
+        |lab| {
+            let is_over = AtomicBool::new(false);
+            let count = |proxy: String, key: usize| {
+                let (mut wire, mut next) = (Wire::connect(&proxy)?, 1..);
+                while !is_over.load(Relaxed) {
+                    wire.send(&[format!("INCR h:{key}").as_str(); 5])?;
+                    for expected in next.by_ref().take(5) {
+                        let reply = wire.receive()?.1;
+                        ensure!(reply == format!(":{expected}"), "{reply} in place of {expected}");
+                    }
+                }
+                Ok(())
+            };
+            let nodes = lab.regions.iter().flat_map(|region| &region.nodes).cycle().take(8);
+            let proxies = nodes.map(|node| lab.proxy_of(node)).collect::<Result<Vec<_>>>()?;
+            thread::scope(|scope| {
+                let clients: Vec<_> =
+                    proxies.into_iter().zip(0..).map(|(proxy, key)| scope.spawn(move || count(proxy, key))).collect();
+                let moved = ["b", "a"].repeat(8).into_iter().try_for_each(|to| move_home(lab, "h:", to));
+                is_over.store(true, Relaxed);
+                clients.into_iter().try_for_each(|client| client.join().ok().context("it panics")?).and(moved)
+            })
+        },
+    );
 }
 
 #[test]

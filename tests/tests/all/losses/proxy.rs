@@ -58,6 +58,11 @@ const ON_ONE_SLOT: &[&str] = &[
     "MULTI",
     "FCALL f 1 %k %never",
     "EXEC",
+    "MULTI",
+    "INCR %n",
+    "WATCH %k",
+    "NOPE",
+    "EXEC",
 ];
 
 /// Requests on keys of several slots of one shard: those of `{b}`, `{c}` and `{f}`.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use clock::Time;
 use node_store::PrefixMap;
 
-use super::{Charter, HomeChange, Keys, Title, Titles};
+use super::{Charter, HomeChange, HomeRule, Keys, Title, Titles};
 
 /// What a node knows about homes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,6 +93,19 @@ impl Facts {
         Table::new(homes.collect(), &self.own, news)
     }
 
+    /// Returns a rule that would take a working home elsewhere. Only a move does that without losing its last writes.
+    pub fn moved_by<'r>(&self, rules: &'r [HomeRule]) -> Option<&'r HomeRule> {
+        let table = self.table();
+        let works = |home: &&Home| {
+            let is_known = home.region == self.region || self.peers.contains_key(&home.region);
+            is_known && home.title.is_none() && !matches!(home.standing, Standing::Disputed(_))
+        };
+        rules.iter().find(|rule| {
+            let present = table.of_rule(&rule.keys).filter(works);
+            present.zip(rule.home.as_ref()).is_some_and(|(present, next)| present.region != *next)
+        })
+    }
+
     /// Returns the regions that this process has never heard.
     pub fn unheard(&self) -> impl Iterator<Item = &str> {
         self.peers.iter().filter(|(_, charter)| charter.is_none()).map(|(name, _)| name.as_str())
@@ -109,6 +122,14 @@ impl Facts {
     pub fn force(&self, home: &Home, now: Time) -> HomeChange {
         let title = Title::forced(home.title.as_ref(), &self.region, self.peers.keys().map(String::as_str), now);
         HomeChange::Adopt(vec![(home.keys.clone(), title)].into())
+    }
+}
+
+impl Home {
+    /// Returns whether this node may end a move to its region by giving the home back, since it has not begun.
+    pub fn may_return_to(&self, region: &str) -> bool {
+        self.standing == Standing::Arriving
+            && self.title.as_ref().and_then(|title| title.from.as_deref()) == Some(region)
     }
 }
 

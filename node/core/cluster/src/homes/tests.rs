@@ -163,7 +163,10 @@ impl World {
         let (facts, table) = (&self.nodes[node], &self.tables[node]);
         let change = match to {
             None => facts.force(home(table), self.now),
-            Some(to) if to != node / 2 && home(table).standing == Standing::Here => {
+            Some(to)
+                if to != node / 2 && home(table).standing == Standing::Here
+                    || home(table).may_return_to(REGIONS[to]) =>
+            {
                 facts.leave(home(table), REGIONS[to], self.now)
             }
             Some(_) => return,
@@ -200,7 +203,7 @@ impl World {
         let arrival = || {
             let title = title.as_ref().filter(|_| *standing == Standing::Arriving)?;
             let former = (0..6).filter(|node| Some(REGIONS[node / 2]) == title.from.as_deref());
-            let mut asked = former.take(if self.broken == Some(Broken::BeginsEarly) { 1 } else { 2 });
+            let mut asked = former.take(if self.broken == Some(Broken::BeginsEarly) { 0 } else { 2 });
             let is_released = asked.all(|node| self.tables[node].has_agreed(keys, title.term));
             is_released.then(|| HomeChange::Adopt(vec![(keys.clone(), title.settled(self.now))].into()))
         };

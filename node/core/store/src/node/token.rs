@@ -78,7 +78,8 @@ impl Store {
     /// Returns a token that need only cover these slots. It locks only their stripes.
     pub fn token_of(&self, slots: &SlotSet) -> Token {
         let issued = self.indexes_of(slots).map(|index| self.lock(index).issued()).max();
-        self.token_until(issued.unwrap_or(Time::ZERO).max(self.moves().taken_at))
+        let taken_at = self.moves().taken_at;
+        self.token_until(issued.unwrap_or(Time::ZERO).max(taken_at))
     }
 
     /// Returns a token that only a watermark from after this call reaches. So it also covers what this node has got of

@@ -46,9 +46,10 @@ impl Stripe {
         has_worked
     }
 
-    /// Makes a value known to eviction, if its key had none before.
+    /// Makes a value known to eviction and to WATCH, if its key had none before.
     #[inline]
     pub(super) fn note_new_value(&mut self, at: Address, handle: Handle) {
+        self.vacancies.note(at);
         self.with_evictor(|evictor, values| evictor.note_new_value(values, at, handle));
     }
 

@@ -42,6 +42,7 @@ mod strings;
 mod tidy;
 mod traces;
 mod tracking;
+mod vacancies;
 mod values;
 mod walk;
 mod whole;
@@ -57,7 +58,7 @@ use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use self::{
     absence::Lists, drains::Reads, expire::SweepHand, flush::Flushes, lacks::Lacks, resend::Resends, shelf::Shelf,
-    traces::SlotTraces,
+    traces::SlotTraces, vacancies::Vacancies,
 };
 pub use self::{
     collections::EditError,
@@ -170,6 +171,7 @@ pub struct Stripe {
     hides_new_keys: bool,
     collections: Shelf,
     reads: Reads,
+    vacancies: Vacancies,
     waiters: Arc<Waiters>,
     pub(super) fills: Fills,
     pub(super) flushes: Flushes,
@@ -217,6 +219,7 @@ impl Stripe {
             hides_new_keys: false,
             collections: Shelf::default(),
             reads: Reads::default(),
+            vacancies: Vacancies::default(),
             waiters,
             fills: Fills::default(),
             flushes: Flushes::default(),
@@ -389,7 +392,11 @@ impl Stripe {
         }
         self.installed(at, record.stamp);
         if !matches!(record.state, State::Value { .. }) {
-            self.counters.deleted += u64::from(had_value);
+            if had_value {
+                self.counters.deleted += 1;
+                // The value may have replaced one that had expired.
+                self.vacancies.note(at);
+            }
             self.bury(at, handle);
         }
         Ok(())

@@ -107,7 +107,10 @@ impl Stripe {
 
     /// Returns the version of a key as WATCH sees it: two equal answers mean that the key was not written in between.
     pub fn version(&mut self, at: Address, key: &[u8], now: Time) -> Option<Stamp> {
-        let held = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle))?;
+        let Some(held) = self.find_value(at, key, now).map(|handle| Entry::at(&self.heap, handle)) else {
+            let changes = self.vacancies.changes(at);
+            return (changes > 0).then(|| Stamp { time: Time::from_ntp64(changes), origin: self.hlc.origin() });
+        };
         // A late change of a member leaves the stamp as it is. So their number is mixed into its highest bits.
         let late = self.stored(held).map_or(0, |stored| u64::from(stored.head().late) << 48);
         Some(Stamp { time: Time::from_ntp64(held.newest().time.ntp64() ^ late), ..held.newest() })

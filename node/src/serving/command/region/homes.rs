@@ -67,7 +67,9 @@ pub(in crate::serving::command) fn home(call: Context<'_, '_, '_>) -> Done {
         }
         (true, true, _) => server.homes.facts().force(home, now),
         (true, false, _) => return Err(format!("ERR to force the move, send this command to a node of {to}").into()),
-        _ if home.standing != Standing::Here => return Err(Failure::text("ERR the home is moving, try again")),
+        _ if home.standing != Standing::Here && !home.may_return_to(&to) => {
+            return Err(Failure::text("ERR the home is moving, try again"));
+        }
         _ if !server.homes.facts().is_filled => {
             return Err(Failure::text("ERR the home has not heard all regions since it started; only FORCE moves it"));
         }

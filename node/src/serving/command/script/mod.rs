@@ -23,7 +23,7 @@ use node_protocol::{
     command_table::{Command, CommandId, Flags, resolve},
     database::Database,
     number,
-    resp::{Args, ArgsBuf},
+    resp::{Args, ArgsBuf, Reply},
 };
 use script::{Library, ScriptError};
 
@@ -36,7 +36,7 @@ use super::{Context, Done, Failure};
 use crate::{
     limits::SCRIPT_ARGUMENTS_MANY,
     parts::scripts::{Reach, Unkillable},
-    serving::{session::Session, transaction, wait::Reason, worker::Worker},
+    serving::{homes::ASK_HOME, proxy::is_redirection, session::Session, transaction, wait::Reason, worker::Worker},
 };
 
 const NO_SCRIPT: Failure = Failure::text("NOSCRIPT No matching script. Please use EVAL.");
@@ -131,6 +131,9 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
             Outcome::TooLong | Outcome::Risky | Outcome::BesideSwap => {}
         }
         if matches!(outcome, Outcome::Stayed | Outcome::Strayed) {
+            if (done.is_err() || reply.is_error_at(start)) && (session.is_node() || session.is_visitor) {
+                return Err(final_error(done, reply, start));
+            }
             return Ok(done?);
         }
         reply.truncate(start);
@@ -145,6 +148,15 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
         keyspace.release();
         reach = Reach::Anything;
     }
+}
+
+/// Returns the error of a script for the node that has forwarded it, which must not take it for a reason to repeat it.
+#[cold]
+fn final_error(done: Result<(), ScriptError>, reply: &mut Reply<'_>, start: usize) -> Failure {
+    let written = || String::from_utf8_lossy(reply.since(start + 1)).trim_end_matches("\r\n").to_owned();
+    let text = done.map_or_else(|error| error.to_string(), |()| written());
+    reply.truncate(start);
+    if is_redirection(text.as_bytes()) || text.starts_with(ASK_HOME) { format!("ERR {text}") } else { text }.into()
 }
 
 /// Has the present request executed again, by the worker for long scripts.

@@ -133,6 +133,9 @@ impl Homes {
                 Standing::Here if is_ordered && world.has_line(region, to) => {
                     Some(node.facts.leave(node.home(), NAMES[to], world.process(place).clock.at(world.now).wall))
                 }
+                Standing::Arriving if is_ordered && node.home().may_return_to(NAMES[to]) => {
+                    Some(node.facts.leave(node.home(), NAMES[to], world.process(place).clock.at(world.now).wall))
+                }
                 Standing::Arriving => self.arrive(world, place),
                 _ => None,
             };
