@@ -61,25 +61,14 @@ fn warm_restarts_bring_back_no_deleted_key() -> Result<()> {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn large_values_cross_a_thin_link_while_slots_move_and_a_primary_dies() -> Result<()> {
-    passes("large-values")
+    passes_and_judges("large-values", &["ids"])
 }
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn copies_of_slots_keep_every_bystander() -> Result<()> {
-    let oracles = [
-        "bystanders",
-        "members",
-        "streams",
-        "fields",
-        "flushes",
-        "whole",
-        "sessions",
-        "fills",
-        "tracking",
-        "messages",
-        "ids",
-    ];
+    let oracles =
+        ["bystanders", "members", "streams", "fields", "flushes", "whole", "sessions", "fills", "tracking", "messages"];
     passes_and_judges("lone-region", &oracles)
 }
 

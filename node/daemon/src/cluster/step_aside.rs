@@ -48,6 +48,7 @@ impl NodeAgent {
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 () = server.ending.cancelled() => {
+                    server.homes.until_left().await;
                     // A hand-over needs the sequencer, which ends with `shutdown`.
                     _ = shutdown.run_until_cancelled(self.leave()).await;
                     return self.parts.cluster.note_handed_over();

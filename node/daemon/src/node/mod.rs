@@ -257,6 +257,7 @@ async fn stop_in_time(node: Node) -> anyhow::Result<bool> {
 /// Lets the node hand over before it stops, if that is possible within the time limit.
 async fn leave(server: &Server) {
     server.ending.cancel();
+    server.homes.until_left().await;
     let left = timeout(LEAVE_MAX, server.cluster.until_handed_over());
     tokio::select! {
         () = server.stopping.cancelled() => {}

@@ -14,10 +14,13 @@ use arc_swap::{ArcSwapOption, Guard};
 use clock::Time;
 use geo_link::line::Duplex;
 use node_cluster::homes::{Charter, Facts, Table, Titles};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::{
+    sync::{Notify, mpsc, watch},
+    time::timeout,
+};
 
 use self::{behind::Behind, line::Line};
-use crate::limits::LINES_WAITING;
+use crate::limits::{LINE_SILENCE_MAX, LINES_WAITING};
 
 /// A line that another region has dialled, and the name of that region.
 pub(crate) type Caller = (String, Box<dyn Duplex>);
@@ -29,7 +32,7 @@ pub struct Homes {
     table: ArcSwapOption<Table>,
     /// A table that all turns use, or a later one.
     pub(crate) in_force: ArcSwapOption<Table>,
-    /// What this node tells other regions.
+    /// What this node tells other regions. Each line that it serves has a receiver.
     pub(crate) charter: watch::Sender<Arc<Charter>>,
     /// Notified after each change of the facts.
     pub(crate) changed: Notify,
@@ -98,6 +101,11 @@ impl Homes {
         if self.facts().own.titles != *titles {
             self.change(|facts| Arc::make_mut(&mut facts.own).titles.clone_from(titles));
         }
+    }
+
+    /// Waits a while until other regions have closed their lines to this node, as they do when it is about to stop.
+    pub async fn until_left(&self) {
+        _ = timeout(LINE_SILENCE_MAX, self.charter.closed()).await;
     }
 
     /// Returns the way to a region, if this node dials it.

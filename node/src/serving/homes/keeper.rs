@@ -265,7 +265,7 @@ impl Worker {
 
     async fn arrive_all(&self, arriving: Vec<&Home>) {
         let arrivals = stream::iter(arriving).map(|home| self.arrive(home)).buffer_unordered(ARRIVALS_MAX);
-        let mut settled = pin!(arrivals.filter_map(async |title| title).ready_chunks(ARRIVALS_MAX));
+        let mut settled = pin!(arrivals.filter_map(std::future::ready).ready_chunks(ARRIVALS_MAX));
         while let Some(titles) = settled.next().await {
             _ = self.server.regions.want(OperatorRequest::Homes(HomeChange::Adopt(titles.into())));
         }

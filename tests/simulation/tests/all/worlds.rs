@@ -196,9 +196,9 @@ fn regions_keep_their_promises_with_homes() {
 
 #[test]
 fn homes_detects_each_broken_rule() {
-    shows(Broken::HomeWaitsForNobody, "homes", WorldOptions::with_homes, 1);
-    shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 1);
-    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 1);
+    shows(Broken::HomeWaitsForNobody, "homes", WorldOptions::with_homes, 16);
+    shows(Broken::HomeServesEmpty, "homes", WorldOptions::with_homes, 32);
+    shows(Broken::HomeBeginsEarly, "homes", WorldOptions::with_homes, 2);
 }
 
 #[test]

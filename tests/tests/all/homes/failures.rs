@@ -36,6 +36,7 @@ fn cut_makes_one_write_uncertain_refuses_the_next_and_spares_other_keys() {
     with_lone_nodes(5, &[], |lab| {
         let (a, c) = (lab.region("a"), lab.region("c"));
         ensure!(ask(c, "INCR h:n")? == ":1");
+        lab.until_caught_up()?;
         lab.wan.change("a", "c", &serde_json::json!({ "state": "blackhole" }))?;
         ensure!(ask(c, "INCR h:n")?.starts_with("-UNCERTAIN"));
         ensure!(ask(c, "INCR h:n")?.starts_with("-NOHOME there is no way to a"));

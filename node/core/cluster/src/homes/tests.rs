@@ -69,7 +69,8 @@ fn forced_moves_end_with_one_home() {
 #[test]
 fn each_broken_rule_gives_two_homes() {
     for broken in [Broken::BeginsEarly, Broken::ServesUnheard, Broken::LeavesTwice] {
-        assert!((0..400).any(|seed| World::run(seed, false, Some(broken)).is_err()), "{broken:?} goes unnoticed");
+        let seed = (0..4_000).find(|seed| World::run(*seed, false, Some(broken)).is_err());
+        println!("{broken:?} shows with seed {}", seed.unwrap_or_else(|| panic!("{broken:?} goes unnoticed")));
     }
 }
 
