@@ -50,7 +50,7 @@ class Recipe:
 
     def __init__(self, addresses: list[str]) -> None:
         self.urls = [f'redis://{address}' for address in addresses]
-        self.clients = [redis.Redis.from_url(url) for url in self.urls]
+        self.clients = [redis.Redis.from_url(url, socket_timeout=60) for url in self.urls]
         self.loops = [asyncio.new_event_loop() for _ in addresses]
         self.numbers = itertools.count()
         self.steps = [0] * len(addresses)
@@ -63,7 +63,7 @@ class Recipe:
             self.steps[region] += 1
         except Exception as error:
             if not self.may_fail(region, error):
-                self.errors.append(repr(error))
+                self.errors.append(f'{region}: {error!r} {error}')
 
     def may_fail(self, region: int, error: Exception) -> bool:
         return region == FULL_REGION and is_refusal(error)
@@ -286,10 +286,10 @@ class Queues(Recipe):
 
 
 class RecipeWithHome(Recipe):
-    """A recipe whose keys have their home in the first region. Other regions may have no way there for a while."""
+    """A recipe whose keys have their home in the first region, which fails over. Others may have no way there."""
 
     def may_fail(self, region: int, error: Exception) -> bool:
-        return region != 0 and str(error).startswith(('NOHOME', 'UNCERTAIN'))
+        return str(error).startswith('UNCERTAIN') or region != 0 and str(error).startswith('NOHOME')
 
 
 class Locks(RecipeWithHome):
