@@ -18,7 +18,7 @@
 //!
 //! Every gateway uses `dial`, `accept`, `peers` and `tls`. The [`Gateway`] inside a lone node connects its streams
 //! directly. A gateway process forwards them: outgoing ones through a [`tunnel`], incoming ones through a [`Splitter`].
-//! Both also carry the [lines](line) of keys with a home.
+//! Both also carry the [lines](mod@line) of keys with a home.
 
 mod accept;
 mod audit;
