@@ -23,7 +23,7 @@ use node_protocol::{
     command_table::{Command, CommandId, Flags, resolve},
     database::Database,
     number,
-    resp::{Args, ArgsBuf, Reply},
+    resp::{Args, ArgsBuf},
 };
 use script::{Library, ScriptError};
 
@@ -131,8 +131,12 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
             Outcome::TooLong | Outcome::Risky | Outcome::BesideSwap => {}
         }
         if matches!(outcome, Outcome::Stayed | Outcome::Strayed) {
-            if (done.is_err() || reply.is_error_at(start)) && (session.is_node() || session.is_visitor) {
-                return Err(final_error(done, reply, start));
+            if (done.is_err() || reply.is_error_at(start))
+                && (session.is_node() || session.is_visitor)
+                && let Some(error) = disguised(&done, reply.since(start))
+            {
+                reply.truncate(start);
+                return Err(error);
             }
             return Ok(done?);
         }
@@ -150,13 +154,12 @@ fn run(call: Context<'_, '_, '_>, runtime: &mut Runtime, program: &Program, give
     }
 }
 
-/// Returns the error of a script for the node that has forwarded it, which must not take it for a reason to repeat it.
+/// Returns the error of a script with another code, if the node that has forwarded it would otherwise repeat it.
 #[cold]
-fn final_error(done: Result<(), ScriptError>, reply: &mut Reply<'_>, start: usize) -> Failure {
-    let written = || String::from_utf8_lossy(reply.since(start + 1)).trim_end_matches("\r\n").to_owned();
-    let text = done.map_or_else(|error| error.to_string(), |()| written());
-    reply.truncate(start);
-    if is_redirection(text.as_bytes()) || text.starts_with(ASK_HOME) { format!("ERR {text}") } else { text }.into()
+fn disguised(done: &Result<(), ScriptError>, reply: &[u8]) -> Option<Failure> {
+    let written = || String::from_utf8_lossy(reply[1..].trim_ascii_end()).into_owned();
+    let text = done.as_ref().map_or_else(ToString::to_string, |()| written());
+    (is_redirection(text.as_bytes()) || text.starts_with(ASK_HOME)).then(|| format!("ERR {text}").into())
 }
 
 /// Has the present request executed again, by the worker for long scripts.
