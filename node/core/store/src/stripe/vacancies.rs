@@ -1,7 +1,7 @@
 //! Gives WATCH a version for keys without a value, so that it notices one that comes and goes again.
 //!
-//! A delete need not leave a record. So a stripe counts the changes of the absent keys that were last asked for. Nobody
-//! says when a watch ends: the older half is forgotten when the younger one is full.
+//! A delete need not leave a record. So a stripe counts the changes of the absent keys that were last asked for. The
+//! end of a watch is not reported, so the older half is forgotten when the younger one is full.
 
 use std::collections::HashMap;
 
