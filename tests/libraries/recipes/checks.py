@@ -47,10 +47,14 @@ class Recipe:
     """A recipe in all regions. Only a full region may refuse a step."""
 
     name: str
+    options: dict[str, Any] = {}
+    """The settings of its clients."""
+    steps_min = 0
+    """Up to how many steps it takes after the faults."""
 
     def __init__(self, addresses: list[str]) -> None:
         self.urls = [f'redis://{address}' for address in addresses]
-        self.clients = [redis.Redis.from_url(url, socket_timeout=60) for url in self.urls]
+        self.clients = [redis.Redis.from_url(url, **self.options) for url in self.urls]
         self.loops = [asyncio.new_event_loop() for _ in addresses]
         self.numbers = itertools.count()
         self.steps = [0] * len(addresses)
@@ -287,6 +291,10 @@ class Queues(Recipe):
 
 class RecipeWithHome(Recipe):
     """A recipe whose keys have their home in the first region, which fails over. Others may have no way there."""
+
+    # Its writes wait during that failover.
+    options = {'socket_timeout': 60}
+    steps_min = 20
 
     def may_fail(self, region: int, error: Exception) -> bool:
         return str(error).startswith('UNCERTAIN') or region != 0 and str(error).startswith('NOHOME')

@@ -16,16 +16,13 @@ from checks import RECIPES, Recipe
 PAUSE_SECONDS = 0.05
 """The pause between two steps of a recipe in one region."""
 
-STEPS_MIN = 20
-
 
 def work(recipe: Recipe, region: int, has_begun: threading.Barrier, is_over: threading.Event) -> None:
     recipe.try_step(region)
     has_begun.wait()
     while not is_over.wait(PAUSE_SECONDS):
         recipe.try_step(region)
-    # Writes with a home wait during a failover there, so they have had fewer steps.
-    for _ in range(STEPS_MIN - recipe.steps[region]):
+    for _ in range(recipe.steps_min - recipe.steps[region]):
         recipe.try_step(region)
 
 
