@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError};
 use config::{Prefix, Reads};
 use node_cluster::{
     Peer,
-    homes::{HomeRule, Keys, Standing},
+    homes::{Home, HomeRule, Keys, Standing},
 };
 use node_store::{Prefixes, Reach, Rule, content_of};
 
@@ -23,8 +23,9 @@ impl Server {
     pub fn reload_prefixes(&self, new: &[Prefix]) {
         let (rules, facts) = (new.iter().map(home_rule).collect::<Vec<_>>(), self.homes.facts().clone());
         match facts.moved_by(&rules) {
-            Some(HomeRule { keys, .. }) => tracing::error!(
-                "the rules for prefixes stay as they are: move the home of {keys} with `meridian region home` first"
+            Some(Home { keys, region, .. }) => tracing::error!(
+                "the rules for prefixes stay as they are: they take keys of {keys} away from {region}. \
+                 Give them that home, and then move it with `meridian region home`"
             ),
             None => self.apply_prefixes(Some(new)),
         }

@@ -1,7 +1,7 @@
 //! Finds the longest of several prefixes that a key begins with.
 //!
-//! Every write asks, and most keys have none of the prefixes. So a table of first bytes answers before any search, and
-//! then one of hashes of the first few bytes.
+//! Every write asks, and most keys have none of the prefixes. So a table of hashes of the first few bytes answers before
+//! any search.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,8 @@ pub struct PrefixMap<T> {
     common: Vec<Entry<T>>,
     /// Those for each database, as keys are stored there.
     own: BTreeMap<Database, Vec<Entry<T>>>,
-    /// For each byte, whether a stored key that begins with it can have one of the prefixes.
-    first_bytes: [bool; 256],
-    /// The same for each hash of a key's head: as many of its first eight bytes as the shortest prefix has.
+    /// For each hash of a key's head, whether the key can have one of the prefixes. The head is as many of the first
+    /// eight bytes of the stored key as the shortest prefix has.
     heads: Vec<bool>,
     head_mask: u64,
 }
@@ -46,10 +45,6 @@ impl<T> PrefixMap<T> {
         for prefix in &stored {
             let place = map.place_of(prefix);
             map.heads[place] = true;
-            match prefix.first() {
-                Some(first) => map.first_bytes[usize::from(*first)] = true,
-                None => map.first_bytes.fill(true),
-            }
         }
         map
     }
@@ -57,15 +52,10 @@ impl<T> PrefixMap<T> {
     /// Returns `false` for nearly all stored keys without a value, at almost no cost.
     #[inline(always)]
     pub fn may_have(&self, key: &[u8]) -> bool {
-        key.first().is_none_or(|first| self.first_bytes[usize::from(*first)]) && self.has_head(key)
-    }
-
-    #[inline(never)]
-    fn has_head(&self, key: &[u8]) -> bool {
         self.heads.get(self.place_of(key)) == Some(&true)
     }
 
-    #[inline]
+    #[inline(always)]
     fn place_of(&self, key: &[u8]) -> usize {
         let hash = (head_of(key) & self.head_mask).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         ((u128::from(hash) * self.heads.len() as u128) >> 64) as usize
@@ -74,11 +64,12 @@ impl<T> PrefixMap<T> {
     /// Returns the value for a key as it is stored: that of its longest prefix for its database, or else for all.
     #[inline(always)]
     pub fn of_key(&self, key: &[u8]) -> Option<&T> {
-        if self.may_have(key) { self.search(key) } else { None }
+        if self.is_empty() { None } else { self.search(key) }
     }
 
     #[inline(never)]
     fn search(&self, key: &[u8]) -> Option<&T> {
+        self.may_have(key).then_some(())?;
         let (database, name) = Database::split(key);
         self.own.get(&database).and_then(|own| longest(own, key)).or_else(|| longest(&self.common, name))
     }
@@ -96,10 +87,18 @@ impl<T> PrefixMap<T> {
 }
 
 /// Returns the first eight bytes, or fewer and zeros.
-#[inline]
+#[inline(always)]
 fn head_of(key: &[u8]) -> u64 {
-    let of_short = || key.iter().rev().fold(0, |head, byte| head << 8 | u64::from(*byte));
-    key.first_chunk().map_or_else(of_short, |head| u64::from_le_bytes(*head))
+    if let Some(head) = key.first_chunk() {
+        return u64::from_le_bytes(*head);
+    }
+    // The parts overlap in equal bytes.
+    match (key.first_chunk(), key.last_chunk()) {
+        (Some(first), Some(last)) => {
+            u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (key.len() - 4))
+        }
+        _ => key.iter().rev().fold(0, |head, byte| head << 8 | u64::from(*byte)),
+    }
 }
 
 fn longest<'e, T>(entries: &'e [Entry<T>], mut key: &[u8]) -> Option<&'e T> {
@@ -117,7 +116,7 @@ fn longest<'e, T>(entries: &'e [Entry<T>], mut key: &[u8]) -> Option<&'e T> {
 
 impl<T> Default for PrefixMap<T> {
     fn default() -> Self {
-        Self { common: Vec::new(), own: BTreeMap::new(), first_bytes: [false; 256], heads: Vec::new(), head_mask: 0 }
+        Self { common: Vec::new(), own: BTreeMap::new(), heads: Vec::new(), head_mask: 0 }
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn turns_away(reply: &Value) -> bool {
 /// Returns `false` for most requests that have nothing to do with homes, at almost no cost.
 #[inline(always)]
 pub(super) fn may_concern(table: &Table, command: &Command, args: Args<'_>) -> bool {
-    !command.has_only_first_key || table.may_have(&args[1]) || command.id == CommandId::Move
+    !command.has_only_first_key || table.may_have(&args[1])
 }
 
 impl Worker {

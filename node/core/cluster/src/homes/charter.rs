@@ -68,8 +68,12 @@ impl HomeRule {
 }
 
 impl Charter {
-    /// Returns the rules that give some key another home than it has by `other`, after these moves.
-    pub(super) fn disputed_by(&self, other: &Self, titles: &Titles) -> BTreeSet<&Keys> {
+    /// Returns the rules that give some key another home than it has by `other`, after these moves, each with that home.
+    pub(super) fn differences<'c>(
+        &'c self,
+        other: &'c Self,
+        titles: &'c Titles,
+    ) -> BTreeSet<(&'c Keys, Option<&'c str>)> {
         let (own, theirs) = (self.by_key(), other.by_key());
         let all = || self.rules.iter().chain(&other.rules).map(|rule| &rule.keys);
         let mut databases: BTreeSet<_> = all().filter_map(Keys::database).collect();
@@ -79,12 +83,11 @@ impl Charter {
             let concerned = databases.iter().filter(|database| keys.database().is_none_or(|own| own == **database));
             concerned.map(|database| database.stored(keys.starts_with.as_bytes()))
         });
-        let disputed = samples.filter_map(|key| {
-            let rule = *own.of_key(&key)?;
-            let home = rule.home_after(titles)?;
-            (theirs.of_key(&key).and_then(|rule| rule.home_after(titles)) != Some(home)).then_some(&rule.keys)
+        let differences = samples.filter_map(|key| {
+            let (rule, there) = (*own.of_key(&key)?, theirs.of_key(&key).and_then(|rule| rule.home_after(titles)));
+            (there != Some(rule.home_after(titles)?)).then_some((&rule.keys, there))
         });
-        disputed.collect()
+        differences.collect()
     }
 
     fn by_key(&self) -> PrefixMap<&HomeRule> {

@@ -20,6 +20,6 @@ mod titles;
 pub use self::{
     charter::{Charter, HomeRule, Keys},
     errand::{Errand, ErrandFrame, Guest, Outcome},
-    table::{Facts, Home, Standing, Table},
+    table::{Facts, Home, Standing, Table, Unconfirmed},
     titles::{HomeChange, HomeRefused, Title, Titles},
 };

@@ -1,6 +1,10 @@
 //! What a node does with a key that has a home. All decisions about homes follow from the [`Facts`].
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use clock::Time;
 use node_store::PrefixMap;
@@ -52,6 +56,20 @@ pub enum Standing {
     Disputed(String),
 }
 
+/// Why a primary does not confirm a move yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unconfirmed {
+    /// Its region has not agreed on the title.
+    #[error("this node does not follow that move yet")]
+    Unknown,
+    /// It is in the former home, and is not filled.
+    #[error("this node has started, and may lack writes that other regions have")]
+    Filling,
+    /// It is in the successor, and has not heard an earlier home for long enough.
+    #[error("this node lacks writes of an earlier home")]
+    Behind,
+}
+
 /// The homes of all keys at one node.
 #[derive(Debug)]
 pub struct Table {
@@ -75,7 +93,8 @@ impl Facts {
                 news.adopt(keys, title);
             }
         }
-        let disputes: Vec<_> = heard().map(|(name, theirs)| (name, self.own.disputed_by(theirs, &titles))).collect();
+        let disputed_by = |theirs| self.own.differences(theirs, &titles).into_iter().map(|(keys, _)| keys);
+        let disputes: Vec<_> = heard().map(|(name, theirs)| (name, BTreeSet::from_iter(disputed_by(theirs)))).collect();
         let homes = rules.iter().filter_map(|rule| {
             let (keys, region, title) = (&rule.keys, rule.home_after(&titles)?, titles.of(&rule.keys));
             let standing = match disputes.iter().find(|(_, disputed)| disputed.contains(keys)) {
@@ -93,17 +112,16 @@ impl Facts {
         Table::new(homes.collect(), &self.own, news)
     }
 
-    /// Returns a rule that would take a working home elsewhere. Only a move does that without losing its last writes.
-    pub fn moved_by<'r>(&self, rules: &'r [HomeRule]) -> Option<&'r HomeRule> {
-        let table = self.table();
+    /// Returns a working home from which these rules would take keys to another one. Only a move does that without
+    /// losing their last writes.
+    pub fn moved_by(&self, rules: &[HomeRule]) -> Option<Home> {
+        let (table, next) = (self.table(), Charter { rules: rules.to_vec(), titles: Titles::default() });
         let works = |home: &&Home| {
             let is_known = home.region == self.region || self.peers.contains_key(&home.region);
-            is_known && home.title.is_none() && !matches!(home.standing, Standing::Disputed(_))
+            is_known && !matches!(home.standing, Standing::Disputed(_))
         };
-        rules.iter().find(|rule| {
-            let present = table.of_rule(&rule.keys).filter(works);
-            present.zip(rule.home.as_ref()).is_some_and(|(present, next)| present.region != *next)
-        })
+        let mut differences = self.own.differences(&next, &self.own.titles).into_iter();
+        differences.find_map(|(keys, there)| there.and(table.of_rule(keys)).filter(works).cloned())
     }
 
     /// Returns the regions that this process has never heard.
@@ -166,10 +184,27 @@ impl Table {
         (!self.news.is_empty()).then(|| HomeChange::Adopt(self.news.clone()))
     }
 
-    /// Returns whether the region has agreed on the title of this term, or a later one. In a former home, a turn with
-    /// this table therefore writes none of these keys.
-    pub fn has_agreed(&self, keys: &Keys, term: Time) -> bool {
-        let title = self.of_rule(keys).and_then(|home| home.title.as_ref());
-        title.is_some_and(|title| title.term >= term) && self.news.of(keys).is_none()
+    /// Decides whether a primary may confirm the move of this term. The former home then writes none of these keys, and
+    /// has all their writes. The successor then has those of the homes before.
+    ///
+    /// `lag` returns how far the primary is behind a region at `now`, if it is linked with that.
+    ///
+    /// # Errors
+    /// [`Unconfirmed`]
+    pub fn confirm_move(
+        &self,
+        (keys, term): (&Keys, Time),
+        is_filled: bool,
+        now: Time,
+        lag: impl Fn(&str) -> Option<Duration>,
+    ) -> Result<(), Unconfirmed> {
+        let home = self.of_rule(keys).filter(|_| self.news.of(keys).is_none()).ok_or(Unconfirmed::Unknown)?;
+        let title = home.title.as_ref().filter(|title| title.term >= term).ok_or(Unconfirmed::Unknown)?;
+        let lacks = |(region, until): (&String, &Time)| lag(region).is_some_and(|lag| lag > now.since(*until));
+        match home.standing {
+            Standing::Arriving if title.earlier.iter().any(lacks) => Err(Unconfirmed::Behind),
+            Standing::Arriving => Ok(()),
+            _ => is_filled.then_some(()).ok_or(Unconfirmed::Filling),
+        }
     }
 }

@@ -44,6 +44,22 @@ fn rule_is_disputed_if_a_peer_gives_any_of_its_keys_another_home() {
 }
 
 #[test]
+fn new_rules_take_no_key_from_one_working_home_to_another() {
+    let own = [(None, "t:", "a"), (None, "t:x", "b")];
+    let moved = |theirs: &[Rule<'_>], next: &[Rule<'_>]| {
+        facts("a", &own, &[("b", theirs)]).moved_by(&charter(next).rules).map(|home| home.keys.starts_with)
+    };
+    let [short, long] = own;
+    assert_eq!(moved(&own, &[(None, "t:", "b"), long]).as_deref(), Some("t:"));
+    assert_eq!(moved(&own, &[short, long, (None, "t:y", "b")]).as_deref(), Some("t:"));
+    assert_eq!(moved(&own, &[short, long, (Some(2), "", "a")]).as_deref(), Some("t:x"));
+    assert_eq!(moved(&own, &[short]).as_deref(), Some("t:x"));
+    assert_eq!(moved(&own, &[short, long, (None, "t:y", "a"), (None, "t:z", ""), (None, "u", "b")]), None);
+    assert_eq!(moved(&own, &[]), None);
+    assert_eq!(moved(&[short], &[short]), None, "that ends a dispute");
+}
+
+#[test]
 fn forced_move_deposes_a_region_until_it_is_the_home_again() {
     let rules = [(None, "", "a")];
     let mut b = facts("b", &rules, &[("a", &rules), ("c", &rules)]);
@@ -205,7 +221,8 @@ impl World {
             let title = title.as_ref().filter(|_| *standing == Standing::Arriving)?;
             let former = (0..6).filter(|node| Some(REGIONS[node / 2]) == title.from.as_deref());
             let mut asked = former.take(if self.broken == Some(Broken::BeginsEarly) { 0 } else { 2 });
-            let is_released = asked.all(|node| self.tables[node].has_agreed(keys, title.term));
+            let is_released =
+                asked.all(|node| self.tables[node].confirm_move((keys, title.term), true, self.now, |_| None).is_ok());
             is_released.then(|| HomeChange::Adopt(vec![(keys.clone(), title.settled(self.now))].into()))
         };
         let change = table.news().or_else(arrival);

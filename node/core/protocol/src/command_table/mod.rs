@@ -59,7 +59,7 @@ pub struct Command {
     subcommand_count: u8,
     /// Whether the module `lookup` has to compare the name byte by byte.
     has_odd_name: bool,
-    /// Whether the first argument after the name is the only key.
+    /// Whether the first argument after the name is the only key, and the command leaves it in its database.
     pub has_only_first_key: bool,
 }
 

@@ -1,7 +1,9 @@
 //! REGION HOMES lists the homes, and REGION HOME moves one. With REGION RELEASED, nodes ask each other how far a move is.
 
+use std::{sync::Arc, time::Duration};
+
 use clock::Time;
-use node_cluster::homes::{Keys, Standing};
+use node_cluster::homes::{Keys, Standing, Table, Unconfirmed};
 use node_commands::rename::parse_database;
 use node_protocol::resp::Args;
 
@@ -93,20 +95,13 @@ pub(in crate::serving::command) fn released(call: Context<'_, '_, '_>) -> Done {
     } else {
         let term = call.args.get(3).and_then(|term| utf8(term).parse().ok()).ok_or(Failure::NOT_AN_INTEGER)?;
         let (keys, table) = (rule_of(call.args)?.0, server.homes.in_force.load_full());
-        let home =
-            table.as_ref().filter(|it| it.has_agreed(&keys, Time::from_ntp64(term))).and_then(|it| it.of_rule(&keys));
-        let home = home.ok_or(Failure::text("TRYAGAIN this node does not follow that move yet"))?;
-        let (links, is_successor) = (server.links.status(now).r#in, home.standing == Standing::Arriving);
-        if !is_successor && !is_filled {
-            return Err(Failure::text("TRYAGAIN this node has started, and may lack writes that other regions have"));
-        }
-        let mut earlier = home.title.iter().filter(|_| is_successor).flat_map(|title| &title.earlier);
-        let lacks = |(region, until): (&String, &Time)| {
-            links.iter().any(|link| link.from == *region && link.lag_seconds > now.wall.since(*until).as_secs_f64())
+        let links = server.links.status(now).r#in;
+        let lag = |region: &str| {
+            let lags = links.iter().filter(|link| link.from == region).map(|link| link.lag_seconds);
+            lags.map(|lag| Duration::try_from_secs_f64(lag.max(0.0)).unwrap_or(Duration::MAX)).max()
         };
-        if earlier.any(lacks) {
-            return Err(Failure::text("TRYAGAIN this node lacks writes of an earlier home"));
-        }
+        let confirm = |table: Arc<Table>| table.confirm_move((&keys, Time::from_ntp64(term)), is_filled, now.wall, lag);
+        table.map_or(Err(Unconfirmed::Unknown), confirm).map_err(|why| format!("TRYAGAIN {why}"))?;
     }
     call.session.cluster.awaits_copy = true;
     call.reply.text(&server.store.token_after(now.wall).to_string());

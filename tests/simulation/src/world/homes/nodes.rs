@@ -150,7 +150,7 @@ impl Homes {
     /// Takes a step towards the end of a move. Returns the change that ends it.
     fn arrive(&mut self, world: &World, place: Place) -> Option<HomeChange> {
         let Home { keys, title, .. } = self.nodes[&place].home();
-        let (title, index_of) = (title.as_ref()?, |name: &String| NAMES.iter().position(|other| other == name));
+        let (title, index_of) = (title.as_ref()?, |name: &str| NAMES.iter().position(|other| *other == name));
         let from = index_of(title.from.as_ref()?)?;
         let former =
             self.arrivals.remove(&place.0).filter(|it| it.title == *title && world.now < it.began + ARRIVAL_MAX);
@@ -162,31 +162,29 @@ impl Homes {
             reached: BTreeMap::new(),
             kept: SlotSet::new(),
         }));
-        let follows = |place: Place| {
-            let is_primary = world.is_running(place) && world.process(place).speaks.is_some();
-            is_primary && self.nodes[&place].table.has_agreed(keys, title.term)
+        let confirms = |at: Place| {
+            let (Node { table, facts, .. }, process) = (&self.nodes[&at], world.process(at));
+            let (now, lag) = (process.clock.at(world.now).wall, |name: &str| Some(world.lag(at, index_of(name)?)));
+            let is_primary = world.is_running(at) && process.speaks.is_some();
+            is_primary && table.confirm_move((keys, title.term), facts.is_filled, now, lag).is_ok()
         };
         let primaries = |region: usize| {
             let of = &world.regions[region];
             of.shards().map(move |(id, shard)| (id, (region, of.index_of(shard.primary))))
         };
-        for (shard, at) in primaries(from).filter(|(_, at)| follows(*at) && world.has_line(place.0, from)) {
+        for (shard, at) in primaries(from).filter(|(_, at)| confirms(*at) && world.has_line(place.0, from)) {
             let process = world.process(at);
             let now = process.clock.at(world.now);
-            if process.has_lease(now.monotonic) && self.nodes[&at].facts.is_filled {
+            if process.has_lease(now.monotonic) {
                 arrival.tokens.entry(shard).or_insert_with(|| process.store.token_after(now.wall).to_string());
             }
         }
         primaries(from).all(|(shard, _)| arrival.tokens.contains_key(&shard)).then_some(())?;
         let released = *arrival.released.get_or_insert(world.process(place).clock.at(world.now).wall);
         let token: Token = arrival.tokens.values().cloned().collect::<Vec<_>>().join(",").parse().ok()?;
-        for (_, at) in primaries(place.0).filter(|(_, at)| follows(*at)) {
+        for (_, at) in primaries(place.0).filter(|(_, at)| confirms(*at)) {
             let (process, now) = (world.process(at), world.process(at).clock.at(world.now));
-            let has = |(name, until): (&String, &Time)| {
-                index_of(name).is_none_or(|it| world.lag(at, it) <= now.wall.since(*until))
-            };
-            let is_reached = token.is_reached(&process.store) && title.earlier.iter().all(has);
-            if is_reached || world.options.broken == Some(Broken::HomeBeginsEarly) {
+            if token.is_reached(&process.store) || world.options.broken == Some(Broken::HomeBeginsEarly) {
                 let slots = process.store.claim().slots.as_ref().clone();
                 let (run, slots, since) =
                     arrival.reached.entry(at.1).or_insert((process.node.run, slots, now.monotonic));

@@ -46,7 +46,7 @@ macro_rules! table {
             summary: $summary,
             subcommand_count: 0,
             has_odd_name: lookup::is_odd($name),
-            has_only_first_key: keys::is_only_first(key_specs::$keys),
+            has_only_first_key: keys::is_only_first(key_specs::$keys) && !matches!(CommandId::$id, CommandId::Move),
         }),*];
 
         /// Calls the macro `$define` with the ids and implementations of the rows, by their kind.
