@@ -51,12 +51,12 @@ impl Process {
 }
 
 impl Region {
-    /// Notes that a process ends. If it is a primary without replicas, no successor knows its incarnation.
-    pub(super) fn note_end(&self, index: usize) {
+    /// Notes that a process ends. If it is a primary and no replica outlives it, no successor knows its incarnation.
+    pub(super) fn note_end(&self, index: usize, ends_with_all: bool) {
         let process = &self.processes[index];
         if let Load::Mixed { journal, .. } = &self.load
             && process.speaks.is_some()
-            && process.sources.is_empty()
+            && (ends_with_all || process.sources.is_empty())
         {
             journal.cut_short.borrow_mut().insert(process.store.origin());
         }

@@ -142,6 +142,7 @@ impl Region {
     pub(crate) fn end_all(&mut self, time: Duration) {
         note!(self, "all processes end");
         self.injuries.push(PossibleLoss { from: Duration::ZERO, until: None, whole: true });
+        (0..self.processes.len()).for_each(|index| self.note_end(index, true));
         (0..self.processes.len()).for_each(|index| self.fail_with(index, ProcessFault::Ends, time));
     }
 
@@ -169,7 +170,7 @@ impl Region {
         match ailment {
             ProcessFault::Ends => {
                 note!(self, "{index} ends");
-                self.note_end(index);
+                self.note_end(index, false);
                 self.processes[index].is_up = false;
                 self.waiting.retain(|(other, ..)| *other != index);
                 self.lose_all_at(pid);

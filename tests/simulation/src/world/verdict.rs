@@ -116,8 +116,12 @@ impl World {
             // Their replicas need not ever be equal, so nothing waits for them below.
             self.pass(Duration::from_millis(500))?;
         }
+        // Equal regions may still lack a delete of a key that only has fills.
+        let is_delete = |operation: &&Operation| operation.action == Action::Delete && operation.is_done();
+        let deleted = self.journal.history.borrow().operations.iter().filter(is_delete).map(|it| it.returned).max();
         let is_settled = |world: &Self| {
             world.check_frontier().is_ok()
+                && deleted.is_none_or(|deleted| world.has_arrived(deleted))
                 && world.are_equal(&keys)
                 && world.check_greatest().is_ok()
                 && world.check_replicas(&keys).is_ok()
@@ -126,6 +130,27 @@ impl World {
             self.pass(Duration::from_millis(50))?;
         }
         Ok(keys)
+    }
+
+    /// Returns whether each owner of slots has what all other regions had written by a time.
+    fn has_arrived(&self, written: Duration) -> bool {
+        self.members().all(|to| {
+            let owners = (0..self.regions[to].processes.len()).filter(|index| {
+                let owned = self.regions[to].processes[*index].store.owned();
+                self.inbound[to][*index].is_some() && owned.is_none_or(|owned| !owned.is_empty())
+            });
+            let mut pairs = owners.flat_map(|index| self.members().map(move |from| (index, from)));
+            pairs.all(|(index, from)| from == to || self.lag((to, index), from) <= self.now - written)
+        })
+    }
+
+    /// Returns how far a process is behind a region.
+    pub(super) fn lag(&self, (region, index): (usize, usize), from: usize) -> Duration {
+        let process = &self.regions[region].processes[index];
+        let (store, now) = (&process.store, process.clock.at(self.now));
+        let inbound = self.inbound[region][index].as_ref();
+        inbound
+            .map_or(Duration::MAX, |it| it.links.lag(store, &store.seen_minima(now), self.regions[from].make.id, now))
     }
 
     fn are_equal(&self, keys: &Keys) -> bool {

@@ -219,12 +219,3 @@ impl Homes {
         if is_settled { Ok(()) } else { Err(format!("the nodes have {homes:?}")) }
     }
 }
-
-impl World {
-    fn lag(&self, place: Place, from: usize) -> Duration {
-        let (store, now) = (&self.process(place).store, self.process(place).clock.at(self.now));
-        let inbound = self.inbound[place.0][place.1].as_ref();
-        inbound
-            .map_or(Duration::MAX, |it| it.links.lag(store, &store.seen_minima(now), self.regions[from].make.id, now))
-    }
-}
