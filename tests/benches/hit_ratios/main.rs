@@ -2,16 +2,19 @@
 //! optimum.
 //!
 //! ```text
-//! cargo bench -p meridian-tests --bench hit_ratios [-- FOLDER]
+//! cargo bench -p meridian-tests --bench hit_ratios [-- FOLDER [NAME…]]
 //! ```
 //! Each `NAME.u32.zst` in the folder is a trace: the little-endian number of an object for each request.
 //! `NAME.sizes.u32.zst` has their sizes. Three synthetic loads are always replayed. Each run has room for 1 % or 10 %
 //! of the objects. With a folder, the bench writes `docs/hit_ratios.svg`. It needs `zstd`.
 //!
-//! The policies of Redis count seconds and minutes, so a fast replay would be unfair to them. They run in the store,
-//! with a virtual clock by which each trace takes an hour.
+//! LFU counts minutes, so a fast replay would be unfair to it. The policies of Redis run in the store, with a virtual
+//! clock by which each trace takes an hour.
+//!
+//! With names of traces, it compares [sizes of values](sizes) instead. `VALKEY_SERVER=PATH` replaces redis-server.
 
 mod plot;
+mod sizes;
 mod traces;
 
 use std::{
@@ -39,8 +42,12 @@ const PIPELINE: usize = 2_000;
 const REDIS: [EvictionPolicy; 2] = [EvictionPolicy::AllKeysLru, EvictionPolicy::AllKeysLfu];
 
 fn main() -> Result<()> {
-    let folder = env::args().skip(1).find(|argument| !argument.starts_with('-'));
+    let mut words = env::args().skip(1).filter(|argument| !argument.starts_with('-'));
+    let (folder, names) = (words.next(), Vec::from_iter(words));
     let recorded = folder.as_deref().map(Path::new).map(traces::read).transpose()?.unwrap_or_default();
+    if !names.is_empty() {
+        return recorded.iter().filter(|trace| names.contains(&trace.name)).try_for_each(sizes::compare);
+    }
     let mut rows = Vec::new();
     println!("{:<34}{:?}", "percent of hits", plot::SERIES);
     for trace in recorded.into_iter().chain(traces::synthetic()) {

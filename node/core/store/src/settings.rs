@@ -18,6 +18,7 @@ use super::{
     records::{Sabotage, bit},
 };
 use crate::{
+    eviction::ticks::UseClock,
     limits::{BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
     progress::Succession,
 };
@@ -101,6 +102,7 @@ pub enum Usage {
 #[derive(Debug)]
 pub struct Settings {
     max_memory: AtomicUsize,
+    pub(crate) use_clock: UseClock,
     /// The part of the memory limit that entries may use.
     entries_max: AtomicUsize,
     /// Held while these two limits change.
@@ -162,6 +164,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             max_memory: AtomicUsize::new(0),
+            use_clock: UseClock::default(),
             entries_max: AtomicUsize::new(0),
             limits: Mutex::new(()),
             policy: AtomicU8::new(EvictionPolicy::default() as u8),

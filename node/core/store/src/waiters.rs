@@ -3,6 +3,8 @@
 //! Clients that compete for the same members stand in one line. A change wakes the first client of each line of its
 //! key, and a client that leaves wakes the next one. A client joins while it holds the stripes of its keys, so it misses
 //! no change. It leaves without them.
+//!
+//! A key can also end or be replaced without such a change. One [check](Waiters::check) for all clients finds that.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -13,6 +15,7 @@ use std::{
     task::Waker,
 };
 
+use clock::Stamp;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::collection::Shape;
@@ -26,7 +29,12 @@ pub struct Waiters {
     /// How many tickets there are for each shape.
     counts: [AtomicUsize; SHAPES],
     issued: AtomicU64,
+    /// The versions of the keys at the last check.
+    checked: Mutex<Versions>,
 }
+
+/// Each awaited key with its shape, in their order, and the version of its value.
+type Versions = Vec<((usize, Box<[u8]>), Option<Stamp>)>;
 
 /// For each shape, the clients of each key.
 type Queues = [BTreeMap<Box<[u8]>, Queue>; SHAPES];
@@ -82,6 +90,31 @@ impl Waiters {
         let earlier = (line, 0)..(line, ticket.map_or(u64::MAX, |ticket| ticket.place.1));
         let has_any = |queue: &Queue| queue.range(earlier).next().is_some();
         line != Line::Readers && self.are_any(shape) && self.queues()[shape as usize].get(key).is_some_and(has_any)
+    }
+
+    /// Wakes the first clients of each key that is new since the last call, or has another `version`.
+    pub fn check(&self, mut version: impl FnMut(&[u8]) -> Option<Stamp>) {
+        let mut keys = Vec::new();
+        for (shape, queues) in self.queues().iter().enumerate() {
+            keys.extend(queues.keys().map(|key| (shape, key.clone())));
+        }
+        // The queues are not locked here, since a writer locks them while it holds a stripe.
+        let versions: Versions =
+            keys.into_iter().map(|key| (version(&key.1), key)).map(|(at, key)| (key, at)).collect();
+        let mut checked = self.checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut before = checked.iter().peekable();
+        for present @ (key, _) in &versions {
+            while before.next_if(|(former, _)| former < key).is_some() {}
+            if before.peek() != Some(&present) {
+                self.queues()[key.0].get(&key.1).into_iter().for_each(wake_lines);
+            }
+        }
+        *checked = versions;
+    }
+
+    /// Wakes all clients.
+    pub fn wake_all(&self) {
+        self.queues().iter().flat_map(BTreeMap::values).flat_map(Queue::values).for_each(Waker::wake_by_ref);
     }
 
     /// Wakes the first client of each line of a key.

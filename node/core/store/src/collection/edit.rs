@@ -1,5 +1,7 @@
 //! A client's write to a collection. All its changes have one stamp.
 
+use std::ops::Range;
+
 use clock::{Stamp, Time};
 use smallvec::SmallVec;
 
@@ -265,6 +267,25 @@ impl<'e> Edit<'e> {
         let (seen, name) = (look(&name, value), SmallVec::<[u8; 32]>::from_slice(&name));
         self.take(&name);
         Some(seen)
+    }
+
+    /// Removes the members of a list or a sorted set that have these ranks, of which the greater ones come first.
+    /// Returns their number.
+    pub fn remove_ranks(&mut self, [high, low]: [Range<usize>; 2]) -> usize {
+        let (length, count) = (self.view().len(), high.len() + low.len());
+        if self.sharing != Sharing::Alone || count <= 4 * (length - count) {
+            let ranks = [high, low].into_iter().flat_map(|ranks| std::iter::repeat_n(ranks.start, ranks.len()));
+            return ranks.filter_map(|rank| self.pop(rank, |_, _| ())).count();
+        }
+        // No removal has to be remembered, so only the few members that stay cost time.
+        let staying = (0..low.start).chain(low.end..high.start).chain(high.end..length);
+        let copy = |rank| self.view().element_at(rank).map(|(name, value)| (name.to_vec(), value.to_vec()));
+        let kept: Vec<_> = staying.filter_map(copy).collect();
+        self.begin_write();
+        self.collection.head.gone = self.stamp;
+        self.collection.members.reset(self.shape);
+        kept.iter().for_each(|(name, value)| _ = self.set(Member::plain(&**name, Some(value), self.stamp)));
+        count
     }
 
     /// Removes the members of a stream that the trim with this name ends, even those that only another region has.

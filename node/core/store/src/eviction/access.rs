@@ -1,7 +1,7 @@
 //! The 24 bits that an entry stores about its use.
 //!
-//! For LRU they are the second of its last use. For LFU they are, in Redis's encoding, the minute of the last decay
-//! (16 bits) and a logarithmic counter (8 bits). For S3-FIFO they count uses and name a ticket.
+//! For LRU they are the [tick](super::ticks) of its last use. For LFU they are, in Redis's encoding, the minute of the
+//! last decay (16 bits) and a logarithmic counter (8 bits). For S3-FIFO they count uses and name a ticket.
 
 use clock::Time;
 
@@ -15,7 +15,7 @@ pub(super) const ACCESS_MASK: u32 = 0x00ff_ffff;
 /// The mask of the minutes in the LFU encoding.
 const MINUTE_MASK: u32 = 0xffff;
 
-/// How far ahead of the reader's clock a use may be recorded, in seconds or minutes: more than the clocks of workers
+/// How far ahead of the reader's clock a use may be recorded, in ticks or minutes: more than the clocks of workers
 /// differ.
 const AHEAD_MAX: u32 = 60;
 
@@ -52,7 +52,7 @@ pub struct Access {
 impl Access {
     pub(crate) fn of(bits: u32, now: Time, settings: &Settings) -> Self {
         Self {
-            idle_seconds: u64::from(elapsed(lru_clock(now), bits, ACCESS_MASK)),
+            idle_seconds: settings.use_clock.seconds_of(idle_ticks(bits, now, settings), now),
             frequency: decayed(bits, now, settings) as u8,
         }
     }
@@ -69,11 +69,12 @@ pub enum PastUse {
 
 impl PastUse {
     /// Returns the access bits; `None` if the policy has no use for this.
-    pub(crate) fn bits(self, now: Time, usage: Usage) -> Option<u32> {
-        match (self, usage) {
+    pub(crate) fn bits(self, now: Time, settings: &Settings) -> Option<u32> {
+        match (self, settings.usage()) {
             (Self::IdleSeconds(seconds), Usage::Time) => {
                 // An age of almost a whole cycle would count as none.
-                Some(lru_clock(now).wrapping_sub(seconds.min((ACCESS_MASK / 2).into()) as u32) & ACCESS_MASK)
+                let ticks = settings.use_clock.ticks_of(seconds, now).min((ACCESS_MASK / 2).into());
+                Some(lru_clock(now, settings).wrapping_sub(ticks as u32) & ACCESS_MASK)
             }
             (Self::Frequency(count), Usage::Frequency) => Some(lfu_minute(now) << 8 | u32::from(count)),
             _ => None,
@@ -82,15 +83,20 @@ impl PastUse {
 }
 
 /// Returns the access bits of a new entry.
-pub(crate) fn fresh(now: Time, usage: Usage) -> u32 {
-    if usage == Usage::Frequency { lfu_minute(now) << 8 | LFU_START } else { lru_clock(now) }
+pub(crate) fn fresh(now: Time, settings: &Settings) -> u32 {
+    if settings.usage() == Usage::Frequency { lfu_minute(now) << 8 | LFU_START } else { lru_clock(now, settings) }
+}
+
+/// Returns the ticks since an entry was used.
+pub(super) fn idle_ticks(bits: u32, now: Time, settings: &Settings) -> u64 {
+    elapsed(lru_clock(now, settings), bits, ACCESS_MASK).into()
 }
 
 /// Returns the access bits of an entry that is being used.
 #[inline]
 pub(super) fn touched(bits: u32, now: Time, random: &mut Random, settings: &Settings) -> u32 {
     match settings.usage() {
-        Usage::Time => lru_clock(now),
+        Usage::Time => lru_clock(now, settings),
         Usage::Queues => bits + u32::from(bits & USES_MAX != USES_MAX),
         Usage::Frequency => counted(bits, now, random, settings),
     }
@@ -106,8 +112,9 @@ fn counted(bits: u32, now: Time, random: &mut Random, settings: &Settings) -> u3
     lfu_minute(now) << 8 | counter
 }
 
-const fn lru_clock(now: Time) -> u32 {
-    now.unix_seconds() & ACCESS_MASK
+#[inline]
+fn lru_clock(now: Time, settings: &Settings) -> u32 {
+    settings.use_clock.reading(now) as u32 & ACCESS_MASK
 }
 
 const fn lfu_minute(now: Time) -> u32 {
@@ -124,7 +131,7 @@ const fn elapsed(now: u32, then: u32, mask: u32) -> u32 {
 }
 
 /// Returns the LFU counter, less one for each decay period since it was last written.
-fn decayed(bits: u32, now: Time, settings: &Settings) -> u32 {
+pub(super) fn decayed(bits: u32, now: Time, settings: &Settings) -> u32 {
     let periods =
         elapsed(lfu_minute(now), bits >> 8, MINUTE_MASK).checked_div(settings.lfu_decay_minutes()).unwrap_or(0);
     (bits & 0xff).saturating_sub(periods)
@@ -137,24 +144,26 @@ mod tests {
     use clock::Time;
 
     use super::{Access, Random, counted, fresh};
-    use crate::Settings;
+    use crate::{EvictionPolicy, Settings};
 
     const NOON: Time = Time::from_unix_ms(1_800_000_000_000);
 
     #[test]
     fn use_recorded_by_a_clock_that_is_ahead_counts_as_recent() {
         let (settings, ahead) = (Settings::default(), NOON.after(Duration::from_secs(1)));
-        assert_eq!(Access::of(fresh(ahead, super::Usage::Time), NOON, &settings).idle_seconds, 0);
-        assert_eq!(Access::of(fresh(NOON, super::Usage::Time), ahead, &settings).idle_seconds, 1);
+        assert_eq!(Access::of(fresh(ahead, &settings), NOON, &settings).idle_seconds, 0);
+        assert_eq!(Access::of(fresh(NOON, &settings), ahead, &settings).idle_seconds, 1);
+        settings.set_policy(EvictionPolicy::AllKeysLfu);
         let next_minute = NOON.after(Duration::from_secs(60));
-        let started = Access::of(fresh(next_minute, super::Usage::Frequency), next_minute, &settings).frequency;
-        assert_eq!(Access::of(fresh(next_minute, super::Usage::Frequency), NOON, &settings).frequency, started);
+        let started = Access::of(fresh(next_minute, &settings), next_minute, &settings).frequency;
+        assert_eq!(Access::of(fresh(next_minute, &settings), NOON, &settings).frequency, started);
     }
 
     #[test]
     fn lfu_counts_grow_logarithmically_and_decay_with_idle_minutes() {
         let (settings, mut random) = (Settings::default(), Random::new(7));
-        let mut bits = fresh(NOON, super::Usage::Frequency);
+        settings.set_policy(EvictionPolicy::AllKeysLfu);
+        let mut bits = fresh(NOON, &settings);
         let mut counts = Vec::new();
         for uses in 1..=1_000_000_u32 {
             bits = counted(bits, NOON, &mut random, &settings);

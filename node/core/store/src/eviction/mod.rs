@@ -6,6 +6,7 @@
 pub(super) mod access;
 mod pool;
 mod s3fifo;
+pub(super) mod ticks;
 mod values;
 
 use std::sync::{Arc, atomic::Ordering::Acquire};
@@ -39,8 +40,9 @@ impl Evictor {
     /// Creates the evictor of the stripe with these slots.
     pub(super) fn new(slots: &SlotRange, order: Arc<Order>) -> Self {
         let first = slots.first.number();
-        let queues = Queues::new(order, usize::from(first) / slots.count());
-        Self { pool: Pool::new(), queues, random: Random::new(u64::from(first) + 1), policy_version: 0 }
+        let stripe = usize::from(first) / slots.count();
+        let (pool, queues) = (Pool::new(order.scores.clone(), stripe), Queues::new(order, stripe));
+        Self { pool, queues, random: Random::new(u64::from(first) + 1), policy_version: 0 }
     }
 
     /// Chooses a value by the current policy. If the caller `insists`, it has tried for long, and any value will do.
@@ -48,8 +50,14 @@ impl Evictor {
         self.follow_policy(values);
         match values.settings.usage() {
             Usage::Queues => self.queues.choose(values, insists),
-            Usage::Time | Usage::Frequency => self.pool.choose(values, now),
+            Usage::Time | Usage::Frequency => self.pool.choose(values, now, insists),
         }
+    }
+
+    /// Looks for candidates, under a policy of Redis.
+    pub(super) fn sample(&mut self, values: &Values<'_>, now: Time) {
+        self.follow_policy(values);
+        self.pool.sample(values, now);
     }
 
     /// Returns the access bits of an entry that is being used.
@@ -75,6 +83,11 @@ impl Evictor {
         }
     }
 
+    /// Notes that the value which was noted last has another size.
+    pub(super) fn note_size(&mut self, values: &Values<'_>, handle: Handle) {
+        self.queues.reweigh(values, handle);
+    }
+
     /// Does a bounded part of the upkeep. Returns whether there is more.
     pub(super) fn tend(&mut self, values: &mut Values<'_>) -> bool {
         self.follow_policy(values);
@@ -83,7 +96,7 @@ impl Evictor {
 
     /// Forgets which values may be evicted.
     pub(super) fn reset(&mut self, values: &Values<'_>) {
-        self.pool.fruitless = 0;
+        self.pool.reset();
         self.queues.reset(values);
     }
 

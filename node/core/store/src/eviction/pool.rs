@@ -4,16 +4,24 @@
 //! examines a few values and drops the best candidate; the runners-up stay in a small pool for the next time. Sampling
 //! needs no random numbers: buckets are in the order of hashes, so neighbours in a table are unrelated. A hand that
 //! cycles through the stripe's buckets sees a fair sample, and each value once per round.
+//!
+//! Stripes take samples in turn, and publish the score of their best candidate. The best of all is evicted, so it does
+//! not matter how few values a stripe has, or how many.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use clock::Time;
 use node_protocol::slot::Slot;
 
 use super::{
-    access::Access,
+    access::{decayed, idle_ticks},
     values::{Choice, Eviction, Values},
 };
 use crate::{
-    limits::{EVICTION_POOL, EVICTION_VISITS_MAX},
+    limits::{EVICTION_POOL, EVICTION_VISITS_MAX, STRIPES_MAX},
     memory::{Bucket, Entry},
     records::{Address, KeyHash},
     settings::{EvictionPolicy, Settings},
@@ -21,10 +29,14 @@ use crate::{
 
 /// Returns the eviction score of an entry; the greatest score is evicted first.
 fn score(policy: EvictionPolicy, held: Entry<'_>, now: Time, settings: &Settings) -> u64 {
-    let access = Access::of(held.access(), now, settings);
     match policy {
-        EvictionPolicy::AllKeysS3Fifo | EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => access.idle_seconds,
-        EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => u64::from(u8::MAX - access.frequency),
+        // It stays the same until the entry is used.
+        EvictionPolicy::AllKeysS3Fifo | EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => {
+            u64::MAX / 2 - settings.use_clock.reading(now) + idle_ticks(held.access(), now, settings)
+        }
+        EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => {
+            u64::from(255 - decayed(held.access(), now, settings))
+        }
         EvictionPolicy::VolatileTtl => u64::MAX - held.expiry().map_or(u64::MAX, |expiry| expiry.unix_ms()),
         EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom | EvictionPolicy::NoEviction => 0,
     }
@@ -38,9 +50,31 @@ struct Candidate {
     stamp: clock::Stamp,
 }
 
+/// For each stripe, the score of its best candidate; zero without one. Each is only a hint.
+#[derive(Debug)]
+pub(crate) struct Scores([AtomicU64; STRIPES_MAX]);
+
+impl Default for Scores {
+    fn default() -> Self {
+        Self([const { AtomicU64::new(0) }; STRIPES_MAX])
+    }
+}
+
+impl Scores {
+    /// Returns the stripe with the best candidate. Of equal ones, it is the `preferred` stripe.
+    pub(crate) fn best(&self, preferred: usize) -> usize {
+        let scores = self.0.iter().map(|score| score.load(Relaxed)).enumerate();
+        scores
+            .fold((preferred, self.0[preferred].load(Relaxed)), |best, next| if next.1 > best.1 { next } else { best })
+            .0
+    }
+}
+
 /// A stripe's candidates for eviction, sorted with the best last, and the hand that finds more.
 #[derive(Debug)]
 pub(super) struct Pool {
+    scores: Arc<Scores>,
+    stripe: usize,
     candidates: Vec<Candidate>,
     table: usize,
     bucket: Bucket,
@@ -49,21 +83,34 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(crate) const fn new() -> Self {
-        Self { candidates: Vec::new(), table: 0, bucket: Bucket { layout: 0, index: 0 }, fruitless: 0 }
+    pub(crate) const fn new(scores: Arc<Scores>, stripe: usize) -> Self {
+        Self { scores, stripe, candidates: Vec::new(), table: 0, bucket: Bucket { layout: 0, index: 0 }, fruitless: 0 }
     }
 
-    /// Chooses the value to evict.
-    pub(crate) fn choose(&mut self, values: &Values<'_>, now: Time) -> Choice {
+    /// Looks for further candidates. Returns `false` if the policy allows no value here to be dropped.
+    pub(super) fn sample(&mut self, values: &Values<'_>, now: Time) -> bool {
         let (policy, census) = (values.settings.policy(), values.census);
         let eligible = if policy.is_volatile() { census.volatile } else { census.values };
         // Two rounds, since the hand may pass an entry twice.
         let are_all_spared = self.fruitless > 2 * (census.values + census.tombstones);
-        if policy == EvictionPolicy::NoEviction || eligible == 0 || are_all_spared {
+        let may_drop = policy != EvictionPolicy::NoEviction && eligible > 0 && !are_all_spared;
+        if may_drop {
+            self.advance_hand(values, policy, now)
+        } else {
+            self.candidates.clear()
+        }
+        self.publish();
+        may_drop
+    }
+
+    /// Chooses the value to evict. Unless the caller `insists`, no other stripe may have a better one.
+    pub(super) fn choose(&mut self, values: &Values<'_>, now: Time, insists: bool) -> Choice {
+        if (insists || self.candidates.is_empty()) && !self.sample(values, now) {
             return Err(Eviction::NothingToDrop);
         }
-        self.sample(values, policy, now);
+        let policy = values.settings.policy();
         while let Some(Candidate { score: least, slot, hash, stamp }) = self.candidates.pop() {
+            self.publish();
             let still_there = values.table(slot).with_hash(hash).find(|handle| {
                 let held = values.entry(*handle);
                 values.is_evictable(held) && held.stamp() == stamp && score(policy, held, now, values.settings) >= least
@@ -71,12 +118,25 @@ impl Pool {
             if let Some(handle) = still_there {
                 return Ok((Address { slot, hash }, handle));
             }
+            if !insists && self.scores.best(self.stripe) != self.stripe {
+                break;
+            }
         }
         Err(Eviction::NotYet)
     }
 
+    /// Forgets all candidates.
+    pub(super) fn reset(&mut self) {
+        (self.candidates, self.fruitless) = (Vec::new(), 0);
+        self.publish();
+    }
+
+    fn publish(&self) {
+        self.scores.0[self.stripe].store(self.candidates.last().map_or(0, |best| best.score), Relaxed);
+    }
+
     /// Advances the hand until it has seen as many candidates as an eviction samples.
-    fn sample(&mut self, values: &Values<'_>, policy: EvictionPolicy, now: Time) {
+    fn advance_hand(&mut self, values: &Values<'_>, policy: EvictionPolicy, now: Time) {
         let (mut wanted, mut visits) = (values.settings.samples(), 0);
         // One more than a full round, since the hand may start in the middle of a table.
         for _ in 0..=values.tables.len() {

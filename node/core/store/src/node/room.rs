@@ -64,8 +64,14 @@ impl Store {
         self.sweep_flushed_down_to(limit);
         let (mut hopeless, mut steps) = (0_u64, 0);
         while self.is_over(limit) {
-            let due = (self.settings.usage() == Usage::Queues).then(|| self.order.due_stripe()).flatten();
-            let index = due.unwrap_or_else(|| self.evict_hand.fetch_add(1, Relaxed) % self.stripes());
+            let next = || self.evict_hand.fetch_add(1, Relaxed) % self.stripes();
+            let index = if self.settings.usage() == Usage::Queues {
+                self.order.due_stripe().unwrap_or_else(next)
+            } else {
+                let sampled = next();
+                self.lock(sampled).sample_for_eviction(now);
+                self.order.scores.best(sampled)
+            };
             match self.lock(index).try_eviction(now, steps >= EVICTION_STEPS_MAX) {
                 Eviction::Dropped => (hopeless, steps) = (0, 0),
                 Eviction::NotYet => steps += 1,

@@ -27,6 +27,7 @@ impl Stripe {
         let adopted = self.exchange(at, former, |heap| entry::adopt(heap, former, value));
         self.is_quiet = false;
         let adopted = adopted.expect("2^31 large blocks do not fit into any memory");
+        self.note_size(adopted);
         self.publish();
         if compresses {
             self.compress(at, adopted);

@@ -401,7 +401,7 @@ impl Stripe {
         let access = match before.map(Entry::access) {
             Some(access) if used.is_some() => self.evictor.touched(access, now, &self.settings),
             Some(access) => access,
-            None => access::fresh(now, self.settings.usage()),
+            None => access::fresh(now, &self.settings),
         };
         let write = |heap: &mut _| entry::store_collection(heap, found, record, kind, access);
         let handle = match found {

@@ -8,18 +8,32 @@ use crate::{
     eviction::{Eviction, Evictor, Values},
     memory::Handle,
     records::{Address, Expiry},
+    settings::Usage,
 };
 
 impl Stripe {
     /// Drops one value according to the current policy.
     pub fn evict_one(&mut self, now: Time) -> Eviction {
-        self.try_eviction(now, false)
+        self.try_eviction(now, self.settings.usage() != Usage::Queues)
+    }
+
+    /// Looks for values that a policy of Redis would evict.
+    pub(crate) fn sample_for_eviction(&mut self, now: Time) {
+        self.with_evictor(|evictor, values| evictor.sample(values, now));
+    }
+
+    /// Tells eviction the real size of a value that was just written.
+    pub(super) fn note_size(&mut self, handle: Handle) {
+        self.with_evictor(|evictor, values| evictor.note_size(values, handle));
     }
 
     /// As [`evict_one`](Self::evict_one). If the caller `insists`, it has tried for long, and any value will do.
     pub(crate) fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
         let choice = self.with_evictor(|evictor, values| evictor.choose(values, now, insists));
         if let Ok((at, handle)) = choice {
+            if self.settings.usage() == Usage::Time {
+                self.settings.use_clock.note_eviction(self.heap.block_size(handle), self.settings.max_memory(), now);
+            }
             self.evict(at, handle);
         }
         self.publish();

@@ -134,7 +134,7 @@ impl Stripe {
         let former = self.held_fill(at, fill.key);
         let access = match former {
             Some(former) => self.touch(former, now).access(),
-            None => access::fresh(now, self.settings.usage()),
+            None => access::fresh(now, &self.settings),
         };
         let handle = entry::store_fill(&mut self.heap, fill, access)?;
         if let Some(former) = former {

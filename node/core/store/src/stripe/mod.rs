@@ -273,7 +273,7 @@ impl Stripe {
 
     /// Replaces what is known about the use of a value. Other nodes do not learn of that.
     pub fn set_use(&mut self, at: Address, key: &[u8], past: PastUse, now: Time) {
-        if let Some((handle, bits)) = self.find_value(at, key, now).zip(past.bits(now, self.settings.usage())) {
+        if let Some((handle, bits)) = self.find_value(at, key, now).zip(past.bits(now, &self.settings)) {
             entry::touch(&mut self.heap, handle, |_| bits);
         }
     }
@@ -379,7 +379,7 @@ impl Stripe {
             let access = self.evictor.touched(Entry::at(&self.heap, old).access(), now, &self.settings);
             self.replace(at, old, |heap| entry::replace(heap, old, record, access))?
         } else {
-            let new = entry::store(&mut self.heap, record, access::fresh(now, self.settings.usage()))?;
+            let new = entry::store(&mut self.heap, record, access::fresh(now, &self.settings))?;
             self.insert(at, new)
         };
         if matches!(record.state, State::Value { .. }) {

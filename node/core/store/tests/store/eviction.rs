@@ -293,6 +293,20 @@ fn s3fifo_keeps_used_keys_through_a_scan_however_they_are_spread_over_stripes() 
 }
 
 #[test]
+fn lru_keeps_recent_keys_within_one_second_however_they_are_spread_over_stripes() {
+    let store = queued(&options(64, 64));
+    store.settings().set_policy(EvictionPolicy::AllKeysLru);
+    let used = || (0..500).filter(|number| read_through(&store, format!("{{a}}{number}").as_bytes(), at_ms(0))).count();
+    let hits: Vec<_> = (0..40)
+        .map(|round| {
+            (0..100).for_each(|number| _ = read_through(&store, &name(100 * round + number), at_ms(0)));
+            used()
+        })
+        .collect();
+    assert_eq!(hits[20..], [500; 20]);
+}
+
+#[test]
 fn s3fifo_lengthens_the_small_queue_for_keys_that_return_once() {
     let store = queued(&options(4, 64));
     let read = |number: usize| read_through(&store, format!("{{{}}}{number}", number % 8).as_bytes(), at_ms(0));

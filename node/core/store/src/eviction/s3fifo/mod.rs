@@ -4,7 +4,8 @@
 //! used twice since; then it moves to the *main* queue. There each use buys one more round, up to three. An evicted key
 //! leaves a *ghost*, and a key that returns while its ghost lasts enters the main queue at once. It also shows which
 //! queue was too short: the small one grows if the key was evicted from there, and shrinks otherwise. Sizes are in
-//! bytes.
+//! bytes. A ticket has the size of its value when that was new, so the small queue counts with the growth that its
+//! recent values have had.
 //!
 //! A hit only counts in the entry, and touches no queue.
 //!
@@ -30,6 +31,7 @@ use self::{
 };
 use super::{
     access::{ACCESS_MASK, USES_MAX},
+    pool::Scores,
     values::{Choice, Eviction, Values},
 };
 use crate::{
@@ -57,6 +59,9 @@ const GHOST_SHARES: [f64; 2] = [0.9, 0.5];
 /// The greatest step by which the small queue adapts, in values of mean size.
 const ADAPTION_MAX: f64 = 8.0;
 
+/// About how many values count for the growth in the small queue.
+const GROWTH_VALUES: usize = 256;
+
 /// What all stripes share of the queues. Each number is only a hint, so races between them do no harm.
 #[derive(Debug)]
 pub(crate) struct Order {
@@ -71,6 +76,10 @@ pub(crate) struct Order {
     /// The bits of the share that the small queue should have.
     share: AtomicU64,
     clocks: [GhostClock; 2],
+    /// The bytes of the values that have recently left the small queue: by their tickets, and in fact.
+    left: [AtomicUsize; 2],
+    /// What takes the place of the queues under the policies of Redis.
+    pub(crate) scores: Arc<Scores>,
 }
 
 impl Default for Order {
@@ -83,6 +92,8 @@ impl Default for Order {
             tickets: AtomicUsize::new(0),
             share: AtomicU64::new(SHARE_START.to_bits()),
             clocks: Default::default(),
+            left: Default::default(),
+            scores: Arc::default(),
         }
     }
 }
@@ -98,12 +109,25 @@ impl Order {
     }
 
     fn due_queue(&self) -> usize {
-        let is_long = self.bytes[SMALL].load(Relaxed) as f64 >= self.all_bytes() * self.share();
+        let is_long = self.small_bytes() >= self.all_bytes() * self.share();
         if is_long { SMALL } else { MAIN }
     }
 
     fn all_bytes(&self) -> f64 {
-        (self.bytes[SMALL].load(Relaxed) + self.bytes[MAIN].load(Relaxed)) as f64
+        self.small_bytes() + self.bytes[MAIN].load(Relaxed) as f64
+    }
+
+    fn small_bytes(&self) -> f64 {
+        let [noted, real] = self.left.each_ref().map(|bytes| bytes.load(Relaxed).max(1) as f64);
+        self.bytes[SMALL].load(Relaxed) as f64 * real / noted
+    }
+
+    /// Notes the sizes of a value that leaves the small queue.
+    fn note_growth(&self, sizes: [usize; 2]) {
+        for (sum, bytes) in self.left.iter().zip(sizes) {
+            let before = sum.load(Relaxed);
+            sum.store(before - before / GROWTH_VALUES + bytes, Relaxed);
+        }
     }
 
     fn share(&self) -> f64 {
@@ -151,9 +175,18 @@ impl Queues {
         let order = &self.order;
         let ghost = self.ghosts.take(at, &order.clocks);
         ghost.into_iter().for_each(|queue| order.lengthen(queue));
-        self.push_ticket(values, ghost.map_or(SMALL, |_| MAIN), at, handle, 0);
         // More than half of the tickets are left behind where this does anything, so they go faster than they come.
         self.skip_tickets(values, 3);
+        self.push_ticket(values, ghost.map_or(SMALL, |_| MAIN), at, handle, 0);
+    }
+
+    /// Gives the ticket of a value its present size, if that is the youngest of its queue.
+    pub(super) fn reweigh(&mut self, values: &Values<'_>, handle: Handle) {
+        for (queue, sum) in self.queues.iter_mut().zip(&self.order.bytes) {
+            let before = queue.bytes();
+            queue.reweigh_youngest(|ticket| holder_of(values, ticket) == Some(handle), values.heap.block_size(handle));
+            sum.fetch_add(queue.bytes().wrapping_sub(before), Relaxed);
+        }
     }
 
     /// Handles the ticket that is due in this stripe. If `insists`, its value is chosen however much it was used.
@@ -164,7 +197,10 @@ impl Queues {
             return Err(if self.adopt_values(values) { Eviction::NotYet } else { Eviction::NothingToDrop });
         };
         let handle = holder_of(values, ticket).ok_or(Eviction::NotYet)?;
-        let held = values.entry(handle);
+        let (held, bytes) = (values.entry(handle), ticket.with_bytes(values.heap.block_size(handle)).bytes());
+        if queue == SMALL {
+            self.order.note_growth([ticket.bytes(), bytes]);
+        }
         // Such a value would leave a marker, and may not have reached the other regions.
         let is_ahead =
             values.settings.has_peers() && !held.is_fill() && held.newest().time > values.settings.frontier();
@@ -179,7 +215,7 @@ impl Queues {
                 // During a cut all values may be ahead. Passing over them would only disturb the order.
                 self.deferrals = if is_ahead { 0 } else { EVICTION_DEFERRALS_MAX };
                 let order = &self.order;
-                order.clocks[queue].advance(ticket.bytes() as f64 / (order.all_bytes() * GHOST_SHARES[queue]));
+                order.clocks[queue].advance(bytes as f64 / (order.all_bytes() * GHOST_SHARES[queue]));
                 self.ghosts.add(ticket.at(), queue, self.tickets(), &order.clocks);
                 return Ok((ticket.at(), handle));
             }

@@ -27,6 +27,10 @@ impl Ticket {
         Self { number, hash: at.hash, slot: at.slot, root: (bytes as f32).sqrt() as u16 }
     }
 
+    pub(crate) fn with_bytes(self, bytes: usize) -> Self {
+        Self::new(self.number, self.at(), bytes)
+    }
+
     pub(crate) const fn at(self) -> Address {
         Address { slot: self.slot, hash: self.hash }
     }
@@ -64,6 +68,13 @@ impl Queue {
         match self.chunks.back_mut().filter(|chunk| chunk.len() < CHUNK) {
             Some(chunk) => chunk.push_back(ticket),
             None => self.chunks.push_back_mut(VecDeque::with_capacity(CHUNK)).push_back(ticket),
+        }
+    }
+
+    pub(crate) fn reweigh_youngest(&mut self, is_meant: impl FnOnce(Ticket) -> bool, bytes: usize) {
+        if let Some(ticket) = self.chunks.back_mut().and_then(VecDeque::back_mut).filter(|ticket| is_meant(**ticket)) {
+            let former = std::mem::replace(ticket, ticket.with_bytes(bytes));
+            self.bytes = self.bytes - former.bytes() + ticket.bytes();
         }
     }
 
