@@ -110,7 +110,7 @@ impl Departures {
         (self.is_connected, self.unconfirmed) = (sender.is_up(), sender.unconfirmed_messages());
         self.backlog.expire(now.monotonic);
         if self.waiting() > 0 && is_level(sender) {
-            sender.handle_news(now);
+            sender.handle_messages(now);
         }
     }
 

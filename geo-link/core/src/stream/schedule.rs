@@ -2,6 +2,7 @@
 //!
 //! The first write after a pause is sent at once; writes that follow within `batch_delay` are sent together. So a
 //! single write does not wait, and under load there is one batch per `batch_delay`, or more if batches fill sooner.
+//! Messages follow the same rule on their own, so the first one does not wait because of the writes before it.
 //!
 //! Without writes, a batch with only the feed's watermark is sent each `heartbeat`: without it, the peer could not tell
 //! an idle link from a broken one. Records from other regions usually contain nothing for the peer, so they cause no
@@ -32,6 +33,8 @@ pub(crate) struct Schedule {
     batch_delay: Duration,
     /// When the feed is due to be polled.
     due: Duration,
+    /// When messages last waited.
+    messaged: Option<Duration>,
     /// When the feed was last polled.
     polled: Option<Duration>,
     /// When a batch is due even if it contains nothing new.
@@ -50,6 +53,7 @@ impl Schedule {
             heartbeat: options.heartbeat,
             idle_heartbeat: options.idle_heartbeat,
             batch_delay: options.batch_delay,
+            messaged: None,
             due: start,
             polled: None,
             heartbeat_due: start,
@@ -98,6 +102,14 @@ impl Schedule {
         let earliest = self.polled.map_or(Duration::ZERO, |polled| polled + self.batch_delay);
         self.has_news = true;
         self.due = self.due.min(now.monotonic.max(earliest));
+    }
+
+    /// Handles messages that wait for the next poll.
+    pub(crate) fn handle_messages(&mut self, now: Now) {
+        self.handle_news(now);
+        if self.messaged.replace(now.monotonic).is_none_or(|before| before + self.batch_delay < now.monotonic) {
+            self.due = self.due.min(now.monotonic);
+        }
     }
 
     /// Makes the next batch due at once, even if it contains nothing new.

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use clock::{Incarnation, Now, Origin, RegionId, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange};
-use node_store::{Feed, FeedItem, Intake, Record, Seen, SeenTable, State, Store, StoreOptions};
+use node_store::{Feed, FeedItem, Intake, Polled, Record, Seen, SeenTable, State, Store, StoreOptions};
 
 use crate::{
     limits::{BUSY_RECORDS, FRAME_BYTES_MAX, IDLE_AFTER, WATERMARKS_INTERVAL},
     link::{fill, handle_sender_event},
-    stream::{Ack, FrameKind, Inbox, Sender, SenderEvent, SenderOptions, SendingEnd, Source, Unpacker, Want, Welcome},
+    stream::{
+        Ack, FrameKind, Inbox, Sender, SenderEvent, SenderOptions, SendingEnd, Source, Unpacker, Want, Welcome,
+        schedule::Schedule,
+    },
 };
 
 const START: Now = Now { wall: Time::from_unix_ms(1_800_000_000_000), monotonic: Duration::from_secs(1) };
@@ -54,6 +57,19 @@ fn busy_link_sends_records_at_once_and_new_watermarks_at_intervals() {
     assert!(times.len() >= 10 && times.is_sorted_by(|one, next| next.since(*one).abs_diff(WATERMARKS_INTERVAL) < STEP));
     link.batches_in(2 * STEP);
     assert!(link.watermark >= link.store.last_stamp(), "the end of the writes is reported at once");
+}
+
+#[test]
+fn first_message_does_not_wait_because_of_writes_and_later_ones_go_together() {
+    let options = SenderOptions::new("a", origin(1), START.wall);
+    let (mut schedule, [first, second]) =
+        (Schedule::new(&options, START.monotonic), [1, 2].map(|it| START.after(STEP / 4 * it)));
+    schedule.note_polled(START, Polled::Drained, 1);
+    schedule.handle_messages(first);
+    assert_eq!(schedule.due(), first.monotonic);
+    schedule.note_polled(first, Polled::Drained, 0);
+    schedule.handle_messages(second);
+    assert_eq!(schedule.due(), first.monotonic + options.batch_delay);
 }
 
 struct Link {

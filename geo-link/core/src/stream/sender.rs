@@ -508,6 +508,11 @@ impl Sender {
         self.schedule.handle_news(now);
     }
 
+    /// Handles messages that wait for the next batch.
+    pub fn handle_messages(&mut self, now: Now) {
+        self.schedule.handle_messages(now);
+    }
+
     /// Makes the next batch due at once, even if it contains nothing new, and asks for its answer. For a client that
     /// waits for the writes made so far.
     pub fn hurry(&mut self, now: Now) {
