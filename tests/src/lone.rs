@@ -1,6 +1,6 @@
-//! A node without a lab around it, for benches.
+//! A node without a lab around it, or a Redis in its place.
 
-use std::{fs, process::Command};
+use std::{env, fs, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result};
 use redis::{Connection, InfoDict};
@@ -45,6 +45,19 @@ impl LoneNode {
             "--admin=off",
             &format!("--listen=127.0.0.1:{port}"),
         ]);
+        Ok(Self { process: ChildProcess::start(&mut command, &dir.path().join("log"))?, port, dir })
+    }
+
+    /// Starts the first program in `VALKEY_SERVER`, or else `redis-server`. It saves nothing.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub fn peer() -> Result<Self> {
+        let named = env::var_os("VALKEY_SERVER").and_then(|paths| env::split_paths(&paths).next());
+        let (dir, port) = (tempfile::tempdir()?, free_address()?.port());
+        let mut command = Command::new(named.unwrap_or_else(|| PathBuf::from("redis-server")));
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).current_dir(&dir);
+        command.args(["--repl-diskless-sync-delay", "0", "--logfile", "server.log"]);
         Ok(Self { process: ChildProcess::start(&mut command, &dir.path().join("log"))?, port, dir })
     }
 

@@ -9,7 +9,7 @@ pub(crate) static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_
 /// The server for which something is written.
 ///
 /// Later servers load it too, with one exception. Redis 8.8 and Valkey 9.1 pack a string of exactly 16,378, 2,097,146 or
-/// 268,435,450 bytes in a stream differently than Redis 7.0, and neither side reads the form of the other.
+/// 268,435,450 bytes in a stream differently than earlier versions, and neither side reads the form of the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// Redis 7.0. Hash fields lose their expiry.
@@ -18,17 +18,23 @@ pub enum Dialect {
     Redis74,
     /// Redis 8.8. Valkey refuses it.
     Redis88,
-    /// Valkey 9. Redis refuses it.
+    /// Valkey 9.0. Redis refuses it.
+    Valkey90,
+    /// Valkey 9.1. Redis refuses it.
     Valkey9,
 }
 
 impl Dialect {
+    pub(crate) const fn is_valkey(self) -> bool {
+        matches!(self, Self::Valkey90 | Self::Valkey9)
+    }
+
     pub(crate) const fn version(self) -> u16 {
         match self {
             Self::Redis70 => 10,
             Self::Redis74 => 12,
             Self::Redis88 => 14,
-            Self::Valkey9 => 80,
+            Self::Valkey90 | Self::Valkey9 => 80,
         }
     }
 }
@@ -44,7 +50,7 @@ impl Family {
     pub(crate) const fn of(version: u16) -> Result<Self> {
         match version {
             // Earlier files have no checksum.
-            5..=14 => Ok(Self::Redis),
+            5..=15 => Ok(Self::Redis),
             80 => Ok(Self::Valkey),
             _ => Err(Error::Version(version)),
         }

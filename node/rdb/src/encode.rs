@@ -12,7 +12,7 @@ pub(crate) fn kind(value: &Value<'_>, dialect: Dialect) -> Option<u8> {
         Value::SortedSet(_) => codes::SORTED_SET,
         Value::Hash(_) => match dialect {
             Dialect::Redis74 | Dialect::Redis88 if value.has_expiring_fields() => codes::HASH_EXPIRING,
-            Dialect::Valkey9 if value.has_expiring_fields() => codes::VALKEY_HASH_EXPIRING,
+            _ if dialect.is_valkey() && value.has_expiring_fields() => codes::VALKEY_HASH_EXPIRING,
             _ => codes::HASH,
         },
         Value::Stream(_) => codes::STREAM_2,

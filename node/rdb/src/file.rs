@@ -53,13 +53,20 @@ pub struct Reader {
     database: u64,
     /// The expiry of the next key.
     expiry_ms: Option<u64>,
+    /// The key whose value could not be read.
+    failed: Option<Vec<u8>>,
     sum: Digest<'static, u64, Table<16>>,
 }
 
 impl Reader {
     /// Creates a reader for which one item may take about `bytes_max` bytes, in the file and in memory.
     pub fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, family: None, database: 0, expiry_ms: None, sum: CRC.digest() }
+        Self { bytes_max, family: None, database: 0, expiry_ms: None, failed: None, sum: CRC.digest() }
+    }
+
+    /// Returns the database and the name of the key at which [`read`](Self::read) has failed, if it was in a value.
+    pub fn failed_key(&self) -> Option<(u64, &[u8])> {
+        self.failed.as_deref().map(|key| (self.database, key))
     }
 
     /// Reads the next item from the start of `bytes`, and advances them past all that is done with.
@@ -117,7 +124,9 @@ impl Reader {
             }
             kind if kind > codes::ARRAY && kind != codes::KEYDB_CRON => return Err(Error::UnknownType(kind)),
             kind => {
-                let (key, value) = (input.string()?, decode::value(input, kind, family)?);
+                let (key, value) = (input.string()?, decode::value(input, kind, family));
+                self.failed = value.as_ref().is_err_and(|error| *error != Error::Truncated).then(|| key.to_vec());
+                let value = value?;
                 let entry = Entry { database: self.database, key, expiry_ms: self.expiry_ms.take(), value };
                 // Old versions of Redis could leave a collection without members behind.
                 return Ok((!entry.value.is_empty()).then_some(Item::Entry(entry)));
@@ -144,7 +153,7 @@ pub struct Writer {
 impl Writer {
     /// Begins a file.
     pub fn new(dialect: Dialect) -> Self {
-        let name = if dialect == Dialect::Valkey9 { "VALKEY" } else { "REDIS0" };
+        let name = if dialect.is_valkey() { "VALKEY" } else { "REDIS0" };
         let output = format!("{name}{:03}", dialect.version()).into_bytes();
         Self { dialect, database: None, output, sum: CRC.digest() }
     }

@@ -1,7 +1,7 @@
 //! The formats in which Redis and Valkey serialize data: RDB files, and the payloads of DUMP and FUNCTION DUMP.
 //!
 //! - [`Reader`] reads a file item by item, from bytes as they arrive. It knows the versions up to 14 (Redis 8.8), and
-//!   Valkey's version 80.
+//!   Valkey's version 80. It reads version 15 as 14: a new encoding gets a new type, and that is an error.
 //! - [`Writer`] writes a file, in the plainest encodings.
 //! - [`payload`] reads and writes single values, and libraries of functions.
 //!

@@ -138,7 +138,7 @@ pub(crate) struct Listpack {
 
 impl Listpack {
     pub(crate) const fn new(dialect: Dialect) -> Self {
-        Self { elements: Vec::new(), count: 0, pads_sizes: matches!(dialect, Dialect::Redis70 | Dialect::Redis74) }
+        Self { elements: Vec::new(), count: 0, pads_sizes: !matches!(dialect, Dialect::Redis88 | Dialect::Valkey9) }
     }
 
     pub(crate) fn integer(&mut self, number: i64) {

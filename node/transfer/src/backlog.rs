@@ -14,8 +14,9 @@ use node_protocol::{
     command_table,
     command_table::{Command, CommandId, Group},
     number::parse_i64,
-    resp::Args,
+    resp::{Args, ArgsBuf},
 };
+use rdb::payload;
 
 use super::limits::{EXPIRY_MARGIN_MS, LARGE_BYTES, REMEMBERED_KEYS_MAX};
 
@@ -56,12 +57,16 @@ pub(crate) struct Backlog {
     pub(crate) has_gap: bool,
     /// While a comparison wants to know: all keys that have changed.
     pub(crate) changed: Option<HashSet<Key>>,
+    /// Commands of which only the source knows the keys, each with its database.
+    pub(crate) unknown: Vec<(u64, ArgsBuf)>,
+    /// Whether libraries of functions have changed.
+    pub(crate) has_new_libraries: bool,
     large: HashMap<Key, Large>,
 }
 
 #[derive(Debug)]
 struct Large {
-    /// The position of its last copy.
+    /// The position of its last copy, if edits may be repeated on that.
     position: Option<Position>,
     expiry_ms: Option<u64>,
 }
@@ -82,8 +87,10 @@ impl Backlog {
     /// Notes what the target has got for a key. `None` if it lacks the key now.
     pub(crate) fn note_copy(&mut self, key: &Key, state: Option<&State>) {
         match state.filter(|state| state.payload.len() >= LARGE_BYTES && self.large.len() < REMEMBERED_KEYS_MAX) {
-            Some(State { expiry_ms, position, .. }) => {
-                self.large.insert(key.clone(), Large { position: position.clone(), expiry_ms: *expiry_ms });
+            Some(State { expiry_ms, position, payload, .. }) => {
+                // A field may expire at the target while a command for it is on its way.
+                let position = position.clone().filter(|_| !payload::has_expiring_fields(payload));
+                self.large.insert(key.clone(), Large { position, expiry_ms: *expiry_ms });
             }
             None if self.large.is_empty() => {}
             None => _ = self.large.remove(key),
@@ -95,9 +102,12 @@ impl Backlog {
     pub(crate) fn note_command(&mut self, database: u64, args: Args<'_>, at: &Position, now_ms: u64) -> Option<Key> {
         let key = |name: &[u8]| Key { database, name: name.to_vec() };
         let Ok(command) = command_table::resolve(args) else {
-            // The commands of modules and of later versions name their key first.
-            if !args.get(0)?.eq_ignore_ascii_case(b"replconf") {
+            let name = args.get(0)?.to_ascii_lowercase();
+            if name.contains(&b'.') {
+                // The commands of modules name their key first.
                 self.note_change(key(args.get(1)?));
+            } else if !matches!(&name[..], b"replconf" | b"replping") {
+                self.unknown.push((database, args.iter().collect()));
             }
             return None;
         };
@@ -114,7 +124,10 @@ impl Backlog {
                 self.note_touched(&keys[0]);
                 return keys.pop();
             }
-            _ if command.group == Group::Pubsub => return None,
+            CommandId::Ping | CommandId::Multi | CommandId::Exec | CommandId::Replconf => return None,
+            _ if command.group == Group::Pubsub || command.name.starts_with("script|") => return None,
+            _ if command.name.starts_with("function|") => self.has_new_libraries = true,
+            _ if keys.is_empty() => self.unknown.push((database, args.iter().collect())),
             _ if keys.len() == 1 && is_edit(command) => return self.note_edit(keys.pop()?, command, args, at, now_ms),
             // The destination of ZUNIONSTORE and its like.
             _ if matches!(command.keys, [_, sources] if sources.flags.contains(&"RO")) => keys.truncate(1),
@@ -152,8 +165,12 @@ impl Backlog {
     }
 }
 
-/// Returns whether a command changes a part of its key.
+/// Returns whether a command changes a part of its key, and gives no field an expiry.
 fn is_edit(command: &Command) -> bool {
+    use CommandId as C;
+    if matches!(command.id, C::Hexpire | C::Hexpireat | C::Hpexpire | C::Hpexpireat | C::Hsetex | C::Hgetex) {
+        return false;
+    }
     matches!(command.group, Group::Hash | Group::List | Group::Set | Group::SortedSet | Group::Stream | Group::Bitmap)
         || matches!(command.id, CommandId::Append | CommandId::Setrange | CommandId::Geoadd | CommandId::Pexpireat)
 }
@@ -192,6 +209,18 @@ mod tests {
     }
 
     #[test]
+    fn no_command_that_may_write_is_skipped() {
+        let mut backlog = Backlog::default();
+        for command in ["PING", "MULTI", "REPLCONF GETACK *", "CLUSTER FLUSHSLOT 7", "NEWDEL 1 a", "FUNCTION DELETE a"]
+        {
+            assert!(!is_repeated(&mut backlog, command, at("h", 1)), "{command}");
+        }
+        let unknown: Vec<_> = backlog.unknown.iter().map(|(_, args)| args.as_args()[0].to_vec()).collect();
+        assert_eq!(unknown, [&b"CLUSTER"[..], b"NEWDEL"]);
+        assert!(backlog.has_new_libraries && backlog.stale.is_empty());
+    }
+
+    #[test]
     fn edit_of_a_large_key_is_repeated_only_if_its_copy_lacks_it() {
         let mut backlog = with_large_key();
         assert!(!is_repeated(&mut backlog, "RPUSH large x", at("h", 100)));
@@ -201,7 +230,12 @@ mod tests {
 
     #[test]
     fn large_key_is_stale_after_any_doubt() {
-        for (doubt, history) in [("RPUSH large x", "other"), ("PEXPIREAT large 5", "h"), ("DEL large", "h")] {
+        for (doubt, history) in [
+            ("RPUSH large x", "other"),
+            ("PEXPIREAT large 5", "h"),
+            ("HPEXPIREAT large 4000000000000 FIELDS 1 a", "h"),
+            ("DEL large", "h"),
+        ] {
             let mut backlog = with_large_key();
             is_repeated(&mut backlog, doubt, at(history, 101));
             assert!(!is_repeated(&mut backlog, "RPUSH large x", at("h", 102)), "{doubt}");

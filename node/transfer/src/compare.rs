@@ -15,6 +15,7 @@ use super::{
     follow::Follower,
     keys::{fetch, now_ms},
     limits::{BATCH_KEYS, EXPIRY_TOLERANCE_MS, SUSPECTS_MAX, VALUE_BYTES_MAX},
+    listing::Listing,
     report::say,
     servers::Request,
 };
@@ -22,15 +23,15 @@ use super::{
 /// Compares, repairs, and says what it has found. A key that still differs is reported as not copied.
 pub(crate) async fn compare(follower: &mut Follower) -> Result<()> {
     let (mut suspects, mut compared, mut repaired) = (Vec::new(), 0, 0);
-    let mut scan = follower.source.scan().await?;
-    while let Some(keys) = follower.source.next_keys(&mut scan).await? {
+    let mut listing = Listing::begin(&mut follower.source).await?;
+    while let Some(keys) = listing.next(&mut follower.source).await? {
         compared += keys.len() as u64;
         suspects.extend(differing(follower, keys).await?);
         repaired += repair(follower, &mut suspects, SUSPECTS_MAX).await?;
-        follower.show_progress(&format!("compared {} of about {} keys", grouped(compared), grouped(scan.total)));
+        follower.show_progress(&format!("compared {} of about {} keys", grouped(compared), grouped(listing.total)));
     }
-    let mut scan = follower.target.servers.scan().await?;
-    while let Some(keys) = follower.target.servers.next_keys(&mut scan).await? {
+    let mut listing = Listing::begin(&mut follower.target.servers).await?;
+    while let Some(keys) = listing.next(&mut follower.target.servers).await? {
         let requests: Vec<_> = keys.iter().map(|key| Request::on(key).and(&[b"EXISTS", &key.name])).collect();
         let replies = follower.source.ask(&requests).await?;
         suspects.extend(keys.into_iter().zip(replies).filter(|(_, it)| *it != [Reply::Integer(1)]).map(|(key, _)| key));

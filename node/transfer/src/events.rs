@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     backlog::Key,
+    health::Run,
     limits::{MARK_EVERY, MARKS_MAX},
     report::say,
     servers::{Request, Servers, accepted, text},
@@ -24,6 +25,7 @@ pub(crate) struct Listener {
     /// The name of the shard in marks.
     slot: u16,
     wire: Wire,
+    run: Run,
     needs_events: bool,
 }
 
@@ -31,7 +33,7 @@ impl Listener {
     /// Subscribes at the primary of a shard. Fails if events are needed, and it is known to send none.
     pub(crate) async fn open(mut servers: Servers, slot: u16, needs_events: bool) -> Result<Self> {
         let wire = subscribe(&mut servers, needs_events).await?;
-        Ok(Self { servers, slot, wire, needs_events })
+        Ok(Self { run: Run::of(&mut servers).await?, servers, slot, wire, needs_events })
     }
 
     /// Passes on changes until it fails for good.
@@ -40,7 +42,9 @@ impl Listener {
         loop {
             let Err(failure) = self.follow(&changes).await;
             let open = async |servers: &mut Servers| subscribe(servers, needs_events).await;
+            let heard = self.wire.close().await;
             self.wire = reconnect(&mut self.servers, failure, open).await?;
+            self.run.resume(&mut self.servers, heard.elapsed(), None).await?;
             say(&format!("resumed {}", self.servers.primary(0)));
             pass_on(&changes, vec![Change::Gap]).await;
         }
@@ -54,6 +58,8 @@ impl Listener {
             while let Some((reply, _)) = self.wire.value()? {
                 let Value::Array(mut parts) = accepted(reply)? else { bail!("the server sends no events") };
                 match &mut parts[..] {
+                    // Reading a deleted key causes this event.
+                    [_, _, Value::Bulk(channel), _] if channel.ends_with(b":keymiss") => {}
                     [_, _, channel, Value::Bulk(name)] => {
                         let database = database_of(&text(channel)).context("an event names no database")?;
                         batch.push(Change::Key(Key { database, name: std::mem::take(name) }));

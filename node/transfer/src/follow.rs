@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use futures_util::future::try_join_all;
-use node_protocol::resp::Value;
+use node_protocol::resp::{ArgsBuf, Value};
 use operator::terminal::grouped;
 use rdb::payload;
 use tokio::{
@@ -27,9 +27,10 @@ use super::{
     events::Listener,
     keys::{self, States, Target},
     limits::{BATCH_KEYS, LARGE_PAUSE_FACTOR, MARK_EVERY, REMEMBERED_KEYS_MAX, VALUE_BYTES_MAX, WAITING_BATCHES_MAX},
+    listing::{Listing, count},
     replica::{Refused, Replica},
     report::say,
-    servers::{Request, Servers},
+    servers::{Request, Servers, bulk},
     wire::Change,
 };
 
@@ -55,6 +56,8 @@ pub(crate) struct Follower {
     marks: HashMap<u16, Option<Instant>>,
     /// The target has all changes before this time. `None` during the first copy.
     applied: Option<Instant>,
+    /// When a connection to the source was last made again. What it returns counts once changes from after that arrive.
+    reconnected: Option<Instant>,
     /// When large keys may be copied again.
     large_from: Instant,
     /// Without PSYNC: the streams with groups, which change without events. They are copied again at the end.
@@ -76,7 +79,7 @@ pub(crate) async fn run(source: Servers, target: Target, options: Options) -> Re
     if replicas.is_empty() {
         listeners =
             try_join_all(shards.iter().map(|slot| Listener::open(source.pinned(*slot), *slot, !options.ends))).await?;
-        say("copying with SCAN and keyspace events; FLUSHALL, FLUSHDB and SWAPDB would be missed");
+        say("copying with SCAN and keyspace events; FLUSHALL, FLUSHDB and SWAPDB may be missed");
     }
     let mut follower = Follower {
         followed: shards.iter().flat_map(|slot| source.nodes(*slot)).cloned().collect(),
@@ -87,6 +90,7 @@ pub(crate) async fn run(source: Servers, target: Target, options: Options) -> Re
         is_replica: !replicas.is_empty(),
         marks: shards.into_iter().map(|slot| (slot, None)).collect(),
         applied: None,
+        reconnected: None,
         large_from: Instant::now(),
         streams: HashSet::new(),
     };
@@ -139,37 +143,45 @@ impl Follower {
     }
 
     async fn copy_by_scan(&mut self) -> Result<()> {
-        let (mut scan, mut count) = (self.source.scan().await?, 0);
-        while let Some(keys) = self.source.next_keys(&mut scan).await? {
+        let (mut listing, mut count) = (Listing::begin(&mut self.source).await?, 0);
+        while let Some(keys) = listing.next(&mut self.source).await? {
             count += keys.len() as u64;
             self.copy(keys, false).await?;
             self.step(Duration::ZERO).await?;
             self.target
                 .report
-                .progress(|_| format!("copying: {} of about {} keys", grouped(count), grouped(scan.total)));
+                .progress(|_| format!("copying: {} of about {} keys", grouped(count), grouped(listing.total)));
         }
         Ok(())
     }
 
-    /// Catches up and compares, until no changes were missed meanwhile.
+    /// Catches up and compares, until no changes were missed or lost meanwhile.
     async fn settle(&mut self) -> Result<()> {
         self.catch_up().await?;
-        while std::mem::take(&mut self.backlog.has_gap) {
+        while self.target.may_have_lost().await? | std::mem::take(&mut self.backlog.has_gap) {
             compare(self).await?;
         }
-        match keys::libraries(&mut self.source).await? {
-            Some(libraries) => self.target.store_libraries(&libraries).await,
-            None => Ok(()),
-        }
+        self.target.copy_libraries(&mut self.source).await
+    }
+
+    /// Returns whether the numbers of keys show that the target has lost some, or has missed a flush.
+    async fn counts_differ(&mut self) -> Result<bool> {
+        let (ours, theirs) = tokio::try_join!(count(&mut self.source), count(&mut self.target.servers))?;
+        // Each side removes expired keys at a pace of its own.
+        let has_lost =
+            theirs.lasting() + self.target.report.missed() < ours.lasting() && self.target.report.evicted == 0;
+        Ok(has_lost || !self.is_replica && ours.total() * 2 < theirs.total())
     }
 
     async fn finish(&mut self) -> Result<ExitCode> {
         std::mem::take(&mut self.streams).into_iter().for_each(|key| self.backlog.note_change(key));
+        self.catch_up().await?;
+        self.backlog.has_gap |= self.counts_differ().await?;
         self.settle().await?;
         self.source.refresh().await;
         let is_followed = |slot| self.source.nodes(slot).iter().any(|node| self.followed.contains(node));
         ensure!(self.source.shards().into_iter().all(is_followed), "the source has got a shard that was not followed");
-        Ok(self.target.report.finish("done: all changes up to now are copied"))
+        Ok(self.target.report.finish("all changes up to now are copied"))
     }
 
     /// Returns when the target has all changes from before the call.
@@ -213,7 +225,40 @@ impl Follower {
             }
         }
         self.repeat(repeated).await;
+        self.find_unknown_keys().await?;
+        if self.arrived() < self.reconnected {
+            return Ok(());
+        }
+        if std::mem::take(&mut self.backlog.has_new_libraries) {
+            self.target.copy_libraries(&mut self.source).await?;
+        }
         self.copy_stale().await
+    }
+
+    /// Asks the source for the keys of commands that are not known here. One without any may have changed all.
+    async fn find_unknown_keys(&mut self) -> Result<()> {
+        let unknown = std::mem::take(&mut self.backlog.unknown);
+        let request = |(_, args): &(u64, ArgsBuf)| {
+            Request::at(0, 0)
+                .and(&[&b"COMMAND"[..], b"GETKEYS"].into_iter().chain(args.as_args().iter()).collect::<Vec<_>>())
+        };
+        let replies = self.source.ask(&unknown.iter().map(request).collect::<Vec<_>>()).await?.into_iter().flatten();
+        for ((database, args), reply) in unknown.into_iter().zip(replies) {
+            match reply {
+                Value::Array(names) if !names.is_empty() => {
+                    names
+                        .into_iter()
+                        .filter_map(bulk)
+                        .for_each(|name| self.backlog.note_change(Key { database, name }));
+                }
+                _ if self.backlog.has_gap => self.backlog.note_gap(),
+                _ => {
+                    say(&format!("{} may have changed any key: comparing again", args.as_args()[0].escape_ascii()));
+                    self.backlog.note_gap();
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Sends commands of the source to the target, once.
@@ -239,14 +284,21 @@ impl Follower {
             }
             self.large_from = Instant::now() + start.elapsed() * LARGE_PAUSE_FACTOR;
         }
-        if self.backlog.stale_large.is_empty() {
+        if self.backlog.stale.is_empty() && self.backlog.stale_large.is_empty() {
             self.applied = self.arrived();
         }
         Ok(())
     }
 
     async fn copy(&mut self, keys: Vec<Key>, with_position: bool) -> Result<()> {
+        let breaks = self.source.breaks;
         let mut states = keys::fetch(&mut self.source, keys, with_position).await?;
+        self.reconnected = (self.source.breaks != breaks).then(Instant::now).or(self.reconnected);
+        if self.arrived() < self.reconnected {
+            // The source may have restarted empty.
+            states.into_iter().for_each(|(key, _)| self.backlog.note_change(key));
+            return Ok(());
+        }
         self.target.store(&mut states).await?;
         self.note_copies(&states);
         Ok(())

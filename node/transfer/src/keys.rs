@@ -1,14 +1,17 @@
 //! Reads the states of keys with DUMP, and writes them with RESTORE.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    collections::BTreeSet,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_protocol::resp::Value;
-use operator::terminal::grouped;
 use rdb::{Dialect, payload};
 
 use super::{
     backlog::{Key, Position, State},
+    health::Primaries,
     limits::{PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX},
     report::Report,
     servers::{Request, Servers, accepted, bulk, field, text},
@@ -25,14 +28,23 @@ pub(crate) struct Target {
     pub(crate) servers: Servers,
     pub(crate) dialect: Dialect,
     pub(crate) report: Report,
+    primaries: Primaries,
+    /// The names of the libraries of functions that were copied.
+    libraries: BTreeSet<Vec<u8>>,
 }
 
 impl Target {
-    /// Fails if the servers have keys, unless they may be overwritten.
-    pub(crate) async fn new(mut servers: Servers, dialect: Dialect, overwrites: bool) -> Result<Self> {
-        let count = servers.scan().await?.total;
-        ensure!(overwrites || count == 0, "{} has {} keys; see --overwrite", servers.seed, grouped(count));
-        Ok(Self { servers, dialect, report: Report::default() })
+    pub(crate) async fn new(mut servers: Servers, dialect: Dialect) -> Result<Self> {
+        let mut primaries = Primaries::default();
+        primaries.check(&mut servers).await?;
+        Ok(Self { servers, dialect, report: Report::default(), primaries, libraries: BTreeSet::new() })
+    }
+
+    /// Reports evictions. Returns whether a restart or a failover may have lost writes since the last call.
+    pub(crate) async fn may_have_lost(&mut self) -> Result<bool> {
+        let checkup = self.primaries.check(&mut self.servers).await?;
+        self.report.evicted += checkup.evicted;
+        Ok(checkup.has_new_primary)
     }
 
     /// Gives keys these states. A key whose state is refused is deleted, is reported, and has none afterwards.
@@ -55,18 +67,41 @@ impl Target {
         self.servers.ask(&deletes).await.map(drop)
     }
 
-    /// Adds libraries of functions, from the payload of FUNCTION DUMP. They replace those with the same names.
-    pub(crate) async fn store_libraries(&mut self, dumped: &[u8]) -> Result<()> {
-        for library in payload::restore_libraries(dumped, VALUE_BYTES_MAX)? {
-            for slot in self.servers.shards() {
-                let request = Request::at(slot, 0).and(&[b"FUNCTION", b"LOAD", b"REPLACE", &library]);
-                if let Err(error) = accepted(self.servers.ask_one(request).await?) {
-                    self.report.note_dropped(format!("libraries of functions ({error})"));
-                    break;
-                }
+    /// Adds libraries of functions. They replace those with the same names.
+    pub(crate) async fn add_libraries(&mut self, libraries: &[Vec<u8>]) -> Result<()> {
+        for library in libraries {
+            let name = self.on_all_shards(&[b"FUNCTION", b"LOAD", b"REPLACE", library]).await?;
+            match accepted(name) {
+                Ok(name) => self.libraries.extend(bulk(name)),
+                Err(error) => _ = self.report.libraries.insert(error.to_string()),
             }
         }
         Ok(())
+    }
+
+    /// Copies the libraries of a source, and deletes those that were copied before and that it no longer has.
+    pub(crate) async fn copy_libraries(&mut self, source: &mut Servers) -> Result<()> {
+        self.report.libraries.clear();
+        let Some(libraries) = libraries(source, &mut self.report).await? else { return Ok(()) };
+        let before = std::mem::take(&mut self.libraries);
+        // A function may have moved to another library, which cannot be loaded while the former one exists.
+        self.add_libraries(&libraries).await?;
+        let gone = &before - &self.libraries;
+        for name in &gone {
+            self.on_all_shards(&[b"FUNCTION", b"DELETE", name]).await?;
+        }
+        if !gone.is_empty() {
+            self.report.libraries.clear();
+            self.add_libraries(&libraries).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns an error that a primary has replied, or else any reply.
+    async fn on_all_shards(&mut self, words: &[&[u8]]) -> Result<Value> {
+        let requests: Vec<_> = self.servers.shards().into_iter().map(|slot| Request::at(slot, 0).and(words)).collect();
+        let replies = self.servers.ask(&requests).await?.into_iter().flatten();
+        replies.max_by_key(|reply| matches!(reply, Value::Error(_))).context("there is a shard")
     }
 
     fn request(&mut self, key: &Key, state: &mut Option<State>) -> Request {
@@ -136,25 +171,47 @@ pub(crate) fn position(info: &str) -> Option<Position> {
     Some(Position { history: field(info, "master_replid")?.into(), offset })
 }
 
-/// Returns the payload of FUNCTION DUMP, unless the servers have no functions or refuse to tell.
-pub(crate) async fn libraries(servers: &mut Servers) -> Result<Option<Vec<u8>>> {
-    servers.ask_one(Request::at(0, 0).and(&[b"FUNCTION", b"DUMP"])).await.map(bulk)
+/// Returns the libraries of functions. If the servers refuse to tell, that is reported.
+pub(crate) async fn libraries(servers: &mut Servers, report: &mut Report) -> Result<Option<Vec<Vec<u8>>>> {
+    let refusal = match servers.ask_one(Request::at(0, 0).and(&[b"FUNCTION", b"DUMP"])).await? {
+        Value::Bulk(dumped) => {
+            let texts = payload::restore_libraries(&dumped, VALUE_BYTES_MAX)?;
+            return Ok(Some(texts.into_iter().map(|text| text.into_owned()).collect()));
+        }
+        refusal => text(&refusal),
+    };
+    let has_none = match field(&servers.info(0, &["memory"]).await?, "number_of_libraries") {
+        Some(count) => count == "0",
+        None => !refusal.starts_with("NOPERM"),
+    };
+    if !has_none {
+        report.libraries.insert(format!("{} refuses FUNCTION DUMP: {refusal}", servers.seed));
+    }
+    Ok(has_none.then(Vec::new))
 }
 
 /// Finds out which payloads a Redis or Valkey reads.
 pub(crate) async fn dialect(servers: &mut Servers) -> Result<Dialect> {
-    let info = servers.info(0, "server").await?;
+    let info = servers.info(0, &["server"]).await?;
     let version = |name| {
         let mut numbers = field(&info, name)?.split('.').map(|number| number.parse::<u32>().ok());
         numbers.next()?.zip(numbers.next()?)
     };
     Ok(match version("redis_version") {
-        _ if version("valkey_version") >= Some((9, 0)) => Dialect::Valkey9,
+        _ if version("valkey_version") >= Some((9, 1)) => Dialect::Valkey9,
+        _ if version("valkey_version") >= Some((9, 0)) => Dialect::Valkey90,
         Some((..7, _)) => bail!("{} is older than Redis 7.0", servers.seed),
         version if version >= Some((8, 8)) => Dialect::Redis88,
         version if version >= Some((7, 4)) => Dialect::Redis74,
         _ => Dialect::Redis70,
     })
+}
+
+/// Returns when nothing is left of a key with this value and expiry, in milliseconds since the Unix epoch.
+pub(crate) fn end_ms(value: &rdb::Value<'_>, expiry_ms: Option<u64>) -> u64 {
+    let fields = if let rdb::Value::Hash(fields) = value { &fields[..] } else { &[] };
+    let last = fields.iter().map(|field| field.expiry_ms.unwrap_or(u64::MAX)).max();
+    last.into_iter().chain(expiry_ms).min().unwrap_or(u64::MAX)
 }
 
 /// Returns the milliseconds since the Unix epoch.

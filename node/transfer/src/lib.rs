@@ -6,11 +6,13 @@
 //!
 //! ```text
 //! place     a file, or the URL of a Redis         servers   one server or a cluster, with pipelines
-//! keys      reads and writes states of keys       file      from and to RDB files
+//! listing   passes over all keys                  keys      reads and writes states of keys
+//! input     an RDB file that is being read        file      from and to RDB files
 //! replica   a source's changes, by PSYNC          events    a source's changes, by keyspace events
 //! wire      the connection of those two           backlog   what each change requires (pure)
 //! follow    the loop that applies changes         compare   finds and repairs differences
-//! report    what was copied, and what was not     limits    limits and timeouts
+//! health    restarts, failovers and evictions     report    what was copied, and what was not
+//! limits    limits and timeouts
 //! ```
 
 mod backlog;
@@ -18,26 +20,40 @@ mod compare;
 mod events;
 mod file;
 mod follow;
+mod health;
+mod input;
 mod keys;
 mod limits;
+mod listing;
 mod place;
 mod replica;
 mod report;
 mod servers;
 mod wire;
 
-use std::process::ExitCode;
+use std::{
+    io::{self, IsTerminal as _},
+    process::ExitCode,
+};
 
+use anyhow::ensure;
 use clap::{Args, ValueEnum};
 use config::PeerAddress;
-use operator::{region::connection::ConnectionArgs, run_to_end};
+use node_protocol::resp::Value;
+use operator::{
+    region::connection::ConnectionArgs,
+    run_to_end,
+    terminal::{ask, grouped},
+};
 use rdb::Dialect;
 
 use self::{
     follow::Options,
+    input::Input,
     keys::Target,
-    place::{Place, RedisArgs},
-    servers::Servers,
+    place::{Place, PlaceParser, RedisArgs},
+    report::say,
+    servers::{Request, Servers, text},
 };
 
 /// Copy the keys of a running Redis or Valkey, or of an RDB file, into a region
@@ -47,8 +63,9 @@ use self::{
 /// were not copied, 2 wrong usage.
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// An RDB file, or the URL of a server or of any node of a cluster: redis://HOST:PORT, with USER:PASSWORD@ before the
-    /// host if needed; rediss:// for TLS
+    /// An RDB file (- for standard input), or the URL of a server or of any node of a cluster: redis://HOST:PORT, with
+    /// USER:PASSWORD@ before the host if needed; rediss:// for TLS
+    #[arg(value_parser = PlaceParser)]
     source: Place,
 
     /// Any node of the region, by its address for clients
@@ -72,6 +89,7 @@ pub struct ImportArgs {
 pub struct ExportArgs {
     /// An RDB file, or the URL of a server or of any node of a cluster: redis://HOST:PORT, with USER:PASSWORD@ before the
     /// host if needed; rediss:// for TLS
+    #[arg(value_parser = PlaceParser)]
     target: Place,
 
     /// Any node of the region, by its address for clients
@@ -96,6 +114,10 @@ struct CommonArgs {
     #[arg(long)]
     overwrite: bool,
 
+    /// Do not ask at the terminal before keys are overwritten
+    #[arg(long, requires = "overwrite")]
+    yes: bool,
+
     #[command(flatten)]
     region: ConnectionArgs,
 
@@ -112,6 +134,9 @@ enum Format {
     Redis74,
     #[value(name = "redis-8.8")]
     Redis88,
+    #[value(name = "valkey-9.0")]
+    Valkey90,
+    /// From Valkey 9.1 on
     #[value(name = "valkey-9")]
     Valkey9,
 }
@@ -123,11 +148,15 @@ enum Format {
 pub fn import(ImportArgs { source, to, scan, common }: ImportArgs) -> anyhow::Result<ExitCode> {
     run_to_end(async {
         let region = Servers::connect(common.region.dialler()?, to.to_string()).await?;
-        let target = Target::new(region, Dialect::Redis74, common.overwrite).await?;
         match source {
-            Place::File(path) => file::import(&path, target).await,
+            Place::File(path) => {
+                let input = Input::open(&path)?;
+                let loss = "those that are in the file go back to their state there";
+                file::import(input, common.target(region, Dialect::Redis74, loss).await?).await
+            }
             Place::Server(url) => {
                 let source = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
+                let target = common.target(region, Dialect::Redis74, ALL_REPLACED).await?;
                 follow::run(source, target, Options { scans: scan, ends: common.once }).await
             }
         }
@@ -146,12 +175,33 @@ pub fn export(ExportArgs { target, from, format, common }: ExportArgs) -> anyhow
             Place::Server(url) => {
                 let mut servers = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
                 let dialect = keys::dialect(&mut servers).await?;
-                let target = Target::new(servers, dialect, common.overwrite).await?;
+                let target = common.target(servers, dialect, ALL_REPLACED).await?;
                 follow::run(region, target, Options { scans: true, ends: common.once }).await
             }
         }
     })
 }
+
+impl CommonArgs {
+    /// Makes servers the target. If they have keys, it says what becomes of those, and that needs consent.
+    async fn target(&self, mut servers: Servers, dialect: Dialect, loss: &str) -> anyhow::Result<Target> {
+        let count = listing::count(&mut servers).await?.total();
+        if count > 0 {
+            let mut loss = loss.to_owned();
+            if let Value::Array(lags) = servers.ask_one(Request::at(0, 0).and(&[b"REGION", b"LAG"])).await? {
+                lags.iter().step_by(2).for_each(|name| loss += &format!(", also in the region {}", text(name)));
+            }
+            let has = format!("{} has {} keys", servers.seed, grouped(count));
+            ensure!(self.overwrite, "{has}; see --overwrite, with which {loss}");
+            say(&format!("{has}: {loss}"));
+            // In a script, --overwrite is the consent.
+            ensure!(self.yes || !io::stdin().is_terminal() || ask()?, "nothing was changed");
+        }
+        Target::new(servers, dialect).await
+    }
+}
+
+const ALL_REPLACED: &str = "they are replaced, and those that the source lacks are deleted";
 
 impl From<Format> for Dialect {
     fn from(format: Format) -> Self {
@@ -159,6 +209,7 @@ impl From<Format> for Dialect {
             Format::Redis70 => Self::Redis70,
             Format::Redis74 => Self::Redis74,
             Format::Redis88 => Self::Redis88,
+            Format::Valkey90 => Self::Valkey90,
             Format::Valkey9 => Self::Valkey9,
         }
     }

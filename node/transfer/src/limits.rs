@@ -12,6 +12,15 @@ pub(crate) const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 /// How many full copies one shard of the source may begin. Policy: the command fails.
 pub(crate) const FULL_COPIES_MAX: usize = 5;
 
+/// How often a file is copied if primaries of the target keep changing. Policy: the command fails.
+pub(crate) const FILE_COPIES_MAX: usize = 5;
+
+/// How often keys are counted if slots keep moving. Policy: the greatest count of each database is taken.
+pub(crate) const COUNTS_MAX: usize = 10;
+
+/// How many slots are listed at once, if they have few keys.
+pub(crate) const BATCH_SLOTS_MAX: u64 = 2_048;
+
 /// The size of one value or reply in memory. Policy: the command fails.
 pub(crate) const VALUE_BYTES_MAX: usize = 4 << 30;
 

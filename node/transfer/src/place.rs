@@ -1,9 +1,13 @@
 //! The other side of an import or export: a file, or a Redis and how to log in to it.
 
-use std::{path::PathBuf, str::FromStr};
+use std::{
+    ffi::OsStr,
+    path::{Path, PathBuf},
+    str::FromStr,
+};
 
 use anyhow::Context as _;
-use clap::Args;
+use clap::{Arg, Args, Command, builder::TypedValueParser, error::ErrorKind};
 use config::{PeerAddress, Secret};
 use node_client::tls;
 use operator::region::connection::{Dialler, password};
@@ -56,11 +60,27 @@ impl RedisArgs {
     }
 }
 
+/// Parses a place. Unlike other parsers, it does not repeat a wrong value, which may have a password.
+#[derive(Clone, Copy)]
+pub(crate) struct PlaceParser;
+
+impl TypedValueParser for PlaceParser {
+    type Value = Place;
+
+    fn parse_ref(&self, command: &Command, _: Option<&Arg>, value: &OsStr) -> Result<Place, clap::Error> {
+        let place = value.to_str().map_or_else(|| Ok(Place::File(value.into())), str::parse);
+        place.map_err(|why| command.clone().error(ErrorKind::ValueValidation, why))
+    }
+}
+
 impl FromStr for Place {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (has_tls, rest) = match text.split_once("://") {
+            None if is_address(text) && !Path::new(text).exists() => {
+                return Err("write a server as redis://HOST:PORT, and a file of such a name with ./ before it");
+            }
             None => return Ok(Self::File(text.into())),
             Some(("redis" | "valkey", rest)) => (false, rest),
             Some(("rediss" | "valkeys", rest)) => (true, rest),
@@ -78,6 +98,13 @@ impl FromStr for Place {
         let part = |text: &str| (!text.is_empty()).then(|| unescape(text).ok_or("write % as %25 in a URL")).transpose();
         Ok(Self::Server(Url { address, user: part(user)?, password: part(password)?.map(Secret::new), has_tls }))
     }
+}
+
+/// Returns whether a text was probably meant as a URL.
+fn is_address(text: &str) -> bool {
+    let has_port = text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let has_login = text.split_once('@').is_some_and(|(login, _)| login.contains(':'));
+    !text.starts_with(['.', '/']) && (has_login || has_port && !text.contains('/'))
 }
 
 /// Replaces each `%` and the two hexadecimal digits after it by their byte.
@@ -107,7 +134,18 @@ mod tests {
             let password = url.password.as_ref().map(|password| password.expose());
             assert_eq!((&*url.address, url.user.as_deref(), password, url.has_tls), expected);
         }
-        for text in ["http://cache", "redis://", "redis://cache/3", "redis://cache:port", "redis://:100%@cache"] {
+        assert!(
+            ["./cache:6379", "dump-12:30.rdb", "a@b.rdb"].iter().all(|it| matches!(it.parse(), Ok(Place::File(_))))
+        );
+        for text in [
+            "cache:6379",
+            "redis:/me:word@cache",
+            "http://cache",
+            "redis://",
+            "redis://cache/3",
+            "redis://cache:port",
+            "redis://:100%@cache",
+        ] {
             text.parse::<Place>().unwrap_err();
         }
     }

@@ -1,7 +1,12 @@
 //! Follows one shard of a Redis, Valkey or KeyDB as a replica: first a full copy in the RDB format, then commands.
 //!
-//! After a break it continues where it was, also at another primary, if the server still has the commands since then. It
-//! announces no port, so Sentinel cannot promote it.
+//! After a break it continues where it was, also at another primary, if the server still has the commands since then.
+//!
+//! # The server must not rely on it
+//! - It acknowledges only the offset 0. So WAIT does not count it, and FAILOVER does not choose it.
+//! - It announces a port that cannot exist, so Sentinel ignores it.
+//! - It ends a FAILOVER that has no other replica to wait for, and leaves a server that shuts down.
+//! - `min-replicas-to-write` would count it, so such a server is [refused](Refused).
 
 use std::collections::VecDeque;
 
@@ -12,14 +17,17 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     backlog::Position,
     file::Chunk,
+    health::Run,
     keys,
     limits::{FULL_COPIES_MAX, MARK_EVERY, MARKS_MAX, VALUE_BYTES_MAX},
     report::{MEMBER_EXPIRIES, say},
-    servers::{Servers, bulk},
+    servers::{Request, Servers, bulk, field},
     wire::{Change, Changes, Wire, pass_on, reconnect},
 };
 
-/// A server does not accept replicas, or not from this user.
+const NO_PORT: &str = "65536";
+
+/// A server does not accept replicas, or not from this user, or would rely on this one.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Refused(String);
@@ -31,6 +39,7 @@ pub(crate) struct Replica {
     /// The name of the shard in marks.
     slot: u16,
     session: Session,
+    run: Run,
     /// The database of the next command.
     database: u64,
     copies: usize,
@@ -47,9 +56,13 @@ struct Session {
 
 impl Replica {
     /// Asks the primary of a shard for a full copy. The error may be [`Refused`].
-    pub(crate) async fn open(servers: Servers, slot: u16) -> Result<Self> {
-        let session = Session::open(&servers, None).await?;
-        Ok(Self { servers, slot, session, database: 0, copies: 0 })
+    pub(crate) async fn open(mut servers: Servers, slot: u16) -> Result<Self> {
+        let (run, info) = (Run::of(&mut servers).await?, servers.info(0, &["replication"]).await?);
+        if field(&info, "min_slaves_good_slaves").is_some() {
+            bail!(Refused("min-replicas-to-write would count the import as a replica".to_owned()));
+        }
+        let session = Session::open(&mut servers, None).await?;
+        Ok(Self { servers, slot, session, run, database: 0, copies: 0 })
     }
 
     /// Passes on changes until it fails for good.
@@ -59,10 +72,16 @@ impl Replica {
             if failure.is::<rdb::Error>() {
                 return Err(failure.context(format!("cannot read the copy of {}", self.servers.primary(0))));
             }
+            let (heard, history) = (self.session.wire.close().await, self.session.position.history.clone());
             let reached = self.session.awaits_copy.is_none().then_some(&self.session.position);
             let open = async |servers: &mut Servers| Session::open(servers, reached).await;
             self.session = reconnect(&mut self.servers, failure, open).await?;
             let is_full = self.session.awaits_copy.is_some();
+            if is_full {
+                self.run.resume(&mut self.servers, heard.elapsed(), Some(&history)).await?;
+            } else {
+                self.run = Run::of(&mut self.servers).await?;
+            }
             ensure!(
                 !is_full || self.copies < FULL_COPIES_MAX,
                 "gave up after {FULL_COPIES_MAX} full copies; raise client-output-buffer-limit for replicas and \
@@ -103,13 +122,30 @@ impl Replica {
                 }
                 continue;
             }
-            self.session.wire.send(&["REPLCONF", "ACK", &self.session.position.offset.to_string()]).await?;
-            let (time, info) = (Instant::now(), self.servers.info(0, "replication").await?);
+            self.session.wire.send(&["REPLCONF", "ACK", "0"]).await?;
+            let (time, info) = (Instant::now(), self.servers.info(0, &["replication", "server"]).await?);
             let position = keys::position(&info).context("INFO has no replication offset")?;
             ensure!(position.history == self.session.position.history, "the server has another history");
-            marks.extend((marks.len() < MARKS_MAX).then_some((time, position.offset)));
+            self.stand_back(&info, &position).await?;
+            // A replica without its primary may lack any change.
+            let is_current = field(&info, "master_link_status") != Some("down");
+            marks.extend((is_current && marks.len() < MARKS_MAX).then_some((time, position.offset)));
             next_mark = Instant::now() + MARK_EVERY;
         }
+    }
+
+    /// Ends what a server with this INFO does because it waits for this replica.
+    async fn stand_back(&mut self, info: &str, position: &Position) -> Result<()> {
+        let is_shutting_down = field(info, "shutdown_in_milliseconds").is_some();
+        ensure!(!is_shutting_down || self.session.position.offset < position.offset, "the server shuts down");
+        let is_real = |line: &str| {
+            line.starts_with("slave") && line.contains(":ip=") && !line.contains(&format!("port={NO_PORT},"))
+        };
+        if field(info, "master_failover_state") == Some("waiting-for-sync") && !info.lines().any(is_real) {
+            say("ending a FAILOVER of the source, which has no replica to take over");
+            self.servers.ask_one(Request::at(0, 0).and(&[b"FAILOVER", b"ABORT"])).await?;
+        }
+        Ok(())
     }
 
     async fn read_copy(&mut self, changes: &Changes) -> Result<()> {
@@ -119,7 +155,7 @@ impl Replica {
         let mut reader = rdb::Reader::new(VALUE_BYTES_MAX);
         self.database = 0;
         loop {
-            let (chunk, bytes) = Chunk::read(&mut reader, wire.unread(), Some(position))?;
+            let (chunk, bytes) = Chunk::read(&mut reader, wire.unread(), position)?;
             let is_last = chunk.is_last;
             self.database = chunk.next_database.unwrap_or(self.database);
             wire.consume(bytes);
@@ -176,10 +212,11 @@ fn interpret(command: Value, database: &mut u64, at: &Position, batch: &mut Vec<
 }
 
 impl Session {
-    async fn open(servers: &Servers, reached: Option<&Position>) -> Result<Self> {
+    async fn open(servers: &mut Servers, reached: Option<&Position>) -> Result<Self> {
         let (mut wire, asked) = (Wire::open(servers).await?, Instant::now());
         // Redis refuses the version. Valkey needs it to send hash fields that expire.
-        for option in [&["REPLCONF", "capa", "eof", "capa", "psync2"][..], &["REPLCONF", "version", "9.0.0"]] {
+        let (port, version) = (["REPLCONF", "listening-port", NO_PORT], ["REPLCONF", "version", "9.0.0"]);
+        for option in [&port[..], &["REPLCONF", "capa", "eof", "capa", "psync2"], &version] {
             wire.send(option).await?;
             wire.line().await?;
         }
@@ -191,6 +228,10 @@ impl Session {
             (["+CONTINUE", new @ ..], Some(at)) => (*new.first().unwrap_or(&history), at.offset, None),
             _ => return Err(Refused(reply.trim_start_matches('-').to_owned()).into()),
         };
+        if offset == 0 && !servers.is_cluster {
+            // A message without listeners takes the server beyond the offset that is acknowledged.
+            servers.ask_one(Request::at(0, 0).and(&[b"PUBLISH", b"__meridian__:import", b""])).await?;
+        }
         Ok(Self { wire, position: Position { history: history.into(), offset }, awaits_copy })
     }
 }

@@ -1,7 +1,7 @@
 //! What a transfer has copied and what it has not, and how that is shown.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     io::{self, Write as _},
     process::ExitCode,
     rc::Rc,
@@ -27,6 +27,10 @@ pub(crate) const MEMBER_EXPIRIES: &str = "expiries of members, which KeyDB has s
 pub(crate) struct Report {
     /// How often a key was written.
     pub(crate) copied: u64,
+    /// How many keys the target has evicted.
+    pub(crate) evicted: u64,
+    /// Why libraries of functions may be missing.
+    pub(crate) libraries: BTreeSet<String>,
     /// The keys that the target lacks, and why.
     missed: HashMap<Key, Rc<str>>,
     /// For each of those reasons: how many keys it has, and the first of them.
@@ -37,6 +41,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    /// Returns the report for a copy that repeats all of an earlier one.
+    pub(crate) fn after(earlier: &Self) -> Self {
+        Self { evicted: earlier.evicted, ..Self::default() }
+    }
+
     /// Notes that the target lacks a key.
     pub(crate) fn note_missed(&mut self, key: &Key, reason: &str) {
         self.forget_missed(key);
@@ -54,6 +63,11 @@ impl Report {
         {
             *count -= 1;
         }
+    }
+
+    /// Returns how many keys the target is known to lack.
+    pub(crate) fn missed(&self) -> u64 {
+        self.reasons.values().map(|(count, _)| count).sum()
     }
 
     pub(crate) fn is_missed(&self, key: &Key) -> bool {
@@ -89,18 +103,26 @@ impl Report {
         }
         let reasons = self.reasons.iter().filter(|(_, (count, _))| *count > 0);
         for (reason, (count, key)) in reasons.clone() {
-            let (name, database) = (key.name[..key.name.len().min(100)].escape_ascii(), key.database);
-            say(&format!("NOT COPIED: {reason}: {} keys, first \"{name}\" in database {database}", grouped(*count)));
+            say(&format!("NOT COPIED: {reason}: {} keys, first {}", grouped(*count), named(key.database, &key.name)));
         }
-        reasons.count() == 0
+        self.libraries.iter().for_each(|reason| say(&format!("NOT COPIED: libraries of functions: {reason}")));
+        if self.evicted > 0 {
+            say(&format!("NOT KEPT: the target has evicted {} keys; raise its maxmemory", grouped(self.evicted)));
+        }
+        reasons.count() == 0 && self.libraries.is_empty() && self.evicted == 0
     }
 
     /// Shows what was not copied and a last line, and returns the exit code.
     pub(crate) fn finish(&self, last: &str) -> ExitCode {
         let is_whole = self.show_gaps();
-        say(last);
+        say(&format!("{}: {last}", if is_whole { "done" } else { "incomplete" }));
         if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
+}
+
+/// Returns the start of a key's name, and its database.
+pub(crate) fn named(database: u64, key: &[u8]) -> String {
+    format!("\"{}\" in database {database}", key[..key.len().min(100)].escape_ascii())
 }
 
 /// Prints a line. A transfer goes on if nobody reads it.

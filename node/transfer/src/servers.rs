@@ -1,17 +1,20 @@
 //! A client of one server or of the primaries of a cluster: Redis, Valkey or a region. It sends many requests at once.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    io,
+};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use futures_util::future::join_all;
 use node_client::{Received, ReplyLimits, RespClient, put_command};
 use node_protocol::{resp::Value, slot::Slot};
-use operator::region::connection::{Dialler, Socket};
+use operator::region::connection::{AskError, Dialler, Socket};
 use tokio::time::{Instant, sleep};
 
 use super::{
     backlog::Key,
-    limits::{ATTEMPT_PAUSE, BATCH_KEYS, OUTAGE_MAX, VALUE_BYTES_MAX},
+    limits::{ATTEMPT_PAUSE, OUTAGE_MAX, VALUE_BYTES_MAX},
 };
 
 const LIMITS: ReplyLimits = ReplyLimits { bytes_max: VALUE_BYTES_MAX, silence_max: Some(OUTAGE_MAX) };
@@ -19,9 +22,19 @@ const LIMITS: ReplyLimits = ReplyLimits { bytes_max: VALUE_BYTES_MAX, silence_ma
 /// About what RESP adds to each word.
 const WORD_OVERHEAD: usize = 16;
 
-/// The errors after which a request was not executed, and may succeed soon.
-const PASSING: [&str; 8] =
-    ["MOVED ", "ASK ", "TRYAGAIN ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "READONLY ", "BUSY "];
+/// The errors after which a request may succeed soon.
+const PASSING: [&str; 10] = [
+    "MOVED ",
+    "ASK ",
+    "TRYAGAIN ",
+    "CLUSTERDOWN ",
+    "LOADING ",
+    "MASTERDOWN ",
+    "READONLY ",
+    "BUSY ",
+    "NOHOME ",
+    "UNCERTAIN ",
+];
 
 /// See the module documentation.
 pub(crate) struct Servers {
@@ -30,6 +43,9 @@ pub(crate) struct Servers {
     pub(crate) seed: String,
     /// Whether they know PEXPIRETIME, as Redis does since 7.0.
     pub(crate) has_exact_expiries: bool,
+    pub(crate) is_cluster: bool,
+    /// How often a connection has failed. Another process may answer afterwards.
+    pub(crate) breaks: u64,
     /// The first slot of each range, and its primary and replicas, in the order of the slots.
     ranges: Vec<(u16, Vec<String>)>,
     /// Whether all requests go to one shard, whichever slots it has.
@@ -52,14 +68,6 @@ pub(crate) struct Request {
 struct Link {
     client: RespClient<Box<dyn Socket>>,
     database: u64,
-}
-
-/// How far a pass over all keys has come.
-pub(crate) struct Scan {
-    /// A slot of a primary, a database, and the cursor in it. The last one is next.
-    places: Vec<(u16, u64, Vec<u8>)>,
-    /// The number of keys when the pass began.
-    pub(crate) total: u64,
 }
 
 impl Request {
@@ -89,16 +97,31 @@ impl Servers {
             dialler,
             seed,
             has_exact_expiries: false,
+            is_cluster: false,
+            breaks: 0,
             ranges: Vec::new(),
             is_pinned: false,
             known: BTreeSet::new(),
             links: HashMap::new(),
             selected: BTreeMap::from([(0, Value::Null)]),
         };
-        servers.read_map(&servers.seed.clone()).await?;
+        servers.read_map(&servers.seed.clone()).await.map_err(|error| servers.explain(error))?;
         let probe = Request::on(&Key { database: 0, name: b"key".into() }).and(&[b"PEXPIRETIME", b"key"]);
         servers.has_exact_expiries = matches!(servers.ask_one(probe).await?, Value::Integer(_));
         Ok(servers)
+    }
+
+    /// Adds the likely cause if a server has taken a connection, and has then not understood it.
+    fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+        let is_silent = match error.downcast_ref::<AskError>() {
+            Some(AskError::Unreachable { error, .. }) => {
+                use io::ErrorKind::{ConnectionReset, InvalidData, TimedOut, UnexpectedEof};
+                matches!(error.kind(), ConnectionReset | InvalidData | UnexpectedEof | TimedOut)
+            }
+            _ => error.is::<io::Error>(),
+        };
+        let cure = "a port with TLS needs rediss://, or --tls-ca for a region, and a port without TLS neither";
+        if is_silent { anyhow!("{error:#}; {cure}") } else { error }
     }
 
     /// Returns a client of only the shard that has a slot now. It stays with that shard if the slot moves.
@@ -107,6 +130,8 @@ impl Servers {
             dialler: self.dialler.clone(),
             seed: self.seed.clone(),
             has_exact_expiries: self.has_exact_expiries,
+            is_cluster: self.is_cluster,
+            breaks: 0,
             ranges: vec![(0, self.nodes(slot).to_vec())],
             is_pinned: true,
             known: self.known.clone(),
@@ -119,6 +144,11 @@ impl Servers {
     pub(crate) fn shards(&self) -> Vec<u16> {
         let mut primaries = BTreeSet::new();
         self.ranges.iter().filter(|(_, nodes)| primaries.insert(&nodes[0])).map(|(slot, _)| *slot).collect()
+    }
+
+    /// Returns the first slot and the primary of each range of slots.
+    pub(crate) fn owners(&self) -> Vec<(u16, String)> {
+        self.ranges.iter().map(|(slot, nodes)| (*slot, nodes[0].clone())).collect()
     }
 
     /// Returns the address of the primary that has a slot.
@@ -147,6 +177,7 @@ impl Servers {
         let (mut ranges, host) = (Vec::new(), address.rsplit_once(':').map_or(address, |(host, _)| host));
         match client.ask(&["CLUSTER", "SLOTS"], LIMITS).await? {
             Value::Array(listed) => {
+                self.is_cluster = true;
                 for range in listed {
                     let (first, nodes) = slot_range(&range, host).context("cannot read the reply to CLUSTER SLOTS")?;
                     self.known.extend(nodes.clone());
@@ -155,8 +186,14 @@ impl Servers {
                     }
                 }
             }
-            _ if address == self.seed && self.known.len() <= 1 => ranges.push((0, vec![address.to_owned()])),
-            _ => {}
+            refusal => {
+                let (info, refusal) = (text(&client.ask(&["INFO", "cluster"], LIMITS).await?), text(&refusal));
+                let is_cluster = field(&info, "cluster_enabled").map_or(refusal.starts_with("NOPERM"), |it| it == "1");
+                if is_cluster || self.is_cluster {
+                    bail!("{address} refuses CLUSTER SLOTS, so its other shards are unknown: {refusal}");
+                }
+                ranges.push((0, vec![address.to_owned()]));
+            }
         }
         anyhow::ensure!(!ranges.is_empty(), "no node of the cluster of {address} has slots");
         ranges.sort_unstable();
@@ -192,7 +229,10 @@ impl Servers {
                     self.links.insert(address.clone(), link);
                     share.iter().zip(replies).for_each(|(at, replies)| outcomes[*at] = lasting(replies));
                 }
-                Err(error) => share.iter().for_each(|at| outcomes[*at] = Err(anyhow!("{error:#}"))),
+                Err(error) => {
+                    self.breaks += 1;
+                    share.iter().for_each(|at| outcomes[*at] = Err(anyhow!("{error:#}")));
+                }
             }
         }
         outcomes
@@ -227,41 +267,11 @@ impl Servers {
         self.ask(&[request]).await?.into_iter().flatten().next_back().context("a request has a reply")
     }
 
-    /// Returns a section of the INFO of the primary that has a slot.
-    pub(crate) async fn info(&mut self, slot: u16, section: &str) -> Result<String> {
-        let reply = self.ask_one(Request::at(slot, 0).and(&[b"INFO", section.as_bytes()])).await?;
-        Ok(text(&accepted(reply).with_context(|| format!("{} refuses INFO", self.seed))?))
-    }
-
-    /// Begins a pass over all keys.
-    pub(crate) async fn scan(&mut self) -> Result<Scan> {
-        let mut scan = Scan { places: Vec::new(), total: 0 };
-        for slot in self.shards() {
-            for line in self.info(slot, "keyspace").await?.lines() {
-                let Some((database, rest)) = line.strip_prefix("db").and_then(|it| it.split_once(":keys=")) else {
-                    continue;
-                };
-                scan.places.push((slot, database.parse()?, b"0".into()));
-                scan.total += rest.split(',').next().unwrap_or(rest).parse::<u64>()?;
-            }
-        }
-        Ok(scan)
-    }
-
-    /// Returns the next keys of a pass; `None` at its end.
-    pub(crate) async fn next_keys(&mut self, scan: &mut Scan) -> Result<Option<Vec<Key>>> {
-        let Some((slot, database, cursor)) = scan.places.pop() else { return Ok(None) };
-        let count = BATCH_KEYS.to_string();
-        let reply =
-            self.ask_one(Request::at(slot, database).and(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])).await;
-        let Value::Array(parts) = accepted(reply?).with_context(|| format!("{} refuses SCAN", self.seed))? else {
-            bail!("cannot read the reply to SCAN");
-        };
-        let Ok([Value::Bulk(cursor), Value::Array(names)]) = <[_; 2]>::try_from(parts) else {
-            bail!("cannot read the reply to SCAN");
-        };
-        scan.places.extend((cursor != b"0").then_some((slot, database, cursor)));
-        Ok(Some(names.into_iter().filter_map(bulk).map(|name| Key { database, name }).collect()))
+    /// Returns sections of the INFO of the primary that has a slot.
+    pub(crate) async fn info(&mut self, slot: u16, sections: &[&str]) -> Result<String> {
+        let request = sections.iter().fold(Request::at(slot, 0), |request, it| request.and(&[b"INFO", it.as_bytes()]));
+        let texts = self.ask(&[request]).await?.into_iter().flatten().map(|reply| Ok(text(&accepted(reply)?)));
+        texts.collect::<Result<_>>().with_context(|| format!("{} refuses INFO", self.seed))
     }
 
     /// Returns the error with which the servers refuse a database.

@@ -70,6 +70,12 @@ impl Wire {
         Ok(timeout(OUTAGE_MAX, write).await??)
     }
 
+    /// Closes the connection. Returns when the server was last heard.
+    pub(crate) async fn close(&mut self) -> Instant {
+        _ = timeout(LULL, self.socket.shutdown()).await;
+        self.heard
+    }
+
     pub(crate) fn unread(&self) -> &[u8] {
         &self.buffer[self.start..]
     }

@@ -20,7 +20,10 @@ pub(crate) struct Peer {
 impl Peer {
     /// Starts a server that keeps its files in a folder. Returns `None` if it is not installed.
     pub(crate) fn start(program: &str, folder: &Path, options: &[&str]) -> Option<Self> {
-        let address = sim_wan::free_address().unwrap();
+        Self::start_at(sim_wan::free_address().unwrap(), program, folder, options)
+    }
+
+    pub(crate) fn start_at(address: SocketAddr, program: &str, folder: &Path, options: &[&str]) -> Option<Self> {
         let mut command = Command::new(program);
         command.args(["--bind", "127.0.0.1", "--port", &address.port().to_string(), "--save", ""]);
         command.args(["--repl-diskless-sync-delay", "0"]).args(options).current_dir(folder).stdout(Stdio::null());
@@ -28,6 +31,14 @@ impl Peer {
         let peer = Self { process, address };
         until("the server answers", || Client::try_at(address).is_ok_and(|mut it| it.try_ask::<u64>("DBSIZE").is_ok()));
         Some(peer)
+    }
+
+    /// Starts a Sentinel with a configuration file that has this address.
+    pub(crate) fn sentinel(address: SocketAddr, file: &Path) -> Self {
+        let process = Command::new("redis-server").arg(file).arg("--sentinel").stdout(Stdio::null()).spawn().unwrap();
+        let peer = Self { process, address };
+        until("the Sentinel answers", || Client::try_at(address).is_ok());
+        peer
     }
 
     pub(crate) fn url(&self) -> String {

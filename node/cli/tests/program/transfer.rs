@@ -2,22 +2,18 @@
 
 use std::{
     fs,
-    io::{BufRead as _, BufReader},
     net::SocketAddr,
-    process::{Child, Command, Stdio},
-    sync::{
-        atomic::{AtomicBool, Ordering::Relaxed},
-        mpsc::{Receiver, channel},
-    },
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::{
     peer::{Client, Peer, assert_same, until},
+    run::Run,
     server::{Server, options},
 };
 
@@ -231,67 +227,4 @@ fn while_writing<T>(address: SocketAddr, work: impl FnOnce() -> T) -> T {
         let _stop = Stop(&is_done);
         work()
     })
-}
-
-/// The program while it runs. It is killed when dropped.
-struct Run {
-    process: Child,
-    lines: Receiver<String>,
-    said: String,
-}
-
-impl Run {
-    fn start(arguments: &str) -> Self {
-        let (output, input) = std::io::pipe().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
-        command.args(arguments.split(' ')).stdin(Stdio::piped()).stdout(input.try_clone().unwrap()).stderr(input);
-        let (sender, lines) = channel();
-        thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
-        Self { process: command.spawn().unwrap(), lines, said: String::new() }
-    }
-
-    /// Returns the next line that has this text.
-    #[track_caller]
-    fn until_it_says(&mut self, text: &str) -> String {
-        for _ in 0..100 {
-            let Ok(line) = self.lines.recv_timeout(Duration::from_secs(60)) else { break };
-            self.said += &format!("{line}\n");
-            if line.contains(text) {
-                return line;
-            }
-        }
-        panic!("{text:?} is not in:\n{}", self.said);
-    }
-
-    #[track_caller]
-    fn switch(&mut self) {
-        kill_process(Pid::from_child(&self.process), Signal::INT).unwrap();
-        self.until_it_says("done: ");
-        self.succeeds();
-    }
-
-    #[track_caller]
-    fn succeeds(&mut self) {
-        self.ends_with(0);
-    }
-
-    #[track_caller]
-    fn fails_with(&mut self, text: &str) {
-        self.until_it_says(text);
-        self.ends_with(1);
-    }
-
-    #[track_caller]
-    fn ends_with(&mut self, code: i32) {
-        until("the program ends", || self.process.try_wait().unwrap().is_some());
-        let rest: Vec<_> = self.lines.try_iter().collect();
-        assert_eq!(self.process.wait().unwrap().code(), Some(code), "{}{rest:?}", self.said);
-    }
-}
-
-impl Drop for Run {
-    fn drop(&mut self) {
-        _ = self.process.kill();
-        _ = self.process.wait();
-    }
 }

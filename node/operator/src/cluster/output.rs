@@ -5,7 +5,7 @@
 //! `{"result":…}` at the end. Errors go to standard error in either case, and the exit code tells them apart.
 
 use std::{
-    io::{self, BufRead, IsTerminal, Write},
+    io::{self, IsTerminal, Write},
     time::Instant,
 };
 
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::limits;
 use crate::{
     UsageError,
-    terminal::{Line, Screen, Style, grouped},
+    terminal::{Line, Screen, Style, ask, grouped},
 };
 
 /// Options of all commands that change something.
@@ -176,14 +176,6 @@ impl Output {
 fn line(sink: &mut dyn Write, json: &Value) -> io::Result<()> {
     writeln!(sink, "{json}")?;
     sink.flush()
-}
-
-/// Asks on standard error, so that standard output holds only results.
-fn ask() -> io::Result<bool> {
-    eprint!("Go ahead? [y/N] ");
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 fn bar(what: &str, done: usize, of: usize) -> Line {

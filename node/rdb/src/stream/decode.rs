@@ -12,10 +12,9 @@ const INVALID: Error = Error::Invalid("stream");
 pub(crate) fn decode<'a>(input: &mut Input<'a>, kind: u8) -> Result<Stream<'a>> {
     let entries: Vec<_> = input.list(node)?.into_iter().flatten().collect();
     let top = entries.iter().try_fold(Id::default(), |before, entry| (before < entry.id).then_some(entry.id));
-    let (length, last) = (input.length()?, id(input)?.max(top.ok_or(INVALID)?));
-    if length != entries.len() as u64 {
-        return Err(INVALID);
-    }
+    // Some versions of Redis have stored a wrong length, and servers load such a stream.
+    input.skip_lengths(1)?;
+    let (length, last) = (entries.len() as u64, id(input)?.max(top.ok_or(INVALID)?));
     let mut stream = Stream { entries, last, added: length, ..Stream::default() };
     if kind >= codes::STREAM_2 {
         let _first = id(input)?;
@@ -124,6 +123,18 @@ mod tests {
         Dialect,
         stream::{Entry, Id, Stream, encode},
     };
+
+    #[test]
+    fn stored_length_may_be_wrong() {
+        let entry = Entry { id: Id { ms: 1, sequence: 0 }, words: vec![b"a"[..].into(); 2] };
+        let stream = Stream { last: entry.id, entries: vec![entry], added: 1, ..Stream::default() };
+        let mut bytes = Vec::new();
+        encode(&mut bytes, &stream, Dialect::Redis70);
+        // Three ids, a count and the number of groups follow it.
+        let length = bytes.len() - 9;
+        assert_eq!(std::mem::replace(&mut bytes[length], 7), 1);
+        assert_eq!(decode(&mut Input::new(&bytes, usize::MAX), codes::STREAM_2), Ok(stream));
+    }
 
     #[test]
     fn group_in_the_first_format_has_a_count_of_read_entries_if_it_is_at_either_end() {

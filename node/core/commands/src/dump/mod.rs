@@ -21,7 +21,10 @@ use rdb::{Dialect, Field, payload};
 
 pub use self::backup::{Backup, BackupError};
 use super::{Call, CommandError, Done, integer, members::is};
-use crate::limits::RESTORED_BYTES_MAX;
+use crate::{
+    limits::{PENDING_NAMES_BYTES_MAX, RESTORED_BYTES_MAX},
+    streams::LONG_NAMES,
+};
 
 /// `DUMP key`
 pub(super) fn dump(call: &mut Call<'_, '_, '_>) -> Done {
@@ -39,7 +42,7 @@ pub(super) fn restore(call: &mut Call<'_, '_, '_>) -> Done {
     let (replaces, is_absolute, past) = parse_options(args.from(4))?;
     // The payload is read before the stripe is locked, but Redis reports a key that exists first.
     let parsed = parse_expiry(&args[2], if is_absolute { 0 } else { now_ms })
-        .and_then(|expiry| Ok((parse_value(&args[3], call.value_bytes_max, now_ms)?, expiry)));
+        .and_then(|expiry| Ok((parse_value(&args[3], call, now_ms)?, expiry)));
     call.keyspace.with(&args[1], |mut key| {
         if !replaces && key.probe().is_some() {
             return Err(CommandError::BusyKey);
@@ -155,9 +158,19 @@ fn parse_expiry(text: &[u8], start_ms: u64) -> Result<Option<Expiry>, CommandErr
 }
 
 /// Reads a payload. Leaves out the fields that have expired, which may be all.
-fn parse_value(payload: &[u8], string_bytes_max: usize, now_ms: u64) -> Result<rdb::Value<'_>, CommandError> {
-    match payload::restore(payload, RESTORED_BYTES_MAX) {
-        Ok(rdb::Value::String(string)) if string.len() > string_bytes_max => Err(CommandError::TooLong),
+fn parse_value<'p>(payload: &'p [u8], call: &Call<'_, '_, '_>, now_ms: u64) -> Result<rdb::Value<'p>, CommandError> {
+    let bytes_max = match call.keyspace.store().settings().max_memory() {
+        0 => RESTORED_BYTES_MAX,
+        limit => limit.max(call.value_bytes_max).saturating_mul(2).min(RESTORED_BYTES_MAX),
+    };
+    match payload::restore(payload, bytes_max) {
+        Ok(rdb::Value::String(string)) if string.len() > call.value_bytes_max => Err(CommandError::TooLong),
+        // A payload that is large by itself may have more of them.
+        Ok(rdb::Value::Stream(stream))
+            if streams::name_bytes(&stream) > PENDING_NAMES_BYTES_MAX + 4 * payload.len() =>
+        {
+            Err(LONG_NAMES)
+        }
         Ok(rdb::Value::Hash(mut fields)) => {
             fields.retain(|field| field.expiry_ms.is_none_or(|ms| ms > now_ms));
             Ok(rdb::Value::Hash(fields))

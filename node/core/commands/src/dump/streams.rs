@@ -12,6 +12,8 @@ use node_store::{
 };
 use rdb::stream as serialized;
 
+use crate::limits::PENDING_NAME_BYTES;
+
 pub(super) fn take(stream: Stream<'_>) -> serialized::Stream<'_> {
     let entries = stream.range(Id::MIN..=Id::MAX);
     let entries =
@@ -25,6 +27,15 @@ pub(super) fn take(stream: Stream<'_>) -> serialized::Stream<'_> {
         groups: Group::all(stream).into_iter().filter_map(|group| take_group(stream, group)).collect(),
         producers: 0,
     }
+}
+
+/// Returns how many bytes of names the pending entries and consumers of a stream would store, as far as those count.
+pub(super) fn name_bytes(stream: &serialized::Stream<'_>) -> usize {
+    let of_group = |group: &serialized::Group<'_>| {
+        let consumers = group.pending.iter().map(|it| it.consumer.len()).chain(group.consumers.iter().map(|_| 0));
+        consumers.map(|consumer| (group.name.len() + consumer).saturating_sub(PENDING_NAME_BYTES)).sum::<usize>()
+    };
+    stream.groups.iter().map(of_group).sum()
 }
 
 /// Fills an empty stream.
