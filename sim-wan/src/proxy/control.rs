@@ -12,7 +12,7 @@
 //! A change is in effect when its response arrives. An invalid request changes nothing, and gets a 4xx with `{"error":
 //! "..."}`, which says what would be valid. The body is read as JSON whatever its content type, so that plain `curl -d`
 //! works. There is no authentication: everyone who can reach the address can cut the WAN, so it should be a loopback
-//! address.
+//! address. A request of a web page, which has the header `Origin`, is refused.
 
 use std::sync::Arc;
 
@@ -20,10 +20,11 @@ use axum::{
     Json, Router,
     body::Bytes,
     extract::{
-        DefaultBodyLimit, Path, State,
+        DefaultBodyLimit, Path, Request, State,
         rejection::{BytesRejection, PathRejection},
     },
-    http::{Method, StatusCode, Uri},
+    http::{Method, StatusCode, Uri, header::ORIGIN},
+    middleware::{self, Next},
     response::{IntoResponse, Response},
     routing,
 };
@@ -46,7 +47,17 @@ pub(super) fn router(hub: Arc<Hub>) -> Router {
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_method)
         .layer(DefaultBodyLimit::max(CONTROL_BODY))
+        .layer(middleware::from_fn(refuse_pages))
         .with_state(hub)
+}
+
+/// Any page that the user visits could send a request to this machine.
+async fn refuse_pages(request: Request, next: Next) -> Response {
+    if request.headers().contains_key(ORIGIN) {
+        let error = "the WAN takes no requests of web pages".to_owned();
+        return Refusal { status: StatusCode::FORBIDDEN, error }.into_response();
+    }
+    next.run(request).await
 }
 
 #[derive(Serialize)]

@@ -80,6 +80,15 @@ fn partition_cuts_and_heal_restores_links() {
 }
 
 #[test]
+fn web_page_cannot_cut_a_link() {
+    let lab = Lab::start(5);
+    // The path ends the first line of the request, and adds a header.
+    let path = "/partition HTTP/1.1\r\norigin: https://example.com\r\nx:";
+    assert_eq!(refusal(&lab.wan, "POST", path, r#"{"regions": ["us-east"]}"#).0, 403);
+    assert_eq!(request(&lab.wan, "GET", "/links", "").1["links"][0]["state"], "up");
+}
+
+#[test]
 fn stats_count_transferred_data() {
     let lab = Lab::start(1);
     let (mut client, mut server) = lab.pair();

@@ -3,12 +3,12 @@
 //! Every path is guarded unless it is named here. A log-in is HTTP Basic authentication with the name and password of a
 //! user of the Redis protocol, who may read what the matching command would show.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{
     Json,
     extract::{ConnectInfo, Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header, uri::Authority},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -48,7 +48,8 @@ pub(super) async fn guard(
 
 /// Returns the response for a request that may not read this.
 pub(super) fn refusal(server: &Server, caller: Caller, headers: &HeaderMap, reading: Reading) -> Option<Response> {
-    let check = |(name, password): (Vec<u8>, Vec<u8>)| access::check(server, caller.address, &name, &password, reading);
+    let reader = (caller.address, is_named_local(headers));
+    let check = |(name, password): (Vec<u8>, Vec<u8>)| access::check(server, reader, &name, &password, reading);
     let denied = login(headers).map_or(Err(Denied::Unknown), check).err()?;
     let status = if denied == Denied::Unknown { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN };
     let mut response = (status, Json(json!({ "error": denied.to_string() }))).into_response();
@@ -58,6 +59,13 @@ pub(super) fn refusal(server: &Server, caller: Caller, headers: &HeaderMap, read
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
     }
     Some(response)
+}
+
+/// Returns whether `Host` is an address or `localhost`. Whoever owns another name can point it at this machine, and
+/// their page then counts as the node's own in a browser.
+fn is_named_local(headers: &HeaderMap) -> bool {
+    let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    host.is_some_and(|it| it.host() == "localhost" || it.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok())
 }
 
 /// Returns the name and password of a request (RFC 7617).

@@ -27,7 +27,10 @@ fn key_names_need_a_login_even_if_nothing_else_does() -> Result<()> {
     }
     node.expect("http", &KEYS, &[], 401)?;
     node.expect("http", &KEYS, &["--user", "default:pass"], 401)?;
-    until("the key is listed", || Ok(node.get("http", KEYS[1], &LOGIN)?.1.contains("secret-name").then_some(())))
+    until("the key is listed", || Ok(node.get("http", KEYS[1], &LOGIN)?.1.contains("secret-name").then_some(())))?;
+    redis::cmd("CONFIG").arg(&["SET", "requirepass", ""]).exec(&mut node.connect()?)?;
+    node.expect("http", &KEYS, &["--user", "default:"], 200)?;
+    node.expect("http", &KEYS, &["--user", "default:", "--header", "Host: rebound.example"], 403)
 }
 
 #[test]
