@@ -202,8 +202,21 @@ const _: () = assert!(2 * HAND_OVER_MAX.as_millis() + SUCCESSION_MAX.as_millis()
 /// How often a waiting request is checked again: by then it may belong to another node.
 pub const WAIT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a client that waits for members looks by itself, to learn that their slot has moved.
+/// How often housekeeping checks whether clients that wait for members have to try again.
 pub const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// After how long such a client tries again without a reason.
+pub const BLOCKED_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The requests behind that of such a client that are read, to see whether it has closed its socket: more than the kernel
+/// keeps of one that was closed. Policy: no more are read.
+pub const BLOCKED_READ_BYTES_MAX: usize = 7 << 20;
+
+/// From this size on, the subscribers of a message share its payload.
+pub const SHARED_PAYLOAD_BYTES_MIN: usize = 64 << 10;
+
+/// A reply or a value may always be this large, however low `maxmemory` is.
+pub const GROWTH_BYTES_MIN: usize = 32 << 20;
 
 /// How long such a client leaves members to one that came earlier. Policy: then it takes them.
 pub const PRECEDENCE_MAX: Duration = Duration::from_millis(100);

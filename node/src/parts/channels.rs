@@ -31,7 +31,10 @@ use node_protocol::{
 };
 use tokio::sync::Notify;
 
-use crate::{limits::SUBSCRIPTION_BYTES, parts::clients::Client};
+use crate::{
+    limits::{SHARED_PAYLOAD_BYTES_MIN, SUBSCRIPTION_BYTES},
+    parts::clients::Client,
+};
 
 /// What a client subscribes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,14 +172,19 @@ impl Channels {
 
 /// Returns the number of clients.
 fn post(clients: &BTreeMap<u64, Arc<Client>>, audience: Audience, words: &[&[u8]], now: Duration) -> usize {
-    let mut message = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
+    let payload = words.last().filter(|it| it.len() >= SHARED_PAYLOAD_BYTES_MIN).map(|it| Arc::<[u8]>::from(*it));
+    let copied = &words[..words.len() - usize::from(payload.is_some())];
+    let mut message = Vec::with_capacity(copied.iter().map(|word| word.len() + 16).sum());
     let mut push = Reply::new(&mut message, Protocol::Resp3);
     push.push(words.len());
-    words.iter().for_each(|word| push.bulk(word));
+    copied.iter().for_each(|word| push.bulk(word));
+    payload.iter().for_each(|payload| push.raw(format!("${}\r\n", payload.len()).as_bytes()));
+    // All hold the payload before any counts its part.
+    let mut shares = payload.map_or_else(Vec::new, |payload| vec![payload; clients.len()]);
     for client in clients.values().filter(|client| audience != Audience::Proxied || client.is_proxied.load(Relaxed)) {
         // The protocols differ only in this byte.
         message[0] = if client.protocol.load(Relaxed) == Protocol::Resp3.version() { b'>' } else { b'*' };
-        client.post(&message, now);
+        client.post_with(&message, shares.pop(), now);
     }
     clients.len()
 }

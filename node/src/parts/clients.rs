@@ -22,8 +22,11 @@ use std::{
 use node_protocol::command_table::{Command, CommandId, TABLE};
 
 use crate::{
-    limits::{MESSAGE_BYTES_MAX, MESSAGE_BYTES_SOFT, MESSAGE_SOFT_PATIENCE, READ_BYTES, STALL_MAX},
-    parts::{outbox::Outbox, signal::Signal},
+    limits::{GROWTH_BYTES_MIN, MESSAGE_BYTES_MAX, MESSAGE_BYTES_SOFT, MESSAGE_SOFT_PATIENCE, READ_BYTES, STALL_MAX},
+    parts::{
+        outbox::{Mail, Outbox},
+        signal::Signal,
+    },
 };
 
 /// All clients of a node.
@@ -48,6 +51,8 @@ struct Buffers {
     bytes_max: AtomicUsize,
     /// The most that one client may hold for a single value.
     value_bytes_max: AtomicUsize,
+    /// The most for a reply with such a value, and for a reply that may repeat its data.
+    reply_bytes_max: [AtomicUsize; 2],
     /// How many clients were closed for this reason.
     evicted: AtomicU64,
 }
@@ -58,6 +63,7 @@ impl Default for Buffers {
             bytes: AtomicUsize::new(0),
             bytes_max: AtomicUsize::new(usize::MAX),
             value_bytes_max: AtomicUsize::new(usize::MAX),
+            reply_bytes_max: [usize::MAX; 2].map(AtomicUsize::new),
             evicted: AtomicU64::new(0),
         }
     }
@@ -148,6 +154,10 @@ impl Clients {
     pub(crate) fn limit_buffers(&self, bytes_max: usize, value_bytes_max: usize, now: Duration) {
         self.buffers.bytes_max.store(bytes_max, Relaxed);
         self.buffers.value_bytes_max.store(value_bytes_max, Relaxed);
+        let ([of_value, repeating], usual) =
+            (&self.buffers.reply_bytes_max, bytes_max.saturating_mul(2).max(GROWTH_BYTES_MIN));
+        of_value.store(usual.max(value_bytes_max), Relaxed);
+        repeating.store(usual, Relaxed);
         if !self.has_room() {
             self.close_largest(now);
         }
@@ -176,9 +186,25 @@ impl Clients {
         for (bytes, client) in clients.iter().rev() {
             if held / 2 > bytes_max || held > bytes_max && is_stalled(client) {
                 held -= bytes;
-                // Another worker may have closed the client already.
-                self.buffers.evicted.fetch_add(client.close_at(Limit::AllClients).into(), Relaxed);
+                self.evict(client);
             }
+        }
+    }
+
+    /// Closes a client for the size of its buffers.
+    pub(crate) fn evict(&self, client: &Client) {
+        // Another worker may have closed the client already.
+        self.buffers.evicted.fetch_add(client.close_at(Limit::AllClients).into(), Relaxed);
+    }
+
+    /// Returns the sizes of a reply for which the policy of [`Buffers`] closes a client: of one with a single value,
+    /// and of one that may repeat its data.
+    #[inline]
+    pub(crate) fn reply_bytes_max(&self, client: &Client) -> [usize; 2] {
+        if client.no_evict.load(Relaxed) {
+            [usize::MAX; 2]
+        } else {
+            self.buffers.reply_bytes_max.each_ref().map(|it| it.load(Relaxed))
         }
     }
 
@@ -439,16 +465,22 @@ impl Client {
 
     /// Sends a message that is neither a reply nor an invalidation. Closes the connection if too many wait.
     pub(crate) fn post(&self, message: &[u8], now: Duration) {
+        self.post_with(message, None, now);
+    }
+
+    /// As [`post`](Self::post), for a message that may lack its last bulk string after the length.
+    pub(crate) fn post_with(&self, message: &[u8], payload: Option<Arc<[u8]>>, now: Duration) {
         let mut outbox = self.outbox();
         let before = outbox.size().0 + self.unsent_bytes.load(Relaxed);
         if before <= MESSAGE_BYTES_SOFT {
             self.kept_up.store(now.as_nanos() as u64, Relaxed);
         }
         let is_late = now > Duration::from_nanos(self.kept_up.load(Relaxed)) + MESSAGE_SOFT_PATIENCE;
-        if is_late || before + message.len() > MESSAGE_BYTES_MAX {
+        if is_late || before + message.len() + payload.as_ref().map_or(0, |it| it.len()) > MESSAGE_BYTES_MAX {
             self.close_at(Limit::Outbox);
         } else if !self.is_closing() {
             outbox.push(message);
+            payload.into_iter().for_each(|payload| outbox.share(payload));
             // Small buffers are not counted: all workers share the sum.
             self.note_held(&self.mail_held, Some(outbox.size().1).filter(|held| *held > READ_BYTES).unwrap_or(0));
             drop(outbox);
@@ -487,7 +519,7 @@ impl Client {
 
     /// Returns the messages that were posted since the last call.
     #[inline]
-    pub(crate) fn take_mail(&self) -> Option<Vec<u8>> {
+    pub(crate) fn take_mail(&self) -> Option<Mail> {
         if !self.has_mail.load(Relaxed) {
             return None;
         }

@@ -48,7 +48,7 @@ mod tests {
 
     /// Returns the channel and the payload of each message that a subscriber of a pattern has got.
     fn mail(client: &Client<'_>) -> Vec<(String, String)> {
-        let mail = String::from_utf8(client.session.client.take_mail().unwrap_or_default()).unwrap();
+        let mail = String::from_utf8(client.session.client.take_mail().unwrap_or_default().joined()).unwrap();
         let lines: Vec<_> = mail.lines().collect();
         lines.chunks(9).map(|lines| (lines[6].to_owned(), lines[8].to_owned())).collect()
     }

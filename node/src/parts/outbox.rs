@@ -1,18 +1,37 @@
 //! The messages for one client that are not replies, until its connection sends them.
 //!
 //! An invalidation may be merged with others: a repetition says nothing new, and one about all keys covers the rest.
-//! Every other message is kept as it is.
+//! Every other message is kept as it is. A large payload is not copied, but shared with its other receivers.
+
+use std::sync::Arc;
 
 use crate::limits::OUTBOX_BYTES_MAX;
 
 /// Encoded messages in their order.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
+    /// Messages, of which the last ends with a shared payload and a line break. They come before `bytes`.
+    shared: Vec<(Vec<u8>, Arc<[u8]>)>,
     bytes: Vec<u8>,
     /// From here on there are only invalidations.
     invalidations: usize,
     /// Where the last message begins, if it is an invalidation; else the end.
     last_invalidation: usize,
+}
+
+/// What was taken from an outbox, in the same form.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Mail {
+    pub(crate) shared: Vec<(Vec<u8>, Arc<[u8]>)>,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl Mail {
+    /// Returns all messages in one piece.
+    pub(crate) fn joined(self) -> Vec<u8> {
+        let shared = self.shared.iter().flat_map(|(before, payload)| [&before[..], payload, b"\r\n"]);
+        shared.chain([&self.bytes[..]]).collect::<Vec<_>>().concat()
+    }
 }
 
 impl Outbox {
@@ -22,9 +41,20 @@ impl Outbox {
         (self.invalidations, self.last_invalidation) = (self.bytes.len(), self.bytes.len());
     }
 
-    /// Returns the bytes of the messages, and those of their buffer.
-    pub(crate) const fn size(&self) -> (usize, usize) {
-        (self.bytes.len(), self.bytes.capacity())
+    /// Ends the last message with a payload.
+    pub(crate) fn share(&mut self, payload: Arc<[u8]>) {
+        self.shared.push((std::mem::take(&mut self.bytes), payload));
+        (self.invalidations, self.last_invalidation) = (0, 0);
+    }
+
+    /// Returns the bytes of the messages, and those of their buffers. Each receiver of a payload counts its part.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        self.shared.iter().fold((self.bytes.len(), self.bytes.capacity()), |(bytes, held), (before, payload)| {
+            (
+                bytes + before.len() + payload.len(),
+                held + before.capacity() + payload.len() / Arc::strong_count(payload),
+            )
+        })
     }
 
     /// Adds an invalidation, unless it repeats the last message. If there is no room, the one `of_all` keys replaces it
@@ -43,8 +73,9 @@ impl Outbox {
     }
 
     /// Removes all messages, and returns them.
-    pub(crate) fn take(&mut self) -> Vec<u8> {
-        std::mem::take(self).bytes
+    pub(crate) fn take(&mut self) -> Mail {
+        let Self { shared, bytes, .. } = std::mem::take(self);
+        Mail { shared, bytes }
     }
 }
 
@@ -62,9 +93,9 @@ mod tests {
         (0..2).for_each(|_| invalidate(&mut outbox, b"key "));
         (0..2).for_each(|_| outbox.push(b"news "));
         invalidate(&mut outbox, b"key ");
-        assert_eq!(outbox.take(), b"key news news key ");
+        assert_eq!(outbox.take().joined(), b"key news news key ");
         invalidate(&mut outbox, b"key ");
-        assert_eq!(outbox.take(), b"key ");
+        assert_eq!(outbox.take().joined(), b"key ");
     }
 
     #[test]
@@ -72,7 +103,7 @@ mod tests {
         let mut outbox = Outbox::default();
         invalidate(&mut outbox, b"monkey ");
         invalidate(&mut outbox, b"key ");
-        assert_eq!(outbox.take(), b"monkey key ");
+        assert_eq!(outbox.take().joined(), b"monkey key ");
     }
 
     #[test]
@@ -81,6 +112,6 @@ mod tests {
         outbox.push(b"news ");
         invalidate(&mut outbox, b"key ");
         invalidate(&mut outbox, &large);
-        assert_eq!(outbox.take(), b"news all ");
+        assert_eq!(outbox.take().joined(), b"news all ");
     }
 }

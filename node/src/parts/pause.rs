@@ -41,6 +41,12 @@ impl Default for Pause {
 }
 
 impl Pause {
+    /// Returns whether the [scope](Self::scope) has any command, in fewer instructions.
+    #[inline]
+    pub(crate) fn is_any(&self) -> bool {
+        self.scope.load(Relaxed) != 0
+    }
+
     /// Returns which commands are paused. A pause whose time is over still counts until [`expire`](Self::expire) is
     /// called.
     #[inline]

@@ -81,9 +81,12 @@ impl Slowlog {
 /// Returns the arguments to keep: without secrets, and limited in length and number.
 fn shorten(command: &Command, args: Args<'_>) -> Vec<Vec<u8>> {
     let has_rules = matches!(command.id, CommandId::AclSetuser | CommandId::AclDryrun);
-    let secret =
-        command.is(Flags::NO_AUTH) || has_rules || args.iter().any(|word| word.eq_ignore_ascii_case(b"requirepass"));
-    if secret {
+    // Also those of Redis that are refused here, such as `masterauth` and `tls-key-file-pass`.
+    let names_secret = |word: &[u8]| {
+        let end = &word[word.len().saturating_sub(4)..];
+        end.eq_ignore_ascii_case(b"pass") || end.eq_ignore_ascii_case(b"auth")
+    };
+    if command.is(Flags::NO_AUTH) || has_rules || command.id == CommandId::ConfigSet && args.iter().any(names_secret) {
         return vec![command.name.as_bytes().to_vec(), b"(redacted)".to_vec()];
     }
     let kept = if args.len() > SLOWLOG_ARGUMENTS { SLOWLOG_ARGUMENTS - 1 } else { args.len() };

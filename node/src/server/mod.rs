@@ -6,6 +6,7 @@ pub mod memory;
 mod messages;
 mod prefixes;
 pub mod status;
+pub mod waiting;
 
 use std::{
     net::SocketAddr,

@@ -6,6 +6,7 @@ use std::{
         IoSlice, {self},
     },
     pin::Pin,
+    sync::{Arc, Weak},
     task::{Context, Poll, ready},
 };
 
@@ -13,18 +14,21 @@ use bytes::Bytes;
 use tokio::io::AsyncWrite;
 
 use super::{socket::ClientSocket, worker::Worker};
-use crate::limits::FAREWELL_BYTES_MAX;
+use crate::{limits::FAREWELL_BYTES_MAX, parts::outbox::Mail};
 
 const VALUE_END: &[u8] = b"\r\n";
 
 /// Replies in their order. Each buffer ends with a whole reply.
 #[derive(Default)]
 pub(super) struct Backlog {
-    buffers: VecDeque<Buffer>,
+    /// Each with its loan again, if other clients share that.
+    buffers: VecDeque<(Buffer, Option<Weak<[u8]>>)>,
     /// The bytes of all buffers.
     held: usize,
     /// The bytes of the first buffer that are sent.
     sent: usize,
+    /// How many buffers there are up to the last one that is shared.
+    last_shared: usize,
     /// Whether TLS still holds bytes.
     is_unflushed: bool,
 }
@@ -46,9 +50,12 @@ impl Backlog {
         self.held - self.sent
     }
 
-    /// Returns the bytes that the buffers take.
-    pub(super) const fn held(&self) -> usize {
-        self.held
+    /// Returns the bytes that the buffers take. Each receiver of a payload counts its part.
+    pub(super) fn held(&self) -> usize {
+        let of_others = |(buffer, shared): &(Buffer, Option<Weak<[u8]>>)| {
+            Some(buffer.len() - buffer.len() / shared.as_ref()?.strong_count().max(1))
+        };
+        self.held - self.buffers.iter().take(self.last_shared).filter_map(of_others).sum::<usize>()
     }
 
     /// Sends replies as far as the socket takes them at once, and keeps the rest.
@@ -67,28 +74,39 @@ impl Backlog {
             self.is_unflushed = Pin::new(stream).poll_flush(cx)?.is_pending();
             worker.give_back(buffer.output);
         } else {
-            self.keep(buffer);
+            self.keep(buffer, None);
         }
         Ok(())
     }
 
     /// Adds replies at the end.
     pub(super) fn push(&mut self, output: Vec<u8>) {
-        self.keep(Buffer { output, loan: None });
+        self.keep(Buffer { output, loan: None }, None);
     }
 
-    fn keep(&mut self, mut buffer: Buffer) {
+    /// Adds messages at the end.
+    pub(super) fn push_mail(&mut self, mail: Mail) {
+        for (output, payload) in mail.shared {
+            let shared = Some(Arc::downgrade(&payload));
+            self.keep(Buffer { output, loan: Some(Bytes::from_owner(payload)) }, shared);
+            self.last_shared = self.buffers.len();
+        }
+        self.push(mail.bytes);
+    }
+
+    fn keep(&mut self, mut buffer: Buffer, shared: Option<Weak<[u8]>>) {
         buffer.output.shrink_to_fit();
         self.held += buffer.len();
-        self.buffers.push_back(buffer);
+        self.buffers.push_back((buffer, shared));
     }
 
     /// Sends all replies.
     pub(super) fn poll_send(&mut self, cx: &mut Context<'_>, stream: &mut ClientSocket) -> Poll<io::Result<()>> {
-        while let Some(first) = self.buffers.front() {
+        while let Some((first, _)) = self.buffers.front() {
             ready!(first.poll_write(cx, stream, &mut self.sent))?;
             self.held -= first.len();
             self.buffers.pop_front();
+            self.last_shared = self.last_shared.saturating_sub(1);
         }
         self.buffers.shrink_to_fit();
         let flushed = Pin::new(stream).poll_flush(cx);
@@ -99,7 +117,7 @@ impl Backlog {
     /// Drops all but the first buffer, which may be partly sent. Returns `false` if that is too large to keep.
     pub(super) fn cut_short(&mut self) -> bool {
         self.buffers.truncate(1);
-        self.held = self.buffers.front().map_or(0, Buffer::len);
+        self.held = self.buffers.front().map_or(0, |(first, _)| first.len());
         self.held <= FAREWELL_BYTES_MAX
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn from_connection(
     }
     let keyspace = &mut Keyspace::of_request(&worker.server.store, turn.now, session.client.id, known);
     let (issued, mut loan) = (session.buffered.is_some().then(|| stand_in::begin(keyspace, &args[1])), None);
-    let reply = Reply::new(output, session.protocol).up_to(worker.server.parameters.output_bytes_max());
+    let reply = Reply::new(output, session.protocol).up_to(turn.output_bytes_max(command));
     let reply = &mut reply.lending_to((command.id == CommandId::Get).then_some(&mut loan));
     let flow = call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn));
     if let Some(issued) = issued {

@@ -54,7 +54,10 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    limits::{FAREWELL_MAX, OUTPUTS_KEPT, READ_BYTES, REQUESTS_PER_REPLY_BYTE, STALL_MAX, WAIT_CHECK_INTERVAL},
+    limits::{
+        BLOCKED_READ_BYTES_MAX, FAREWELL_MAX, OUTPUTS_KEPT, READ_BYTES, REQUESTS_PER_REPLY_BYTE, STALL_MAX,
+        WAIT_CHECK_INTERVAL,
+    },
     parts::clients::{Client, Limit},
 };
 
@@ -149,7 +152,15 @@ impl Connection {
         if self.wire.client.is_closing() {
             return Poll::Ready(Ok((Vec::new(), Next::Close)));
         }
-        let Some(mut mail) = self.wire.client.take_mail() else { return self.poll_requests(cx, worker) };
+        let Some(mail) = self.wire.client.take_mail() else { return self.poll_requests(cx, worker) };
+        let mut mail = if mail.shared.is_empty() {
+            mail.bytes
+        } else {
+            let before = self.wire.backlog.unsent();
+            self.wire.backlog.push_mail(mail);
+            worker.stats.written_bytes.add((self.wire.backlog.unsent() - before) as u64);
+            Vec::new()
+        };
         // Even a client that always has messages gets its turn.
         let Poll::Ready((output, next)) = self.poll_requests(cx, worker)? else {
             return Poll::Ready(Ok((mail, Next::Read)));
@@ -212,7 +223,8 @@ impl Connection {
     /// Waits until the next request may be tried again.
     async fn wait(&mut self, worker: &Worker) -> io::Result<Next> {
         let Requests { session, pending, .. } = &mut self.requests;
-        let watched = session.wait.ends_with_socket().then_some(pending);
+        let bytes_max = session.wait.blocked_until().map_or(pending.len() + READ_BYTES, |_| BLOCKED_READ_BYTES_MAX);
+        let watched = session.wait.ends_with_socket().then_some((pending, bytes_max));
         let until = pin!(session.wait.until_next_try(worker));
         self.wire.wait(worker, watched, until).await
     }
@@ -253,7 +265,7 @@ impl Connection {
             } else if Box::pin(timeout(WAIT_CHECK_INTERVAL, done.as_mut())).await.is_ok() {
                 Next::Execute
             } else {
-                Box::pin(wire.wait(worker, Some(pending), done)).await?
+                Box::pin(wire.wait(worker, Some((pending, BLOCKED_READ_BYTES_MAX)), done)).await?
             }
         };
         if output.len() > worker.server.parameters.output_bytes_max() {
@@ -272,7 +284,7 @@ impl Wire {
     async fn wait(
         &mut self,
         worker: &Worker,
-        watched: Option<&mut Pending>,
+        watched: Option<(&mut Pending, usize)>,
         until: Pin<&mut impl Future<Output = ()>>,
     ) -> io::Result<Next> {
         self.client.set_blocked(true);
@@ -284,26 +296,26 @@ impl Wire {
     /// Sends replies and messages until `until` is ready, or the client is closed.
     ///
     /// With the client's `watched` requests it also gives up when the client closes its socket. To see that, it reads
-    /// ahead by up to [`READ_BYTES`].
+    /// ahead until they have this many bytes.
     async fn attend(
         &mut self,
         worker: &Worker,
-        mut watched: Option<&mut Pending>,
+        mut watched: Option<(&mut Pending, usize)>,
         mut until: Pin<&mut impl Future<Output = ()>>,
     ) -> io::Result<Next> {
-        let bytes_max = watched.as_ref().map_or(0, |pending| pending.len() + READ_BYTES);
+        let bytes_max = watched.as_ref().map_or(0, |(_, bytes_max)| *bytes_max);
         let reads = |_: &Self, pending: &Pending| pending.len() < bytes_max && worker.server.clients.has_room();
         poll_fn(|cx| {
             // First, since a wait may consist of many that are over at once.
             while (self.backlog.is_empty() || self.poll_send(cx, worker)?.is_ready())
                 && let Some(mail) = self.client.take_mail()
             {
-                self.backlog.push(mail);
+                self.backlog.push_mail(mail);
             }
             if until.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(Ok(Next::Execute));
             }
-            let has_left = watched.as_mut().is_some_and(|pending| {
+            let has_left = watched.as_mut().is_some_and(|(pending, _)| {
                 self.read_ahead(cx, pending, worker, reads);
                 self.has_ended
             });

@@ -30,7 +30,7 @@ use clock::Now;
 use node_cluster::homes::Table;
 use node_protocol::{
     command_table,
-    command_table::{Command, CommandId, Flags, Group, Rejection},
+    command_table::{Command, CommandId, Flags, Group, Rejection, TABLE},
     resp::{Args, ArgsBuf, Reply, request::is_http},
 };
 use node_store::keyspace::{Keyspace, KnownKey};
@@ -63,6 +63,21 @@ use crate::{
 
 /// Differs from Redis's text, by which proxies and clients recognize a replica.
 const FOLLOWS_ONLY: &str = "READONLY This region only follows the others and takes no writes (node.read_only).";
+
+/// For each command, whether a small request can make it repeat the same data in its reply.
+static REPEATS: [bool; TABLE.len()] = {
+    use CommandId as C;
+    let (mut repeats, mut at) = ([false; TABLE.len()], 0);
+    while at < TABLE.len() {
+        let id = TABLE[at].id;
+        repeats[id as usize] = matches!(id, C::Mget | C::CacheMget | C::Hmget | C::Sort | C::SortRo)
+            || matches!(id, C::Hrandfield | C::Srandmember | C::Zrandmember | C::Xpending | C::Xread | C::Xreadgroup);
+        at += 1;
+    }
+    repeats
+};
+
+pub(super) const LONG_KEY: Failure = Failure::text("ERR key is longer than max-key-len");
 
 /// Each key would have to be written again, and other nodes and regions would see the exchange key by key.
 pub(super) const NO_SWAP: &str = "ERR SWAPDB is only possible on a single node without links to other regions";
@@ -100,6 +115,8 @@ pub(crate) struct Turn<'w> {
     pub(super) note_from_nanos: u64,
     pub(super) is_monitored: bool,
     key_bytes_max: usize,
+    /// The bytes of replies beyond which the client is closed: after most commands, and after one that [`REPEATS`].
+    output_bytes_max: [usize; 2],
     /// The bytes of replies after which the turn ends.
     pub(super) flush_bytes: usize,
     /// How long the calls that were recorded on their own have taken, in nanoseconds.
@@ -110,6 +127,12 @@ pub(crate) struct Turn<'w> {
 }
 
 impl Turn<'_> {
+    /// Returns how many bytes of replies there may be after a command.
+    #[inline(always)]
+    pub(super) fn output_bytes_max(&self, command: &Command) -> usize {
+        self.output_bytes_max[usize::from(REPEATS[command.id as usize])]
+    }
+
     /// Counts the time of a call. A turn that is long ends after this call.
     pub(super) const fn spend(&mut self, nanos: u64) {
         self.spent_nanos += nanos;
@@ -133,6 +156,7 @@ impl Worker {
         session.client.note_active(now.monotonic);
         self.stats.turns.add(1);
         let note_from_nanos = self.server.parameters.note_from_nanos();
+        let own_bytes_max = self.server.parameters.output_bytes_max();
         let long = if note_from_nanos > SHORT_NANOS_MAX { self.long_ticks } else { 0 };
         Turn {
             now,
@@ -144,6 +168,7 @@ impl Worker {
             note_from_nanos,
             is_monitored: self.server.monitors.are_any(),
             key_bytes_max: self.server.parameters.key_bytes_max(),
+            output_bytes_max: self.server.clients.reply_bytes_max(&session.client).map(|it| it.min(own_bytes_max)),
             flush_bytes: self.flush_bytes,
             spent_nanos: 0,
             run: Run::new(&self.stats, &self.ticks, long),
@@ -174,6 +199,10 @@ impl Worker {
             {
                 return self.turn_away(session, debug, Admission::No(denial), output);
             }
+            Err(Rejection::WrongArity(exec)) if exec.id == CommandId::Exec && transaction::is_open(session) => {
+                let failure = Failure::text("wrong number of arguments for 'exec' command");
+                return self.turn_away(session, exec, Admission::No(failure), output);
+            }
             Err(rejection) => {
                 rejection.write(args, &mut Reply::new(output, session.protocol));
                 return self.finish_refused(session, None, output, start);
@@ -181,11 +210,11 @@ impl Worker {
         };
         let stored: ArgsBuf;
         let database = transaction::database(session);
-        let args = if database.is_first() || command.keys.is_empty() {
-            args
+        let (args, known) = if database.is_first() || command.keys.is_empty() {
+            (args, known)
         } else {
             stored = database.request(command, args);
-            stored.as_args()
+            (stored.as_args(), None)
         };
         let unsampled = self.unsampled.get().checked_sub(1);
         self.unsampled.set(unsampled.unwrap_or_else(|| self.sample(session, command, args)));
@@ -205,7 +234,7 @@ impl Worker {
         } else if call::from_connection(self, session, command, args, known, output, turn) == Flow::Wait {
             return wait(session);
         }
-        self.finish(session, output, start)
+        self.finish(session, output, start, turn.output_bytes_max(command))
     }
 
     /// Executes or queues a script that a proxy forwards for a user.
@@ -283,7 +312,7 @@ impl Worker {
         }
         // Keys are part of the request, so only few requests need the second check.
         if args.extent() > turn.key_bytes_max && has_longer_key(command, args, turn.key_bytes_max) {
-            return Admission::No(Failure::text("ERR key is longer than max-key-len"));
+            return Admission::No(LONG_KEY);
         }
         let is_exec = command.id == CommandId::Exec;
         let flags = if is_exec { command.flags.with(transaction::queued_flags(session)) } else { command.flags };
@@ -295,7 +324,7 @@ impl Worker {
             && !command.is(Flags::READONLY)
             && !(session.cluster.readonly && routed.is_replica());
         let table = turn.homes.as_deref();
-        if (table.is_some_and(|table| homes::may_concern(table, command, args)) || session.homebound.is_some())
+        if (table.is_some_and(|table| homes::may_concern(table, command, args, known)) || session.homebound.is_some())
             && let Some(admitted) = self.admit_homed(table, session, (command, args), routed)
         {
             return admitted;
@@ -356,8 +385,11 @@ impl Worker {
                 Some(why) => session.refusal = Some(Failure::from(why)),
             }
         }
-        if Confirmation::is_for(command) && self.must_wait(session, command, args) {
+        if !command.has_only_first_key && Confirmation::is_for(command) && self.must_wait(session, command, args) {
             return delayed(session, Reason::Asked);
+        }
+        if !self.server.pause.is_any() {
+            return Admission::Yes;
         }
         match self.server.pause.scope() {
             Paused::Nothing => Admission::Yes,
@@ -483,12 +515,12 @@ impl Worker {
         self.server.stats.note_error(&output[start..]);
         transaction::spoil(session);
         (session.wait.asked, session.wait.shown_in) = (None, None);
-        self.finish(session, output, start)
+        self.finish(session, output, start, self.server.parameters.output_bytes_max())
     }
 
     /// Completes any request, whose reply begins at `start`.
     #[inline(always)]
-    fn finish(&self, session: &mut Session, output: &mut Vec<u8>, start: usize) -> Flow {
+    fn finish(&self, session: &mut Session, output: &mut Vec<u8>, start: usize, bytes_max: usize) -> Flow {
         if session.replies != Replies::On {
             output.truncate(start);
             session.replies = session.replies.after_command();
@@ -496,9 +528,14 @@ impl Worker {
         if session.closing {
             return Flow::Close;
         }
-        if output.len() > self.server.parameters.output_bytes_max() {
+        if output.len() > bytes_max {
             output.truncate(start);
-            session.client.close_at(Limit::Output);
+            let is_own = bytes_max >= self.server.parameters.output_bytes_max();
+            if is_own {
+                _ = session.client.close_at(Limit::Output)
+            } else {
+                self.server.clients.evict(&session.client)
+            }
             return Flow::Close;
         }
         Flow::Next
@@ -519,7 +556,7 @@ pub(super) const fn delayed(session: &mut Session, why: Reason) -> Admission {
 
 /// Returns whether a key of the request is longer than `most` bytes.
 #[cold]
-fn has_longer_key(command: &Command, args: Args<'_>, most: usize) -> bool {
+pub(super) fn has_longer_key(command: &Command, args: Args<'_>, most: usize) -> bool {
     command.keys_of(args).any(|key| key.len() > most)
 }
 

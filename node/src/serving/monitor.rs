@@ -120,7 +120,7 @@ mod tests {
 
     /// Returns the lines that wait for a monitor, without their times.
     fn lines(monitor: &Client<'_>) -> Vec<String> {
-        let mail = String::from_utf8(monitor.session.client.take_mail().unwrap_or_default()).unwrap();
+        let mail = String::from_utf8(monitor.session.client.take_mail().unwrap_or_default().joined()).unwrap();
         mail.lines().map(|line| line.split_once(' ').unwrap().1.replace("127.0.0.1:1", "client")).collect()
     }
 

@@ -51,6 +51,8 @@ mod scenarios;
 mod scripts;
 mod snapshots;
 mod told_to_end;
+mod transfer;
 mod upgrade;
 mod users;
 mod wire;
+mod worst_inputs;

@@ -13,8 +13,11 @@ use super::{Fault, has_blank};
 /// them, so that existing files can be read. Any other unknown name is a mistake, which might leave a command allowed.
 const ABSENT: &str = "bgrewriteaof client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot \
     cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats cluster|syncslots clusterscan \
-    commandlog hotkeys|start hotkeys|stop migrate module pfdebug pfselftest restore-asking script|show \
-    @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk";
+    commandlog hotkeys|start hotkeys|stop migrate module|load module|loadex module|unload \
+    pfdebug pfselftest restore-asking script|show \
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring \
+    arscan arseek arset increx trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem \
+    vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk";
 
 /// A set of commands.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use node_protocol::limits::VALUE_BYTES_MAX;
 
 /// The memory for the value of a RESTORE while it is read, in bytes. A member counts with about 60 more than its length.
-/// Policy: the command is refused.
+/// It is also at most twice `maxmemory`. Policy: the command is refused.
 pub const RESTORED_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
 /// The most bytes of a backup that its client gets in one turn. Policy: the rest follows in later turns.
@@ -30,3 +30,10 @@ pub const STREAM_TRIM_BLOCKS_MAX: usize = 100;
 
 /// The most members that HRANDFIELD, SRANDMEMBER or ZRANDMEMBER picks with repetitions. Policy: an error.
 pub const RANDOM_MEMBERS_MAX: i64 = 10_000_000;
+
+/// Each pending entry stores the names of its group and its consumer. This many bytes of them do not count.
+pub const PENDING_NAME_BYTES: usize = 128;
+
+/// The further bytes of such names that one command may store. Policy: XREADGROUP and XAUTOCLAIM take fewer entries, but
+/// at least one. XCLAIM, XACK and RESTORE are refused.
+pub const PENDING_NAMES_BYTES_MAX: usize = 4 << 20;

@@ -63,7 +63,7 @@ pub(super) fn remove(call: &mut Call<'_, '_, '_>, shape: Shape) -> Done {
 
 /// Removes the members of these ranks. Returns their number.
 pub(super) fn remove_ranks(edit: &mut Edit<'_>, ranks: Range<usize>) -> usize {
-    ranks.clone().filter_map(|_| edit.pop(ranks.start, |_, _| ())).count()
+    edit.remove_ranks([ranks, 0..0])
 }
 
 /// Returns the ranks from `start` to `stop` among `length` members. Negative numbers count from the end.

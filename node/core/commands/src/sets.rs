@@ -6,9 +6,14 @@ use std::collections::BTreeSet;
 
 use node_protocol::{
     number,
-    resp::{Args, Reply},
+    resp::{Args, ArgsBuf, Reply},
 };
-use node_store::{Class, Edit, Shape::Set, View, keyspace::Keyspace};
+use node_store::{
+    Class, Edit, Shape,
+    Shape::Set,
+    View,
+    keyspace::{Keyspace, WrongType},
+};
 
 use super::{
     Call, CommandError, Done,
@@ -17,6 +22,9 @@ use super::{
 
 /// The most integers that Redis keeps in order.
 const ORDERED_INTEGERS_MAX: usize = 512;
+
+/// How many names are looked up in other collections at once.
+const COMMON_STEP_MAX: usize = 1_024;
 
 /// `SADD key member [member …]`
 pub(super) fn sadd(call: &mut Call<'_, '_, '_>) -> Done {
@@ -167,8 +175,36 @@ pub(super) fn sintercard(call: &mut Call<'_, '_, '_>) -> Done {
         return Err(CommandError::Other("Number of keys can't be greater than number of args"));
     }
     let limit = parse_limit(call.args.from(2 + count))?;
-    let names = combine(call.keyspace, call.args.from(2).until(count), Operation::Intersection)?;
-    call.reply.count(names.len().min(limit));
+    let keys = call.args.from(2).until(count);
+    call.keyspace.hold(keys.iter());
+    let source =
+        |key| Ok((call.keyspace.with(key, |mut key| key.read_collection(Set).map(|set| set.len()))?, Set, key));
+    let sources = keys.iter().map(source).collect::<Result<_, WrongType>>()?;
+    count_common(call, sources, limit)
+}
+
+/// Replies with the number of names that all these collections have, up to a limit. Each is held, and has this length.
+pub(super) fn count_common(call: &mut Call<'_, '_, '_>, mut sources: Vec<(usize, Shape, &[u8])>, limit: usize) -> Done {
+    sources.sort_unstable_by_key(|(length, _, key)| (*length, *key));
+    sources.dedup();
+    let (mut count, mut rank, mut names) = (0, 0, ArgsBuf::default());
+    while count < limit && rank < sources[0].0 {
+        // As many as it has looked at so far: so it looks at no more than twice as many as are needed.
+        let (step, mut common) = ((limit - count).max(rank).min(COMMON_STEP_MAX), Vec::new());
+        for (index, (_, shape, key)) in sources.iter().enumerate() {
+            let look = |view: View<'_>| {
+                if index == 0 {
+                    names = view.ascending(rank).take(step).map(|(name, _)| name).collect();
+                    common.extend(0..names.as_args().len());
+                } else {
+                    common.retain(|at| view.value(&names.as_args()[*at]).is_some());
+                }
+            };
+            call.keyspace.with(key, |mut key| key.peek_collection(*shape).map(look))?;
+        }
+        (count, rank) = (count + common.len(), rank + step);
+    }
+    call.reply.count(count.min(limit));
     Ok(())
 }
 
@@ -203,9 +239,11 @@ fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) ->
     keyspace.hold(keys.iter());
     let length = |key| Ok((keyspace.with(key, |mut key| key.read_collection(Set).map(|set| set.len()))?, key));
     let mut sets = keys.iter().map(length).collect::<Result<Vec<_>, CommandError>>()?;
-    if operation == Operation::Intersection {
+    if operation != Operation::Difference {
         sets.sort_unstable();
+        sets.dedup();
     }
+    let last = sets.len() - 1;
     let mut names = Vec::new();
     for (index, (_, key)) in sets.into_iter().enumerate() {
         let add = |set: View<'_>| match operation {
@@ -215,7 +253,7 @@ fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) ->
             _ => names.extend(set.iter().map(|(name, _)| name.to_vec())),
         };
         keyspace.with(key, |mut key| key.peek_collection(Set).map(add))?;
-        if operation == Operation::Union && (index.is_power_of_two() || index + 1 == keys.len()) {
+        if operation == Operation::Union && (index.is_power_of_two() || index == last) {
             names.sort();
             names.dedup();
         }
@@ -242,6 +280,7 @@ mod tests {
             ("EXISTS to", "0"),
             ("SMOVE a b x", "1"),
             ("SINTERCARD 2 a b LIMIT 1", "1"),
+            ("SINTERCARD 3 a b a LIMIT 5", "2"),
             ("RENAME b c", "OK"),
             ("SCARD c", "4"),
         ]);

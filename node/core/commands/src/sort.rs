@@ -3,7 +3,7 @@
 //! A *pattern* names a string, or after `->` a field of a hash. Each element in turn takes the place of its first `*`.
 //! Such keys are not routed. So unless the node owns all slots, a pattern has to begin with the hash tag of the key.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::BTreeMap, rc::Rc};
 
 use node_protocol::{
     database::Database,
@@ -51,6 +51,19 @@ enum Pattern<'a> {
         after: &'a [u8],
         field: Option<&'a [u8]>,
     },
+}
+
+/// A weight that is compared as text.
+#[derive(Clone, PartialEq, Eq)]
+struct Text(Rc<[u8]>);
+
+/// Elements share a weight that is longer than they are by more than this.
+const SHORT_WEIGHT_BYTES: usize = 32;
+
+impl PartialOrd for Text {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(if Rc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) })
+    }
 }
 
 impl<'a> Options<'a> {
@@ -130,7 +143,17 @@ impl<'a> Options<'a> {
         }
         let elements = elements.into_iter();
         if self.is_alphabetic {
-            let mut weight = |element: &[u8]| self.by.look_up(element, keyspace, |text| text.map(<[u8]>::to_vec));
+            // An element may occur many times. Different ones have different keys.
+            let mut long = BTreeMap::<Vec<u8>, Text>::new();
+            let mut weight = |element: &[u8]| {
+                long.get(element).cloned().or_else(|| {
+                    let text = self.by.look_up(element, keyspace, |text| text.map(|text| Text(text.into())))?;
+                    long.extend(
+                        (text.0.len() > element.len() + SHORT_WEIGHT_BYTES).then(|| (element.to_vec(), text.clone())),
+                    );
+                    Some(text)
+                })
+            };
             return Ok(self.select(elements.map(|element| (weight(&element), element)).collect()));
         }
         let parse = |text: Option<&[u8]>| match text {

@@ -3,8 +3,9 @@
 //! Every write asks, and most keys have none of the prefixes. So a table of hashes of the first few bytes answers before
 //! any search.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use foldhash::fast::FixedState;
 use node_protocol::database::Database;
 
 /// Values by prefix. A prefix concerns one database, or all.
@@ -18,6 +19,8 @@ pub struct PrefixMap<T> {
     /// eight bytes of the stored key as the shortest prefix has.
     heads: Vec<bool>,
     head_mask: u64,
+    /// The heads themselves, for the few keys whose hash matches by chance.
+    exact_heads: HashSet<u64, FixedState>,
 }
 
 type Entry<T> = (Box<[u8]>, T);
@@ -40,8 +43,8 @@ impl<T> PrefixMap<T> {
         }
         map.own.values_mut().chain([&mut map.common]).for_each(|all| all.sort_by(|one, other| one.0.cmp(&other.0)));
         map.head_mask = stored.iter().map(|prefix| head_of(&[0xff; 8][..prefix.len().min(8)])).min().unwrap_or(0);
-        let heads: BTreeSet<_> = stored.iter().map(|prefix| head_of(prefix) & map.head_mask).collect();
-        map.heads = vec![false; heads.len() * PLACES_PER_HEAD];
+        map.exact_heads = stored.iter().map(|prefix| head_of(prefix) & map.head_mask).collect();
+        map.heads = vec![false; map.exact_heads.len() * PLACES_PER_HEAD];
         for prefix in &stored {
             let place = map.place_of(prefix);
             map.heads[place] = true;
@@ -69,7 +72,7 @@ impl<T> PrefixMap<T> {
 
     #[inline(never)]
     fn search(&self, key: &[u8]) -> Option<&T> {
-        self.may_have(key).then_some(())?;
+        (self.may_have(key) && self.exact_heads.contains(&(head_of(key) & self.head_mask))).then_some(())?;
         let (database, name) = Database::split(key);
         self.own.get(&database).and_then(|own| longest(own, key)).or_else(|| longest(&self.common, name))
     }
@@ -116,7 +119,13 @@ fn longest<'e, T>(entries: &'e [Entry<T>], mut key: &[u8]) -> Option<&'e T> {
 
 impl<T> Default for PrefixMap<T> {
     fn default() -> Self {
-        Self { common: Vec::new(), own: BTreeMap::new(), heads: Vec::new(), head_mask: 0 }
+        Self {
+            common: Vec::new(),
+            own: BTreeMap::new(),
+            heads: Vec::new(),
+            head_mask: 0,
+            exact_heads: HashSet::default(),
+        }
     }
 }
 

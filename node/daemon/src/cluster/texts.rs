@@ -2,14 +2,14 @@
 //!
 //! When a client changes any, this node tells all others. It also compares them with those of one other node from time
 //! to time. So a node that is new, or was away, gets them from any other. Users cannot wait that long: a node asks all
-//! others for them as soon as it knows of any.
+//! others for them as soon as it knows of any, and keeps offering a change to each node that has not answered.
 
 use futures_util::future::join_all;
 use node_cluster::{
     Health, Texts, Topic,
     control::{Request, Response},
 };
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::NodeAgent;
@@ -26,12 +26,14 @@ impl NodeAgent {
         let changed = if topic == Topic::Users { &server.users.changed } else { &server.functions.changed };
         let (mut rounds, mut turn) = (interval(TEXTS_INTERVAL), 0_usize);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut untold = Vec::new();
         loop {
             let is_urgent = topic == Topic::Users && !server.users.is_informed();
             let is_for_all = tokio::select! {
                 () = changed.notified() => true,
                 Ok(()) = maps.changed(), if is_urgent => true,
                 _ = rounds.tick() => is_urgent,
+                () = self.tell_users(&mut untold), if !untold.is_empty() => continue,
             };
             let (version, map, me) = (server.users.version(), maps.borrow_and_update().clone(), self.me());
             // A node that has failed would delay each change. It asks by itself when it is back.
@@ -44,8 +46,21 @@ impl NodeAgent {
             let answered = join_all(others.iter().map(|other| self.compare(topic, other))).await;
             if is_for_all && topic == Topic::Users {
                 server.users.note_told(version, answered.contains(&true));
+                let is_told = |address: &String| others.iter().zip(&answered).any(|(it, has)| it == address && *has);
+                let all = map.nodes().filter(|(id, _)| *id != me).map(|(_, node)| node.addresses.bus());
+                untold = all.filter(|address| !is_told(address)).collect();
             }
         }
+    }
+
+    /// Offers the users once more to the nodes at these addresses, and keeps those that do not answer.
+    async fn tell_users(&self, untold: &mut Vec<String>) {
+        let map = self.map();
+        untold.retain(|address| map.nodes().any(|(_, node)| node.addresses.bus() == *address));
+        // A node that is paused answers as soon as it continues. One that is down refuses at once.
+        let offers = join_all(untold.iter().map(|address| self.compare(Topic::Users, address)));
+        let mut answered = tokio::join!(offers, sleep(FIND_PATIENCE)).0.into_iter();
+        untold.retain(|_| answered.next() != Some(true));
     }
 
     /// Makes the texts of this node and another one the same. Returns whether that has succeeded.

@@ -28,6 +28,7 @@ use meridian_node::{
         memory::{
             MemoryLimiter, {self},
         },
+        waiting::WaitingRoom,
     },
 };
 use node_store::limits::{COLLECT_ITEMS, SWEEP_VISITS};
@@ -46,11 +47,19 @@ pub(crate) struct Sweeper {
     stripe: usize,
     memory: MemoryLimiter,
     idle: Idle,
+    waiting: WaitingRoom,
 }
 
 impl Sweeper {
     pub(super) fn new(server: Arc<Server>, lone: Option<Lone>) -> Self {
-        Self { server, lone, stripe: 0, memory: MemoryLimiter::default(), idle: Idle::default() }
+        Self {
+            server,
+            lone,
+            stripe: 0,
+            memory: MemoryLimiter::default(),
+            idle: Idle::default(),
+            waiting: WaitingRoom::default(),
+        }
     }
 
     /// Runs rounds until the node stops.
@@ -59,6 +68,7 @@ impl Sweeper {
             self.tend_store(self.server.clock.now());
             self.server.tracking.tend(&self.server.store, self.server.parameters.tracked_keys_max());
             self.server.links.follow_refill(&self.server, self.server.clock.now());
+            self.waiting.tend(&self.server, self.server.clock.now());
             if let Some(lone) = &mut self.lone {
                 lone.decide();
             }

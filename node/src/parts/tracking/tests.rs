@@ -7,7 +7,7 @@ use crate::{
 
 /// Returns the messages that a client has got since the last call, each on one line.
 fn mail(client: &Client<'_>) -> Vec<String> {
-    let mail = String::from_utf8(client.session.client.take_mail().unwrap_or_default()).unwrap();
+    let mail = String::from_utf8(client.session.client.take_mail().unwrap_or_default().joined()).unwrap();
     mail.split('>').skip(1).map(|message| message.trim_end().replace("\r\n", " ")).collect()
 }
 
@@ -92,7 +92,7 @@ fn client_of_resp2_takes_the_messages_on_a_channel() {
     ]);
     assert!(receiver.raw("GET k").starts_with("-ERR Can't execute 'get': only"));
     reader.gives(&[("GET k", "$-1"), ("SET k 1", "+OK"), ("GET k", "$1 1")]);
-    let message = String::from_utf8(receiver.session.client.take_mail().unwrap()).unwrap();
+    let message = String::from_utf8(receiver.session.client.take_mail().unwrap().joined()).unwrap();
     assert_eq!(message.replace("\r\n", " "), format!("*3 $7 message {channel} *1 $1 k "));
     receiver.gives(&[("UNSUBSCRIBE", &format!("*3 $11 unsubscribe {channel} :0")), ("SET k 2", "+OK")]);
     assert_eq!(receiver.session.client.take_mail(), None);

@@ -368,7 +368,8 @@ fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
     file.write_all(content)?;
     file.sync_data()?;
-    fs::rename(new, path)
+    fs::rename(new, path)?;
+    fs::File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// Returns a user of another region, given its stored rules.

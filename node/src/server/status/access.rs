@@ -26,7 +26,7 @@ pub enum Denied {
     #[error("this needs the name and password of a user")]
     Unknown,
     /// Its user has no password, so the log-in proves nothing.
-    #[error("a user without a password can log in only from the machine of the node")]
+    #[error("a user without a password can log in only from the machine of the node, at localhost")]
     NoPassword,
     /// Its user may not send the matching command.
     #[error("{0}")]
@@ -34,11 +34,17 @@ pub enum Denied {
 }
 
 /// Checks that a reader at `address` has the name and password of a user who may read this. A wrong password is noted
-/// in ACL LOG.
+/// in ACL LOG. `is_named_local` says that the request has no name for the node that a foreign web page could own.
 ///
 /// # Errors
 /// [`Denied`]
-pub fn check(server: &Server, address: IpAddr, name: &[u8], password: &[u8], reading: Reading) -> Result<(), Denied> {
+pub fn check(
+    server: &Server,
+    (address, is_named_local): (IpAddr, bool),
+    name: &[u8],
+    password: &[u8],
+    reading: Reading,
+) -> Result<(), Denied> {
     let name = if name.is_empty() { node_acl::DEFAULT.as_bytes() } else { name };
     let Some(user) = server.users.verify(name, password) else {
         let (event, client) =
@@ -47,7 +53,7 @@ pub fn check(server: &Server, address: IpAddr, name: &[u8], password: &[u8], rea
         server.users.log().note(event, client, server.clock.now().wall, entries_max);
         return Err(Denied::Unknown);
     };
-    if user.needs_no_password() && !address.is_loopback() {
+    if user.needs_no_password() && !(address.is_loopback() && is_named_local) {
         return Err(Denied::NoPassword);
     }
     let mut words = ArgsBuf::new();

@@ -1,7 +1,8 @@
 //! BLPOP and the other blocking commands: the waiting that [`node_commands::blocking`] leaves to the shell.
 //!
 //! A client that finds nothing joins the [queues](node_store::Waiters) of its keys, and its request is executed
-//! again when it wakes. So it follows a slot that has moved. A write of any region wakes it.
+//! again when it wakes. A write of any region wakes it, and so does [housekeeping](crate::server::waiting) when its
+//! slot may have moved.
 //!
 //! Clients are served in the order of their arrival: one that finds members lets an earlier one go first, unless that
 //! one takes longer than [`PRECEDENCE_MAX`].
@@ -15,7 +16,7 @@ use tokio::time::timeout;
 
 use super::{Context, Done, Failure, execute_now};
 use crate::{
-    limits::{BLOCKED_CHECK_INTERVAL, PRECEDENCE_MAX, TURN_PAUSE},
+    limits::{BLOCKED_PAUSE_MAX, PRECEDENCE_MAX, TURN_PAUSE},
     parts::signal::Signal,
     serving::wait::Asked,
 };
@@ -90,7 +91,7 @@ pub(super) fn execute(command: &Command, call: Context<'_, '_, '_>) -> Done {
             (waiters.join(keys.iter(), queue, &Waker::from(signal.clone())), signal, awaited.fixed_ids(keyspace))
         }
     };
-    let pause = if yields { TURN_PAUSE } else { BLOCKED_CHECK_INTERVAL }.min(deadline - now);
+    let pause = if yields { TURN_PAUSE } else { BLOCKED_PAUSE_MAX }.min(deadline - now);
     session.wait.ask(Asked::Members(Box::new(Blocked { ticket, signal, deadline, yields_since, pause, ids })));
     Err(Failure::Waits)
 }

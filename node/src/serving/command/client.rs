@@ -223,7 +223,8 @@ impl Filter {
                 b"skipme" => filter.includes_self = !is_yes(value).ok_or(Failure::SYNTAX)?,
                 b"maxage" => {
                     let seconds = number::parse_i64(value).ok_or(Failure::NOT_AN_INTEGER)?;
-                    let age = seconds.try_into().map_err(|_| Failure::text("ERR maxage should be greater than 0"))?;
+                    let age = seconds.try_into().ok().filter(|age| *age > 0);
+                    let age = age.ok_or(Failure::text("ERR maxage should be greater than 0"))?;
                     filter.max_age = Some(Duration::from_secs(age));
                 }
                 _ => return Err(Failure::SYNTAX),

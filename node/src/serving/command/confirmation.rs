@@ -162,7 +162,7 @@ impl Confirmation {
 
 /// Returns the pause before the next look at a token. One that comes with a reply from a home is about to be reached.
 pub(crate) fn token_recheck(waited: Duration) -> Duration {
-    (waited / 2).clamp(Duration::from_micros(1), REGION_RECHECK)
+    (waited / 16).clamp(Duration::from_micros(1), REGION_RECHECK)
 }
 
 fn replicated(server: &Server, until: Time) -> usize {

@@ -49,6 +49,7 @@ pub(crate) use self::{
     words::utf8,
 };
 use crate::{
+    limits::GROWTH_BYTES_MIN,
     parts::{
         channels::{Audience, Kind},
         failure::Failure,
@@ -123,9 +124,12 @@ fn execute_now(command: &Command, call: Context<'_, '_, '_>) -> Done {
     }
 }
 
+/// Returns how large a value may become. A short request must not take more than all memory.
 #[inline(always)]
 fn value_bytes_max(worker: &Worker) -> usize {
-    worker.server.parameters.bulk_bytes_max.load(Relaxed) as usize
+    let (server, limit) = (&worker.server, worker.server.store.settings().max_memory());
+    // No limit is zero.
+    (server.parameters.bulk_bytes_max.load(Relaxed) as usize).min(limit.wrapping_sub(1).max(GROWTH_BYTES_MIN))
 }
 
 /// Executes a command of this crate. A row of the command table that says `in shell` does not compile without an arm.
@@ -233,6 +237,7 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::Waitaof => replication::waitaof(call),
         C::Monitor => server::monitor(call),
         C::Lolwut => server::lolwut(call),
+        C::ModuleList => server::module_list(call),
         C::Save => save::save(call),
         C::Bgsave => save::bgsave(call),
         C::Lastsave => save::lastsave(call),

@@ -29,6 +29,12 @@ pub(super) fn hotkeys_reset(call: Context<'_, '_, '_>) -> Done {
     Ok(())
 }
 
+/// `MODULE LIST`. Clients ask it to find out what a server can do.
+pub(super) fn module_list(call: Context<'_, '_, '_>) -> Done {
+    call.reply.array(0);
+    Ok(())
+}
+
 /// `MONITOR`
 pub(super) fn monitor(call: Context<'_, '_, '_>) -> Done {
     let (server, session) = (&call.worker.server, call.session);

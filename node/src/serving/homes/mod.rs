@@ -27,6 +27,7 @@ use node_protocol::{
     database::Database,
     resp::{Args, Value},
 };
+use node_store::keyspace::KnownKey;
 
 pub(crate) use self::run::Run;
 use super::{
@@ -60,8 +61,9 @@ pub(super) fn turns_away(reply: &Value) -> bool {
 
 /// Returns `false` for most requests that have nothing to do with homes, at almost no cost.
 #[inline(always)]
-pub(super) fn may_concern(table: &Table, command: &Command, args: Args<'_>) -> bool {
-    !command.has_only_first_key || table.may_have(&args[1])
+pub(super) fn may_concern(table: &Table, command: &Command, args: Args<'_>, known: KnownKey<'_>) -> bool {
+    let has_home = |key| table.may_have(key) && table.of_key(key).is_some();
+    !command.has_only_first_key || has_home(known.map_or_else(|| &args[1], |(key, _)| key))
 }
 
 impl Worker {

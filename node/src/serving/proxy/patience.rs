@@ -8,7 +8,7 @@ use node_protocol::{
     command_table::{CommandId, Flags, resolve},
     resp::Args,
 };
-use tokio::time::sleep;
+use tokio::{sync::Mutex, time::sleep};
 
 use super::upstream::Batch;
 use crate::{
@@ -28,7 +28,7 @@ impl Worker {
     pub(super) async fn while_running(
         &self,
         address: &str,
-        batch: &Batch,
+        (batch, lookout): (&Batch, &Mutex<()>),
         exchange: impl Future<Output = io::Result<()>>,
     ) -> io::Result<()> {
         let cluster = &self.server.cluster;
@@ -39,6 +39,8 @@ impl Worker {
         };
         let failed = async {
             sleep(FORWARD_SILENCE_MAX).await;
+            // One exchange looks for all that wait for this node.
+            let _turn = lookout.lock().await;
             while runs() {
                 sleep(WAIT_CHECK_INTERVAL).await;
             }

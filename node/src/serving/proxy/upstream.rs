@@ -22,7 +22,11 @@ use node_acl::NODE;
 use node_client::{Received, ReplyLimits, RespClient, put_command};
 use node_protocol::resp::{ArgsBuf, Protocol, Value};
 use socket2::SockRef;
-use tokio::{net::TcpStream, sync::Semaphore, time::timeout};
+use tokio::{
+    net::TcpStream,
+    sync::{Mutex, Semaphore},
+    time::timeout,
+};
 
 use super::super::{homes::turns_away, worker::Worker};
 use crate::{
@@ -40,6 +44,8 @@ pub(crate) struct Upstreams {
 struct Pool {
     permits: Semaphore,
     idle: RefCell<Vec<Upstream>>,
+    /// Held by the exchange that watches whether the node has failed.
+    lookout: Mutex<()>,
 }
 
 /// A connection to a node.
@@ -105,7 +111,9 @@ impl Worker {
             },
         };
         let bytes_max = self.server.parameters.output_bytes_max();
-        self.while_running(address, batch, upstream.exchange(batch, bytes_max, answers)).await.map_err(Broken::Lost)?;
+        self.while_running(address, (batch, &pool.lookout), upstream.exchange(batch, bytes_max, answers))
+            .await
+            .map_err(Broken::Lost)?;
         let mut idle = pool.idle.borrow_mut();
         let may_be_closed = batch.signal.as_ref().is_some_and(|signal| signal.unblocked().is_some())
             || answers.iter().any(|answer| turns_away(&answer.value));
@@ -153,7 +161,13 @@ impl Upstreams {
             // references.
             pools.retain(|_, pool| Rc::strong_count(pool) > 1);
         }
-        let new = || Rc::new(Pool { permits: Semaphore::new(UPSTREAMS_MAX), idle: RefCell::default() });
+        let new = || {
+            Rc::new(Pool {
+                permits: Semaphore::new(UPSTREAMS_MAX),
+                idle: RefCell::default(),
+                lookout: Mutex::default(),
+            })
+        };
         pools.entry(key).or_insert_with(new).clone()
     }
 }

@@ -1,6 +1,6 @@
 //! Cuts, restarts, wrong clocks, forced moves and regions that disagree.
 
-use std::{fs, process::Command, thread, time::Duration};
+use std::{fs, process::Command, time::Duration};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{
@@ -64,7 +64,8 @@ fn only_the_clock_of_the_home_ends_a_lock() {
         lab.wan.partition(&["b"])?;
         keys.iter().try_for_each(|key| c.run::<()>(&["PEXPIRE", key, "600000"]))?;
         b.until_result(&[&["EXISTS"], &keys[..]].concat(), &0)?;
-        thread::sleep(Duration::from_secs(1));
+        let expired = || meridian_tests::info(&mut b.connect()?, "expired_keys");
+        until("b has removed them", || Ok((expired()? >= keys.len() as f64).then_some(())))?;
         lab.wan.heal()?;
         lab.until_caught_up()?;
         until_reply(b, "SET h:string 2 NX", "$-1")?;

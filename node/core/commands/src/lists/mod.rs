@@ -6,7 +6,7 @@ use node_store::{Class, Edit, Pair, Shape::List, View, types::list};
 
 use super::{
     Call, CommandError, Done, integer,
-    members::{self, at_least, change, change_counting, is, ranks, read, remove_ranks},
+    members::{self, at_least, change, change_counting, is, ranks, read},
 };
 
 /// `LLEN key`
@@ -100,8 +100,7 @@ pub(super) fn ltrim(call: &mut Call<'_, '_, '_>) -> Done {
     let trimmed = change(call, List, "ltrim", |list, _| {
         let length = list.view().len();
         let kept = ranks(start, stop, length);
-        remove_ranks(list, kept.end..length);
-        remove_ranks(list, 0..kept.start);
+        list.remove_ranks([kept.end..length, 0..kept.start]);
         // As in Redis, there is an event even if all elements stay.
         length
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use node_protocol::resp::Args;
 use node_store::{
-    Shape::{Set, SortedSet},
+    Shape::{self, Set, SortedSet},
     View,
     keyspace::{Key, Keyspace, Type, WrongType},
     types::score::Score,
@@ -14,7 +14,7 @@ use super::parse_score;
 use crate::{
     Call, CommandError, Done, integer,
     members::{begin_members, is, write_member},
-    sets::{Operation, parse_limit},
+    sets::{Operation, count_common, parse_limit},
 };
 
 /// The sources of a command, and how they are combined.
@@ -29,6 +29,7 @@ struct Combination<'a> {
 struct Source<'a> {
     key: &'a [u8],
     length: usize,
+    shape: Shape,
     weight: f64,
 }
 
@@ -48,8 +49,9 @@ impl<'a> Combination<'a> {
         let keys = args.from(1).until(count);
         keyspace.hold(keys.iter());
         let source = |key| {
-            let length = keyspace.with(key, |mut key| view_of(&mut key, true).map(|set| set.len()))?;
-            Ok(Source { key, length, weight: 1.0 })
+            let (length, shape) =
+                keyspace.with(key, |mut key| view_of(&mut key, true).map(|set| (set.len(), set.shape())))?;
+            Ok(Source { key, length, shape, weight: 1.0 })
         };
         let sources = keys.iter().map(source).collect::<Result<_, WrongType>>()?;
         let sum = |one: f64, other: f64| or_zero(one + other);
@@ -178,9 +180,8 @@ fn store_combined(call: &mut Call<'_, '_, '_>, operation: Operation, command: &'
 
 /// `ZINTERCARD numkeys key [key …] [LIMIT limit]`
 pub(crate) fn zintercard(call: &mut Call<'_, '_, '_>) -> Done {
-    let (mut combination, options) =
+    let (combination, options) =
         Combination::begin(call.keyspace, call.args.from(1), Operation::Intersection, "zintercard")?;
-    let limit = parse_limit(options)?;
-    call.reply.count(combination.compute(call.keyspace)?.len().min(limit));
-    Ok(())
+    let sources = combination.sources.iter().map(|source| (source.length, source.shape, source.key)).collect();
+    count_common(call, sources, parse_limit(options)?)
 }

@@ -14,7 +14,10 @@ use node_store::{
     },
 };
 
-use super::{NEW_CONSUMER, change, no_key_or_group, now_ms, parse_id, parse_start, write_all, write_entry};
+use super::{
+    LONG_NAMES, NEW_CONSUMER, change, no_key_or_group, now_ms, parse_id, parse_start, pending_max, write_all,
+    write_entry,
+};
 use crate::{
     Call, CommandError, Done,
     members::{at_least, is},
@@ -59,6 +62,9 @@ pub(crate) fn xclaim(call: &mut Call<'_, '_, '_>) -> Done {
         let mut claim = Claim::parse(args, now_ms, "XCLAIM")?;
         let mut ids: Vec<_> = args.from(5).iter().map_while(|id| Id::parse(id, 0)).collect();
         let last = claim.parse_options(args.from(5 + ids.len()))?;
+        if ids.len() > pending_max(args[2].len() + args[3].len()) {
+            return Err(LONG_NAMES);
+        }
         if last > position.last {
             group.advance(edit, &Position::after(last, position.read));
         }
@@ -84,6 +90,7 @@ pub(crate) fn xautoclaim(call: &mut Call<'_, '_, '_>) -> Done {
             return Err(CommandError::Other(error));
         }
     }
+    let count = count.min(pending_max(args[2].len() + args[3].len()));
     change(call, 1, |edit, reply, events| {
         let group = claim.group;
         if !group.exists(Stream(edit.view())) {

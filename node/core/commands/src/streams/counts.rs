@@ -32,6 +32,10 @@ impl Counts {
 
     /// Returns how many entries a group has not read.
     pub(super) fn lag(&self, position: &Position) -> Option<i64> {
+        // As in Redis 8: entries that were trimmed before the group got them are not left for it.
+        if self.length == 0 || position.last < self.first && !self.has_hole_from(Id::MIN) {
+            return Some(self.length.cast_signed());
+        }
         let read = self.trusted(position).filter(|_| self.added() > 0).or_else(|| self.added_through(position.last));
         read.map(|read| self.added().wrapping_sub(read).cast_signed())
     }

@@ -12,6 +12,7 @@ pub(super) mod read;
 #[cfg(test)]
 mod tests;
 
+use crate::limits::{PENDING_NAME_BYTES, PENDING_NAMES_BYTES_MAX};
 use std::ops::RangeInclusive;
 
 use node_protocol::resp::{Args, Reply};
@@ -67,6 +68,15 @@ fn change<T>(
         events.iter().for_each(|event| key.notify(Class::Stream, event));
         result
     })
+}
+
+/// The error for a command that exceeds [`pending_max`].
+pub(crate) const LONG_NAMES: CommandError =
+    CommandError::Other("the names of the group and the consumer are too long for so many pending entries at once");
+
+/// Returns how many pending entries one command may write, given the length of the names that each stores.
+fn pending_max(name_bytes: usize) -> usize {
+    PENDING_NAMES_BYTES_MAX.checked_div(name_bytes.saturating_sub(PENDING_NAME_BYTES)).unwrap_or(usize::MAX).max(1)
 }
 
 fn now_ms(call: &Call<'_, '_, '_>) -> u64 {

@@ -5,12 +5,17 @@ use std::ops::RangeInclusive;
 use node_protocol::resp::{Args, Reply};
 use node_store::types::stream::{Group, Id, Stream};
 
-use super::{change, look, no_key_or_group, now_ms, parse_ids, parse_range, write_all, write_number};
+use super::{
+    LONG_NAMES, change, look, no_key_or_group, now_ms, parse_ids, parse_range, pending_max, write_all, write_number,
+};
 use crate::{Call, CommandError, Done, integer, members::is};
 
 /// `XACK key group id [id …]`
 pub(crate) fn xack(call: &mut Call<'_, '_, '_>) -> Done {
     let args = call.args;
+    if args.len() - 3 > pending_max(args[2].len()) {
+        return Err(LONG_NAMES);
+    }
     let count = change(call, 1, |edit, _, _| {
         let (group, ids) = (Group(&args[2]), parse_ids(args.from(3)));
         // Another region may have the group. Redis checks the ids only if it exists.

@@ -14,7 +14,8 @@ use node_store::{
 use smallvec::SmallVec;
 
 use super::{
-    NEW_CONSUMER, change, counts::Counts, look_at_entries, no_key_or_group, now_ms, parse_id, write_all, write_entry,
+    LONG_NAMES, NEW_CONSUMER, change, counts::Counts, look_at_entries, no_key_or_group, now_ms, parse_id, pending_max,
+    write_all, write_entry,
 };
 use crate::{
     Call, CommandError, Done, integer,
@@ -60,6 +61,9 @@ pub(crate) fn xreadgroup(call: &mut Call<'_, '_, '_>) -> Done {
 
 fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
     let (keys, now_ms) = (reading.keys(), now_ms(call));
+    if reading.reader.is_some_and(|(group, consumer)| keys.len() > pending_max(group.0.len() + consumer.len())) {
+        return Err(LONG_NAMES);
+    }
     call.keyspace.hold(keys.iter());
     for (key, id) in keys.iter().zip(reading.ids().iter()) {
         let lacked = call.keyspace.with(key, |mut key| {
@@ -154,6 +158,10 @@ impl<'a> Reading<'a> {
         }
         if is_of_group && reading.reader.is_none() {
             return Err(CommandError::Other("Missing GROUP option for XREADGROUP"));
+        }
+        if let Some((group, consumer)) = reading.reader.filter(|_| reading.needs_acknowledgement) {
+            let streams = reading.keys().len();
+            reading.count = reading.count.min((pending_max(group.0.len() + consumer.len()) / streams).max(1));
         }
         Ok(reading)
     }

@@ -99,3 +99,14 @@ fn groups_of_a_large_stream_follow_it_to_other_keys_and_databases() {
         ("XREADGROUP COUNT 1 GROUP streams streams STREAMS u >", "[['u', [['1-0', ['a', '1']]]]]"),
     ]);
 }
+
+#[test]
+fn entries_that_were_trimmed_are_not_left_for_a_group() {
+    let mut server = Server::new();
+    (1..=9).for_each(|id| _ = server.send(&format!("XADD s {id}-1 a 1")));
+    server.send("XGROUP CREATE s g 0");
+    server.send("XREADGROUP GROUP g c COUNT 2 STREAMS s >");
+    server.send("XTRIM s MAXLEN 3");
+    let groups = server.send("XINFO GROUPS s");
+    assert!(groups.contains("'lag', 3"), "{groups}");
+}

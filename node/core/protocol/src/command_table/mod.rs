@@ -173,6 +173,8 @@ impl Command {
     pub fn categories(&self) -> Categories {
         let mut categories = self.extra_categories;
         let is_script = categories.contains(Categories::SCRIPTING);
+        // Whoever grants `@write` for Redis does not expect it to include these.
+        let is_own_admin = self.is(Flags::ADMIN) && matches!(self.group, Group::Cache | Group::Region);
         for (flag, implied) in [
             (Flags::WRITE, Categories::WRITE),
             (Flags::READONLY, Categories::READ),
@@ -181,7 +183,9 @@ impl Command {
             (Flags::BLOCKING, Categories::BLOCKING),
         ] {
             // Redis does not count scripts that only read among the reading commands.
-            if self.is(flag) && !(is_script && flag == Flags::READONLY) {
+            let is_apart =
+                is_script && flag == Flags::READONLY || is_own_admin && matches!(flag, Flags::READONLY | Flags::WRITE);
+            if self.is(flag) && !is_apart {
                 categories = categories.with(implied);
             }
         }
@@ -238,7 +242,7 @@ impl Rejection {
                 error.extend_from_slice(b"', with args beginning with: ");
                 echo(args.from(1), &mut error);
                 // Their commands have names such as JSON.GET.
-                if args.get(0).is_some_and(|name| name.contains(&b'.') || name.eq_ignore_ascii_case(b"module")) {
+                if args.get(0).is_some_and(|name| name.contains(&b'.')) {
                     error.extend_from_slice(b"(Meridian does not support modules or their types)");
                 }
             }

@@ -193,10 +193,21 @@ impl<'a> Reply<'a> {
     #[inline(always)]
     fn put_bulk(&mut self, bytes: &[u8]) {
         // One reallocation instead of three: header, payload, end.
-        self.out.reserve(HEADER_BYTES_MAX + bytes.len() + 2);
+        let needed = HEADER_BYTES_MAX + bytes.len() + 2;
+        if self.out.capacity() - self.out.len() < needed && !self.grow(needed) {
+            return;
+        }
         self.header(b'$', bytes.len());
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// Makes room for more bytes, unless the reply is too large already. So no command can build much beyond the limit.
+    #[cold]
+    fn grow(&mut self, needed: usize) -> bool {
+        let Some(allowed) = self.bytes_max.checked_sub(self.out.len()) else { return false };
+        self.out.reserve_exact(self.out.len().min(allowed).saturating_add(needed));
+        true
     }
 
     /// Ends the reply with a bulk string, which is not copied if the reply [takes a loan](Self::takes_loan).

@@ -98,7 +98,7 @@ pub(crate) fn refusal_to_subscriber(command: &Command) -> Option<Failure> {
 /// Writes the messages that wait for the client. After the end of its subscriptions it would take them for replies.
 pub(super) fn flush_mail(session: &Session, reply: &mut Reply<'_>) {
     if session.replies == Replies::On && !transaction::is_open(session) {
-        session.client.take_mail().iter().for_each(|mail| reply.raw(mail));
+        session.client.take_mail().into_iter().for_each(|mail| reply.raw(&mail.joined()));
     }
 }
 

@@ -9,7 +9,10 @@ use crate::{
 };
 
 fn mail(client: &Client<'_>) -> String {
-    String::from_utf8(client.session.client.take_mail().unwrap_or_default()).unwrap().trim_end().replace("\r\n", " ")
+    String::from_utf8(client.session.client.take_mail().unwrap_or_default().joined())
+        .unwrap()
+        .trim_end()
+        .replace("\r\n", " ")
 }
 
 #[test]
@@ -86,7 +89,8 @@ fn slow_subscriber_is_closed_at_either_limit_and_others_go_on() {
             assert!(mail(&quick).len() > payload.len());
         }
         assert!(slow.session.client.is_closing() && !quick.session.client.is_closing());
-        assert!(worker.server.clients.buffer_bytes() >= MESSAGE_BYTES_SOFT);
+        // The last payload was shared when it was counted.
+        assert!(worker.server.clients.buffer_bytes() > MESSAGE_BYTES_SOFT - payload.len());
         let clients = worker.server.clients.clone();
         drop(slow);
         assert_eq!(clients.buffer_bytes(), 0);

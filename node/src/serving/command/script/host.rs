@@ -37,6 +37,7 @@ use crate::{
         command::{
             Context, {self},
         },
+        execute::{LONG_KEY, has_longer_key},
         monitor::Source,
         session::Session,
         transaction,
@@ -234,6 +235,10 @@ impl<'h, 's> Host<'h, 's> {
             stored = self.session.database.request(command, args);
             stored.as_args()
         };
+        let key_bytes_max = self.worker.server.parameters.key_bytes_max();
+        if args.extent() > key_bytes_max && has_longer_key(command, args, key_bytes_max) {
+            return Err(LONG_KEY);
+        }
         let allowed =
             self.rights.check(command).and_then(|()| self.worker.server.check_in_script(self.session, command, args));
         let allowed = allowed.and_then(|()| self.worker.admit_homed_in_script(self.session, command, args));

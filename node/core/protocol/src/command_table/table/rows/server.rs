@@ -90,6 +90,12 @@ rows! { $ server:
     MemoryUsage "memory|usage" -3 [READONLY] [] Server LOOK_SECOND NO_TIPS
         "4.0.0" "O(1)" "key:key [SAMPLES count:integer]" "Returns the bytes that a key and its value take"
         => object::memory_usage;
+    Module "module" -2 [] [] Server NO_KEYS NO_TIPS
+        "4.0.0" "Depends on the subcommand" "" "Shows that there are no modules" => help::container;
+    ModuleHelp "module|help" 2 [LOADING STALE] [] Server NO_KEYS NO_TIPS
+        "5.0.0" "O(1)" "" "Prints this help" => help::help;
+    ModuleList "module|list" 2 [ADMIN NOSCRIPT] [] Server NO_KEYS ORDER_VARIES
+        "4.0.0" "O(1)" "" "Returns an empty list" in shell;
     Monitor "monitor" 1 [ADMIN NOSCRIPT LOADING STALE] [] Server NO_KEYS NO_TIPS
         "1.0.0" "O(1), and a line for each later command" "" "Shows all commands as they are executed" in shell;
     Failover "failover" -1 [ADMIN NOSCRIPT STALE] [] Server NO_KEYS NO_TIPS
