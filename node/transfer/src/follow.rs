@@ -28,6 +28,7 @@ use super::{
     keys::{self, States, Target},
     limits::{BATCH_KEYS, LARGE_PAUSE_FACTOR, MARK_EVERY, REMEMBERED_KEYS_MAX, VALUE_BYTES_MAX, WAITING_BATCHES_MAX},
     listing::{Listing, count},
+    primacy::Primacy,
     replica::{Refused, Replica},
     report::say,
     servers::{Request, Servers, bulk},
@@ -41,6 +42,8 @@ pub(crate) struct Options {
     pub(crate) scans: bool,
     /// Whether to end after the first comparison.
     pub(crate) ends: bool,
+    /// For a source that is no region.
+    pub(crate) primacy: Option<Primacy>,
 }
 
 /// The loop: see the module documentation.
@@ -50,6 +53,7 @@ pub(crate) struct Follower {
     pub(crate) backlog: Backlog,
     changes: Receiver<Vec<Change>>,
     is_replica: bool,
+    primacy: Option<Primacy>,
     /// The nodes of the shards that are followed.
     followed: HashSet<String>,
     /// For the slot that each of these shards had at first: the time before which all its changes have arrived.
@@ -88,6 +92,7 @@ pub(crate) async fn run(source: Servers, target: Target, options: Options) -> Re
         backlog: Backlog::default(),
         changes,
         is_replica: !replicas.is_empty(),
+        primacy: options.primacy,
         marks: shards.into_iter().map(|slot| (slot, None)).collect(),
         applied: None,
         reconnected: None,
@@ -174,6 +179,9 @@ impl Follower {
     }
 
     async fn finish(&mut self) -> Result<ExitCode> {
+        if let Some(primacy) = self.primacy {
+            primacy.confirm(&mut self.source).await?;
+        }
         std::mem::take(&mut self.streams).into_iter().for_each(|key| self.backlog.note_change(key));
         self.catch_up().await?;
         self.backlog.has_gap |= self.counts_differ().await?;
@@ -181,7 +189,11 @@ impl Follower {
         self.source.refresh().await;
         let is_followed = |slot| self.source.nodes(slot).iter().any(|node| self.followed.contains(node));
         ensure!(self.source.shards().into_iter().all(is_followed), "the source has got a shard that was not followed");
-        Ok(self.target.report.finish("all changes up to now are copied"))
+        Ok(self.target.report.finish(if self.target.report.is_whole() {
+            "all changes up to now are copied"
+        } else {
+            "all other changes up to now are copied"
+        }))
     }
 
     /// Returns when the target has all changes from before the call.

@@ -35,6 +35,9 @@ impl Input {
         let open = || {
             let file = match (path != "-").then(|| File::open(path)).transpose()? {
                 Some(file) if file.metadata()?.is_file() => file,
+                Some(_) if path.is_dir() => {
+                    bail!("it is a folder; for one of append-only files, let a Redis load it, and import that")
+                }
                 Some(pipe) => spool(pipe)?,
                 None => spool(io::stdin())?,
             };

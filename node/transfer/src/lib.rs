@@ -26,6 +26,7 @@ mod keys;
 mod limits;
 mod listing;
 mod place;
+mod primacy;
 mod replica;
 mod report;
 mod servers;
@@ -51,7 +52,8 @@ use self::{
     follow::Options,
     input::Input,
     keys::Target,
-    place::{Place, PlaceParser, RedisArgs},
+    place::{AddressParser, Place, PlaceParser, RedisArgs},
+    primacy::Primacy,
     report::say,
     servers::{Request, Servers, text},
 };
@@ -69,7 +71,7 @@ pub struct ImportArgs {
     source: Place,
 
     /// Any node of the region, by its address for clients
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = AddressParser, default_value = "127.0.0.1:6379")]
     to: PeerAddress,
 
     /// Use SCAN and keyspace events, even if the server accepts replicas
@@ -93,7 +95,7 @@ pub struct ExportArgs {
     target: Place,
 
     /// Any node of the region, by its address for clients
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = AddressParser, default_value = "127.0.0.1:6379")]
     from: PeerAddress,
 
     /// The server for which a file is written
@@ -155,9 +157,10 @@ pub fn import(ImportArgs { source, to, scan, common }: ImportArgs) -> anyhow::Re
                 file::import(input, common.target(region, Dialect::Redis74, loss).await?).await
             }
             Place::Server(url) => {
-                let source = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
+                let mut source = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
+                let primacy = Some(Primacy::begin(&mut source).await?);
                 let target = common.target(region, Dialect::Redis74, ALL_REPLACED).await?;
-                follow::run(source, target, Options { scans: scan, ends: common.once }).await
+                follow::run(source, target, Options { scans: scan, ends: common.once, primacy }).await
             }
         }
     })
@@ -176,7 +179,7 @@ pub fn export(ExportArgs { target, from, format, common }: ExportArgs) -> anyhow
                 let mut servers = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
                 let dialect = keys::dialect(&mut servers).await?;
                 let target = common.target(servers, dialect, ALL_REPLACED).await?;
-                follow::run(region, target, Options { scans: true, ends: common.once }).await
+                follow::run(region, target, Options { scans: true, ends: common.once, primacy: None }).await
             }
         }
     })

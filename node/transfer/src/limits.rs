@@ -66,3 +66,9 @@ pub(crate) const MISSED_KEYS_MAX: usize = 1_000_000;
 
 /// How often progress is shown.
 pub(crate) const PROGRESS_EVERY: Duration = Duration::from_secs(5);
+
+/// How long the switch waits for a Sentinel to name the primary, which it does every two seconds. Policy: a warning.
+pub(crate) const HELLO_MAX: Duration = Duration::from_secs(5);
+
+/// How long the switch waits for the primary that a replica or a Sentinel has named. Policy: a warning.
+pub(crate) const PROBE_MAX: Duration = Duration::from_secs(3);

@@ -73,6 +73,20 @@ impl TypedValueParser for PlaceParser {
     }
 }
 
+/// Parses the address of a region, and does not repeat a wrong value either.
+#[derive(Clone, Copy)]
+pub(crate) struct AddressParser;
+
+impl TypedValueParser for AddressParser {
+    type Value = PeerAddress;
+
+    fn parse_ref(&self, command: &Command, _: Option<&Arg>, value: &OsStr) -> Result<PeerAddress, clap::Error> {
+        let why = "write the region as HOST:PORT, and give its password with --password-file";
+        let address = value.to_str().and_then(|text| text.parse().ok());
+        address.ok_or_else(|| command.clone().error(ErrorKind::ValueValidation, why))
+    }
+}
+
 impl FromStr for Place {
     type Err = &'static str;
 

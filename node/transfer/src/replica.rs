@@ -27,6 +27,8 @@ use super::{
 
 const NO_PORT: &str = "65536";
 
+const WOULD_COUNT: &str = "min-replicas-to-write would count the import as a replica";
+
 /// A server does not accept replicas, or not from this user, or would rely on this one.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -43,6 +45,8 @@ pub(crate) struct Replica {
     /// The database of the next command.
     database: u64,
     copies: usize,
+    /// Whether the server waited for this replica to take over when it was last asked.
+    is_failing_over: bool,
 }
 
 /// A connection whose PSYNC was accepted.
@@ -59,10 +63,15 @@ impl Replica {
     pub(crate) async fn open(mut servers: Servers, slot: u16) -> Result<Self> {
         let (run, info) = (Run::of(&mut servers).await?, servers.info(0, &["replication"]).await?);
         if field(&info, "min_slaves_good_slaves").is_some() {
-            bail!(Refused("min-replicas-to-write would count the import as a replica".to_owned()));
+            bail!(Refused(WOULD_COUNT.to_owned()));
         }
         let session = Session::open(&mut servers, None).await?;
-        Ok(Self { servers, slot, session, run, database: 0, copies: 0 })
+        if !servers.is_cluster && !stands_back(&mut servers, session.position.offset).await? {
+            say(
+                "warning: this user may not run FAILOVER or PUBLISH; start no FAILOVER at a source without a real replica",
+            );
+        }
+        Ok(Self { servers, slot, session, run, database: 0, copies: 0, is_failing_over: false })
     }
 
     /// Passes on changes until it fails for good.
@@ -72,6 +81,7 @@ impl Replica {
             if failure.is::<rdb::Error>() {
                 return Err(failure.context(format!("cannot read the copy of {}", self.servers.primary(0))));
             }
+            ensure!(!failure.is::<Refused>(), "{failure}; run the command again with --scan and --overwrite");
             let (heard, history) = (self.session.wire.close().await, self.session.position.history.clone());
             let reached = self.session.awaits_copy.is_none().then_some(&self.session.position);
             let open = async |servers: &mut Servers| Session::open(servers, reached).await;
@@ -141,9 +151,18 @@ impl Replica {
         let is_real = |line: &str| {
             line.starts_with("slave") && line.contains(":ip=") && !line.contains(&format!("port={NO_PORT},"))
         };
-        if field(info, "master_failover_state") == Some("waiting-for-sync") && !info.lines().any(is_real) {
+        ensure!(field(info, "min_slaves_good_slaves").is_none(), Refused(WOULD_COUNT.to_owned()));
+        let waits = field(info, "master_failover_state") == Some("waiting-for-sync") && !info.lines().any(is_real);
+        if waits && !self.is_failing_over {
             say("ending a FAILOVER of the source, which has no replica to take over");
-            self.servers.ask_one(Request::at(0, 0).and(&[b"FAILOVER", b"ABORT"])).await?;
+        }
+        let reply = if waits {
+            self.servers.ask_one(Request::at(0, 0).and(&[b"FAILOVER", b"ABORT"])).await?
+        } else {
+            Value::Null
+        };
+        if !std::mem::replace(&mut self.is_failing_over, waits) && is_forbidden(&reply) {
+            say("warning: that is refused; the source takes no writes until you send it FAILOVER ABORT");
         }
         Ok(())
     }
@@ -182,6 +201,21 @@ impl Replica {
         }
         Ok(())
     }
+}
+
+/// Makes sure that a FAILOVER neither chooses this replica nor waits for it. Returns `false` if the user may not.
+async fn stands_back(servers: &mut Servers, offset: u64) -> Result<bool> {
+    // A wrong argument only tests the permission.
+    let mut request = Request::at(0, 0).and(&[b"FAILOVER", b"meridian-import"]);
+    if offset == 0 {
+        // A message without listeners takes the server beyond the offset that is acknowledged.
+        request = request.and(&[b"PUBLISH", b"__meridian__:import", b""]);
+    }
+    Ok(!servers.ask(&[request]).await?.iter().flatten().any(is_forbidden))
+}
+
+fn is_forbidden(reply: &Value) -> bool {
+    matches!(reply, Value::Error(error) if error.starts_with(b"NOPERM"))
 }
 
 /// Adds the changes of a command that ends at a position, and follows the `database` that it selects.
@@ -228,10 +262,6 @@ impl Session {
             (["+CONTINUE", new @ ..], Some(at)) => (*new.first().unwrap_or(&history), at.offset, None),
             _ => return Err(Refused(reply.trim_start_matches('-').to_owned()).into()),
         };
-        if offset == 0 && !servers.is_cluster {
-            // A message without listeners takes the server beyond the offset that is acknowledged.
-            servers.ask_one(Request::at(0, 0).and(&[b"PUBLISH", b"__meridian__:import", b""])).await?;
-        }
         Ok(Self { wire, position: Position { history: history.into(), offset }, awaits_copy })
     }
 }

@@ -96,25 +96,29 @@ impl Report {
         }
     }
 
-    /// Shows what was not copied. Returns whether the target has all keys.
-    pub(crate) fn show_gaps(&self) -> bool {
+    /// Returns whether the target has all keys.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.missed() == 0 && self.libraries.is_empty() && self.evicted == 0
+    }
+
+    /// Shows what was not copied.
+    pub(crate) fn show_gaps(&self) {
         for (what, count) in &self.dropped {
             say(&format!("left out: {what}: {}", grouped(*count)));
         }
-        let reasons = self.reasons.iter().filter(|(_, (count, _))| *count > 0);
-        for (reason, (count, key)) in reasons.clone() {
+        for (reason, (count, key)) in self.reasons.iter().filter(|(_, (count, _))| *count > 0) {
             say(&format!("NOT COPIED: {reason}: {} keys, first {}", grouped(*count), named(key.database, &key.name)));
         }
         self.libraries.iter().for_each(|reason| say(&format!("NOT COPIED: libraries of functions: {reason}")));
         if self.evicted > 0 {
             say(&format!("NOT KEPT: the target has evicted {} keys; raise its maxmemory", grouped(self.evicted)));
         }
-        reasons.count() == 0 && self.libraries.is_empty() && self.evicted == 0
     }
 
     /// Shows what was not copied and a last line, and returns the exit code.
     pub(crate) fn finish(&self, last: &str) -> ExitCode {
-        let is_whole = self.show_gaps();
+        self.show_gaps();
+        let is_whole = self.is_whole();
         say(&format!("{}: {last}", if is_whole { "done" } else { "incomplete" }));
         if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }

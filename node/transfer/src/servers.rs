@@ -120,7 +120,11 @@ impl Servers {
             }
             _ => error.is::<io::Error>(),
         };
-        let cure = "a port with TLS needs rediss://, or --tls-ca for a region, and a port without TLS neither";
+        let cure = if format!("{error:#}").to_lowercase().contains("certificate") {
+            "check --redis-tls-ca, --redis-tls-cert and --redis-tls-key, or for a region --tls-ca, --tls-cert and --tls-key"
+        } else {
+            "a port with TLS needs rediss://, or --tls-ca for a region, and a port without TLS neither"
+        };
         if is_silent { anyhow!("{error:#}; {cure}") } else { error }
     }
 

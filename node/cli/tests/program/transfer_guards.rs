@@ -33,7 +33,7 @@ fn source_fails_over_and_waits_as_without_the_import() {
 }
 
 #[test]
-fn sentinel_does_not_know_the_import() {
+fn sentinel_does_not_know_the_import_and_its_failover_ends_it() {
     let Some(mut it) = Followed::start("redis-server") else { return };
     let (address, file) = (sim_wan::free_address().unwrap(), it.folder.path().join("sentinel.conf"));
     let (own, watched) = (address.port(), it.peer.address.port());
@@ -42,6 +42,44 @@ fn sentinel_does_not_know_the_import() {
     let (mut sentinel, run) = (Client::at(address), it.source.ask::<redis::InfoDict>("INFO").get::<String>("run_id"));
     until("it has read INFO", || sentinel.ask::<Vec<String>>("SENTINEL MASTER main").contains(run.as_ref().unwrap()));
     assert_eq!(sentinel.ask::<Vec<redis::Value>>("SENTINEL REPLICAS main"), []);
+
+    let folder = TempDir::new().unwrap();
+    let heir = Peer::start("redis-server", folder.path(), &["--replicaof", "127.0.0.1", &watched.to_string()]).unwrap();
+    until("the replica follows", || it.source.ask::<u8>("WAIT 1 100") == 1);
+    sentinel.run("SENTINEL RESET main");
+    until("the failover begins", || sentinel.try_ask::<()>("SENTINEL FAILOVER main").is_ok());
+    let port = heir.address.port().to_string();
+    until("it is over", || sentinel.ask::<Vec<String>>("SENTINEL GET-MASTER-ADDR-BY-NAME main").contains(&port));
+    Client::at(heir.address).run("SET late 1");
+    kill_process(Pid::from_child(&it.import.process), Signal::INT).unwrap();
+    // A source that Sentinel has already made a replica has the write.
+    assert!(!it.import.process.wait().unwrap().success() || it.region.ask("EXISTS late"));
+}
+
+#[test]
+fn replica_is_a_source_only_with_all_writes_of_its_primary() {
+    let ([first, second], server) = ([(); 2].map(|()| TempDir::new().unwrap()), Server::start(options()));
+    let Some(primary) = Peer::start("redis-server", first.path(), &[]) else { return };
+    let follows = ["--replicaof", "127.0.0.1", &primary.address.port().to_string()];
+    let replica = Peer::start("redis-server", second.path(), &follows).unwrap();
+    let (mut source, command) =
+        (Client::at(primary.address), format!("import {} --to {} --overwrite", replica.url(), server.address()));
+    until("the replica follows", || source.ask::<u8>("WAIT 1 100") == 1);
+    let mut import = Run::start(&command);
+    import.until_it_says("ready to switch");
+    Client::at(replica.address).run("CLIENT PAUSE 1000 WRITE");
+    source.run("SET a 1");
+    import.switch();
+    assert_same(&mut source, &mut Client::at(server.address()));
+    Client::at(replica.address).run("REPLICAOF 127.0.0.1 0");
+    Run::start(&command).fails_with("is a replica without its primary");
+}
+
+#[test]
+fn import_ends_when_its_source_begins_to_need_replicas() {
+    let Some(mut it) = Followed::start("redis-server") else { return };
+    it.source.run("CONFIG SET min-replicas-to-write 1");
+    it.import.fails_with("would count the import as a replica");
 }
 
 #[test]
@@ -144,9 +182,11 @@ fn input_is_read_or_its_trouble_is_named() {
         fs::write(&path, content).unwrap();
         Run::start(&format!("import {path} --to {to}")).fails_with(cure);
     }
-    for (source, cure) in
-        [("cache:6379", "redis://HOST:PORT"), ("redis://:hunter2@cache/0", "has to end after the port")]
-    {
+    for (source, cure) in [
+        ("cache:6379", "redis://HOST:PORT"),
+        ("- --to redis://:hunter2@cache:1", "--password-file"),
+        ("redis://:hunter2@cache/0", "has to end after the port"),
+    ] {
         let mut import = Run::start(&format!("import {source}"));
         import.until_it_says(cure);
         import.ends_with(2);

@@ -184,6 +184,11 @@ impl Translation {
         // Without that port, the certificates are for replicas or the cluster bus.
         let Some(port) = self.take("tls-port").filter(|port| port != "0") else { return Ok(()) };
         self.set("tls", "listen", listen(bind.first(), &port).into());
+        if self.take("tls-protocols").is_some_and(|versions| !versions.contains("1.2")) {
+            return Err(
+                "a node also speaks TLS 1.2, which tls-protocols forbids; remove that line to accept it".to_owned()
+            );
+        }
         let needs_certificate =
             self.take("tls-auth-clients").is_none_or(|it| !matches!(&*it.to_lowercase(), "no" | "optional"));
         if let Some(authorities) = self.take("tls-ca-cert-file").filter(|_| needs_certificate) {
@@ -203,8 +208,8 @@ impl Translation {
         let (mut password, own_file) = (self.take("requirepass"), self.take("aclfile"));
         let own_file = own_file.map(|file| Path::new(dir.unwrap_or_default()).join(file));
         if own_file.is_some() && (users_file.is_some() || !users.lines.is_empty() || !users.renamed.is_empty()) {
-            return Err("all users and what they may not do belong in the aclfile; remove `user`, `rename-command` \
-                        and --users"
+            return Err("all users and what they may not do belong in the aclfile; remove `user` and --users, and \
+                        replace each `rename-command NAME` by the rule -NAME of every user there"
                 .to_owned());
         } else if users_file.is_some() {
             self.users = Some(users.file(password.take().as_deref())?);
@@ -225,7 +230,17 @@ impl Translation {
     fn translate_persistence(&mut self, save_points: &[String], dir: Option<String>) -> Result<(), String> {
         let appends = self.take("appendonly").is_some_and(|wanted| !wanted.eq_ignore_ascii_case("no"));
         let interval = snapshot_interval(save_points)?.into_iter().chain(appends.then_some(APPEND_INTERVAL)).min();
-        if dir.is_some() || interval.is_some() {
+        let at_signals = ["shutdown-on-sigterm", "shutdown-on-sigint"].map(|name| self.settings.remove(name));
+        let saves_at_stop = at_signals
+            .iter()
+            .flatten()
+            .flatten()
+            .flat_map(|it| it.split(' '))
+            .any(|it| it.eq_ignore_ascii_case("save"));
+        if saves_at_stop {
+            self.set("snapshot", "at_stop", true.into());
+        }
+        if dir.is_some() || interval.is_some() || saves_at_stop {
             // The files of Redis stay apart, since both may run side by side during a migration.
             self.set("node", "dir", Path::new(&dir.unwrap_or_default()).join("meridian").display().to_string().into());
         }
@@ -368,6 +383,7 @@ mod tests {
             let snapshot = node(text.as_bytes()).snapshot;
             assert_eq!((snapshot.interval.duration().unwrap().as_secs(), snapshot.accept_loss), (seconds, true));
         }
+        assert!(translate("save \"\"\nshutdown-on-sigterm save now").unwrap().contains("at_stop = true"));
     }
 
     #[test]
@@ -404,6 +420,7 @@ mod tests {
             "user default on >a ~a* &* +@all",
             "rename-command DEBUG \"\"",
             "tls-port 1",
+            "tls-port 1\ntls-auth-clients no\ntls-protocols TLSv1.3",
         ] {
             password(text).unwrap_err();
         }
