@@ -510,7 +510,9 @@ impl Sender {
 
     /// Handles messages that wait for the next batch.
     pub fn handle_messages(&mut self, now: Now) {
-        self.schedule.handle_messages(now);
+        if self.phase == Phase::Streaming {
+            self.schedule.handle_messages(now);
+        }
     }
 
     /// Makes the next batch due at once, even if it contains nothing new, and asks for its answer. For a client that
