@@ -70,8 +70,12 @@ static REPEATS: [bool; TABLE.len()] = {
     let (mut repeats, mut at) = ([false; TABLE.len()], 0);
     while at < TABLE.len() {
         let id = TABLE[at].id;
-        repeats[id as usize] = matches!(id, C::Mget | C::CacheMget | C::Hmget | C::Sort | C::SortRo)
-            || matches!(id, C::Hrandfield | C::Srandmember | C::Zrandmember | C::Xpending | C::Xread | C::Xreadgroup);
+        repeats[id as usize] =
+            matches!(id, C::Mget | C::CacheMget | C::Hmget | C::Hgetex | C::Sort | C::SortRo | C::Xclaim)
+                || matches!(
+                    id,
+                    C::Hrandfield | C::Srandmember | C::Zrandmember | C::Xpending | C::Xread | C::Xreadgroup
+                );
         at += 1;
     }
     repeats
@@ -324,7 +328,7 @@ impl Worker {
             && !command.is(Flags::READONLY)
             && !(session.cluster.readonly && routed.is_replica());
         let table = turn.homes.as_deref();
-        if (table.is_some_and(|table| homes::may_concern(table, command, args, known)) || session.homebound.is_some())
+        if (homes::may_concern(table, command, args, known) || session.homebound.is_some())
             && let Some(admitted) = self.admit_homed(table, session, (command, args), routed)
         {
             return admitted;

@@ -30,6 +30,7 @@ fn requests_that_once_took_gigabytes_take_little() -> Result<()> {
         (format!("XAUTOCLAIM stream g {long} 0 0 COUNT 5000"), "*3"),
         (format!("XCLAIM stream g {long} 0{} FORCE", " 1-1".repeat(REPEATS)), "-ERR the names"),
         (format!("XACK stream {long}{}", " 1-1".repeat(REPEATS)), "-ERR the names"),
+        (format!("XREADGROUP GROUP g a STREAMS{}{}", " stream".repeat(REPEATS), " 0".repeat(REPEATS)), "*5000"),
         ("SORT list BY string* ALPHA LIMIT 0 1".to_owned(), "*1"),
         (format!("CACHE MGET {REPEATS}{}", " string".repeat(REPEATS)), "-ERR closing"),
         (format!("HMGET hash{}", " a".repeat(REPEATS)), "-ERR closing"),

@@ -37,3 +37,7 @@ pub const PENDING_NAME_BYTES: usize = 128;
 /// The further bytes of such names that one command may store. Policy: XREADGROUP and XAUTOCLAIM take fewer entries, but
 /// at least one. XCLAIM, XACK and RESTORE are refused.
 pub const PENDING_NAMES_BYTES_MAX: usize = 4 << 20;
+
+/// The entries that one XREADGROUP delivers if it names a stream more than once: each delivery is a write. Policy: the
+/// count is lowered.
+pub(crate) const REPEATED_DELIVERIES_MAX: usize = 10_000;

@@ -61,9 +61,15 @@ pub(super) fn turns_away(reply: &Value) -> bool {
 
 /// Returns `false` for most requests that have nothing to do with homes, at almost no cost.
 #[inline(always)]
-pub(super) fn may_concern(table: &Table, command: &Command, args: Args<'_>, known: KnownKey<'_>) -> bool {
-    let has_home = |key| table.may_have(key) && table.of_key(key).is_some();
-    !command.has_only_first_key || has_home(known.map_or_else(|| &args[1], |(key, _)| key))
+pub(super) fn may_concern(table: Option<&Table>, command: &Command, args: Args<'_>, known: KnownKey<'_>) -> bool {
+    // Without closures, which would not be inlined.
+    let Some(table) = table else { return false };
+    let key = match known {
+        _ if !command.has_only_first_key => return true,
+        Some((key, _)) => key,
+        None => &args[1],
+    };
+    table.may_have(key) && table.of_key(key).is_some()
 }
 
 impl Worker {

@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP. See [`blocking`](crate::blocking) for how they wait.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use node_protocol::{
     number,
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     Call, CommandError, Done, integer,
+    limits::REPEATED_DELIVERIES_MAX,
     members::{is, name_of},
 };
 
@@ -78,6 +79,9 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
     }
     let (open, mut served) = (call.reply.begin_array(), 0);
     for (at, id) in (reading.keys_at..).zip(reading.ids().iter()) {
+        if call.reply.is_too_large() {
+            break;
+        }
         let (start, before) = (reading.start(id)?, call.reply.buffered());
         if call.reply.protocol() == Protocol::Resp2 {
             call.reply.array(2);
@@ -162,6 +166,10 @@ impl<'a> Reading<'a> {
         if let Some((group, consumer)) = reading.reader.filter(|_| reading.needs_acknowledgement) {
             let streams = reading.keys().len();
             reading.count = reading.count.min((pending_max(group.0.len() + consumer.len()) / streams).max(1));
+        }
+        let keys = reading.keys();
+        if is_of_group && keys.len() > 1 && keys.iter().collect::<BTreeSet<_>>().len() < keys.len() {
+            reading.count = reading.count.min((REPEATED_DELIVERIES_MAX / keys.len()).max(1));
         }
         Ok(reading)
     }
