@@ -109,8 +109,8 @@ impl Departures {
         self.unwanted.expire(now);
         (self.is_connected, self.unconfirmed) = (sender.is_up(), sender.unconfirmed_messages());
         self.backlog.expire(now.monotonic);
-        if self.waiting() > 0 && !sender.is_asking() {
-            sender.handle_messages(now);
+        if self.waiting() > 0 && is_level(sender) {
+            sender.handle_news(now);
         }
     }
 

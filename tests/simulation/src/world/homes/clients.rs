@@ -1,7 +1,8 @@
 //! Clients of all regions take ids and a lock. No id is given twice, the lock has one holder, and a client reads its id.
 //!
 //! A reply binds for as long as some region has its write. Only the faults say when that ends: a region loses what it
-//! has got from others with any primary, and what it has written itself with a primary that had no replica.
+//! has got from others with any primary, and what it has written itself with a primary that had no replica
+//! with a copy, at its end or when it replied.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -43,6 +44,8 @@ pub(super) struct Errand {
     /// Its token, once it is acknowledged.
     token: Option<Token>,
     is_given_up: bool,
+    /// Whether no replica had a copy when it was acknowledged.
+    was_alone: bool,
     /// The regions that have its write.
     holders: BTreeSet<usize>,
     is_lost: bool,
@@ -78,7 +81,9 @@ impl Homes {
         for (place, region) in world.regions.iter().enumerate() {
             let known = self.injuries.insert(place, region.injuries.len()).unwrap_or_default();
             for injury in region.injuries.iter().skip(known) {
-                for errand in self.errands.iter_mut().filter(|errand| injury.whole || errand.at.0.0 != place) {
+                let is_exposed =
+                    |errand: &Errand| errand.at.0.0 != place || errand.was_alone && injury.from <= errand.executed.0;
+                for errand in self.errands.iter_mut().filter(|errand| injury.whole || is_exposed(errand)) {
                     errand.holders.remove(&place);
                     errand.is_lost |= errand.holders.is_empty();
                 }
@@ -121,6 +126,7 @@ impl Homes {
             executed,
             token: None,
             is_given_up: false,
+            was_alone: false,
             holders,
             is_lost: false,
         });
@@ -143,6 +149,9 @@ impl Homes {
             if errand.is_given_up || !world.may_acknowledge(at, moment) {
                 return Ok(());
             }
+            let region = &world.regions[at.0];
+            let has_copy = |node| region.processes[region.index_of(node)].progress.holding().is_some();
+            errand.was_alone = !process.followers.iter().any(|(node, _)| has_copy(node));
             errand.token = Some(process.store.token_of(&SlotSet::from_iter([slot])));
             return self.judge(index);
         };
