@@ -3,7 +3,10 @@
 //! Each peer has its own task and its own feed, so a slow or unreachable peer does not affect the others; its feed is
 //! just not polled. This module reports to the operator what happens on the stream.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use clock::{Now, Origin};
 use geo_link_core::{
@@ -204,6 +207,9 @@ impl<C> Source for Link<'_, C> {
 
     fn prepare(&mut self, sender: &mut Sender, now: Now) -> Result<(), StreamEnd> {
         sender.set_withheld(self.region.host.withholds(), now);
+        if self.peer.is_awaited.swap(false, Relaxed) {
+            sender.handle_awaited(now);
+        }
         if self.peer.departures(|departures| (departures.follow(sender, now), departures.is_fence_due()).1) {
             self.region.host.on_fence_due();
         }

@@ -72,8 +72,10 @@ pub(crate) struct PeerState {
     pub(crate) peer: Peer,
     pub(crate) metrics: PeerMetrics,
     departures: Mutex<Departures>,
-    /// Notified when messages begin to wait for the peer.
+    /// Notified when messages or a client begin to wait for the peer.
     pub(crate) published: Notify,
+    /// Whether a client has begun to wait for the writes so far.
+    pub(crate) is_awaited: AtomicBool,
     out: Mutex<OutStatus>,
     r#in: Mutex<InStatus>,
     /// How far the peer was seen lately.
@@ -208,6 +210,13 @@ impl Region {
             is_fence_due |= is_due;
         }
         is_fence_due
+    }
+
+    /// Tells the streams that a client in another region waits for the writes so far.
+    pub fn note_awaited(&self) {
+        for peer in self.peers.all().iter().filter(|peer| !peer.is_awaited.swap(true, Relaxed)) {
+            peer.published.notify_one();
+        }
     }
 
     /// Begins the fences that are due. The caller has to end each, and then call this again.
@@ -442,6 +451,7 @@ impl PeerState {
             streams: Mutex::default(),
             departures: Mutex::default(),
             published: Notify::new(),
+            is_awaited: AtomicBool::new(false),
             gone: CancellationToken::new(),
             peer: peer.clone(),
         }

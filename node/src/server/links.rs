@@ -128,6 +128,11 @@ impl Links {
         }
     }
 
+    /// Tells the streams that a client is about to wait in another region for the writes so far.
+    pub(crate) fn note_awaited(&self) {
+        self.with(Region::note_awaited);
+    }
+
     /// Returns the ends of the streams, if this node has links.
     pub fn streams(&self) -> Option<Arc<Streams>> {
         self.ends().as_ref().map(|ends| ends.streams.clone())

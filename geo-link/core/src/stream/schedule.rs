@@ -2,7 +2,7 @@
 //!
 //! The first write after a pause is sent at once; writes that follow within `batch_delay` are sent together. So a
 //! single write does not wait, and under load there is one batch per `batch_delay`, or more if batches fill sooner.
-//! Messages follow the same rule on their own, so the first one does not wait because of the writes before it.
+//! Clients that wait for their writes follow the same rule on their own: the first after a pause gets a batch at once.
 //!
 //! Without writes, a batch with only the feed's watermark is sent each `heartbeat`: without it, the peer could not tell
 //! an idle link from a broken one. Records from other regions usually contain nothing for the peer, so they cause no
@@ -33,8 +33,8 @@ pub(crate) struct Schedule {
     batch_delay: Duration,
     /// When the feed is due to be polled.
     due: Duration,
-    /// When messages last waited.
-    messaged: Option<Duration>,
+    /// When a client last began to wait.
+    awaited: Option<Duration>,
     /// When the feed was last polled.
     polled: Option<Duration>,
     /// When a batch is due even if it contains nothing new.
@@ -53,7 +53,7 @@ impl Schedule {
             heartbeat: options.heartbeat,
             idle_heartbeat: options.idle_heartbeat,
             batch_delay: options.batch_delay,
-            messaged: None,
+            awaited: None,
             due: start,
             polled: None,
             heartbeat_due: start,
@@ -104,10 +104,10 @@ impl Schedule {
         self.due = self.due.min(now.monotonic.max(earliest));
     }
 
-    /// Handles messages that wait for the next poll.
-    pub(crate) fn handle_messages(&mut self, now: Now) {
+    /// Handles a client that waits for the writes so far.
+    pub(crate) fn handle_awaited(&mut self, now: Now) {
         self.handle_news(now);
-        if self.messaged.replace(now.monotonic).is_none_or(|before| before + self.batch_delay < now.monotonic) {
+        if self.awaited.replace(now.monotonic).is_none_or(|before| before + self.batch_delay < now.monotonic) {
             self.due = self.due.min(now.monotonic);
         }
     }

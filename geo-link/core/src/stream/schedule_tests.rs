@@ -60,15 +60,15 @@ fn busy_link_sends_records_at_once_and_new_watermarks_at_intervals() {
 }
 
 #[test]
-fn first_message_does_not_wait_because_of_writes_and_later_ones_go_together() {
+fn first_waiting_client_gets_a_batch_at_once_and_later_ones_share_one() {
     let options = SenderOptions::new("a", origin(1), START.wall);
     let (mut schedule, [first, second]) =
         (Schedule::new(&options, START.monotonic), [1, 2].map(|it| START.after(STEP / 4 * it)));
     schedule.note_polled(START, Polled::Drained, 1);
-    schedule.handle_messages(first);
+    schedule.handle_awaited(first);
     assert_eq!(schedule.due(), first.monotonic);
     schedule.note_polled(first, Polled::Drained, 0);
-    schedule.handle_messages(second);
+    schedule.handle_awaited(second);
     assert_eq!(schedule.due(), first.monotonic + options.batch_delay);
 }
 

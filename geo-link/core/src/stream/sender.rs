@@ -508,10 +508,11 @@ impl Sender {
         self.schedule.handle_news(now);
     }
 
-    /// Handles messages that wait for the next batch.
-    pub fn handle_messages(&mut self, now: Now) {
+    /// Handles a client that waits until the peer has the writes so far. Unlike [`hurry`](Self::hurry), it adds no
+    /// batches under load.
+    pub fn handle_awaited(&mut self, now: Now) {
         if self.phase == Phase::Streaming {
-            self.schedule.handle_messages(now);
+            self.schedule.handle_awaited(now);
         }
     }
 

@@ -24,6 +24,7 @@ impl Worker {
                 sleep(TURN_PAUSE).await;
             }
             tokens.push(server.store.token_of(slots).to_string());
+            server.links.note_awaited();
         }
         (!tokens.is_empty()).then(|| tokens.join(","))
     }

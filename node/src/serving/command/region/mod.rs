@@ -86,6 +86,7 @@ pub(super) fn wait(call: Context<'_, '_, '_>) -> Done {
 pub(super) fn token(call: Context<'_, '_, '_>) -> Done {
     refuse_replica(&call)?;
     let token = call.server().store.token();
+    call.server().links.note_awaited();
     call.reply.text(&token.to_string());
     Ok(())
 }
