@@ -28,6 +28,7 @@
 //! types       how the types of Redis are written as members; one layer with the next
 //! collection  keys with members: their forms, and how they merge
 //! memory      the heap, the tables, the log and their counts
+//! ticks       the clock by which uses of keys are ordered
 //! settings    what an operator may change, and totals of all stripes
 //! eviction    which value gives way
 //! tracking    which clients are told of a change
@@ -60,6 +61,7 @@ mod progress;
 mod records;
 mod settings;
 mod stripe;
+mod ticks;
 mod tracking;
 pub mod turns;
 pub mod types;

@@ -18,9 +18,9 @@ use super::{
     records::{Sabotage, bit},
 };
 use crate::{
-    eviction::ticks::UseClock,
     limits::{BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
     progress::Succession,
+    ticks::UseClock,
 };
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.

@@ -58,7 +58,7 @@ fn small_payload_cannot_expand_beyond_the_budget() {
 fn errors_say_what_is_wrong() {
     for (file, error) in [
         (&b"appendonly"[..], Error::NotRdb),
-        (b"REDIS0015", Error::Version(15)),
+        (b"REDIS0016", Error::Version(16)),
         (b"VALKEY081", Error::Version(81)),
         (b"REDIS0012\x16\x01k", Error::UnknownType(22)),
         (b"VALKEY080\x18\x01k", Error::UnknownType(24)),

@@ -1,6 +1,6 @@
 //! The 24 bits that an entry stores about its use.
 //!
-//! For LRU they are the [tick](super::ticks) of its last use. For LFU they are, in Redis's encoding, the minute of the
+//! For LRU they are the [tick](crate::ticks) of its last use. For LFU they are, in Redis's encoding, the minute of the
 //! last decay (16 bits) and a logarithmic counter (8 bits). For S3-FIFO they count uses and name a ticket.
 
 use clock::Time;

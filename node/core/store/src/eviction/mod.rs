@@ -6,7 +6,6 @@
 pub(super) mod access;
 mod pool;
 mod s3fifo;
-pub(super) mod ticks;
 mod values;
 
 use std::sync::{Arc, atomic::Ordering::Acquire};

@@ -28,7 +28,7 @@ pub(crate) struct UseClock {
 
 impl UseClock {
     #[inline]
-    pub(super) fn reading(&self, now: Time) -> u64 {
+    pub(crate) fn reading(&self, now: Time) -> u64 {
         u64::from(now.unix_seconds()) + self.ahead.load(Relaxed)
     }
 
@@ -50,7 +50,7 @@ impl UseClock {
     }
 
     /// Returns how many seconds the last ticks have taken.
-    pub(super) fn seconds_of(&self, ticks: u64, now: Time) -> u64 {
+    pub(crate) fn seconds_of(&self, ticks: u64, now: Time) -> u64 {
         let (past, then) = (self.past(), self.reading(now).saturating_sub(ticks));
         let next = past.partition_point(|(second, ahead)| second + ahead < then);
         let earliest = next.checked_sub(1).map_or(0, |last| past[last].0);
@@ -58,7 +58,7 @@ impl UseClock {
     }
 
     /// Returns how many ticks the last seconds have had.
-    pub(super) fn ticks_of(&self, seconds: u64, now: Time) -> u64 {
+    pub(crate) fn ticks_of(&self, seconds: u64, now: Time) -> u64 {
         let (past, then) = (self.past(), u64::from(now.unix_seconds()).saturating_sub(seconds));
         let next = past.partition_point(|(second, _)| *second < then);
         seconds.saturating_add(self.ahead.load(Relaxed) - self.ahead_at(&past, next))
