@@ -31,6 +31,8 @@ pub struct Follower {
     pub as_of: Duration,
     /// When it last acknowledged something, in monotonic time.
     pub heard: Duration,
+    /// While it has failed by the map: when it had last acknowledged something before that.
+    pub heard_before_failure: Option<Duration>,
 }
 
 /// The end of a batch that ended in a watermark: what a follower has once it has acknowledged the batch.
@@ -71,7 +73,16 @@ impl Followers {
     pub fn acknowledged(&mut self, node: NodeId, since: Epoch, settled: Settled, heard: Duration) {
         let Settled { until, offset, as_of } = settled;
         if let Some(follower) = self.0.get_mut(&node).filter(|follower| follower.since == since) {
-            *follower = Follower { since, is_online: true, until: follower.until.max(until), offset, as_of, heard };
+            let until = follower.until.max(until);
+            *follower = Follower { is_online: true, until, offset, as_of, heard, ..*follower };
+        }
+    }
+
+    /// Notes which followers have failed by a new map.
+    pub fn follow_map(&mut self, map: &ClusterMap) {
+        for (node, follower) in &mut self.0 {
+            let has_failed = map.node(*node).is_some_and(|it| it.health != Health::Up);
+            follower.heard_before_failure = has_failed.then(|| follower.heard_before_failure.unwrap_or(follower.heard));
         }
     }
 
@@ -98,10 +109,12 @@ impl Followers {
     }
 
     /// Returns whether a failover keeps what the log contained at a moment: a replica has that, or none could succeed.
-    /// Those cannot that have failed by the `map`, or are loading their first copy.
+    /// A replica cannot if it is loading its first copy, or has failed by the `map` and has not followed since. One that
+    /// follows again counts at once: this node may be cut off before the map with its recovery arrives.
     pub fn keep(&self, moment: Duration, map: &ClusterMap, is_loading: impl Fn(NodeId) -> bool) -> bool {
         let may_succeed = |(node, follower): (NodeId, &Follower)| {
-            map.node(node).is_some_and(|it| it.health == Health::Up)
+            let is_back = follower.is_online && follower.heard_before_failure.is_some_and(|last| follower.heard > last);
+            map.node(node).is_some_and(|it| it.health == Health::Up || is_back)
                 && (follower.until > Time::ZERO || !is_loading(node))
         };
         self.0.values().any(|follower| follower.as_of >= moment) || !self.iter().any(may_succeed)

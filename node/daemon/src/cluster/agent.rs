@@ -138,6 +138,7 @@ impl NodeAgent {
                         let map = maps.borrow_and_update().clone();
                         // First, so that a new primary never serves by older titles than its map has.
                         self.parts.server.homes.follow(map.titles());
+                        self.followers().lock().follow_map(&map);
                         self.call(|sequencer, node| sequencer.handle_map(node, map));
                         self.follow_regions().await;
                         self.followed.notify_waiters();
