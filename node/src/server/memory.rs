@@ -45,6 +45,9 @@ use crate::{
 /// The configuration reference states it.
 const PROCESS_BYTES: usize = 64 * 1024 * 1024;
 
+/// The part of that in which tombstones and markers take no room from values.
+pub const FREE_TOMBSTONE_BYTES: usize = 1024 * 1024;
+
 /// The least [`room`] in which `maxmemory` may be a percentage. Policy: it is refused with [`NO_ROOM`].
 const SHARE_ROOM_MIN: usize = 16 * 1024 * 1024;
 

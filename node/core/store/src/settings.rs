@@ -119,6 +119,7 @@ pub struct Settings {
     lfu_log_factor: AtomicU32,
     lfu_decay_minutes: AtomicU32,
     tombstone_budget: AtomicUsize,
+    free_tombstone_bytes: AtomicUsize,
     pub(super) frontier: AtomicU64,
     /// How far the replicas of this node have followed; the frontier does not pass this time.
     frontier_limit: AtomicU64,
@@ -176,6 +177,7 @@ impl Default for Settings {
             lfu_log_factor: AtomicU32::new(10),
             lfu_decay_minutes: AtomicU32::new(1),
             tombstone_budget: AtomicUsize::new(64 * 1024 * 1024),
+            free_tombstone_bytes: AtomicUsize::new(0),
             frontier: AtomicU64::new(0),
             frontier_limit: AtomicU64::new(u64::MAX),
             exchanged: AtomicU64::new(0),
@@ -402,6 +404,17 @@ impl Settings {
     /// Sets the budget for tombstones and markers, in bytes.
     pub fn set_tombstone_budget(&self, bytes: usize) {
         self.tombstone_budget.store(bytes, Relaxed);
+    }
+
+    /// Lets tombstones and markers take this many bytes beside the memory limit. Their number follows the rate of
+    /// evictions, so they would take the room of a small cache's values.
+    pub fn set_free_tombstone_bytes(&self, bytes: usize) {
+        self.free_tombstone_bytes.store(bytes, Relaxed);
+    }
+
+    /// Returns the used bytes that count against the memory limit.
+    pub(super) fn limited_bytes(&self) -> usize {
+        self.used_bytes().saturating_sub(self.tombstone_bytes().min(self.free_tombstone_bytes.load(Relaxed)))
     }
 
     /// Sets how far the replicas of this node have followed. The frontier does not pass this time, so that nothing is

@@ -22,6 +22,8 @@ pub(crate) struct UseClock {
     ahead: AtomicU64,
     /// The bytes that were evicted since the last of them.
     evicted: AtomicUsize,
+    /// All evicted bytes, in units of [`TICKS_PER_TURNOVER`] to the limit. A large value is many units, but one tick.
+    turnovers: AtomicU64,
     /// The seconds with such ticks, each with `ahead` at its start.
     past: Mutex<Vec<(u64, u64)>>,
 }
@@ -32,12 +34,19 @@ impl UseClock {
         u64::from(now.unix_seconds()) + self.ahead.load(Relaxed)
     }
 
+    /// Returns how many times the limit of memory was evicted.
+    #[inline]
+    pub(crate) fn turnovers(&self) -> u64 {
+        self.turnovers.load(Relaxed) / TICKS_PER_TURNOVER as u64
+    }
+
     /// Notes an eviction under a limit of memory.
     pub(crate) fn note_eviction(&self, bytes: usize, limit: usize, now: Time) {
         if limit == 0 || self.evicted.fetch_add(bytes, Relaxed) + bytes < limit / TICKS_PER_TURNOVER {
             return;
         }
-        self.evicted.store(0, Relaxed);
+        let units = self.evicted.swap(0, Relaxed).min(limit) * TICKS_PER_TURNOVER / limit;
+        self.turnovers.fetch_add(units as u64, Relaxed);
         let (mut past, second) = (self.past(), u64::from(now.unix_seconds()));
         let before = self.ahead.fetch_add(1, Relaxed);
         if past.last().is_none_or(|(last, _)| *last < second) {

@@ -326,6 +326,7 @@ fn build_store(
     settings.set_lfu_log_factor(memory.lfu_log_factor);
     settings.set_lfu_decay_minutes((memory.lfu_decay_time.as_secs() / 60) as u32);
     settings.set_tombstone_budget(memory.tombstone_budget.as_usize());
+    settings.set_free_tombstone_bytes(memory::FREE_TOMBSTONE_BYTES);
     store
 }
 

@@ -2,6 +2,9 @@
 //!
 //! For LRU they are the [tick](crate::ticks) of its last use. For LFU they are, in Redis's encoding, the minute of the
 //! last decay (16 bits) and a logarithmic counter (8 bits). For S3-FIFO they count uses and name a ticket.
+//!
+//! Evictions make minutes pass, too. Otherwise a cache that is replaced within seconds would fill up with values that
+//! were used twice, long ago.
 
 use clock::Time;
 
@@ -14,6 +17,10 @@ pub(super) const ACCESS_MASK: u32 = 0x00ff_ffff;
 
 /// The mask of the minutes in the LFU encoding.
 const MINUTE_MASK: u32 = 0xffff;
+
+/// A minute of LFU passes whenever this many times the limit of memory was evicted. With fewer, the traces of
+/// `docs/benchmarks.md` that favour frequency have fewer hits than in Valkey.
+const TURNOVERS_PER_MINUTE: u64 = 8;
 
 /// How far ahead of the reader's clock a use may be recorded, in ticks or minutes: more than the clocks of workers
 /// differ.
@@ -76,7 +83,7 @@ impl PastUse {
                 let ticks = settings.use_clock.ticks_of(seconds, now).min((ACCESS_MASK / 2).into());
                 Some(lru_clock(now, settings).wrapping_sub(ticks as u32) & ACCESS_MASK)
             }
-            (Self::Frequency(count), Usage::Frequency) => Some(lfu_minute(now) << 8 | u32::from(count)),
+            (Self::Frequency(count), Usage::Frequency) => Some(lfu_minute(now, settings) << 8 | u32::from(count)),
             _ => None,
         }
     }
@@ -84,7 +91,11 @@ impl PastUse {
 
 /// Returns the access bits of a new entry.
 pub(crate) fn fresh(now: Time, settings: &Settings) -> u32 {
-    if settings.usage() == Usage::Frequency { lfu_minute(now) << 8 | LFU_START } else { lru_clock(now, settings) }
+    if settings.usage() == Usage::Frequency {
+        lfu_minute(now, settings) << 8 | LFU_START
+    } else {
+        lru_clock(now, settings)
+    }
 }
 
 /// Returns the ticks since an entry was used.
@@ -109,7 +120,7 @@ fn counted(bits: u32, now: Time, random: &mut Random, settings: &Settings) -> u3
     // The probability is 1 in base * factor + 1, as in Redis.
     let odds = base * u64::from(settings.lfu_log_factor()) + 1;
     let counter = if counter < 255 && random.next().is_multiple_of(odds) { counter + 1 } else { counter };
-    lfu_minute(now) << 8 | counter
+    lfu_minute(now, settings) << 8 | counter
 }
 
 #[inline]
@@ -117,8 +128,8 @@ fn lru_clock(now: Time, settings: &Settings) -> u32 {
     settings.use_clock.reading(now) as u32 & ACCESS_MASK
 }
 
-const fn lfu_minute(now: Time) -> u32 {
-    (now.unix_seconds() / 60) & MINUTE_MASK
+fn lfu_minute(now: Time, settings: &Settings) -> u32 {
+    (now.unix_seconds() / 60).wrapping_add((settings.use_clock.turnovers() / TURNOVERS_PER_MINUTE) as u32) & MINUTE_MASK
 }
 
 /// Returns how far a clock that counts modulo `mask + 1` has advanced since `then`.
@@ -132,8 +143,9 @@ const fn elapsed(now: u32, then: u32, mask: u32) -> u32 {
 
 /// Returns the LFU counter, less one for each decay period since it was last written.
 pub(super) fn decayed(bits: u32, now: Time, settings: &Settings) -> u32 {
-    let periods =
-        elapsed(lfu_minute(now), bits >> 8, MINUTE_MASK).checked_div(settings.lfu_decay_minutes()).unwrap_or(0);
+    let periods = elapsed(lfu_minute(now, settings), bits >> 8, MINUTE_MASK)
+        .checked_div(settings.lfu_decay_minutes())
+        .unwrap_or(0);
     (bits & 0xff).saturating_sub(periods)
 }
 

@@ -34,8 +34,9 @@ fn score(policy: EvictionPolicy, held: Entry<'_>, now: Time, settings: &Settings
         EvictionPolicy::AllKeysS3Fifo | EvictionPolicy::AllKeysLru | EvictionPolicy::VolatileLru => {
             u64::MAX / 2 - settings.use_clock.reading(now) + idle_ticks(held.access(), now, settings)
         }
+        // Of equal counts the oldest value goes, so that each new one has the same time to be used.
         EvictionPolicy::AllKeysLfu | EvictionPolicy::VolatileLfu => {
-            u64::from(255 - decayed(held.access(), now, settings))
+            !(u64::from(decayed(held.access(), now, settings)) << 56 | held.stamp().time.ntp64() >> 8)
         }
         EvictionPolicy::VolatileTtl => u64::MAX - held.expiry().map_or(u64::MAX, |expiry| expiry.unix_ms()),
         EvictionPolicy::AllKeysRandom | EvictionPolicy::VolatileRandom | EvictionPolicy::NoEviction => 0,

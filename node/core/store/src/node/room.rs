@@ -43,7 +43,8 @@ impl Store {
     /// Returns whether entries exceed a limit, or not even one would fit.
     #[inline]
     fn is_over(&self, limit: usize) -> bool {
-        self.settings.used_bytes().max(ENTRY_BYTES_MIN) > limit
+        let exceeds = |bytes: usize| bytes.max(ENTRY_BYTES_MIN) > limit;
+        exceeds(self.settings.used_bytes()) && exceeds(self.settings.limited_bytes())
     }
 
     /// Drops values until memory is under its limit.

@@ -31,7 +31,7 @@ impl Stripe {
     pub(crate) fn try_eviction(&mut self, now: Time, insists: bool) -> Eviction {
         let choice = self.with_evictor(|evictor, values| evictor.choose(values, now, insists));
         if let Ok((at, handle)) = choice {
-            if self.settings.usage() == Usage::Time {
+            if self.settings.usage() != Usage::Queues {
                 self.settings.use_clock.note_eviction(self.heap.block_size(handle), self.settings.max_memory(), now);
             }
             self.evict(at, handle);
