@@ -12,7 +12,7 @@
 //! wire      the connection of those two           backlog   what each change requires (pure)
 //! follow    the loop that applies changes         compare   finds and repairs differences
 //! health    restarts, failovers and evictions     report    what was copied, and what was not
-//! limits    limits and timeouts
+//! primacy   whether a source has the last writes  limits    limits and timeouts
 //! ```
 
 mod backlog;
@@ -77,6 +77,10 @@ pub struct ImportArgs {
     /// Use SCAN and keyspace events, even if the server accepts replicas
     #[arg(long)]
     scan: bool,
+
+    /// Go on if it cannot be checked that the source has the latest writes: its primary or its Sentinels do not answer
+    #[arg(long)]
+    trust_source: bool,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -147,7 +151,7 @@ enum Format {
 ///
 /// # Errors
 /// If the source or the region fails. Keys that were copied stay.
-pub fn import(ImportArgs { source, to, scan, common }: ImportArgs) -> anyhow::Result<ExitCode> {
+pub fn import(ImportArgs { source, to, scan, trust_source, common }: ImportArgs) -> anyhow::Result<ExitCode> {
     run_to_end(async {
         let region = Servers::connect(common.region.dialler()?, to.to_string()).await?;
         match source {
@@ -158,7 +162,7 @@ pub fn import(ImportArgs { source, to, scan, common }: ImportArgs) -> anyhow::Re
             }
             Place::Server(url) => {
                 let mut source = Servers::connect(common.redis.dialler(&url)?, url.address).await?;
-                let primacy = Some(Primacy::begin(&mut source).await?);
+                let primacy = Some(Primacy::begin(&mut source, trust_source).await?);
                 let target = common.target(region, Dialect::Redis74, ALL_REPLACED).await?;
                 follow::run(source, target, Options { scans: scan, ends: common.once, primacy }).await
             }

@@ -21,15 +21,18 @@ const HELLO: &str = "__sentinel__:hello";
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Primacy {
     has_sentinel: bool,
+    /// Whether the user vouches for a source that cannot be checked.
+    is_trusted: bool,
 }
 
 impl Primacy {
     /// Fails if the source is no server with current keys.
-    pub(crate) async fn begin(source: &mut Servers) -> Result<Self> {
+    pub(crate) async fn begin(source: &mut Servers, is_trusted: bool) -> Result<Self> {
         let info = source.info(0, &["server", "replication"]).await?;
         ensure!(!info.contains("_mode:sentinel"), "{} is a Sentinel; name its primary", source.seed);
-        ensure_linked(source, &info)?;
-        Ok(Self { has_sentinel: has_sentinel(source).await? })
+        let primacy = Self { has_sentinel: has_sentinel(source).await?, is_trusted };
+        primacy.confirm(source).await?;
+        Ok(primacy)
     }
 
     /// Returns when the source has all writes from before the call. Fails if they go to another server.
@@ -38,36 +41,41 @@ impl Primacy {
         if source.is_cluster {
             Ok(())
         } else if field(&info, "role") == Some("slave") {
-            until_level(source, &info).await
+            until_level(source, &info).await?.map_or(Ok(()), |doubt| self.accept(&doubt))
         } else if self.has_sentinel || has_sentinel(source).await? {
-            ensure_named(source, &info).await
+            ensure_named(source, &info).await?.map_or(Ok(()), |doubt| self.accept(&doubt))
         } else {
             Ok(())
         }
     }
+
+    fn accept(self, doubt: &str) -> Result<()> {
+        ensure!(self.is_trusted, "{doubt}; name the primary, or pass --trust-source if this server has all writes");
+        say(&format!("warning: {doubt}"));
+        Ok(())
+    }
 }
 
-fn ensure_linked(source: &Servers, info: &str) -> Result<()> {
-    let is_cut_off =
-        !source.is_cluster && field(info, "role") == Some("slave") && field(info, "master_link_status") == Some("down");
+/// Waits until a replica has what its primary has now. Returns the reason if that cannot be found out.
+async fn until_level(source: &mut Servers, info: &str) -> Result<Option<String>> {
+    let is_cut_off = field(info, "master_link_status") == Some("down");
     ensure!(!is_cut_off, "{} is a replica without its primary, and may lack keys; name the primary", source.seed);
-    Ok(())
-}
-
-/// Waits until a replica has what its primary has now.
-async fn until_level(source: &mut Servers, info: &str) -> Result<()> {
-    ensure_linked(source, info)?;
     let [host, port] = ["master_host", "master_port"].map(|name| field(info, name).unwrap_or_default());
-    let Some(wanted) = probe(source, host, port).await.and_then(|info| keys::position(&info)) else {
-        say(&format!("{} is a replica, and its primary cannot be asked whether it lags", source.seed));
-        return Ok(());
-    };
-    let start = Instant::now();
+    let (start, mut kept) = (Instant::now(), None);
     loop {
-        let reached = keys::position(&source.info(0, &["replication"]).await?);
-        if reached.is_some_and(|it| it.history != wanted.history || it.offset >= wanted.offset) {
-            return Ok(());
+        if kept.is_none() {
+            kept = probe(source, host, port).await.and_then(|info| keys::position(&info));
         }
+        let Some(wanted) = kept else {
+            return Ok(Some(format!("{} is a replica, and its primary cannot be asked whether it lags", source.seed)));
+        };
+        let reached = keys::position(&source.info(0, &["replication"]).await?);
+        // Offsets of two histories cannot be compared, and either server may be about to change its history.
+        let reached = reached.filter(|reached| reached.history == wanted.history);
+        if reached.as_ref().is_some_and(|reached| reached.offset >= wanted.offset) {
+            return Ok(None);
+        }
+        kept = reached.and(Some(wanted));
         ensure!(start.elapsed() < OUTAGE_MAX, "{} is a replica, and lags behind its primary", source.seed);
         sleep(ATTEMPT_PAUSE).await;
     }
@@ -78,12 +86,12 @@ async fn has_sentinel(source: &mut Servers) -> Result<bool> {
     Ok(matches!(reply, Value::Array(parts) if matches!(parts[..], [_, Value::Integer(1..)])))
 }
 
-/// Fails if the next word of a Sentinel names another primary than the server with this INFO.
-async fn ensure_named(source: &mut Servers, info: &str) -> Result<()> {
+/// Fails if the next word of a Sentinel names another primary than the server with this INFO. Returns the reason if
+/// that cannot be found out.
+async fn ensure_named(source: &mut Servers, info: &str) -> Result<Option<String>> {
     let hello = timeout(HELLO_MAX, next_hello(source)).await.unwrap_or(Ok(String::new()))?;
     let [.., host, port, _epoch] = hello.split(',').collect::<Vec<_>>()[..] else {
-        say(&format!("no Sentinel confirms that {} is still the primary", source.seed));
-        return Ok(());
+        return Ok(Some(format!("no Sentinel confirms that {} is still the primary", source.seed)));
     };
     match probe(source, host, port).await {
         Some(named) if field(&named, "run_id") != field(info, "run_id") => bail!(
@@ -91,10 +99,9 @@ async fn ensure_named(source: &mut Servers, info: &str) -> Result<()> {
              server and --overwrite",
             source.seed
         ),
-        Some(_) => {}
-        None => say(&format!("Sentinel names {host}:{port} as the primary; check that this is {}", source.seed)),
+        Some(_) => Ok(None),
+        None => Ok(Some(format!("Sentinel names {host}:{port} as the primary, which cannot be reached from here"))),
     }
-    Ok(())
 }
 
 /// Returns the next message of a Sentinel; nothing if the server refuses to pass it on.

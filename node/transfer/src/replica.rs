@@ -65,12 +65,10 @@ impl Replica {
         if field(&info, "min_slaves_good_slaves").is_some() {
             bail!(Refused(WOULD_COUNT.to_owned()));
         }
-        let session = Session::open(&mut servers, None).await?;
-        if !servers.is_cluster && !stands_back(&mut servers, session.position.offset).await? {
-            say(
-                "warning: this user may not run FAILOVER or PUBLISH; start no FAILOVER at a source without a real replica",
-            );
+        if !servers.is_cluster {
+            ensure_failovers_end(&mut servers).await?;
         }
+        let session = Session::open(&mut servers, None).await?;
         Ok(Self { servers, slot, session, run, database: 0, copies: 0, is_failing_over: false })
     }
 
@@ -203,15 +201,22 @@ impl Replica {
     }
 }
 
-/// Makes sure that a FAILOVER neither chooses this replica nor waits for it. Returns `false` if the user may not.
-async fn stands_back(servers: &mut Servers, offset: u64) -> Result<bool> {
+/// Refuses a server at which a FAILOVER could wait for this replica for good.
+async fn ensure_failovers_end(servers: &mut Servers) -> Result<()> {
     // A wrong argument only tests the permission.
-    let mut request = Request::at(0, 0).and(&[b"FAILOVER", b"meridian-import"]);
-    if offset == 0 {
-        // A message without listeners takes the server beyond the offset that is acknowledged.
-        request = request.and(&[b"PUBLISH", b"__meridian__:import", b""]);
-    }
-    Ok(!servers.ask(&[request]).await?.iter().flatten().any(is_forbidden))
+    let reply = servers.ask_one(Request::at(0, 0).and(&[b"FAILOVER", b"meridian-import"])).await?;
+    ensure!(!is_forbidden(&reply), Refused("this user could not end a FAILOVER that waits for the import".to_owned()));
+    Ok(())
+}
+
+/// Takes a server beyond the offset that is acknowledged, with a message that has no listeners.
+async fn leave_offset_zero(servers: &mut Servers) -> Result<()> {
+    let reply = servers.ask_one(Request::at(0, 0).and(&[b"PUBLISH", b"__meridian__:import", b""])).await?;
+    ensure!(
+        !is_forbidden(&reply),
+        Refused("this user may not PUBLISH, so FAILOVER could choose the import".to_owned())
+    );
+    Ok(())
 }
 
 fn is_forbidden(reply: &Value) -> bool {
@@ -262,6 +267,9 @@ impl Session {
             (["+CONTINUE", new @ ..], Some(at)) => (*new.first().unwrap_or(&history), at.offset, None),
             _ => return Err(Refused(reply.trim_start_matches('-').to_owned()).into()),
         };
+        if offset == 0 && !servers.is_cluster {
+            leave_offset_zero(servers).await?;
+        }
         Ok(Self { wire, position: Position { history: history.into(), offset }, awaits_copy })
     }
 }

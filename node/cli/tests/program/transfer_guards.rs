@@ -53,7 +53,13 @@ fn sentinel_does_not_know_the_import_and_its_failover_ends_it() {
     Client::at(heir.address).run("SET late 1");
     kill_process(Pid::from_child(&it.import.process), Signal::INT).unwrap();
     // A source that Sentinel has already made a replica has the write.
-    assert!(!it.import.process.wait().unwrap().success() || it.region.ask("EXISTS late"));
+    if it.import.process.wait().unwrap().success() {
+        assert!(it.region.ask::<bool>("EXISTS late"));
+    } else {
+        let last = it.import.until_it_says("meridian: ");
+        let causes = ["Sentinel has replaced", "is a replica without its primary"];
+        assert!(causes.iter().any(|cause| last.contains(cause)), "{last}");
+    }
 }
 
 #[test]
@@ -73,6 +79,44 @@ fn replica_is_a_source_only_with_all_writes_of_its_primary() {
     assert_same(&mut source, &mut Client::at(server.address()));
     Client::at(replica.address).run("REPLICAOF 127.0.0.1 0");
     Run::start(&command).fails_with("is a replica without its primary");
+}
+
+#[test]
+fn replica_whose_primary_cannot_be_asked_needs_consent() {
+    let ([first, second], server) = ([(); 2].map(|()| TempDir::new().unwrap()), Server::start(options()));
+    let Some(primary) = Peer::start("redis-server", first.path(), &[]) else { return };
+    let follows = ["--replicaof", "127.0.0.1", &primary.address.port().to_string()];
+    let replica = Peer::start("redis-server", second.path(), &follows).unwrap();
+    let mut source = Client::at(primary.address);
+    source.run("SET a 1");
+    until("the replica follows", || source.ask::<u8>("WAIT 1 100") == 1);
+    source.run("CONFIG SET requirepass other");
+    let command = format!("import {} --to {} --once", replica.url(), server.address());
+    Run::start(&command).fails_with("cannot be asked whether it lags; name the primary, or pass --trust-source");
+    assert_eq!(Client::at(server.address()).ask::<u8>("DBSIZE"), 0);
+    Run::start(&format!("{command} --trust-source")).succeeds();
+    assert_eq!(Client::at(server.address()).ask::<u8>("GET a"), 1);
+}
+
+#[test]
+fn permissions_of_the_manual_are_enough_and_fewer_harm_no_failover() {
+    let manual = include_str!("../../../../docs/migrate.md");
+    let rules = manual.split_once("The user of an import needs `").unwrap().1.split_once('`').unwrap().0;
+    for (rules, replicas) in [(rules.to_owned(), 1), (rules.replace(" +failover", ""), 0)] {
+        let (folder, server) = (TempDir::new().unwrap(), Server::start(options()));
+        let Some(peer) = Peer::start("redis-server", folder.path(), &["--notify-keyspace-events", "EA"]) else {
+            return;
+        };
+        let mut source = Client::at(peer.address);
+        source.fill();
+        source.run(&format!("ACL SETUSER mover on >secret ~* &* {rules}"));
+        let mut import = Run::start(&format!("import redis://mover:secret@{} --to {}", peer.address, server.address()));
+        import.until_it_says("ready to switch");
+        assert_eq!(source.ask::<redis::InfoDict>("INFO").get("connected_slaves"), Some(replicas));
+        source.run("RPUSH list late");
+        import.switch();
+        assert_same(&mut source, &mut Client::at(server.address()));
+    }
 }
 
 #[test]
