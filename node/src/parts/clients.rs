@@ -51,8 +51,10 @@ struct Buffers {
     bytes_max: AtomicUsize,
     /// The most that one client may hold for a single value.
     value_bytes_max: AtomicUsize,
-    /// The most for a reply with such a value, and for a reply that may repeat its data.
+    /// The most for a reply with such a value, and for a reply that repeats much data.
     reply_bytes_max: [AtomicUsize; 2],
+    /// Whether an outbox may have a shared payload. Its part grows when other receivers are done with it.
+    has_shared: AtomicBool,
     /// How many clients were closed for this reason.
     evicted: AtomicU64,
 }
@@ -64,6 +66,7 @@ impl Default for Buffers {
             bytes_max: AtomicUsize::new(usize::MAX),
             value_bytes_max: AtomicUsize::new(usize::MAX),
             reply_bytes_max: [usize::MAX; 2].map(AtomicUsize::new),
+            has_shared: AtomicBool::new(false),
             evicted: AtomicU64::new(0),
         }
     }
@@ -158,6 +161,9 @@ impl Clients {
             (&self.buffers.reply_bytes_max, bytes_max.saturating_mul(2).max(GROWTH_BYTES_MIN));
         of_value.store(usual.max(value_bytes_max), Relaxed);
         repeating.store(usual, Relaxed);
+        if self.buffers.has_shared.swap(false, Relaxed) {
+            self.all().iter().for_each(|client| client.count_mail(&client.outbox()));
+        }
         if !self.has_room() {
             self.close_largest(now);
         }
@@ -198,7 +204,7 @@ impl Clients {
     }
 
     /// Returns the sizes of a reply for which the policy of [`Buffers`] closes a client: of one with a single value,
-    /// and of one that may repeat its data.
+    /// and of one that repeats much data.
     #[inline]
     pub(crate) fn reply_bytes_max(&self, client: &Client) -> [usize; 2] {
         if client.no_evict.load(Relaxed) {
@@ -481,10 +487,17 @@ impl Client {
         } else if !self.is_closing() {
             outbox.push(message);
             payload.into_iter().for_each(|payload| outbox.share(payload));
-            // Small buffers are not counted: all workers share the sum.
-            self.note_held(&self.mail_held, Some(outbox.size().1).filter(|held| *held > READ_BYTES).unwrap_or(0));
+            self.count_mail(&outbox);
             drop(outbox);
             self.announce_mail();
+        }
+    }
+
+    fn count_mail(&self, outbox: &Outbox) {
+        // Small buffers are not counted: all workers share the sum.
+        self.note_held(&self.mail_held, Some(outbox.size().1).filter(|held| *held > READ_BYTES).unwrap_or(0));
+        if outbox.has_shared() {
+            self.buffers.has_shared.store(true, Relaxed);
         }
     }
 

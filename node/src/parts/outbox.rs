@@ -47,6 +47,10 @@ impl Outbox {
         (self.invalidations, self.last_invalidation) = (0, 0);
     }
 
+    pub(crate) const fn has_shared(&self) -> bool {
+        !self.shared.is_empty()
+    }
+
     /// Returns the bytes of the messages, and those of their buffers. Each receiver of a payload counts its part.
     pub(crate) fn size(&self) -> (usize, usize) {
         self.shared.iter().fold((self.bytes.len(), self.bytes.capacity()), |(bytes, held), (before, payload)| {

@@ -41,7 +41,7 @@ impl WaitingRoom {
         let terms = Some(Terms {
             map: server.cluster.map().epoch(),
             origin: server.store.origin(),
-            has_lease: server.cluster.has_lease(now.monotonic),
+            has_lease: server.cluster.has_lease(server.clock.uptime()),
             users: server.users.version(),
             is_read_only: server.parameters.read_only.load(Relaxed),
         });

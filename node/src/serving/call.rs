@@ -63,9 +63,11 @@ pub(super) fn from_connection(
     }
     let keyspace = &mut Keyspace::of_request(&worker.server.store, turn.now, session.client.id, known);
     let (issued, mut loan) = (session.buffered.is_some().then(|| stand_in::begin(keyspace, &args[1])), None);
-    let reply = Reply::new(output, session.protocol).up_to(turn.output_bytes_max(command));
+    let reply =
+        Reply::new(output, session.protocol).up_to(turn.output_bytes_max).repeating_up_to(turn.repeating_bytes_max);
     let reply = &mut reply.lending_to((command.id == CommandId::Get).then_some(&mut loan));
     let flow = call(command, Context { worker, session, args, keyspace, reply }, Caller::Connection(turn));
+    turn.output_bytes_max = reply.bytes_max();
     if let Some(issued) = issued {
         stand_in::end(keyspace, &args[1], issued, &mut session.buffered);
     }

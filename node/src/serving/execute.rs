@@ -30,7 +30,7 @@ use clock::Now;
 use node_cluster::homes::Table;
 use node_protocol::{
     command_table,
-    command_table::{Command, CommandId, Flags, Group, Rejection, TABLE},
+    command_table::{Command, CommandId, Flags, Group, Rejection},
     resp::{Args, ArgsBuf, Reply, request::is_http},
 };
 use node_store::keyspace::{Keyspace, KnownKey};
@@ -63,23 +63,6 @@ use crate::{
 
 /// Differs from Redis's text, by which proxies and clients recognize a replica.
 const FOLLOWS_ONLY: &str = "READONLY This region only follows the others and takes no writes (node.read_only).";
-
-/// For each command, whether a small request can make it repeat the same data in its reply.
-static REPEATS: [bool; TABLE.len()] = {
-    use CommandId as C;
-    let (mut repeats, mut at) = ([false; TABLE.len()], 0);
-    while at < TABLE.len() {
-        let id = TABLE[at].id;
-        repeats[id as usize] =
-            matches!(id, C::Mget | C::CacheMget | C::Hmget | C::Hgetex | C::Sort | C::SortRo | C::Xclaim)
-                || matches!(
-                    id,
-                    C::Hrandfield | C::Srandmember | C::Zrandmember | C::Xpending | C::Xread | C::Xreadgroup
-                );
-        at += 1;
-    }
-    repeats
-};
 
 pub(super) const LONG_KEY: Failure = Failure::text("ERR key is longer than max-key-len");
 
@@ -119,8 +102,10 @@ pub(crate) struct Turn<'w> {
     pub(super) note_from_nanos: u64,
     pub(super) is_monitored: bool,
     key_bytes_max: usize,
-    /// The bytes of replies beyond which the client is closed: after most commands, and after one that [`REPEATS`].
-    output_bytes_max: [usize; 2],
+    /// The bytes of replies beyond which the client is closed.
+    pub(super) output_bytes_max: usize,
+    /// What that becomes if a reply repeats much data.
+    pub(super) repeating_bytes_max: usize,
     /// The bytes of replies after which the turn ends.
     pub(super) flush_bytes: usize,
     /// How long the calls that were recorded on their own have taken, in nanoseconds.
@@ -131,12 +116,6 @@ pub(crate) struct Turn<'w> {
 }
 
 impl Turn<'_> {
-    /// Returns how many bytes of replies there may be after a command.
-    #[inline(always)]
-    pub(super) fn output_bytes_max(&self, command: &Command) -> usize {
-        self.output_bytes_max[usize::from(REPEATS[command.id as usize])]
-    }
-
     /// Counts the time of a call. A turn that is long ends after this call.
     pub(super) const fn spend(&mut self, nanos: u64) {
         self.spent_nanos += nanos;
@@ -160,7 +139,7 @@ impl Worker {
         session.client.note_active(now.monotonic);
         self.stats.turns.add(1);
         let note_from_nanos = self.server.parameters.note_from_nanos();
-        let own_bytes_max = self.server.parameters.output_bytes_max();
+        let [reply_bytes_max, repeating_bytes_max] = self.server.clients.reply_bytes_max(&session.client);
         let long = if note_from_nanos > SHORT_NANOS_MAX { self.long_ticks } else { 0 };
         Turn {
             now,
@@ -172,7 +151,8 @@ impl Worker {
             note_from_nanos,
             is_monitored: self.server.monitors.are_any(),
             key_bytes_max: self.server.parameters.key_bytes_max(),
-            output_bytes_max: self.server.clients.reply_bytes_max(&session.client).map(|it| it.min(own_bytes_max)),
+            output_bytes_max: reply_bytes_max.min(self.server.parameters.output_bytes_max()),
+            repeating_bytes_max,
             flush_bytes: self.flush_bytes,
             spent_nanos: 0,
             run: Run::new(&self.stats, &self.ticks, long),
@@ -238,7 +218,7 @@ impl Worker {
         } else if call::from_connection(self, session, command, args, known, output, turn) == Flow::Wait {
             return wait(session);
         }
-        self.finish(session, output, start, turn.output_bytes_max(command))
+        self.finish(session, output, start, turn.output_bytes_max)
     }
 
     /// Executes or queues a script that a proxy forwards for a user.

@@ -20,7 +20,7 @@ use node_acl::User;
 use node_protocol::{
     command_table::{Command, CommandId, Flags, Group},
     database::Database,
-    resp::{Args, ArgsBuf, Reply},
+    resp::{Args, ArgsBuf, Repeats, Reply},
     slot::Slot,
 };
 use node_store::keyspace::Keyspace;
@@ -319,6 +319,7 @@ fn run(call: Context<'_, '_, '_>) -> Done {
     call.reply.array(transaction.queue.len());
     let Context { worker, session, keyspace, reply, .. } = call;
     session.login.on_behalf = transaction.on_behalf;
+    let mut repeats = Repeats::of(reply);
     for (command, args) in &transaction.queue {
         worker.server.show(session, command, args.as_args(), Source::Client);
         let before = reply.buffered();
@@ -330,6 +331,8 @@ fn run(call: Context<'_, '_, '_>) -> Done {
         if is_postponed {
             reply.truncate(before);
         }
+        // A pop gives other data each time.
+        repeats.note_with(reply, || command.is(Flags::READONLY).then(|| Vec::from_iter(args.as_args().iter())));
         reply.drop_excess();
     }
     session.login.on_behalf = None;

@@ -45,6 +45,16 @@ fn requests_that_once_took_gigabytes_take_little() -> Result<()> {
 }
 
 #[test]
+fn large_reply_that_repeats_little_is_sent() -> Result<()> {
+    let node = LoneNode::start(&["--maxmemory", "100MiB"], "")?;
+    let (mut client, value) = (node.connect()?, vec![b'v'; MIB]);
+    (0..50).try_for_each(|key| cmd("SET").arg(key).arg(&value).exec(&mut client))?;
+    let values: Vec<Vec<u8>> = cmd("MGET").arg(Vec::from_iter((0..50).chain(45..50))).query(&mut client)?;
+    ensure!(values.len() == 55 && values.iter().all(|found| *found == value));
+    Ok(())
+}
+
+#[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn each_command_stays_within_the_memory_of_its_node() -> Result<()> {
     let mut node = Watched::start()?;

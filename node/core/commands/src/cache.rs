@@ -17,7 +17,7 @@ use std::{task::Waker, time::Duration};
 use clock::{Stamp, Time};
 use node_protocol::{
     number,
-    resp::{Args, Reply},
+    resp::{Args, Repeats, Reply},
 };
 use node_store::{Asking, Computed, Freshness, Lookup, keyspace::Keyspace};
 
@@ -85,9 +85,11 @@ impl<'a> Read<'a> {
             keyspace.hold(self.keys.iter());
             reply.array(self.keys.len());
         }
+        let mut repeats = Repeats::of(reply);
         for key in self.keys.iter() {
             let asking = Asking { timeout: self.timeout, lead: -self.beta * random().ln() };
             keyspace.with(key, |mut key| key.look_up_string(asking).map(|lookup| write_lookup(lookup, reply)))?;
+            repeats.note(reply, key);
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! before the fields or after them. An expiry in the past removes a field, as HDEL does. Errors, events and rounding are
 //! those of Redis 8.8. Options that only Valkey has are accepted too.
 
-use node_protocol::resp::{Args, ArgsBuf};
+use node_protocol::resp::{Args, ArgsBuf, Repeats};
 use node_store::{Class, Edit, Expiry, Shape::Hash, keyspace::Key};
 
 use super::{
@@ -145,12 +145,14 @@ fn get_and_change(call: &mut Call<'_, '_, '_>, fields: Args<'_>, to: Change) -> 
     let changed = change(call, Hash, to.event(), |hash, reply| {
         reply.array(fields.len());
         hash.note_read();
-        let is_changed = |field: &&[u8]| {
+        let (mut repeats, mut changed) = (Repeats::of(reply), 0);
+        for field in fields.iter() {
             reply.bulk_or_null(hash.view().value(field));
+            repeats.note(reply, field);
             reply.drop_excess();
-            to.apply(hash, field)
-        };
-        fields.iter().filter(is_changed).count()
+            changed += usize::from(to.apply(hash, field));
+        }
+        changed
     });
     changed.map(drop)
 }

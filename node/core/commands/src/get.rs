@@ -14,6 +14,7 @@
 //! Commands that change a key reply with a copy of its value, after the change, so that a reply never precedes an
 //! error.
 
+use node_protocol::resp::Repeats;
 use node_store::{Class, Expiry};
 
 use super::{Call, CommandError, Done, expire::ExpiryForm};
@@ -33,6 +34,7 @@ pub fn get(call: &mut Call<'_, '_, '_>) -> Done {
 pub fn mget(call: &mut Call<'_, '_, '_>) -> Done {
     let keys = call.args.from(1);
     call.reply.array(keys.len());
+    let mut repeats = Repeats::of(call.reply);
     for (key, at) in keys.iter().zip(call.keyspace.hold(keys.iter())) {
         if call.reply.is_too_large() {
             break;
@@ -40,6 +42,7 @@ pub fn mget(call: &mut Call<'_, '_, '_>) -> Done {
         call.keyspace.with_at(key, at, |mut key| {
             call.reply.bulk_or_null(key.read_string().ok().flatten().map(|found| found.value));
         });
+        repeats.note(call.reply, key);
     }
     Ok(())
 }

@@ -2,7 +2,11 @@
 //!
 //! A small hash lists its fields in the order of their arrival, as in Redis. That order may differ between regions.
 
-use node_protocol::{number, number::Float, resp::Args};
+use node_protocol::{
+    number,
+    number::Float,
+    resp::{Args, Repeats},
+};
 use node_store::{Class, Edit, Shape::Hash};
 
 use super::{
@@ -91,8 +95,10 @@ pub(super) fn hmget(call: &mut Call<'_, '_, '_>) -> Done {
     let fields = call.args.from(2);
     read(call, Hash, |hash, reply| {
         reply.array(fields.len());
+        let mut repeats = Repeats::of(reply);
         for field in fields.iter() {
             reply.bulk_or_null(hash.value(field));
+            repeats.note(reply, field);
             reply.drop_excess();
         }
     })

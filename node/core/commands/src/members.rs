@@ -7,7 +7,7 @@ use node_protocol::{
     glob,
     glob::Case,
     number,
-    resp::{Args, Protocol, Reply},
+    resp::{Args, Protocol, Repeats, Reply},
 };
 use node_store::{Edit, Pair, Shape, View, types::score::Score};
 
@@ -236,10 +236,17 @@ pub(super) fn random(call: &mut Call<'_, '_, '_>, shape: Shape, option: Option<&
         let (length, wanted) = (view.len(), count.unsigned_abs() as usize);
         let given = if count < 0 && length > 0 { wanted } else { wanted.min(length) };
         begin_members(reply, given, with_values);
-        let mut write = |pair| (write_member(reply, shape, pair, with_values), !reply.is_too_large()).1;
+        let mut repeats = Repeats::of(reply);
         if count < 0 {
-            Urn::new(view, 0).picks(&mut random).take(given).all(|(_, pair)| write(pair));
-        } else if given == length {
+            Urn::new(view, 0).picks(&mut random).take(given).all(|(index, pair)| {
+                write_member(reply, shape, pair, with_values);
+                repeats.note(reply, index);
+                !reply.is_too_large()
+            });
+            return;
+        }
+        let mut write = |pair| (write_member(reply, shape, pair, with_values), !reply.is_too_large()).1;
+        if given == length {
             view.iter().all(&mut write);
         } else {
             Urn::new(view, given).sample(given, &mut random).all(write);

@@ -7,7 +7,7 @@ use std::{cmp::Ordering, collections::BTreeMap, rc::Rc};
 
 use node_protocol::{
     database::Database,
-    resp::Args,
+    resp::{Args, Repeats},
     slot::{Slot, SlotSet},
 };
 use node_store::{
@@ -39,6 +39,7 @@ struct Options<'a> {
     destination: Option<&'a [u8]>,
 }
 
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Pattern<'a> {
     /// `#`.
     Element,
@@ -223,8 +224,10 @@ fn run(call: &mut Call<'_, '_, '_>, options: &Options<'_>) -> Done {
     let count = elements.len() * options.get.len();
     let Some(destination) = options.destination else {
         reply.array(count);
+        let mut repeats = Repeats::of(reply);
         for (element, pattern) in results {
             pattern.look_up(element, keyspace, |value| reply.bulk_or_null(value));
+            repeats.note(reply, (element, pattern));
             if reply.is_too_large() {
                 break;
             }

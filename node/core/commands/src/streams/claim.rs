@@ -4,7 +4,7 @@
 
 use node_protocol::{
     number,
-    resp::{Args, Reply},
+    resp::{Args, Repeats, Reply},
 };
 use node_store::{
     Edit,
@@ -169,9 +169,15 @@ impl<'a> Claim<'a> {
 
     /// Writes what was claimed, and notes the consumer. Returns whether that is new.
     fn finish(&self, edit: &mut Edit<'_>, claimed: &[Id], reply: &mut Reply<'_>) -> bool {
-        let stream = Stream(edit.view());
+        let (stream, mut repeats) = (Stream(edit.view()), Repeats::of(reply));
         write_all(reply, claimed.iter().filter_map(|id| stream.entry(*id)), |reply, entry| {
-            if self.wants_only_ids { entry.id.write(reply) } else { write_entry(reply, entry) }
+            let id = entry.id;
+            if self.wants_only_ids {
+                id.write(reply)
+            } else {
+                write_entry(reply, entry)
+            }
+            repeats.note(reply, id);
         });
         self.group.note_consumer(edit, self.consumer, self.now_ms, !claimed.is_empty())
     }

@@ -140,7 +140,11 @@ fn no_group(reply: &mut Reply<'_>, key: &[u8], group: Group<'_>) {
 }
 
 /// Writes an array with one reply for each item. Returns their number.
-fn write_all<T>(reply: &mut Reply<'_>, items: impl Iterator<Item = T>, write: impl Fn(&mut Reply<'_>, T)) -> usize {
+fn write_all<T>(
+    reply: &mut Reply<'_>,
+    items: impl Iterator<Item = T>,
+    mut write: impl FnMut(&mut Reply<'_>, T),
+) -> usize {
     let open = reply.begin_array();
     let count = items.map_while(|item| (!reply.is_too_large()).then(|| write(reply, item))).count();
     reply.end_array(open, count);

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use node_protocol::{
     number,
-    resp::{Args, ArgsBuf, Protocol, Reply},
+    resp::{Args, ArgsBuf, Protocol, Repeats, Reply},
 };
 use node_store::{
     Edit, Shape,
@@ -78,6 +78,7 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
         reading.start(id)?;
     }
     let (open, mut served) = (call.reply.begin_array(), 0);
+    let (args, mut repeats) = (call.args, Repeats::of(call.reply));
     for (at, id) in (reading.keys_at..).zip(reading.ids().iter()) {
         if call.reply.is_too_large() {
             break;
@@ -117,7 +118,12 @@ fn read(call: &mut Call<'_, '_, '_>, reading: Reading<'_>) -> Done {
                 if let Start::After(id) = start { id.next() } else { None }
             })?,
         }
-        if is_served { served += 1 } else { call.reply.truncate(before) }
+        if is_served {
+            served += 1
+        } else {
+            call.reply.truncate(before)
+        }
+        repeats.note(call.reply, args.get(at));
     }
     if served == 0 {
         call.reply.null_array()

@@ -10,6 +10,7 @@
 pub mod args;
 mod inline;
 mod pipeline;
+mod repeats;
 pub mod reply;
 pub mod request;
 #[cfg(test)]
@@ -18,6 +19,7 @@ pub mod value;
 
 pub use args::{Args, ArgsBuf, Start};
 pub use pipeline::Pipeline;
+pub use repeats::Repeats;
 pub use reply::{Protocol, Reply};
 pub use request::{Limits, Parsed, Parser, ProtocolError};
 pub use value::Value;

@@ -54,6 +54,8 @@ pub struct Reply<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
     bytes_max: usize,
+    /// What that becomes if the reply [repeats](super::Repeats) much data.
+    repeating_bytes_max: usize,
     /// The place for a value that follows the buffer, if the caller can send one.
     loan: Option<&'a mut Option<Bytes>>,
 }
@@ -68,7 +70,7 @@ pub struct OpenArray {
 impl<'a> Reply<'a> {
     /// Creates a writer that appends to `out`.
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
-        Self { out, protocol, bytes_max: usize::MAX, loan: None }
+        Self { out, protocol, bytes_max: usize::MAX, repeating_bytes_max: usize::MAX, loan: None }
     }
 
     /// Sets how much the buffer may hold. A command whose reply can be far larger than the data stops beyond that, so
@@ -77,6 +79,30 @@ impl<'a> Reply<'a> {
     #[inline]
     pub const fn up_to(self, bytes_max: usize) -> Self {
         Self { bytes_max, ..self }
+    }
+
+    /// Sets a lower limit for a reply that [repeats](super::Repeats) much data.
+    #[must_use]
+    #[inline]
+    pub const fn repeating_up_to(self, repeating_bytes_max: usize) -> Self {
+        Self { repeating_bytes_max, ..self }
+    }
+
+    /// Returns how much the buffer may hold by now.
+    #[inline]
+    pub const fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// Returns how many repeated bytes there may be, and from which size of the buffer on they are counted.
+    #[inline]
+    pub(super) const fn repeats_max(&self) -> usize {
+        self.repeating_bytes_max / 2
+    }
+
+    /// Applies the lower limit.
+    pub(super) fn limit_as_repeating(&mut self) {
+        self.bytes_max = self.bytes_max.min(self.repeating_bytes_max);
     }
 
     /// Lets the reply end with a [lent](Self::lent_bulk) value. The caller sends the buffer, the value and CR LF.

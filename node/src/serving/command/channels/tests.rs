@@ -87,10 +87,10 @@ fn slow_subscriber_is_closed_at_either_limit_and_others_go_on() {
             let message = Message { audience: Audience::All, channel: b"a", payload };
             worker.server.channels.deliver(message, pause * count as u32);
             assert!(mail(&quick).len() > payload.len());
+            worker.server.clients.limit_buffers(usize::MAX, usize::MAX, Duration::ZERO);
         }
         assert!(slow.session.client.is_closing() && !quick.session.client.is_closing());
-        // The last payload was shared when it was counted.
-        assert!(worker.server.clients.buffer_bytes() > MESSAGE_BYTES_SOFT - payload.len());
+        assert!(worker.server.clients.buffer_bytes() >= MESSAGE_BYTES_SOFT);
         let clients = worker.server.clients.clone();
         drop(slow);
         assert_eq!(clients.buffer_bytes(), 0);
