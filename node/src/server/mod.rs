@@ -4,6 +4,7 @@ mod interests;
 pub mod links;
 pub mod memory;
 mod messages;
+pub(crate) mod parameters;
 mod prefixes;
 pub mod status;
 pub mod waiting;
