@@ -711,6 +711,27 @@ tests:
               description: "The new files are unreadable or unusable, so the process still uses the previous certificate. Its next start fails."
               runbook: "The log of the process names the file and the problem. `meridian config check`, run as the user of the service, reports the same."
 
+  - name: a risk that only the leader reports is a warning for its region, unless it passes
+    interval: 1m
+    input_series:
+      - series: meridian_cluster_zone_risks{instance="a", region="us-east"}
+        values: 0 1x5
+      - series: meridian_cluster_zone_risks{instance="b", region="us-east"}
+        values: 0x6
+      - series: meridian_cluster_zone_risks{instance="c", region="eu-west"}
+        values: 0 1 0x4
+    alert_rule_test:
+      - { eval_time: 2m30s, alertname: MeridianZoneRisk }
+      - eval_time: 4m
+        alertname: MeridianZoneRisk
+        exp_alerts:
+          - exp_labels: { severity: warning, region: us-east }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianZoneRisk.md"
+              summary: "us-east would not outlast the failure of one zone"
+              description: "All working copies of a shard, or half of the voters, are in one zone; or some nodes name no zone."
+              runbook: "`meridian cluster status` names the shard and the zone. Start the nodes that are down, or replace a node with one of another zone."
+
   - name: the loss of one of two gateways is a warning for its region
     interval: 5s
     input_series:
@@ -808,7 +829,7 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
               summary: "a uses 95% of maxmemory and evicts nothing"
               description: "The policy is noeviction, so writes are refused at the limit."
-              runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+              runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `REGION SET maxmemory-policy allkeys-s3fifo`."
 
   - name: writes that are refused for memory are critical until a minute after the last
     interval: 5s
@@ -825,7 +846,7 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
               summary: "a refuses writes because its memory is full"
               description: "Clients get OOM: the policy finds nothing that it may evict. Reads and deletes still work."
-              runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+              runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `REGION SET maxmemory-policy allkeys-s3fifo`."
       - { eval_time: 1m25s, alertname: MeridianMemoryFull }
 
   - name: a process near the end of its container is critical, and earlier without a limit
@@ -865,13 +886,13 @@ tests:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryHigh.md"
               summary: "a holds 96% of the memory of its container or machine"
               description: "At 100% the kernel stalls or kills the process, and a node loses its data."
-              runbook: "Set a limit that fits: `CONFIG SET maxmemory 75%`, and the same in the file. Or give the container more memory."
+              runbook: "Set a limit that fits: `REGION SET maxmemory 75%`. Or give the container more memory."
           - exp_labels: { severity: critical, instance: unlimited }
             exp_annotations:
               runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryHigh.md"
               summary: "unlimited holds 85% of the memory of its container or machine"
               description: "At 100% the kernel stalls or kills the process, and a node loses its data."
-              runbook: "Set a limit that fits: `CONFIG SET maxmemory 75%`, and the same in the file. Or give the container more memory."
+              runbook: "Set a limit that fits: `REGION SET maxmemory 75%`. Or give the container more memory."
 
   - name: evicting more keys in five minutes than there are is a warning, slower eviction is not
     interval: 5s

@@ -228,7 +228,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of maxmemory and evicts nothing"
           description: "The policy is noeviction, so writes are refused at the limit."
-          runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+          runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `REGION SET maxmemory-policy allkeys-s3fifo`."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
 
       - alert: MeridianMemoryFull
@@ -238,7 +238,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes because its memory is full"
           description: "Clients get OOM: the policy finds nothing that it may evict. Reads and deletes still work."
-          runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `CONFIG SET maxmemory-policy allkeys-s3fifo`, and the same in the file."
+          runbook: "Raise maxmemory or add a shard. For a cache, choose a policy that evicts: `REGION SET maxmemory-policy allkeys-s3fifo`."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryFull.md"
 
       # A node with the greatest limit that fits settles at 93%. One without a limit does not settle, so it warns earlier.
@@ -252,7 +252,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} holds {{ humanizePercentage $value }} of the memory of its container or machine"
           description: "At 100% the kernel stalls or kills the process, and a node loses its data."
-          runbook: "Set a limit that fits: `CONFIG SET maxmemory 75%`, and the same in the file. Or give the container more memory."
+          runbook: "Set a limit that fits: `REGION SET maxmemory 75%`. Or give the container more memory."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianMemoryHigh.md"
 
       # By Little's law, the average key then stays for less than five minutes.
@@ -412,6 +412,18 @@ groups:
           description: "Links continue through the remaining gateways."
           runbook: "`meridian cluster status` says which one. Start it again; its log says why it ended. A gateway that does not return is forgotten after an hour."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianGatewayLost.md"
+
+      # Only regions whose nodes name zones have such risks. The leader reports those of the voters.
+      - alert: MeridianZoneRisk
+        expr: max without (instance, job, pod, container, endpoint, service, node, host) (meridian_cluster_zone_risks) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.region }}{{ . }}{{ else }}A region{{ end }} would not outlast the failure of one zone"
+          description: "All working copies of a shard, or half of the voters, are in one zone; or some nodes name no zone."
+          runbook: "`meridian cluster status` names the shard and the zone. Start the nodes that are down, or replace a node with one of another zone."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianZoneRisk.md"
 
       - alert: MeridianClusterMapsDisagree
         expr: max without (instance, job, pod, container, endpoint, service, node, host) (meridian_cluster_epoch) - min without (instance, job, pod, container, endpoint, service, node, host) (meridian_cluster_epoch) > 0

@@ -39,7 +39,7 @@ use document::Document;
 pub use gateway::{Admin, Bus, GatewayConfig, LinkEnd};
 pub use node::{
     Auth, CertificateField, Clock, Cluster, Gateway, HotKeys, LatencyMonitor, Limits, Log, LogFormat, LogLevel,
-    MaxmemoryPolicy, Memory, Node, NodeConfig, Peer, PubsubDefault, Region, Slowlog, Snapshot, Tls, TlsFiles,
+    MaxmemoryPolicy, Memory, Node, NodeConfig, Peer, PubsubDefault, Region, Sentinel, Slowlog, Snapshot, Tls, TlsFiles,
 };
 pub use overrides::{Overrides, PeerArg};
 pub use prefix::{Prefix, Reach, Reads};

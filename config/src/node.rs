@@ -45,6 +45,8 @@ pub struct NodeConfig {
     pub auth: Auth,
     /// Encrypted client connections.
     pub tls: Tls,
+    /// The port for clients that ask a Sentinel.
+    pub sentinel: Sentinel,
     /// Copies of the data on disk.
     pub snapshot: Snapshot,
     /// How far clocks are trusted.
@@ -103,8 +105,13 @@ impl NodeConfig {
             return None;
         }
         // Required client certificates protect as well as a password does.
-        let tls = if self.tls.ca.is_some() { Listen::Off } else { self.tls.listen };
-        let doors = [("node.listen", self.node.listen), ("tls.listen", tls), ("cluster.proxy", self.cluster.proxy)];
+        let tls = |listen| if self.tls.ca.is_some() { Listen::Off } else { listen };
+        let doors = [
+            ("node.listen", self.node.listen),
+            ("tls.listen", tls(self.tls.listen)),
+            ("cluster.proxy", self.cluster.proxy),
+            ("tls.proxy", tls(self.tls.proxy)),
+        ];
         let is_open = |listen: Listen| listen.address().is_some_and(|address| address.ip().is_unspecified());
         doors.into_iter().find(|(_, listen)| is_open(*listen))
     }
@@ -115,6 +122,7 @@ impl NodeConfig {
         let Self { node, auth, tls, cluster, gateway, .. } = self;
         let paths = [
             &mut node.dir,
+            &mut node.unixsocket,
             &mut auth.requirepass_file,
             &mut auth.aclfile,
             &mut tls.cert,
@@ -156,6 +164,12 @@ impl Default for Region {
 pub struct Node {
     /// The address for client connections in plain text.
     pub listen: Listen,
+    /// The path of a Unix socket for clients. In a cluster it works as the proxy port does.
+    pub unixsocket: Option<PathBuf>,
+    /// The permissions of that socket, in octal digits.
+    pub unixsocketperm: u16,
+    /// The zone of the machine: what may fail together.
+    pub zone: Option<String>,
     /// The address of the HTTP server for metrics, health and status, and for the console.
     pub admin: Listen,
     /// Whether that server requires TLS, with the certificate of `[tls]`. Health probes do not need it.
@@ -187,6 +201,17 @@ impl Node {
     /// The number of databases, as Redis has them by default.
     pub const DATABASES: u32 = 16;
 
+    /// Returns whether a text can name a zone, or a region for Sentinel.
+    pub fn is_name(text: &str) -> bool {
+        (1..=63).contains(&text.len())
+            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    }
+
+    /// Returns the mode of the Unix socket; `None` if the digits are no permissions.
+    pub fn unixsocket_mode(&self) -> Option<u32> {
+        u32::from_str_radix(&self.unixsocketperm.to_string(), 8).ok().filter(|mode| *mode <= 0o777)
+    }
+
     /// Returns the number of worker threads: the configured one, or one per core that this process may use.
     pub fn worker_count(&self) -> usize {
         let cores = || thread::available_parallelism().map_or(1, NonZero::get);
@@ -199,6 +224,9 @@ impl Default for Node {
         let local = |port| Listen::At(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         Self {
             listen: local(Self::PORT),
+            unixsocket: None,
+            unixsocketperm: 700,
+            zone: None,
             admin: local(Self::ADMIN_PORT),
             admin_tls: false,
             admin_login: false,
@@ -385,6 +413,8 @@ impl Auth {
 pub struct Tls {
     /// The address for client connections over TLS.
     pub listen: Listen,
+    /// The same for clients that do not support clusters.
+    pub proxy: Listen,
     /// The server's certificate chain, PEM.
     pub cert: Option<PathBuf>,
     /// The private key, PEM.
@@ -414,6 +444,26 @@ impl Tls {
     /// Returns the files if a certificate and a key are set.
     pub fn files(&self) -> Option<TlsFiles<'_>> {
         TlsFiles::new(&self.cert, &self.key, &self.ca)
+    }
+}
+
+/// `[sentinel]`: the port for clients that ask a Sentinel for their server.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Sentinel {
+    /// The address.
+    pub listen: Listen,
+    /// The name under which clients ask for the region.
+    pub master_name: String,
+    /// Whether the port requires TLS, and names a port with TLS.
+    pub tls: bool,
+    /// Whether it requires the name and password of a user.
+    pub login: bool,
+}
+
+impl Default for Sentinel {
+    fn default() -> Self {
+        Self { listen: Listen::Off, master_name: "mymaster".to_owned(), tls: false, login: false }
     }
 }
 

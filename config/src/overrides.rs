@@ -35,6 +35,14 @@ pub struct Overrides {
     #[arg(long, value_name = "FOLDER", env = "MERIDIAN_DIR")]
     pub dir: Option<PathBuf>,
 
+    /// The path of a Unix socket for clients
+    #[arg(long, value_name = "FILE", env = "MERIDIAN_UNIXSOCKET")]
+    pub unixsocket: Option<PathBuf>,
+
+    /// The zone of this machine; the copies of a shard are placed in different zones
+    #[arg(long, value_name = "NAME", env = "MERIDIAN_ZONE")]
+    pub zone: Option<String>,
+
     /// The name of the region
     #[arg(long, value_name = "NAME", env = "MERIDIAN_REGION")]
     pub region: Option<RegionName>,
@@ -62,6 +70,14 @@ pub struct Overrides {
     /// The address for client connections over TLS, or "off"
     #[arg(long, value_name = "IP:PORT", env = "MERIDIAN_TLS_LISTEN")]
     pub tls_listen: Option<Listen>,
+
+    /// The address for clients over TLS that do not support clusters, or "off"
+    #[arg(long, value_name = "IP:PORT", env = "MERIDIAN_TLS_PROXY")]
+    pub tls_proxy: Option<Listen>,
+
+    /// The address for clients that ask a Sentinel for their server, or "off"
+    #[arg(long, value_name = "IP:PORT", env = "MERIDIAN_SENTINEL_LISTEN")]
+    pub sentinel_listen: Option<Listen>,
 
     /// The server's certificate chain, PEM
     #[arg(long, value_name = "FILE", env = "MERIDIAN_TLS_CERT")]
@@ -173,11 +189,14 @@ impl Overrides {
     }
 
     fn apply_to(&self, config: &mut NodeConfig, problems: &mut Problems) {
-        let NodeConfig { region, node, memory, auth, tls, clock, cluster, gateway, peers, log, .. } = config;
+        let NodeConfig { region, node, memory, auth, tls, sentinel, clock, cluster, gateway, peers, log, .. } = config;
         let mut layer = Layer { problems };
         layer.set("listen", &self.listen, "node.listen", &mut node.listen);
         layer.set("admin", &self.admin, "node.admin", &mut node.admin);
         layer.set("dir", &self.dir.clone().map(Some), "node.dir", &mut node.dir);
+        layer.set("unixsocket", &self.unixsocket.clone().map(Some), "node.unixsocket", &mut node.unixsocket);
+        // A platform gives an empty text for a machine without a zone.
+        layer.set("zone", &self.zone.clone().filter(|zone| !zone.is_empty()).map(Some), "node.zone", &mut node.zone);
         layer.set("region", &self.region, "region.name", &mut region.name);
         layer.set("region-id", &self.region_id, "region.id", &mut region.id);
         layer.set("workers", &self.workers.map(Some), "node.workers", &mut node.workers);
@@ -189,6 +208,8 @@ impl Overrides {
         }
         layer.set("requirepass", &self.requirepass.clone().map(Some), "auth.requirepass", &mut auth.requirepass);
         layer.set("tls-listen", &self.tls_listen, "tls.listen", &mut tls.listen);
+        layer.set("tls-proxy", &self.tls_proxy, "tls.proxy", &mut tls.proxy);
+        layer.set("sentinel-listen", &self.sentinel_listen, "sentinel.listen", &mut sentinel.listen);
         layer.set("tls-cert", &self.tls_cert.clone().map(Some), "tls.cert", &mut tls.cert);
         layer.set("tls-key", &self.tls_key.clone().map(Some), "tls.key", &mut tls.key);
         layer.set("tls-ca", &self.tls_ca.clone().map(Some), "tls.ca", &mut tls.ca);

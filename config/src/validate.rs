@@ -24,7 +24,9 @@ impl NodeConfig {
         check_memory(&self.memory, problems);
         check_snapshot(self, problems);
         check_auth(self, problems);
-        check_tls(&self.tls, self.node.admin_tls, problems);
+        check_tls(&self.tls, self.node.admin_tls || self.sentinel.tls, problems);
+        check_node(&self.node, problems);
+        check_sentinel(self, problems);
         within_durations("clock.max_drift", self.clock.max_drift, &limits::MAX_DRIFT, problems);
         within_durations("node.disk_delay", self.node.disk_delay, &limits::DISK_DELAY, problems);
         check_cluster(self, problems);
@@ -43,15 +45,23 @@ fn check_listeners(config: &NodeConfig, problems: &mut Problems) {
         ("node.listen", config.node.listen),
         ("node.admin", config.node.admin),
         ("tls.listen", config.tls.listen),
+        ("tls.proxy", config.tls.proxy),
+        ("sentinel.listen", config.sentinel.listen),
         ("cluster.listen", config.cluster.listen),
         ("cluster.proxy", config.cluster.proxy),
         ("gateway.listen", config.gateway.listen),
     ];
-    problems.require(config.node.listen.is_on() || config.tls.listen.is_on(), || {
-        Problem::new("no client could ever connect")
-            .at("node.listen")
-            .label("this is off, and so is `tls.listen`")
-            .help(format!("turn one of them on, such as listen = \"127.0.0.1:{}\"", crate::Node::PORT))
+    // A node of a cluster is known by one of its ports.
+    let has_socket = config.node.unixsocket.is_some() && !config.cluster.listen.is_on();
+    problems.require(config.node.listen.is_on() || config.tls.listen.is_on() || has_socket, || {
+        Problem::new(if config.cluster.listen.is_on() {
+            "no client of a cluster could ever connect"
+        } else {
+            "no client could ever connect"
+        })
+        .at("node.listen")
+        .label("this is off, and so is `tls.listen`")
+        .help(format!("turn one of them on, such as listen = \"127.0.0.1:{}\"", crate::Node::PORT))
     });
     check_clashes(&listeners, problems);
 }
@@ -68,6 +78,41 @@ fn check_clashes(listeners: &[(&str, Listen)], problems: &mut Problems) {
             );
         }
     }
+}
+
+fn check_node(node: &crate::Node, problems: &mut Problems) {
+    problems.require(node.unixsocket_mode().is_some(), || {
+        Problem::new("`node.unixsocketperm` are no permissions")
+            .at("node.unixsocketperm")
+            .label("must be three octal digits")
+            .help("write 770 for the owner and the group")
+    });
+    node.zone.iter().for_each(|zone| require_word("node.zone", zone, problems));
+}
+
+fn check_sentinel(config: &NodeConfig, problems: &mut Problems) {
+    require_word("sentinel.master_name", &config.sentinel.master_name, problems);
+    let (path, named) = match (config.cluster.listen.is_on(), config.sentinel.tls) {
+        (true, true) => ("tls.proxy", config.tls.proxy),
+        (true, false) => ("cluster.proxy", config.cluster.proxy),
+        (false, true) => ("tls.listen", config.tls.listen),
+        (false, false) => ("node.listen", config.node.listen),
+    };
+    problems.require(!config.sentinel.listen.is_on() || named.is_on(), || {
+        Problem::new("the Sentinel port would have no port to name")
+            .at("sentinel.listen")
+            .label(format!("`{path}` is off"))
+            .help(format!("turn `{path}` on, or change `sentinel.tls`"))
+    });
+}
+
+/// Reports a name that could not stand in INFO or in a message of Sentinel.
+fn require_word(path: &str, word: &str, problems: &mut Problems) {
+    problems.require(crate::Node::is_name(word), || {
+        Problem::new(format!("`{path}` is not a name"))
+            .at(path)
+            .label("must have 1 to 63 letters, digits, hyphens, underscores or dots")
+    });
 }
 
 fn check_limits(section: &Limits, problems: &mut Problems) {
@@ -158,7 +203,8 @@ fn check_auth(config: &NodeConfig, problems: &mut Problems) {
 }
 
 fn check_tls(tls: &Tls, is_needed: bool, problems: &mut Problems) {
-    let wanted = is_needed || tls.listen.is_on() || tls.cert.is_some() || tls.key.is_some() || tls.ca.is_some();
+    let is_needed = is_needed || tls.listen.is_on() || tls.proxy.is_on();
+    let wanted = is_needed || tls.cert.is_some() || tls.key.is_some() || tls.ca.is_some();
     if wanted {
         let why = "encrypted connections need a certificate and its key";
         require_file("tls.cert", &tls.cert, why, problems);
@@ -178,12 +224,14 @@ fn check_cluster(config: &NodeConfig, problems: &mut Problems) {
             .help("set `dir` in [node], such as dir = \"/var/lib/meridian\"")
     });
     check_announced(cluster.listen, cluster.announce.as_ref(), problems);
-    problems.require(!cluster.proxy.is_on() || cluster.listen.is_on(), || {
-        Problem::new("there is a proxy, but no cluster to forward to")
-            .at("cluster.proxy")
-            .label("`cluster.listen` is off")
-            .help("clients of a region of one node connect to `node.listen`")
-    });
+    for (path, proxy, own) in [("cluster.proxy", cluster.proxy, "node"), ("tls.proxy", config.tls.proxy, "tls")] {
+        problems.require(!proxy.is_on() || cluster.listen.is_on(), || {
+            Problem::new("there is a proxy, but no cluster to forward to")
+                .at(path)
+                .label("`cluster.listen` is off")
+                .help(format!("clients of a region of one node connect to `{own}.listen`"))
+        });
+    }
     check_bus_files(&cluster.cert, &cluster.key, &cluster.ca, problems);
     check_cluster_times(cluster, problems);
 }

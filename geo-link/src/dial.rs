@@ -33,7 +33,7 @@ pub(crate) enum DialError {
     NoAddress,
     #[error("cannot connect in time")]
     Timeout,
-    #[error("cannot connect: {0}")]
+    #[error("cannot connect: {}", crate::words::plain(.0))]
     Connect(io::Error),
     #[error("the region's name is not a valid DNS label: {0}")]
     Name(#[from] InvalidDnsNameError),

@@ -42,6 +42,7 @@ mod streams;
 pub mod tls;
 pub mod tunnel;
 mod turned_away;
+mod words;
 
 pub use gateway::{Gateway, GatewayEvent, Host, StartError};
 pub use geo_link_core::link::CloneProgress;

@@ -146,7 +146,7 @@ pub enum Broken {
     #[error("TLS failed: {0}")]
     Tls(io::Error),
     /// The underlying connection.
-    #[error("connection lost: {0}")]
+    #[error("connection lost: {}", crate::words::plain(.0))]
     Io(io::Error),
 }
 

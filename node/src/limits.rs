@@ -107,7 +107,7 @@ pub const SCRIPT_PROBATION_RUNS: u8 = 16;
 
 /// How long the reply to a change of users waits for the disk and the other nodes. Policy: it is sent anyway, and both
 /// get the change later.
-pub const USERS_SETTLE_MAX: Duration = Duration::from_secs(3);
+pub const SETTLE_MAX: Duration = Duration::from_secs(3);
 
 /// How often a worker frees the scripts and libraries that were removed.
 pub const SCRIPT_TEND_INTERVAL: Duration = Duration::from_secs(1);
@@ -430,3 +430,40 @@ pub(crate) const INTEREST_PAUSE_PER_NAME: Duration = Duration::from_micros(50);
 
 /// How much of a command MONITOR shows, in bytes. Policy: the line says how much is left out.
 pub(crate) const MONITOR_LINE_BYTES: usize = 32 * 1024;
+
+/// How often a proxy with clients that track looks for new primaries, and how long it waits after a failure.
+pub const RELAY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The silence after which such a proxy checks its connection to a primary. Policy: if that is broken, its clients are
+/// told to trust no copy.
+pub const RELAY_HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// Connections of other nodes' proxies that wait for a worker. Policy: a further one is closed, and dialled again.
+pub const NODE_ARRIVALS_MAX: usize = 1_024;
+
+/// The longest request at the Sentinel port, in bytes. Policy: its client is closed.
+pub const SENTINEL_REQUEST_BYTES_MAX: usize = 16 * 1024;
+
+/// The most subscriptions of a client there. Policy: further ones are refused.
+pub const SENTINEL_SUBSCRIPTIONS_MAX: usize = 64;
+
+/// How often the Sentinel port looks for a new primary while it has clients.
+pub const SENTINEL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How many prefixes have figures of their own. Policy: the smaller ones count as `other`.
+pub const PREFIXES_MAX: usize = 20;
+
+/// The longest such prefix, in bytes.
+pub const PREFIX_BYTES_MAX: usize = 48;
+
+/// How many keys share such a prefix at least. Fewer might be those of one person.
+pub const PREFIX_KEYS_MIN: f64 = 50.0;
+
+/// The least pause between two counts of keys by prefix, and between two samples of the counters for the console.
+pub const SURVEY_PAUSE_MIN: Duration = Duration::from_secs(5);
+
+/// That pause in multiples of the time that a count has taken: it costs a fifth of a percent of one core.
+pub const SURVEY_PAUSE_FACTOR: u32 = 500;
+
+/// How long one round of housekeeping works on a count. Policy: the next round continues.
+pub const SURVEY_ROUND_MAX: Duration = Duration::from_millis(2);

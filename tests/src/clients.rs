@@ -5,14 +5,55 @@
 
 use std::{
     env,
-    path::PathBuf,
-    process::{Command, Stdio},
+    io::{BufRead as _, BufReader, Write as _},
+    path::{Path, PathBuf},
+    process::{ChildStdout, Command, Stdio},
 };
 
-use crate::note;
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{ChildProcess, note, until};
 
 /// The environment variable with the folder of the clients.
 const CLIENTS: &str = "MERIDIAN_TEST_CLIENTS";
+
+/// A client in a process of its own, which answers each line of its input with a line.
+#[derive(Debug)]
+pub struct Driven {
+    process: ChildProcess,
+    replies: BufReader<ChildStdout>,
+}
+
+impl Driven {
+    /// Starts the client.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
+        let mut process = ChildProcess::start(command.env("no_proxy", "*").stdout(Stdio::piped()), log)?;
+        let replies = BufReader::new(process.child().stdout.take().context("no output")?);
+        Ok(Self { process, replies })
+    }
+
+    /// Repeats a line until it gets the expected reply.
+    ///
+    /// # Errors
+    /// If it has not by the deadline.
+    pub fn until(&mut self, command: &str, expected: &str) -> Result<()> {
+        until(&format!("{command} gets {expected}"), || {
+            writeln!(self.process.child().stdin.as_mut().context("no input")?, "{command}")?;
+            let mut line = String::new();
+            self.replies.read_line(&mut line)?;
+            ensure!(line.trim_end() == expected, "it gets {line}");
+            Ok(Some(()))
+        })
+    }
+}
+
+/// Returns the path of a program in tests/libraries.
+pub fn program(path: &str) -> PathBuf {
+    [env!("CARGO_MANIFEST_DIR"), "libraries", path].iter().collect()
+}
 
 /// Returns a command that runs Python with the clients that were prepared.
 pub fn python() -> Command {

@@ -107,7 +107,7 @@ impl Deployment {
             match line.split_once(":  ") {
                 Some((host, command)) => {
                     self.start(command, &[])?;
-                    let port = if command.starts_with("meridian node") { 6_379 } else { 7_379 };
+                    let port = if command.starts_with("meridian node") { 9_379 } else { 7_379 };
                     until(line, || Ok(Some(TcpStream::connect((host, port))?)))?;
                 }
                 None if CHANGES.iter().any(|change| line.contains(change)) => drop(self.run(&format!("{line} --yes"))?),

@@ -191,6 +191,14 @@ impl Lab {
         Ok(port.context("the node's log names no proxy port")?.0.to_owned())
     }
 
+    /// Returns the address of the lab's page, which has the port below that of the first node.
+    ///
+    /// # Errors
+    /// If that node has no address of this machine.
+    pub fn page(&self) -> Result<String> {
+        Ok(format!("127.0.0.1:{}", self.regions[0].addr.parse::<std::net::SocketAddr>()?.port() - 1))
+    }
+
     /// Returns all ordered pairs of regions.
     pub fn pairs(&self) -> impl Iterator<Item = (&Region, &Region)> {
         let pairs = self.regions.iter().flat_map(|from| self.regions.iter().map(move |to| (from, to)));

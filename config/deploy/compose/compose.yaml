@@ -16,6 +16,7 @@ x-meridian: &meridian
 x-region: &region
   <<: *meridian
   restart: unless-stopped
+  healthcheck: { test: [CMD, /usr/bin/meridian, health], interval: 2s, start_period: 1m }
   depends_on:
     certify: { condition: service_completed_successfully }
 
@@ -29,6 +30,7 @@ services:
   # Writes the certificates of the links, or renews them, and ends.
   certify:
     <<: *meridian
+    healthcheck: { disable: true }
     command: [certify, --dir=/var/lib/meridian, us-east, eu-west, ap-south]
     volumes: ["certificates:/var/lib/meridian"]
 

@@ -10,5 +10,6 @@ USER 65532:65532
 WORKDIR /var/lib/meridian
 # Clients, links of other regions, the admin port, the bus.
 EXPOSE 6379 7379 9379 16379
+HEALTHCHECK --interval=5s --start-period=1m CMD ["/usr/bin/meridian", "health"]
 ENTRYPOINT ["/usr/bin/meridian"]
 CMD ["node", "--config", "/etc/meridian/node.toml"]

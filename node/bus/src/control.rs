@@ -30,6 +30,7 @@ const fn since(request: &Request) -> Version {
         Request::Libraries { .. } => Version::LIBRARIES,
         Request::Users { .. } => Version::USERS,
         Request::Inspect(_) => Version::INSPECT,
+        Request::Settings { .. } => Version::SETTINGS,
         _ => Version::FIRST,
     }
 }

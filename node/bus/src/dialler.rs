@@ -194,6 +194,17 @@ impl Peer {
         }
     }
 
+    /// Connects for requests of the Redis protocol. Returns `None` if the peer takes them only at its port for clients.
+    ///
+    /// # Errors
+    /// [`DialError`]
+    pub async fn connect_as_client(&self) -> Result<Option<BusStream>, DialError> {
+        match self.bus.dial(&Line { address: self.address.clone(), channel: Channel::Requests }).await {
+            Err(DialError::Refused(GreetingReply::Channel)) => Ok(None),
+            dialled => dialled.map(|(stream, _)| Some(stream)),
+        }
+    }
+
     /// Connects for a feed, and sends its first frame, which says what this node wants.
     ///
     /// # Errors

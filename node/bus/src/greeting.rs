@@ -48,6 +48,8 @@ impl Version {
     pub(super) const INSPECT: Self = Self(7);
     /// Knows [`Request::Users`](node_cluster::control::Request::Users).
     pub(super) const USERS: Self = Self(7);
+    /// Knows [`Request::Settings`](node_cluster::control::Request::Settings).
+    pub(super) const SETTINGS: Self = Self(8);
     /// Reads feeds with traces.
     const TRACES: Self = Self(8);
     /// The version of this build.

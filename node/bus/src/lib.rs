@@ -22,6 +22,10 @@
 //! On [`Channel::Feed`] the dialler sends one frame that says what it wants. From then on the handler owns the stream
 //! ([`Peer::connect`], [`Handlers::feed`]).
 //!
+//! # Requests
+//! On [`Channel::Requests`] the dialler is a client of the Redis protocol, with all permissions. The handler owns the
+//! stream ([`Peer::connect_as_client`], [`Handlers::client`]).
+//!
 //! # Versions
 //! The nodes of a region are upgraded one after another, so nodes of different versions talk to each other. A listener
 //! answers each greeting with its [`Version`] (`greeting.rs`), and the dialler sends only what that version can read. A
@@ -54,7 +58,7 @@
 //!
 //! # Shutdown order
 //! 1. The listener's token is cancelled: it accepts no more connections, drops the requests that it is handling without
-//!    an answer, and closes every accepted connection except feeds, which belong to their handler.
+//!    an answer, and closes every accepted connection except those that belong to their handler.
 //! 2. The tasks that make calls end: Raft, the agent, gossip.
 //! 3. [`Bus::shutdown`] fails the remaining calls, and closes the dialled connections.
 //!
@@ -103,10 +107,13 @@ pub enum Channel {
     Messages = 5,
     /// What the clients of a node subscribe to. Nodes before 0.3.0 refuse it.
     Interests = 6,
+    /// Requests that a proxy forwards. Nodes before 0.4.0 refuse it.
+    Requests = 7,
 }
 
 impl Channel {
-    const ALL: [Self; 6] = [Self::Raft, Self::Gossip, Self::Feed, Self::Control, Self::Messages, Self::Interests];
+    const ALL: [Self; 7] =
+        [Self::Raft, Self::Gossip, Self::Feed, Self::Control, Self::Messages, Self::Interests, Self::Requests];
 }
 
 /// A connection between nodes, plain or under TLS. Boxed, since the state of TLS is a kilobyte.
@@ -123,6 +130,14 @@ pub mod names {
     pub const MESSAGES_DROPPED_TOTAL: &str = "meridian_messages_dropped_total";
     /// Refused connections, by `reason`: `tls`, `region`, `version`, `malformed`, `timeout`, `full`.
     pub const BUS_REFUSED_TOTAL: &str = "meridian_bus_refused_total";
+}
+
+/// Returns the socket of a connection.
+pub fn socket_of(stream: &BusStream) -> &TcpStream {
+    match stream {
+        Either::Left(socket) => socket,
+        Either::Right(tls) => tls.get_ref().0,
+    }
 }
 
 /// Sets the options of a socket, at either end. Without `TCP_NODELAY` a handshake and each small answer take 40 ms.

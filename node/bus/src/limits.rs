@@ -82,6 +82,8 @@ pub const fn frame_bytes_max(channel: Channel) -> usize {
         Channel::Gossip | Channel::Interests => 64 * 1024,
         Channel::Feed => 4 * 1024 * 1024,
         Channel::Control => 1024 * 1024,
+        // They have no frames.
+        Channel::Requests => 0,
         // No subscriber takes more.
         Channel::Messages => 32 * 1024 * 1024,
     }

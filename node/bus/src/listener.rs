@@ -63,6 +63,9 @@ pub trait Handlers: Send + Sync + 'static {
     /// Takes a connection for a feed. From then on the handler owns it: the handler limits the number of feeds, and
     /// ends them.
     fn feed(&self, arrival: Arrival);
+
+    /// Takes a connection for the requests of a proxy, in the same way. It has no first frame.
+    fn client(&self, _arrival: Arrival) {}
 }
 
 /// A request that cannot be read. Its connection is closed.
@@ -76,7 +79,7 @@ impl From<rmp_serde::decode::Error> for Malformed {
     }
 }
 
-/// A connection for a feed.
+/// A connection that belongs to its handler.
 pub struct Arrival {
     /// The address of the other end.
     pub from: SocketAddr,
@@ -87,6 +90,11 @@ pub struct Arrival {
 }
 
 impl Arrival {
+    /// Returns the socket.
+    pub fn socket(&self) -> &TcpStream {
+        crate::socket_of(&self.stream)
+    }
+
     /// Makes the runtime of the calling thread watch the socket. Otherwise all that arrives wakes the listener's thread
     /// first. That is only slower, so the socket stays where it is if the process has no file to spare.
     #[must_use]
@@ -214,7 +222,7 @@ impl<H: Handlers> Shared<H> {
         }
     }
 
-    /// Checks the region of the peer and reads the purpose of the connection. Returns `None` for a feed, which belongs
+    /// Checks the region of the peer and reads the purpose of the connection. Returns `None` for one that belongs
     /// to its handler by then.
     async fn greet(
         &self,
@@ -239,11 +247,13 @@ impl<H: Handlers> Shared<H> {
             (Ok(_), Err(_)) => (GreetingReply::Full, Refused::GreetingReply(GreetingReply::Full)),
             (Ok(channel), Ok(room)) => {
                 greeting::answer(&mut stream, GreetingReply::Welcome).await?;
-                if channel != Channel::Feed {
-                    return Ok(Some((channel, stream, room)));
+                match channel {
+                    Channel::Feed => {
+                        self.handlers.feed(Arrival { from, first: first_frame(&mut stream).await?, stream })
+                    }
+                    Channel::Requests => self.handlers.client(Arrival { from, first: Bytes::new(), stream }),
+                    _ => return Ok(Some((channel, stream, room))),
                 }
-                let first = first_frame(&mut stream).await?;
-                self.handlers.feed(Arrival { from, first, stream });
                 return Ok(None);
             }
         };
@@ -279,7 +289,7 @@ impl<H: Handlers> Shared<H> {
                 }
                 Ok(())
             }
-            Channel::Feed => Ok(()),
+            Channel::Feed | Channel::Requests => Ok(()),
         }
     }
 

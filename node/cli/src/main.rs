@@ -8,6 +8,7 @@
 mod certify;
 mod configure;
 mod gateway;
+mod health;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 mod node;
@@ -67,6 +68,9 @@ enum Command {
     Certify(certify::CertifyArgs),
     /// Estimate the nodes, memory, cores and bandwidth that a load needs
     Plan(plan::PlanArgs),
+    Health(health::HealthArgs),
+    #[command(hide = true)]
+    CheckUpgrade(health::UpgradeArgs),
     #[command(hide = true)]
     Generate(shipped::GenerateArgs),
 }
@@ -100,6 +104,8 @@ fn run(command: Command, until_stdin_closes: bool) -> anyhow::Result<ExitCode> {
         Command::Config(command) => configure::run(&command),
         Command::Certify(args) => certify::run(&args),
         Command::Plan(args) => plan::run(&args),
+        Command::Health(args) => health::run(&args),
+        Command::CheckUpgrade(args) => health::check_upgrade(&args),
         Command::Generate(args) => shipped::run(&args),
     }
 }

@@ -74,6 +74,13 @@ impl<S> RespClient<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> RespClient<S> {
+    /// Waits until bytes have arrived that belong to no reply, or the connection has ended. Loses none if it is dropped.
+    pub async fn until_input(&mut self) {
+        if self.input.is_empty() {
+            _ = self.stream.read_buf(&mut self.input).await;
+        }
+    }
+
     /// Sends one command and returns its reply.
     ///
     /// # Errors

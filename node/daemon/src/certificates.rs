@@ -43,6 +43,12 @@ pub(crate) fn publish() {
     }
 }
 
+/// Returns for each purpose when its certificate ends, and whether the present files were refused.
+pub(crate) fn states() -> Vec<(&'static str, Option<u64>, bool)> {
+    let states = STATES.lock().unwrap_or_else(PoisonError::into_inner);
+    states.iter().map(|(purpose, state)| (*purpose, state.end, state.is_refused)).collect()
+}
+
 /// The watched certificate files. See the module documentation.
 #[derive(Default)]
 pub(crate) struct Certificates(Vec<Watched>);

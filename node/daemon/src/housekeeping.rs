@@ -110,11 +110,15 @@ impl Housekeeping {
         }
     }
 
-    /// Persists the users and the libraries of functions after a change.
+    /// Persists the users, the settings and the libraries of functions after a change.
     fn keep_texts(&self) {
         let Some(disk) = &self.disk else { return };
         if let Err(error) = self.server.users.keep(|users| disk.lock().dir.write_users(users)) {
             tracing::error!(%error, "cannot persist the users");
+        }
+        let settings = &self.server.settings;
+        if let Err(error) = settings.settling.keep(|| disk.lock().dir.write_settings(&settings.texts_now())) {
+            tracing::error!(%error, "cannot persist the settings of the region");
         }
         let Some(libraries) = self.server.functions.take_unsaved() else { return };
         if let Err(error) = disk.lock().dir.write_libraries(&libraries) {

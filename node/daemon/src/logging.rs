@@ -9,6 +9,7 @@
 //!
 //! A field shows a value and no types: an absent one is left out, and `words` describes those of the cluster.
 
+pub(crate) mod events;
 pub(crate) mod words;
 
 use std::{
@@ -19,7 +20,7 @@ use std::{
 };
 
 use config::{Log, LogFormat};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, layer::SubscriberExt as _, util::SubscriberInitExt as _};
 
 /// Replaces the filter of the installed subscriber.
 type Refilter = Box<dyn Fn(EnvFilter) + Send + Sync>;
@@ -35,12 +36,18 @@ pub fn install(log: &Log) {
         LogFormat::Text => {
             let builder = builder.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
             let handle = builder.reload_handle();
-            keep(builder.try_init().is_ok(), Box::new(move |filter| _ = handle.reload(filter)));
+            keep(
+                builder.finish().with(events::Keeper).try_init().is_ok(),
+                Box::new(move |filter| _ = handle.reload(filter)),
+            );
         }
         LogFormat::Json => {
             let builder = builder.json().with_filter_reloading();
             let handle = builder.reload_handle();
-            keep(builder.try_init().is_ok(), Box::new(move |filter| _ = handle.reload(filter)));
+            keep(
+                builder.finish().with(events::Keeper).try_init().is_ok(),
+                Box::new(move |filter| _ = handle.reload(filter)),
+            );
         }
     }
 }

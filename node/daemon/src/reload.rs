@@ -11,10 +11,7 @@ use std::{
 };
 
 use config::{EventClasses, NodeConfig, Report};
-use meridian_node::{
-    parts::notifications,
-    server::{Server, links},
-};
+use meridian_node::server::{Server, links};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -55,11 +52,13 @@ impl Reloading {
         }
         if config.node.notify_keyspace_events != self.events {
             self.events = config.node.notify_keyspace_events.clone();
-            notifications::configure(&self.server.store, &self.events);
+            self.server.configure("notify-keyspace-events", &self.events.to_string());
         }
-        let parameters = &self.server.parameters;
-        parameters.protected_mode.store(config.auth.protected_mode, Relaxed);
-        parameters.read_only.store(config.node.read_only, Relaxed);
+        for (name, is_on) in
+            [("protected-mode", config.auth.protected_mode), ("region-read-only", config.node.read_only)]
+        {
+            self.server.configure(name, if is_on { "yes" } else { "no" });
+        }
         logging::set_level(&config.log);
         self.server.reload_prefixes(&config.prefixes);
         if let Some(peers) = self.server.regions.configure(links::peers(&config.peers)) {

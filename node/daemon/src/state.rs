@@ -11,6 +11,7 @@
 //! - `homes` has the moves of homes, as JSON, in a region of one node.
 //! - `libraries` has the libraries of functions, as MessagePack.
 //! - `users` has the changes that commands made to the users, as MessagePack. Only its owner may read it.
+//! - `settings` has the settings of the region, as MessagePack.
 //! - `snapshot` is a copy of the data, if one was saved: see `snapshots`.
 //! - `lock` is empty. An operating system lock on it keeps out a second process, which would issue stamps under the
 //!   same origin.
@@ -52,6 +53,7 @@ const REGIONS: &str = "regions";
 const HOMES: &str = "homes";
 const LIBRARIES: &str = "libraries";
 const USERS: &str = "users";
+const SETTINGS: &str = "settings";
 const LOCK: &str = "lock";
 
 /// Why a state directory cannot be used.
@@ -60,6 +62,14 @@ pub(crate) enum StateDirError {
     /// The file of users cannot be decoded.
     #[error("{path} is broken ({error}); delete it to start with the configured users, and those of other nodes")]
     BrokenUsers {
+        /// The file.
+        path: PathBuf,
+        /// The error.
+        error: rmp_serde::decode::Error,
+    },
+    /// The file of settings cannot be decoded.
+    #[error("{path} is broken ({error}); delete it to start with the configured settings, and those of other nodes")]
+    BrokenSettings {
         /// The file.
         path: PathBuf,
         /// The error.
@@ -297,6 +307,29 @@ impl StateDir {
     pub(crate) fn write_users(&self, users: &Saved) -> Result<(), StateDirError> {
         let failed = |error| StateDirError::Io { path: self.path.join(USERS), error: io::Error::other(error) };
         self.replace(USERS, &rmp_serde::to_vec_named(users).map_err(failed)?)
+    }
+
+    /// Returns the settings of the region; none if there is no such file.
+    ///
+    /// # Errors
+    /// [`StateDirError`]; a broken file does not count as missing, since a lower limit of memory would evict keys.
+    pub(crate) fn settings(&self) -> Result<Texts, StateDirError> {
+        let path = self.path.join(SETTINGS);
+        let Some(content) = read_at_most(&path, USERS_BYTES_MAX)? else { return Ok(Texts::default()) };
+        rmp_serde::from_slice(&content).map_err(|error| StateDirError::BrokenSettings { path, error })
+    }
+
+    /// Persists the settings of the region, if there ever were any.
+    ///
+    /// # Errors
+    /// [`StateDirError::Io`]; then either the old or the new content is on disk.
+    pub(crate) fn write_settings(&self, settings: &Texts) -> Result<(), StateDirError> {
+        let failed = |error| StateDirError::Io { path: self.path.join(SETTINGS), error: io::Error::other(error) };
+        if settings.is_empty() {
+            Ok(())
+        } else {
+            self.replace(SETTINGS, &rmp_serde::to_vec_named(settings).map_err(failed)?)
+        }
     }
 
     /// Returns the state that was written last.

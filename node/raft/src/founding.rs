@@ -42,7 +42,7 @@ impl ControlPlane {
         }
         let ready = map.nodes().map(|(id, _)| id).collect();
         // The node that begins a group must be one of its voters.
-        let group = Group { leader: Some(self.me), voters: BTreeSet::from([self.me]), ready, witness: None };
+        let group = Group { leader: Some(self.me), voters: BTreeSet::from([self.me]), ready, ..Group::default() };
         let voters = choose_voters(&map, &group);
         let voters: BTreeMap<Number, RaftNode> = map
             .nodes()

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_cluster::{Group, NodeId, choose_voters, choose_witness};
+use node_cluster::{Group, NodeId, Zones, choose_voters, choose_witness};
 use openraft::{
     ChangeMembers,
     error::{ClientWriteError, RaftError},
@@ -58,7 +58,7 @@ impl ControlPlane {
     ///
     /// # Errors
     /// [`ChangeError`]
-    pub async fn settle(&self, offers: &BTreeMap<NodeId, String>) -> Result<bool, ChangeError> {
+    pub async fn settle(&self, offers: &BTreeMap<NodeId, String>, zones: Zones) -> Result<bool, ChangeError> {
         let map = self.map.borrow().clone();
         if !map.is_founded() {
             return Ok(false);
@@ -81,7 +81,7 @@ impl ControlPlane {
             self.add_learner(id, offers[&id].clone()).await?;
             return Ok(true);
         }
-        let group = Group { leader: Some(self.me), voters, ready: self.ready(), witness };
+        let group = Group { leader: Some(self.me), voters, ready: self.ready(), witness, zones };
         let (chosen, voters) = (choose_voters(&map, &group), &group.voters);
         if chosen != *voters && !chosen.is_empty() {
             match self.set_voters(&chosen).await {

@@ -139,7 +139,7 @@ async fn unfinished_change_of_voters_is_completed() {
     assert!(plane.is_changing());
     let settled = async {
         while is_joint(&metrics.borrow()) {
-            _ = plane.settle(&BTreeMap::new()).await;
+            _ = plane.settle(&BTreeMap::new(), BTreeMap::new()).await;
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
@@ -160,7 +160,7 @@ async fn region_of_two_survives_either_node_if_a_gateway_votes() {
                 if leader.plane.members().1.contains(&gateway.id) && !leader.plane.is_changing() {
                     break;
                 }
-                _ = leader.plane.settle(&offers).await;
+                _ = leader.plane.settle(&offers, BTreeMap::new()).await;
                 tokio::task::yield_now().await;
             }
         };
@@ -428,7 +428,7 @@ async fn settle(nodes: &[Node]) {
             let (ready, voters) = plane.members();
             let group = Group { voters: voters.clone(), ready, ..Group::default() };
             let is_settled = choose_voters(&plane.map().borrow(), &group) == voters;
-            if plane.settle(&BTreeMap::new()).await.is_ok_and(|changed| !changed) && is_settled {
+            if plane.settle(&BTreeMap::new(), BTreeMap::new()).await.is_ok_and(|changed| !changed) && is_settled {
                 return;
             }
             tokio::task::yield_now().await;

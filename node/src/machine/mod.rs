@@ -4,3 +4,4 @@ pub(crate) mod allocator;
 pub mod container;
 pub mod process;
 pub mod rests;
+pub mod unix_socket;

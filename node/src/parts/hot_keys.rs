@@ -18,7 +18,7 @@ use node_protocol::slot::Slot;
 use crate::limits::{HOT_KEY_BYTES_MAX, HOT_KEYS};
 
 /// One in this many requests is counted. A key with 5,000 requests per second is then measured within 11 %.
-const SAMPLE: u32 = 64;
+pub(crate) const SAMPLE: u32 = 64;
 
 /// The size of a sketch, 32 KiB, and the base of the odds with which a key displaces another.
 const WIDTH: usize = 1_024;

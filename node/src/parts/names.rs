@@ -27,6 +27,7 @@ pub const CLUSTER_SLOTS: &str = "meridian_cluster_slots";
 pub const CLUSTER_SLOTS_WITHOUT_PRIMARY: &str = "meridian_cluster_slots_without_primary";
 pub const CLUSTER_SUSPECTED: &str = "meridian_cluster_suspected";
 pub const CLUSTER_SYNCED: &str = "meridian_cluster_synced";
+pub const CLUSTER_ZONE_RISKS: &str = "meridian_cluster_zone_risks";
 pub const COMMANDS_TOTAL: &str = "meridian_commands_total";
 /// By `command`.
 pub const COMMAND_DURATION_SECONDS: &str = "meridian_command_duration_seconds";
@@ -68,6 +69,12 @@ pub const MEMORY_USED_BYTES: &str = "meridian_memory_used_bytes";
 pub const MISSES_TOTAL: &str = "meridian_misses_total";
 pub const OWED_SLOTS: &str = "meridian_owed_slots";
 pub const PANICS_TOTAL: &str = "meridian_panics_total";
+pub const PREFIX_CONFLICTS_TOTAL: &str = "meridian_prefix_conflicts_total";
+pub const PREFIX_HITS_TOTAL: &str = "meridian_prefix_hits_total";
+pub const PREFIX_KEYS: &str = "meridian_prefix_keys";
+pub const PREFIX_LINK_BYTES_TOTAL: &str = "meridian_prefix_link_bytes_total";
+pub const PREFIX_MEMORY_BYTES: &str = "meridian_prefix_memory_bytes";
+pub const PREFIX_MISSES_TOTAL: &str = "meridian_prefix_misses_total";
 pub const PROTOCOL_ERRORS_TOTAL: &str = "meridian_protocol_errors_total";
 pub const REFUSED_NEWS_TOTAL: &str = "meridian_refused_news_total";
 /// Values and fills that were dropped because another node may have forgotten their delete.

@@ -6,7 +6,9 @@ pub mod memory;
 mod messages;
 pub(crate) mod parameters;
 mod prefixes;
+pub mod settings;
 pub mod status;
+pub mod survey;
 pub mod waiting;
 
 use std::{
@@ -58,9 +60,10 @@ use crate::{
         snapshots::Snapshots,
         stats::Stats,
         tracking::Tracking,
+        usage::Usage,
         users::Users,
     },
-    server::{interests::Interests, links::Links},
+    server::{interests::Interests, links::Links, settings::Settings},
 };
 
 /// State that all threads of a node share.
@@ -78,6 +81,8 @@ pub struct Server {
     pub(crate) turns: Turns,
     /// The settings that can change at run time.
     pub parameters: Parameters,
+    /// The values of those that hold for the whole region.
+    pub settings: Settings,
     /// The open connections.
     pub clients: Arc<Clients>,
     /// The counters of the workers.
@@ -116,6 +121,9 @@ pub struct Server {
     pub rates: Rates,
     /// The keys that are used most.
     pub hot_keys: HotKeys,
+    /// The figures by prefix.
+    pub usage: Usage,
+    pub(crate) history: survey::History,
     /// The proxy's copies of hot keys.
     pub(crate) copies: Copies,
     /// The highest memory use of entries, tables and tombstones so far.
@@ -183,12 +191,15 @@ impl Server {
             stats: Stats::new(config.node.worker_count() + 3),
             turns: Turns::new(config.node.worker_count() + 3),
             hot_keys: HotKeys::new(config.node.worker_count() + 3),
+            usage: Usage::default(),
+            history: Default::default(),
             copies: Copies::default(),
             started: clock.now(),
             homes: Homes::new(config.region.name.as_str(), clock.now().wall),
             prefixes: Default::default(),
             run_id: random_digits(),
             admission: Secret::new(random_digits()),
+            settings: Settings::new(&config),
             users: Users::new(&config, clients.clone(), channels.clone()),
             clients,
             tracking,

@@ -20,6 +20,13 @@ pub(crate) struct Parameter {
     change: Change,
 }
 
+impl Parameter {
+    /// Returns whether a region keeps its value. The password belongs to the users, which a region keeps anyway.
+    pub(crate) fn is_setting(&self) -> bool {
+        !matches!(self.change, Fixed | Only(_)) && !["requirepass", "save"].contains(&self.name)
+    }
+}
+
 /// How a parameter is changed.
 enum Change {
     /// Cannot be changed while the process runs.
@@ -316,6 +323,17 @@ pub(crate) const PARAMETERS: &[Parameter] = &[
     Parameter { name: "tcp-keepalive", read: |_| crate::limits::KEEPALIVE.as_secs().to_string(), change: Fixed },
     Parameter { name: "dir", read: |server| folder(server), change: Fixed },
     Parameter { name: "loglevel", read: |server| server.config.log.level.to_string(), change: Fixed },
+    Parameter {
+        name: "availability-zone",
+        read: |server| server.config.node.zone.clone().unwrap_or_default(),
+        change: Fixed,
+    },
+    Parameter {
+        name: "unixsocket",
+        read: |server| server.config.node.unixsocket.as_ref().map_or(String::new(), |path| path.display().to_string()),
+        change: Fixed,
+    },
+    Parameter { name: "unixsocketperm", read: |server| server.config.node.unixsocketperm.to_string(), change: Fixed },
     Parameter { name: "region", read: |server| server.config.region.name.to_string(), change: Fixed },
     Parameter { name: "region-id", read: |server| server.config.region.id.to_string(), change: Fixed },
 ];

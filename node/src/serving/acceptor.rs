@@ -10,34 +10,41 @@ use std::{
     net::{
         SocketAddr, {self},
     },
-    os::fd::AsRawFd,
+    os::{fd::AsRawFd, unix},
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::{
-    io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
     sync::mpsc,
+    task::JoinSet,
+    time::sleep,
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::tls::Handshakes;
+use super::{sentinel, tls::Handshakes};
 use crate::{
     limits::{ACCEPT_REST, KEEPALIVE, LISTEN_BACKLOG},
-    machine::process::is_reserved,
+    machine::{process::is_reserved, unix_socket::UnixSocket},
     parts::clients::Admission,
     server::Server,
 };
 
 /// A connection on its way to a worker.
 pub struct Arrival {
-    pub(crate) stream: net::TcpStream,
+    pub(crate) entrance: Entrance,
     pub(crate) admission: Admission,
-    /// Performs the handshake first, if the client connected to the TLS port.
-    pub(crate) tls: Option<TlsAcceptor>,
     /// Whether requests for slots of other nodes are forwarded for this client.
     pub(crate) proxied: bool,
+}
+
+/// How a client has connected.
+pub(crate) enum Entrance {
+    /// With the handshake that comes first, if the port has TLS.
+    Tcp(net::TcpStream, Option<TlsAcceptor>),
+    Unix(unix::net::UnixStream),
+    Bus(bus::Arrival),
 }
 
 /// The queues of the workers.
@@ -49,14 +56,29 @@ pub struct Workers {
     pub spare: mpsc::Sender<Arrival>,
 }
 
-/// A listening socket and the kind of its clients.
-pub struct Listening {
+/// Where clients connect.
+pub enum Door {
+    /// A port for clients.
+    Port {
+        /// The port.
+        port: Port,
+        /// Whether its clients do not support clusters.
+        proxied: bool,
+    },
+    /// A port for clients of Sentinel.
+    Sentinel(Port),
+    /// A Unix socket.
+    Unix(UnixSocket),
+    /// The bus, for the proxies of other nodes.
+    Bus(mpsc::Receiver<bus::Arrival>),
+}
+
+/// A listening socket.
+pub struct Port {
     /// The socket.
     pub listener: net::TcpListener,
     /// How to begin TLS, if the port has it.
     pub tls: Option<Arc<Handshakes>>,
-    /// Whether its clients do not support clusters.
-    pub proxied: bool,
 }
 
 /// Binds a listening socket. `SO_REUSEADDR` lets a restarted process bind before the system has forgotten the old
@@ -70,85 +92,111 @@ pub fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
     Ok(socket.into())
 }
 
-/// Accepts connections on all sockets until the server stops.
-pub async fn run(server: Arc<Server>, listening: Vec<Listening>, workers: Workers) -> io::Result<()> {
-    let mut tasks = tokio::task::JoinSet::new();
-    for door in listening {
-        let listener = TcpListener::from_std(door.listener)?;
-        let (server, workers) = (server.clone(), workers.clone());
-        tasks.spawn(async move {
-            let stopping = server.stopping.clone();
-            tokio::select! {
-                () = accept(&server, &listener, door.tls.as_deref(), door.proxied, &workers) => {}
-                () = stopping.cancelled() => {}
-            }
-        });
+/// Accepts connections at all doors until the server stops.
+pub async fn run(server: Arc<Server>, doors: Vec<Door>, workers: Workers) -> io::Result<()> {
+    let mut tasks = JoinSet::new();
+    for door in doors {
+        let (stopping, usher) =
+            (server.stopping.clone(), Usher { server: server.clone(), workers: workers.clone(), turn: 0 });
+        tasks.spawn(async move { stopping.run_until_cancelled(usher.serve(door)).await });
     }
     drop(workers);
-    while tasks.join_next().await.is_some() {}
+    while let Some(ended) = tasks.join_next().await {
+        ended?.transpose()?;
+    }
     Ok(())
 }
 
-async fn accept(server: &Server, listener: &TcpListener, tls: Option<&Handshakes>, proxied: bool, workers: &Workers) {
-    for worker in workers.regular.iter().cycle() {
-        let arrival = loop {
-            match listener.accept().await {
-                Ok((stream, address)) => {
-                    if let Some(arrival) = admit(server, stream, address, tls.map(Handshakes::acceptor)).await {
-                        break Arrival { proxied, ..arrival };
-                    }
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_REST).await;
+/// Takes the clients of one door to the workers.
+struct Usher {
+    server: Arc<Server>,
+    workers: Workers,
+    turn: usize,
+}
+
+impl Usher {
+    async fn serve(mut self, door: Door) -> io::Result<()> {
+        match door {
+            Door::Port { port: Port { listener, tls }, proxied } => {
+                let listener = TcpListener::from_std(listener)?;
+                loop {
+                    let (stream, address) = accept(&listener).await;
+                    let (Ok(local), Ok(stream)) = (stream.local_addr(), stream.into_std()) else { continue };
+                    let entrance = Entrance::Tcp(stream, tls.as_deref().map(Handshakes::acceptor));
+                    self.hand_over(entrance, (address, local), proxied).await;
                 }
             }
-        };
-        let worker = if server.scripts.has_long_run() { &workers.spare } else { worker };
-        if worker.send(arrival).await.is_err() {
-            // Cannot happen in practice: the workers end after the acceptor.
+            Door::Sentinel(port) => sentinel::serve(self.server, port).await,
+            Door::Unix(socket) => {
+                let (listener, nowhere) = (socket.listener()?, SocketAddr::from(([127, 0, 0, 1], 0)));
+                loop {
+                    match listener.accept().await.and_then(|(stream, _)| stream.into_std()) {
+                        Ok(stream) => self.hand_over(Entrance::Unix(stream), (nowhere, nowhere), true).await,
+                        Err(error) => rest(&error).await,
+                    }
+                }
+            }
+            Door::Bus(mut arrivals) => {
+                while let Some(arrival) = arrivals.recv().await {
+                    let (from, Ok(local)) = (arrival.from, arrival.socket().local_addr()) else { continue };
+                    self.hand_over(Entrance::Bus(arrival), (from, local), false).await;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Registers a client and gives it to the next worker; rejects it if there are too many.
+    async fn hand_over(&mut self, entrance: Entrance, (address, local): (SocketAddr, SocketAddr), proxied: bool) {
+        let (server, socket) = (&self.server, entrance.socket());
+        let (fd, now) = (socket.as_raw_fd(), server.clock.now().monotonic);
+        let max = if is_reserved(fd, server.file_limit) { 0 } else { server.parameters.max_clients.load(Relaxed) };
+        let Some(admission) = server.clients.admit(address, local, fd, now, max as usize) else {
+            let refused = server.clients.refused();
+            if refused.is_power_of_two() {
+                tracing::warn!(refused, maxclients = max, "refusing clients, because there are too many");
+            }
+            if matches!(entrance, Entrance::Tcp(_, None) | Entrance::Unix(_)) {
+                // Best effort: a client that cannot receive the error at once does not get it.
+                _ = socket.send(b"-ERR max number of clients reached\r\n");
+                _ = socket.shutdown(net::Shutdown::Write);
+            }
             return;
+        };
+        let worker = if server.scripts.has_long_run() { &self.workers.spare } else { &self.workers.regular[self.turn] };
+        self.turn = (self.turn + 1) % self.workers.regular.len();
+        // The workers end after the acceptor.
+        _ = worker.send(Arrival { entrance, admission, proxied }).await;
+    }
+}
+
+impl Entrance {
+    fn socket(&self) -> SockRef<'_> {
+        match self {
+            Self::Tcp(stream, _) => stream.into(),
+            Self::Unix(stream) => stream.into(),
+            Self::Bus(arrival) => arrival.socket().into(),
         }
     }
 }
 
-/// Registers a client and prepares its socket; rejects the client if there are too many.
-async fn admit(
-    server: &Server,
-    mut stream: TcpStream,
-    address: SocketAddr,
-    tls: Option<TlsAcceptor>,
-) -> Option<Arrival> {
-    let max = if is_reserved(stream.as_raw_fd(), server.file_limit) {
-        0
-    } else {
-        server.parameters.max_clients.load(Relaxed)
-    };
-    let now = server.clock.now().monotonic;
-    let local = stream.local_addr().ok()?;
-    let Some(admission) = server.clients.admit(address, local, stream.as_raw_fd(), now, max as usize) else {
-        let refused = server.clients.refused();
-        if refused.is_power_of_two() {
-            tracing::warn!(refused, maxclients = max, "refusing clients, because there are too many");
-        }
-        if tls.is_none() {
-            // Best effort: a client that cannot receive the error at once does not get it.
-            let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
-            let _ = stream.shutdown().await;
-        }
-        return None;
-    };
-    let prepared = prepare(&stream).and_then(|()| stream.into_std());
-    match prepared {
-        Ok(stream) => Some(Arrival { stream, admission, tls, proxied: false }),
-        Err(error) => {
-            tracing::debug!(%error, "the client has already disconnected");
-            None
+/// Returns the next connection of a port, with its options set.
+pub(super) async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
+    loop {
+        match listener.accept().await {
+            Ok((stream, address)) => {
+                match stream.set_nodelay(true).and(SockRef::from(&stream).set_tcp_keepalive(&keepalive)) {
+                    Ok(()) => return (stream, address),
+                    Err(error) => tracing::debug!(%error, "the client has already disconnected"),
+                }
+            }
+            Err(error) => rest(&error).await,
         }
     }
 }
 
-fn prepare(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))
+async fn rest(error: &io::Error) {
+    tracing::warn!(%error, "cannot accept a connection");
+    sleep(ACCEPT_REST).await;
 }

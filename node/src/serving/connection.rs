@@ -74,11 +74,19 @@ struct Wire {
     client: Arc<Client>,
     /// Whether a read ahead has found the end of the client's requests.
     has_ended: bool,
+    /// Whether messages wait for the next replies.
+    holds_mail: bool,
 }
 
 impl Connection {
     pub(crate) fn new(stream: ClientSocket, session: Session) -> Self {
-        let wire = Wire { stream, backlog: Backlog::default(), client: session.client.clone(), has_ended: false };
+        let wire = Wire {
+            stream,
+            backlog: Backlog::default(),
+            client: session.client.clone(),
+            has_ended: false,
+            holds_mail: false,
+        };
         Self { wire, requests: Requests::new(session) }
     }
 
@@ -116,7 +124,7 @@ impl Connection {
                 }
             } else {
                 if let Some(version) = self.requests.session.login.unsettled.take() {
-                    Box::pin(worker.server.users.until_settled(version)).await;
+                    Box::pin(worker.server.until_settled(version)).await;
                 }
                 if let Some(ring) = worker.ring.get() {
                     ring.note_waiting(Rc::strong_count(&worker.yielded));
@@ -257,6 +265,8 @@ impl Connection {
             }
         }
         let (may_wait, mut output) = (session.may_wait(), worker.take_output());
+        // An invalidation must not overtake the value that it is about.
+        wire.holds_mail = session.tracking.is_some() && !may_wait;
         let next = {
             let mut done = pin!(worker.forward(session, &mut output));
             // Only the other nodes know whether it has to wait. Their silence shows it.
@@ -268,6 +278,7 @@ impl Connection {
                 Box::pin(wire.wait(worker, Some((pending, BLOCKED_READ_BYTES_MAX)), done)).await?
             }
         };
+        wire.holds_mail = false;
         if output.len() > worker.server.parameters.output_bytes_max() {
             wire.client.close_at(Limit::Output);
             return Ok((Vec::new(), Next::Close));
@@ -308,6 +319,7 @@ impl Wire {
         poll_fn(|cx| {
             // First, since a wait may consist of many that are over at once.
             while (self.backlog.is_empty() || self.poll_send(cx, worker)?.is_ready())
+                && !self.holds_mail
                 && let Some(mail) = self.client.take_mail()
             {
                 self.backlog.push_mail(mail);

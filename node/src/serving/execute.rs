@@ -47,6 +47,7 @@ use crate::{
     parts::{
         clients::Limit,
         failure::Failure,
+        hot_keys,
         pause::Paused,
         scripts::Obstacle,
         stats::{Run, SHORT_NANOS_MAX},
@@ -201,7 +202,7 @@ impl Worker {
             (stored.as_args(), None)
         };
         let unsampled = self.unsampled.get().checked_sub(1);
-        self.unsampled.set(unsampled.unwrap_or_else(|| self.sample(session, command, args)));
+        self.unsampled.set(unsampled.unwrap_or_else(|| self.sample(session, command, args, turn)));
         // A request that waits is checked again, and then still follows its redirection.
         let asking = session.cluster.asking;
         let wait = |session: &mut Session| {
@@ -267,9 +268,15 @@ impl Worker {
         }
     }
 
-    /// Counts a request for the hot keys. Returns how many to skip.
+    /// Counts a request for the hot keys, and some for the usage by prefix. Returns how many to skip.
     #[cold]
-    fn sample(&self, session: &Session, command: &Command, args: Args<'_>) -> u32 {
+    fn sample(&self, session: &Session, command: &Command, args: Args<'_>, turn: &Turn<'_>) -> u32 {
+        const ONE_IN: u32 = 4;
+        let is_served = || session.is_authenticated() && turn.routed.serves(command.keys_of(args), false);
+        // A long script may hold the keys.
+        if rand::random_ratio(1, ONE_IN) && !self.server.scripts.is_any_long() && is_served() {
+            self.server.note_usage(command, args, f64::from(ONE_IN * hot_keys::SAMPLE), turn.now);
+        }
         self.server.hot_keys.count(self.index, command.keys_of(args).filter(|_| session.is_authenticated()))
     }
 

@@ -9,6 +9,7 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use node_acl::{Denial, Event, Reason, Request, Shortcut, User};
+use node_cluster::Topic;
 use node_protocol::{
     command_table::{Command, CommandId, Flags},
     database::Database,
@@ -58,8 +59,8 @@ pub(crate) struct Login {
     pub(crate) on_behalf: Option<Arc<User>>,
     /// The user of another region for whom an errand runs.
     guest: Option<Arc<User>>,
-    /// The version that this client has made, until its reply is sent.
-    pub(crate) unsettled: Option<u64>,
+    /// The version of the users or the settings that this client has made, until its reply is sent.
+    pub(crate) unsettled: Option<(Topic, u64)>,
 }
 
 impl Login {
@@ -109,6 +110,11 @@ impl Server {
         let user = self.users.default_user();
         let is_open = user.is_open() && !self.keeps_out(&session.client);
         session.set_user(is_open.then_some(user));
+    }
+
+    /// Logs the connection of another node in. The bus has vouched for it.
+    pub(crate) fn log_in_as_node(session: &mut Session) {
+        session.set_user(Some(Arc::new(User::unrestricted(node_acl::NODE))));
     }
 
     /// Logs a connection in as the user that its certificate names. Without such a user it stays as it is.

@@ -23,6 +23,7 @@ mod requests;
 #[cfg_attr(not(target_os = "linux"), path = "ring/absent.rs")]
 mod ring;
 mod routed;
+mod sentinel;
 pub(crate) mod session;
 mod socket;
 mod stand_in;

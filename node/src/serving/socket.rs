@@ -15,7 +15,7 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
+    net::{TcpStream, UnixStream},
 };
 use tokio_rustls::server::TlsStream;
 
@@ -31,6 +31,7 @@ pub(crate) enum ClientSocket {
     Ring(ring::Socket),
     /// Boxed, since its state takes a kilobyte, which plain connections do not need.
     Tls(Box<TlsStream<TcpStream>>),
+    Unix(UnixStream),
 }
 
 impl ClientSocket {
@@ -61,6 +62,7 @@ impl AsyncRead for ClientSocket {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Ring(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Unix(stream) => Pin::new(stream).poll_read(cx, buffer),
         }
     }
 }
@@ -72,6 +74,7 @@ impl AsyncWrite for ClientSocket {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Ring(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
 
@@ -84,6 +87,7 @@ impl AsyncWrite for ClientSocket {
             Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             Self::Ring(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            Self::Unix(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
         }
     }
 
@@ -93,6 +97,7 @@ impl AsyncWrite for ClientSocket {
             Self::Plain(_) => Poll::Ready(Ok(())),
             Self::Ring(stream) => Pin::new(stream).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Unix(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
@@ -101,6 +106,7 @@ impl AsyncWrite for ClientSocket {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Ring(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

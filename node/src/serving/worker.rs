@@ -14,15 +14,17 @@ use node_cluster::{Routing, homes::Table};
 use node_protocol::resp::Pipeline;
 use node_store::Address;
 use tokio::{
-    net::TcpStream,
+    net::{TcpStream, UnixStream},
     runtime::{Builder, LocalOptions},
     sync::{Semaphore, mpsc},
     task::{JoinError, JoinSet},
     time::{MissedTickBehavior, interval, timeout},
 };
+use tokio_rustls::TlsStream;
+use tokio_util::either::Either;
 
 use super::{
-    acceptor::Arrival,
+    acceptor::{Arrival, Entrance},
     aside::Aside,
     connection::Connection,
     proxy::{Proxied, Upstreams},
@@ -170,6 +172,7 @@ impl Worker {
         let mut fences = JoinSet::new();
         if self.index == 0 {
             fences.spawn_local(self.clone().run_fences());
+            copier.spawn_local(self.clone().relay_invalidations());
         }
         let mut tending = interval(SCRIPT_TEND_INTERVAL);
         tending.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -241,20 +244,33 @@ impl Worker {
 /// Serves a connection from its handshake to its end. Dropping this future, for any reason, removes the client from the
 /// count.
 async fn connect(worker: Rc<Worker>, arrival: Arrival) -> io::Result<()> {
-    let Arrival { stream, admission, tls, proxied } = arrival;
-    let stream = TcpStream::from_std(stream)?;
-    let stream = match tls {
-        None => ClientSocket::Plain(stream),
-        Some(tls) => ClientSocket::Tls(Box::new(tls::in_turns(tls.accept(stream), &worker.handshakes).await?)),
-    };
-    let mut session = Session::new(admission.client.clone());
-    worker.server.welcome(&mut session);
-    if let ClientSocket::Tls(stream) = &stream {
-        session.over_tls = true;
-        if let Some(names) = tls::user_names(stream.get_ref().1, worker.server.config.tls.auth_clients_user) {
-            worker.server.log_in_by_certificate(&mut session, &names);
+    let Arrival { entrance, admission, proxied } = arrival;
+    let (server, mut session) = (&worker.server, Session::new(admission.client.clone()));
+    server.welcome(&mut session);
+    let stream = match entrance {
+        Entrance::Tcp(stream, None) => ClientSocket::Plain(TcpStream::from_std(stream)?),
+        Entrance::Tcp(stream, Some(tls)) => {
+            let stream = tls::in_turns(tls.accept(TcpStream::from_std(stream)?), &worker.handshakes).await?;
+            // The users may have changed meanwhile.
+            server.welcome(&mut session);
+            session.over_tls = true;
+            if let Some(names) = tls::user_names(stream.get_ref().1, server.config.tls.auth_clients_user) {
+                server.log_in_by_certificate(&mut session, &names);
+            }
+            ClientSocket::Tls(Box::new(stream))
         }
-    }
+        Entrance::Unix(stream) => ClientSocket::Unix(UnixStream::from_std(stream)?),
+        Entrance::Bus(arrival) => {
+            Server::log_in_as_node(&mut session);
+            match arrival.moved_here().stream {
+                Either::Left(stream) => ClientSocket::Plain(stream),
+                Either::Right(tls) => match *tls {
+                    TlsStream::Server(stream) => ClientSocket::Tls(Box::new(stream)),
+                    TlsStream::Client(_) => unreachable!("the bus has accepted this connection"),
+                },
+            }
+        }
+    };
     session.proxied = (proxied && worker.server.cluster.is_enabled).then(Box::<Proxied>::default);
     let client = session.client.id;
     let served = Connection::new(stream, session).serve(worker.clone()).await;

@@ -107,8 +107,12 @@ pub(crate) async fn import(mut input: Input, mut target: Target) -> Result<ExitC
         target.report = Report::after(&target.report);
     }
     let (held, expired) = check(&mut input, &mut target).await?;
-    let expired = if expired > 0 { format!("; {} had expired", grouped(expired)) } else { String::new() };
-    Ok(target.report.finish(&format!("copied {} of {} keys{expired}", grouped(held), grouped(input.keys))))
+    let left = target.report.left.min(held);
+    let mut line = format!("copied {} of {} keys", grouped(held - left), grouped(input.keys));
+    for (count, what) in [(left, "were there already"), (expired, "had expired")] {
+        line.extend((count > 0).then(|| format!("; {} {what}", grouped(count))));
+    }
+    Ok(target.report.finish(&line))
 }
 
 async fn copy(input: &mut Input, target: &mut Target) -> Result<()> {

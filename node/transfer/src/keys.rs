@@ -29,6 +29,8 @@ pub(crate) struct Target {
     pub(crate) dialect: Dialect,
     pub(crate) report: Report,
     primaries: Primaries,
+    /// Whether keys and libraries that exist are replaced.
+    replaces: bool,
     /// The names of the libraries of functions that were copied.
     libraries: BTreeSet<Vec<u8>>,
 }
@@ -37,7 +39,12 @@ impl Target {
     pub(crate) async fn new(mut servers: Servers, dialect: Dialect) -> Result<Self> {
         let mut primaries = Primaries::default();
         primaries.check(&mut servers).await?;
-        Ok(Self { servers, dialect, report: Report::default(), primaries, libraries: BTreeSet::new() })
+        Ok(Self { servers, dialect, report: Report::default(), primaries, replaces: true, libraries: BTreeSet::new() })
+    }
+
+    /// Makes it leave alone what it has.
+    pub(crate) fn only_adding(self) -> Self {
+        Self { replaces: false, ..self }
     }
 
     /// Reports evictions. Returns whether a restart or a failover may have lost writes since the last call.
@@ -53,12 +60,13 @@ impl Target {
         let mut deletes = Vec::new();
         for ((key, state), mut replies) in states.iter_mut().zip(self.servers.ask(&requests).await?) {
             match replies.pop() {
+                Some(Value::Error(error)) if error.starts_with(b"BUSYKEY ") => self.report.left += 1,
                 Some(error @ Value::Error(_)) => {
                     let error = text(&error);
                     ensure!(!FATAL.iter().any(|code| error.starts_with(code)), "{}: {error}", self.servers.seed);
                     if state.take().is_some() {
                         self.report.note_missed(key, error.trim_start_matches("ERR "));
-                        deletes.push(Request::on(key).and(&[b"DEL", &key.name]));
+                        deletes.push(self.removal(key));
                     }
                 }
                 _ => self.report.copied += u64::from(state.is_some()),
@@ -70,9 +78,10 @@ impl Target {
     /// Adds libraries of functions. They replace those with the same names.
     pub(crate) async fn add_libraries(&mut self, libraries: &[Vec<u8>]) -> Result<()> {
         for library in libraries {
-            let name = self.on_all_shards(&[b"FUNCTION", b"LOAD", b"REPLACE", library]).await?;
-            match accepted(name) {
+            let words = [&[&b"FUNCTION"[..], b"LOAD"], self.replacing(), &[library]].concat();
+            match accepted(self.on_all_shards(&words).await?) {
                 Ok(name) => self.libraries.extend(bulk(name)),
+                Err(error) if !self.replaces && error.to_string().ends_with("' already exists") => {}
                 Err(error) => _ = self.report.libraries.insert(error.to_string()),
             }
         }
@@ -110,9 +119,18 @@ impl Target {
             self.report.note_missed(key, &reason.to_string());
             *state = None;
         }
-        let Some(state) = state else { return Request::on(key).and(&[b"DEL", &key.name]) };
+        let Some(state) = state else { return self.removal(key) };
         let expiry = state.expiry_ms.map_or(0, |ms| ms.max(1)).to_string();
-        Request::on(key).and(&[b"RESTORE", &key.name, expiry.as_bytes(), &state.payload, b"REPLACE", b"ABSTTL"])
+        let words = [b"RESTORE", &key.name[..], expiry.as_bytes(), &state.payload, b"ABSTTL"];
+        Request::on(key).and(&[&words, self.replacing()].concat())
+    }
+
+    fn removal(&self, key: &Key) -> Request {
+        Request::on(key).and(&[if self.replaces { b"DEL" } else { b"EXISTS" }, &key.name])
+    }
+
+    const fn replacing(&self) -> &'static [&'static [u8]] {
+        if self.replaces { &[b"REPLACE"] } else { &[] }
     }
 
     /// Writes a payload anew if servers differ in how they write it.

@@ -37,7 +37,7 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use clap::{Args, ValueEnum};
 use config::PeerAddress;
 use node_protocol::resp::Value;
@@ -81,6 +81,10 @@ pub struct ImportArgs {
     /// Go on if it cannot be checked that the source has the latest writes: its primary or its Sentinels do not answer
     #[arg(long)]
     trust_source: bool,
+
+    /// Copy only those keys and libraries of a file that the region lacks, and change no other
+    #[arg(long, conflicts_with = "overwrite")]
+    missing: bool,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -151,10 +155,15 @@ enum Format {
 ///
 /// # Errors
 /// If the source or the region fails. Keys that were copied stay.
-pub fn import(ImportArgs { source, to, scan, trust_source, common }: ImportArgs) -> anyhow::Result<ExitCode> {
+pub fn import(args: ImportArgs) -> anyhow::Result<ExitCode> {
+    let ImportArgs { source, to, scan, trust_source, missing, common } = args;
     run_to_end(async {
         let region = Servers::connect(common.region.dialler()?, to.to_string()).await?;
         match source {
+            Place::File(path) if missing => {
+                file::import(Input::open(&path)?, Target::new(region, Dialect::Redis74).await?.only_adding()).await
+            }
+            Place::Server(_) if missing => bail!("--missing needs a file; `meridian export` writes one"),
             Place::File(path) => {
                 let input = Input::open(&path)?;
                 let loss = "those that are in the file go back to their state there";

@@ -27,6 +27,8 @@ pub(crate) const MEMBER_EXPIRIES: &str = "expiries of members, which KeyDB has s
 pub(crate) struct Report {
     /// How often a key was written.
     pub(crate) copied: u64,
+    /// How many keys the target already had, and has kept as they were.
+    pub(crate) left: u64,
     /// How many keys the target has evicted.
     pub(crate) evicted: u64,
     /// Why libraries of functions may be missing.

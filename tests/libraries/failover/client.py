@@ -15,7 +15,7 @@ TOLERANCE_MS = 1000
 
 
 class RegionCheck(AbstractHealthCheck):
-    """One check for each region, as docs/failover.md advises. Here the regions also differ in their admin ports."""
+    """One check for each region, since the regions of a lab differ in their admin ports."""
 
     def __init__(self, ports: list[int]) -> None:
         super().__init__(health_check_probes=1)

@@ -19,7 +19,7 @@ fn generated_files_start_three_regions_that_converge_and_are_monitored() {
     }
     with_deployment(8, |deployment| {
         found(deployment)?;
-        let alerts = Alerts(deployment.watch()?);
+        let alerts = Alerts(deployment.watch()?, None);
         alerts.has("count(meridian:link_up:max == 1) == 6")?;
         until_silent(&alerts)?;
         cut_the_cluster_off(deployment, &alerts)?;
@@ -45,7 +45,7 @@ fn pages_of_an_ending_certificate_and_of_a_node_that_does_not_return_help() {
     with_deployment(4, |deployment| {
         deployment.follow("meridian config new us-east=10.0.1.1 eu-west=10.0.2.1")?;
         deployment.connect("eu-west", "10.0.2.1")?.set::<_, _, ()>("hello", "from eu-west")?;
-        let alerts = Alerts(deployment.watch()?);
+        let alerts = Alerts(deployment.watch()?, None);
         deployment.run(
             "cd meridian && links=us-east/node-1/links \
              && openssl x509 -x509toreq -copy_extensions copy -in $links.pem -signkey $links.key -out request \

@@ -20,8 +20,19 @@ image:
   repository: meridian
   # The chart's appVersion by default.
   tag: ""
+  # Such as sha256:…; it wins over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
+
+# Labels for all objects and pods.
+commonLabels: {}
+
+# Pods get no token of it. With `create`, the name defaults to that of the release.
+serviceAccount:
+  create: false
+  name: ""
+  annotations: {}
 
 # The names of existing secrets; the chart creates none. Those of certificates have tls.crt, tls.key and ca.crt.
 secrets:
@@ -33,17 +44,21 @@ secrets:
   bus: meridian-bus
   # The certificate for links with other regions. Needed only with peers.
   links: meridian-links
-  # The certificate that nodes show to clients, at port 8379; ca.crt is not needed. With "", there is no such port.
+  # The certificate that nodes show to clients, at the ports 8379 and 8381; ca.crt is not needed. With "", there
+  # are no such ports.
   clients: ""
 
 clients:
   # Whether the service and the network policy offer the ports without TLS: 6379, and 6381 for clients without cluster
   # support.
   plainText: true
+  # Whether clients of Sentinel find the region at port 26379. It uses TLS unless `plainText` is set.
+  sentinel: false
   service:
     type: ClusterIP
     annotations: {}
     loadBalancerSourceRanges: []
+    loadBalancerClass: ""
     # Whether it also offers the admin port, 9379: for the console, and for clients that choose a region.
     admin: false
 
@@ -53,6 +68,9 @@ links:
     type: ClusterIP
     annotations: {}
     loadBalancerSourceRanges: []
+    loadBalancerClass: ""
+    # The port on the machines, for the types NodePort and LoadBalancer. With 0, Kubernetes chooses it.
+    nodePort: 0
 
 # Allows an upgrade while some nodes are not ready, such as one that repairs them. A shard can lose its keys then.
 upgradeWhileUnready: false
@@ -72,7 +90,7 @@ node:
     requests: { cpu: "1", memory: 2Gi }
     limits: { memory: 2Gi }
   # The volume holds the node's id and the cluster map, not the keys. It cannot change after the installation.
-  # Snapshots need twice `maxmemory`.
+  # Snapshots need twice `maxmemory`; a smaller volume is refused.
   storage:
     size: 1Gi
     # The cluster's default if empty.
@@ -83,6 +101,11 @@ node:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+  # More variables, volumes, mounts of the main container, and containers, as in the spec of a pod.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  sidecars: []
 
 gateway:
   replicas: 2
@@ -97,10 +120,14 @@ gateway:
   tolerations: []
   affinity: {}
   priorityClassName: ""
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  sidecars: []
 
-# The pod that founds, repairs and rebalances the cluster, and the job that empties nodes before they are removed.
+# The pod that founds, repairs and rebalances the cluster, and the jobs that run before an upgrade.
 converge:
-  # How long that job may take. Give Helm's --timeout at least as much.
+  # How long emptying the nodes that leave may take. Give Helm's --timeout at least as much.
   shrinkTimeoutSeconds: 3600
   resources:
     requests: { cpu: 10m, memory: 64Mi }
@@ -116,10 +143,13 @@ converge:
 # which the cluster's DNS keeps the old one.
 minReadySeconds: 30
 
-# Whether a pod may start where it makes the spread uneven: ScheduleAnyway or DoNotSchedule.
 spread:
+  # Whether a pod may start where it makes the spread uneven: ScheduleAnyway or DoNotSchedule.
   zones: ScheduleAnyway
   machines: ScheduleAnyway
+  # What the copies of a shard must not share: `zone` or `machine`. `zone` needs the label topology.kubernetes.io/zone on
+  # pods, which Kubernetes sets from 1.35 on. With "", the version decides.
+  copies: ""
 
 # Lets Kubernetes evict only one node and one gateway at a time.
 disruptionBudget:

@@ -31,6 +31,8 @@ pub(super) const BUS: [&str; 3] = ["bus.pem", "bus.key", "nodes.pem"];
 /// A [`Report`], if the node would refuse the text.
 pub(super) fn node(fleet: &Fleet, region: &Region, node: &PeerAddress) -> Result<String, Report> {
     let Region { name, id, .. } = region;
+    let zone = fleet.zone(node).map(|zone| format!("zone = \"{zone}\"\n")).unwrap_or_default();
+    let proxy = |address: &PeerAddress| region.proxy(address).map(|proxy| ("proxy", format!("\"{}\"", listen(&proxy))));
     let mut text = format!(
         "# A node of the region {name}. All keys, with defaults and reasons: reference.toml in the documentation.
 
@@ -43,7 +45,7 @@ listen = \"{}\"
 # Metrics, health and status, open to everyone who can reach this port.
 admin = \"{}\"
 dir = \"state\"
-
+{zone}
 [memory]
 # The memory limit of the process: a share of its machine or container, or a size such as \"4GiB\".
 maxmemory = \"{}%\"
@@ -57,25 +59,22 @@ protected_mode = true
         listen(&admin(node)),
         fleet.memory_percent(node),
     );
-    if let Some(address) = region.tls(node) {
-        let ([cert, key], address) = (TLS, listen(&address));
+    if let Some(tls) = region.tls(node) {
+        let ([cert, key], address) = (TLS, listen(&tls));
         _ = write!(
             text,
             "aclfile = \"{USERS}\"\n\n[tls]\nlisten = \"{address}\"\ncert = \"{cert}\"\nkey = \"{key}\"\n"
         );
+        text.extend(proxy(&tls).map(|(key, value)| format!("{key} = {value}\n")));
     }
     if region.is_cluster() {
         let others = region.nodes.iter().filter(|other| *other != node).map(|other| quoted(&bus(other)));
-        section(
-            &mut text,
-            "cluster",
-            &[
-                ("listen", format!("\"{}\"", listen(&bus(node)))),
-                ("announce", format!("\"{}\"", node.host())),
-                ("seeds", list(others)),
-            ],
-            BUS,
-        );
+        let keys = [
+            ("listen", format!("\"{}\"", listen(&bus(node)))),
+            ("announce", format!("\"{}\"", node.host())),
+            ("seeds", list(others)),
+        ];
+        section(&mut text, "cluster", &Vec::from_iter(keys.into_iter().chain(proxy(node))), BUS);
     } else {
         // Also without other regions, so that one can be added while this node runs.
         gateway_inside(&mut text, region);
@@ -227,6 +226,8 @@ mod tests {
         assert_eq!(addrs, ["a.eu:7379", "b.eu:7379"]);
         let member = NodeConfig::parse(NODE, &node(&fleet, eu, &eu.nodes[1]).unwrap()).unwrap();
         assert_eq!((member.cluster.seeds.len(), member.peers[0].addr.is_empty()), (2, true));
+        let proxies = [member.cluster.proxy, member.tls.proxy, alone.tls.proxy].map(|port| port.to_string());
+        assert_eq!(proxies, ["0.0.0.0:6479", "0.0.0.0:8479", "off"]);
         let door = GatewayConfig::parse(GATEWAY, &gateway(&fleet, eu, 2, &eu.gateways[1]).unwrap()).unwrap();
         assert_eq!((door.gateway.name.to_string(), door.cluster.seeds.len()), ("gateway-2".to_owned(), 3));
         assert_eq!(door.peers[0].addr.single().unwrap().to_string(), "10.0.1.1:7379");

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, str::FromStr};
 
+use clap::Args;
 use clock::RegionId;
 use config::{Listen, PeerAddress, RegionName};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,8 @@ const ADMIN: u16 = config::Node::ADMIN_PORT - config::Node::PORT;
 const LINKS: u16 = 1_000;
 /// The distances to a node's port for clients over TLS. A region takes the first with which no address is used twice.
 const TLS: std::ops::Range<u16> = 2_000..2_100;
+/// The distances from a port for clients of a cluster to its proxy port, chosen in the same way.
+const PROXY: std::ops::Range<u16> = 100..200;
 
 /// The share of a machine's memory that its nodes get together. A node may exceed its limit by a tenth, and a gateway
 /// and the system need the rest.
@@ -28,6 +31,9 @@ const MEMORY_PERCENT: usize = 75;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Fleet {
+    /// The zones of hosts.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    zones: BTreeMap<String, String>,
     /// The regions, in the order of their numbers.
     #[serde(rename = "region", default)]
     pub(super) regions: Vec<Region>,
@@ -49,6 +55,23 @@ pub(super) struct Region {
     /// The distance to the TLS ports. A region from before 0.3.0 has none, and no file of users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_offset: Option<u16>,
+    /// The distance to the proxy ports. A single node has none, nor has a cluster from before 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    proxy_offset: Option<u16>,
+}
+
+/// The zones of new hosts.
+#[derive(Debug, Args)]
+pub(super) struct ZoneArgs {
+    /// A zone with its hosts; repeat it for each zone. The copies of a shard are placed in different zones
+    #[arg(long, value_name = "ZONE=HOST,…", value_parser = zone)]
+    zone: Vec<(String, String)>,
+}
+
+fn zone(text: &str) -> Result<(String, String), &'static str> {
+    let (zone, hosts) = text.split_once('=').ok_or("write ZONE=HOST,HOST,… such as eu-west-1a=10.0.2.1,10.0.2.4")?;
+    let is_name = config::Node::is_name(zone);
+    is_name.then(|| (zone.to_owned(), hosts.to_owned())).ok_or("a zone has 1 to 63 letters, digits and -_.")
 }
 
 /// What the replacement of a node has changed. The new node is the last of its region.
@@ -136,6 +159,11 @@ impl Region {
         Some(port_of(node, self.tls_offset?))
     }
 
+    /// Returns the proxy port that goes with a node's address for clients, plain or over TLS, if there is one.
+    pub(super) fn proxy(&self, address: &PeerAddress) -> Option<PeerAddress> {
+        Some(port_of(address, self.proxy_offset?))
+    }
+
     /// Returns the numbers of its nodes, in their order.
     pub(super) fn numbers(&self) -> impl Iterator<Item = usize> {
         (1..).filter(|number| !self.replaced.contains(number)).take(self.nodes.len())
@@ -143,6 +171,18 @@ impl Region {
 }
 
 impl Fleet {
+    /// Notes the zones of hosts.
+    pub(super) fn add_zones(&mut self, ZoneArgs { zone }: &ZoneArgs) {
+        for (zone, hosts) in zone {
+            self.zones.extend(hosts.split(',').map(|host| (host.trim().to_owned(), zone.clone())));
+        }
+    }
+
+    /// Returns the zone of a process.
+    pub(super) fn zone(&self, process: &PeerAddress) -> Option<&String> {
+        self.zones.get(process.host())
+    }
+
     /// Adds regions. `gateways` names the hosts of the gateways of clusters. If it does not name a cluster, its
     /// gateways run on the hosts of its first two nodes, so that the links survive the loss of either. Returns how many
     /// regions there were before.
@@ -175,14 +215,13 @@ impl Fleet {
                 gateways,
                 replaced: Vec::new(),
                 tls_offset: None,
+                proxy_offset: None,
             });
         }
         for index in before..next.regions.len() {
-            for offset in TLS {
-                next.regions[index].tls_offset = Some(offset);
-                if next.check().is_ok() {
-                    break;
-                }
+            next.fit(TLS, |fleet| &mut fleet.regions[index].tls_offset);
+            if next.regions[index].is_cluster() {
+                next.fit(PROXY, |fleet| &mut fleet.regions[index].proxy_offset);
             }
         }
         next.check()?;
@@ -248,10 +287,18 @@ impl Fleet {
         (MEMORY_PERCENT / self.on_machine_of(node).count().max(1)).max(1)
     }
 
+    /// Sets a distance to the first of these with which no address is used twice, or to the last.
+    fn fit(&mut self, offsets: std::ops::Range<u16>, field: impl Fn(&mut Self) -> &mut Option<u16>) {
+        _ = offsets.into_iter().any(|offset| {
+            *field(self) = Some(offset);
+            self.check().is_ok()
+        });
+    }
+
     /// Takes a changed region, unless processes would then share an address.
     fn update(&mut self, changed: &Region) -> Result<(), FleetError> {
         let regions = self.regions.iter().map(|region| if region.name == changed.name { changed } else { region });
-        let next = Self { regions: regions.cloned().collect() };
+        let next = Self { regions: regions.cloned().collect(), zones: self.zones.clone() };
         next.check()?;
         *self = next;
         Ok(())
@@ -264,8 +311,10 @@ impl Fleet {
             let processes = region.nodes.iter().chain(region.gateways.iter().filter(|_| region.is_cluster()));
             let inside = region.gateways.iter().filter(|_| !region.is_cluster()).cloned().map(Ok);
             let all = processes.flat_map(|process| [0, ADMIN, BUS].map(|offset| above(process, offset))).chain(inside);
-            let tls = region.nodes.iter().filter_map(|node| Some(above(node, region.tls_offset?)));
-            for address in all.chain(tls) {
+            let (tls, proxy) = (region.tls_offset, region.proxy_offset);
+            let offsets = [tls, proxy, tls.zip(proxy).map(|(tls, proxy)| tls + proxy)].into_iter().flatten();
+            let further = offsets.flat_map(|offset| region.nodes.iter().map(move |node| above(node, offset)));
+            for address in all.chain(further) {
                 let address = address?;
                 if taken.insert(address.clone(), ()).is_some() {
                     let other = format!("{}:{}", address.host(), address.port().saturating_add(10));

@@ -15,7 +15,7 @@ use super::{
     files::{
         GATEWAY, NODE, PASSWORD, PROMETHEUS, {self},
     },
-    fleet::{Fleet, Region, Wanted},
+    fleet::{Fleet, Region, Wanted, ZoneArgs},
     folder::{
         folders, read_fleet, write, {self},
     },
@@ -40,17 +40,21 @@ pub(crate) struct NewArgs {
     #[arg(long, value_name = "NAME=HOST[:PORT],…")]
     gateways: Vec<Wanted>,
 
+    #[command(flatten)]
+    zones: ZoneArgs,
+
     /// The folder to write to
     #[arg(long, value_name = "FOLDER", default_value = "meridian")]
     dir: PathBuf,
 
-    /// The address of the alert pages that alerts link to: a folder with the pages of `docs/alerts`
+    /// The address of the alert pages that alerts link to: a folder with the pages of `config/prometheus/alerts`
     #[arg(long, value_name = "URL", default_value = config::ALERT_PAGES)]
     alert_pages: String,
 }
 
 pub(super) fn run(args: &NewArgs) -> anyhow::Result<ExitCode> {
     let (dir, mut fleet) = (&args.dir, read_fleet(&args.dir)?);
+    fleet.add_zones(&args.zones);
     let (former, new) = match fleet.add(&args.regions, &args.gateways) {
         Ok(before) => fleet.regions.split_at(before),
         Err(error) => return refuse(error),

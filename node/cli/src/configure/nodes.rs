@@ -16,7 +16,7 @@ use super::{
     files::{
         BUS, GATEWAY, LINKS, NODE, PASSWORD, USERS, quoted, {self},
     },
-    fleet::{Fleet, Region, Replacement, Wanted, bus},
+    fleet::{Fleet, Region, Replacement, Wanted, ZoneArgs, bus},
     folder::{
         folders, read_fleet, write, {self},
     },
@@ -31,6 +31,9 @@ pub(crate) struct AddNodeArgs {
     /// The region with the hosts of its new nodes, and ports if several processes share a host
     #[arg(value_name = "NAME=HOST[:PORT],…")]
     nodes: Wanted,
+
+    #[command(flatten)]
+    zones: ZoneArgs,
 
     /// The folder with the files
     #[arg(long, value_name = "FOLDER", default_value = "meridian")]
@@ -51,6 +54,9 @@ pub(crate) struct ReplaceNodeArgs {
     #[arg(value_name = "NEW[:PORT]")]
     new: String,
 
+    #[command(flatten)]
+    zones: ZoneArgs,
+
     /// The folder with the files
     #[arg(long, value_name = "FOLDER", default_value = "meridian")]
     dir: PathBuf,
@@ -59,6 +65,7 @@ pub(crate) struct ReplaceNodeArgs {
 pub(super) fn add(args: &AddNodeArgs) -> anyhow::Result<ExitCode> {
     let (dir, before) = (&args.dir, read_fleet(&args.dir)?);
     let mut fleet = before.clone();
+    fleet.add_zones(&args.zones);
     let region = match fleet.add_nodes(&args.nodes) {
         Ok(region) => region,
         Err(error) => return refuse(error),
@@ -73,6 +80,7 @@ pub(super) fn add(args: &AddNodeArgs) -> anyhow::Result<ExitCode> {
 pub(super) fn replace(args: &ReplaceNodeArgs) -> anyhow::Result<ExitCode> {
     let (dir, before) = (&args.dir, read_fleet(&args.dir)?);
     let mut fleet = before.clone();
+    fleet.add_zones(&args.zones);
     let replacement = match fleet.replace_node(&args.old, &args.new) {
         Ok(replacement) => replacement,
         Err(error) => return refuse(error),

@@ -150,6 +150,7 @@ impl<'a> Steps<'a> {
     /// Says how applications connect to a region.
     fn tell_clients(&mut self, region: &Region) {
         let Some(address) = region.tls(&region.nodes[0]) else { return };
+        let proxy = region.proxy(&address);
         let ([authority, _], password) =
             (access::authority_files(self.dir), access::password_file(self.dir, region, APP));
         self.say(&format!(
@@ -159,6 +160,9 @@ impl<'a> Steps<'a> {
             authority.display(),
             password.display()
         ));
+        if let Some(proxy) = proxy {
+            self.say(&format!("Clients that do not support clusters use the proxy port of any node, such as {proxy}."));
+        }
     }
 
     /// Adds a command for these regions, with up to `most` nodes of each. It uses TLS if they all have it.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ClusterMap, Epoch, Founder, MapCommand, NodeId, Offer, OfferReply, Refused, Report, ReportReply, Texts,
-    gateways::Attachment,
+    gateways::Attachment, zones::Zones,
 };
 
 /// A request.
@@ -70,6 +70,13 @@ pub enum Request {
     },
     /// From the admin server of another node, since version 7 of the bus: describe this topic.
     Inspect(String),
+    /// From another node, since version 8 of the bus: do we have the same settings?
+    Settings {
+        /// The digest of the sender's settings.
+        digest: u64,
+        /// The sender's settings, if this node is known to lack some.
+        texts: Option<Texts>,
+    },
 }
 
 /// An operator's decision for a region that has lost the majority of its voters.
@@ -127,6 +134,8 @@ pub enum Response {
     Inspected(String),
     /// The users of this node, if they differ from those of the sender.
     Users(Option<Texts>),
+    /// The settings of this node, if they differ from those of the sender.
+    Settings(Option<Texts>),
 }
 
 /// How a node introduces itself.
@@ -148,6 +157,9 @@ pub struct Introduction {
     /// The region's gateways as the node knows them. Version 0.1.0 does not send this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gateways: Vec<GatewayState>,
+    /// The zones that the node knows, its own among them. Versions up to 0.3.0 do not send this.
+    #[serde(default, skip_serializing_if = "Zones::is_empty")]
+    pub zones: Zones,
 }
 
 /// A gateway as a node knows it.

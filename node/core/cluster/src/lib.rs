@@ -37,7 +37,7 @@
 //! The cluster also agrees on the set of other regions ([`Regions`]), since gateways and primaries must have the same
 //! one. A region that they refuse, because it has forgotten some of its incarnations, [rejoins](Rejoin) by itself.
 //!
-//! # Libraries of functions, and users
+//! # Libraries of functions, users and settings
 //! Every node keeps these [`Texts`] of the region. They need no leader, since any two sets can be merged.
 //!
 //! # Messages
@@ -79,6 +79,7 @@ mod texts;
 mod transfers;
 mod voters;
 mod warm;
+mod zones;
 
 pub use assignment::{Assignment, MovingSlots, ShardIncarnation, Start, foreign, leaving};
 pub use clocks::Clocks;
@@ -101,3 +102,4 @@ pub use texts::{Texts, TooLarge, Topic};
 pub use transfers::{Following, MayNotGive, Offer, OfferReply, SlotOverride, Transfers};
 pub use voters::{Group, choose_voters, choose_witness};
 pub use warm::{Outdated, Place, Saved, Unused, Warm};
+pub use zones::{ZoneRisk, Zones, zone_risks};

@@ -50,7 +50,7 @@
 //!   its share moves. If the layout was only within the bounds, at most half of the 2 % is added, since each excess in
 //!   one shard is a deficit in another.
 //!
-//! Not considered: the load of individual slots (all count alike), racks and zones, and merging runs that earlier
+//! Not considered: the load of individual slots (all count alike), and merging runs that earlier
 //! changes have scattered, since that would move slots only to save rows.
 
 use std::{

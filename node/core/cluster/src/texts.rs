@@ -1,5 +1,5 @@
 //! Named texts that a region has agreed on: a set that every node keeps, and that any two nodes can merge. There is one
-//! set for the libraries of functions, and one for the users.
+//! set for the libraries of functions, one for the users, and one for the settings.
 //!
 //! Operators change a text at any node. The node stamps the text and sends the set to the others; and since each node
 //! also compares its set with that of some other node from time to time, a node that was away or is new gets it as
@@ -20,6 +20,8 @@ pub enum Topic {
     Libraries,
     /// The rules of users.
     Users,
+    /// The values of parameters, and what each node says about itself.
+    Settings,
 }
 
 impl Topic {
@@ -28,6 +30,7 @@ impl Topic {
         match self {
             Self::Libraries => "libraries",
             Self::Users => "users",
+            Self::Settings => "settings",
         }
     }
 
@@ -35,7 +38,7 @@ impl Topic {
     pub const fn bytes_max(self) -> usize {
         match self {
             Self::Libraries => LIBRARY_BYTES_MAX,
-            Self::Users => USER_BYTES_MAX,
+            Self::Users | Self::Settings => USER_BYTES_MAX,
         }
     }
 }

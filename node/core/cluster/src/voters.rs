@@ -2,7 +2,7 @@
 //!
 //! There are up to five voters, so that the group survives the loss of two and no decision waits for more disks than
 //! necessary. Their number is odd, since an additional voter that makes it even tolerates no further loss. They are
-//! spread over the shards, since operators tend to place the nodes of one shard close together. A node that answers
+//! spread over the zones, and then over the shards, since operators tend to place the nodes of one shard close together. A node that answers
 //! replaces a voter that has failed. If there is no such node, the failed voter stays: with fewer voters, the next loss
 //! would do more harm.
 //!
@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     id::NodeId,
     map::{ClusterMap, Health, Node},
+    zones::{Zones, decisive_zone},
 };
 use crate::limits::VOTERS_MAX;
 
@@ -35,6 +36,8 @@ pub struct Group {
     pub ready: BTreeSet<NodeId>,
     /// The choice of [`choose_witness`].
     pub witness: Option<NodeId>,
+    /// The zones of the nodes.
+    pub zones: Zones,
 }
 
 /// Chooses the gateway that should join the group, from those that offer to vote. `members` are the group's present
@@ -57,7 +60,7 @@ pub fn choose_voters(map: &ClusterMap, group: &Group) -> BTreeSet<NodeId> {
         Health::Failed if group.voters.contains(&id) => Some(Rank::VotesButFailed),
         Health::Up | Health::Failed => None,
     };
-    let mut candidates: BTreeMap<NodeId, (Rank, &Node)> =
+    let candidates: BTreeMap<NodeId, (Rank, &Node)> =
         map.nodes().filter_map(|(id, node)| Some((id, (rank(id, node)?, node)))).collect();
     let answering = candidates.iter().filter(|(_, (rank, _))| *rank < Rank::VotesButFailed).map(|(id, _)| *id);
     let answering: BTreeSet<NodeId> = answering.collect();
@@ -68,19 +71,27 @@ pub fn choose_voters(map: &ClusterMap, group: &Group) -> BTreeSet<NodeId> {
         (1, _) if group.voters.iter().any(|id| map.node(*id).is_none()) => return answering,
         _ => {}
     }
-    let wanted = odd_up_to(candidates.len().min(VOTERS_MAX));
-    let (mut voters, mut per_shard) = (BTreeSet::new(), BTreeMap::new());
+    let most = odd_up_to(candidates.len().min(VOTERS_MAX));
+    let [many, few] = [most, most.min(3)].map(|wanted| spread(candidates.clone(), wanted, &group.zones));
+    // Three voters in three zones outlast a zone, and five may not.
+    let outlasts_zone = |voters| decisive_zone(voters, &group.zones).is_none();
+    if !outlasts_zone(&many) && outlasts_zone(&few) { few } else { many }
+}
+
+/// Chooses so many of the candidates.
+fn spread(mut candidates: BTreeMap<NodeId, (Rank, &Node)>, wanted: usize, zones: &Zones) -> BTreeSet<NodeId> {
+    let mut voters = BTreeMap::new();
     while voters.len() < wanted {
         let best = candidates.iter().min_by_key(|(id, (rank, node))| {
-            let beside: usize = per_shard.get(&node.shard).copied().unwrap_or_default();
-            (*rank, beside, **id)
+            let in_zone = voters.keys().filter(|voter| zones.contains_key(id) && zones.get(voter) == zones.get(id));
+            let in_shard = voters.values().filter(|shard| **shard == node.shard);
+            (*rank == Rank::VotesButFailed, in_zone.count(), *rank, in_shard.count(), **id)
         });
         let Some((id, shard)) = best.map(|(id, (_, node))| (*id, node.shard)) else { break };
         candidates.remove(&id);
-        *per_shard.entry(shard).or_default() += 1;
-        voters.insert(id);
+        voters.insert(id, shard);
     }
-    voters
+    voters.into_keys().collect()
 }
 
 /// The order in which candidates are chosen.
@@ -106,7 +117,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{Group, choose_voters, choose_witness};
-    use crate::{Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run};
+    use crate::{Addresses, ClusterMap, FoundShard, Founder, Id, MapCommand, NodeId, Run, ZoneRisk, Zones, zone_risks};
 
     #[test]
     fn number_of_voters_is_odd_and_at_most_five() {
@@ -125,6 +136,19 @@ mod tests {
             per_shard[usize::from(map.shard_of(voter).unwrap().0.0)] += 1;
         }
         assert_eq!(per_shard, [2, 2, 1]);
+    }
+
+    proptest! {
+        #[test]
+        fn voters_outlast_any_of_three_zones_and_then_stay(mut places in proptest::collection::vec(0..3_u8, 5)) {
+            places.extend(0..3);
+            let map = map(4, 2);
+            let zones: Zones = map.nodes().zip(places).map(|((id, _), zone)| (id, zone.to_string())).collect();
+            let group = |voters| Group { voters, ready: zones.keys().copied().collect(), zones: zones.clone(), ..Group::default() };
+            let chosen = choose_voters(&map, &group(choose(&map, &BTreeSet::new())));
+            prop_assert!(!zone_risks(&map, &chosen, &zones).iter().any(|risk| matches!(risk, ZoneRisk::Voters(_))));
+            prop_assert_eq!(choose_voters(&map, &group(chosen.clone())), chosen);
+        }
     }
 
     #[test]
@@ -170,6 +194,7 @@ mod tests {
         let nodes: Vec<NodeId> = map.nodes().map(|(id, _)| id).collect();
         assert_eq!(choose_witness(&map, &BTreeSet::new(), offers()), Some(witness));
         let group = |voters: &[NodeId], witness| Group {
+            zones: Zones::new(),
             leader: Some(nodes[1]),
             voters: voters.iter().copied().collect(),
             ready: nodes.iter().copied().chain(witness).collect(),
@@ -194,7 +219,7 @@ mod tests {
         map.apply(&MapCommand::Failed { node: gone, run: Run(1) }).unwrap();
         assert_eq!(choose_witness(&map, &nodes, std::iter::once(witness)), Some(witness));
         let ready = nodes.iter().copied().chain([witness]).collect();
-        let group = Group { voters: nodes.clone(), ready, witness: Some(witness), leader: None };
+        let group = Group { voters: nodes.clone(), ready, witness: Some(witness), ..Group::default() };
         let chosen = choose_voters(&map, &group);
         assert!(chosen.len() == 3 && chosen.contains(&witness) && !chosen.contains(&gone));
     }
@@ -214,7 +239,7 @@ mod tests {
             let offer = has_witness.then_some(NodeId(Id::from_bytes([99; Id::BYTES])));
             let witness = choose_witness(&map, &BTreeSet::new(), offer.into_iter());
             let ready = those(ready).chain(witness).collect();
-            let group = Group { voters: those(current).collect(), ready, witness, leader: None };
+            let group = Group { voters: those(current).collect(), ready, witness, ..Group::default() };
             let chosen = choose_voters(&map, &group);
             prop_assert!(chosen.len() <= 5 && (chosen.is_empty() || chosen.len() % 2 == 1));
             prop_assert!(chosen.iter().all(|id| ids.contains(id) || Some(*id) == witness));

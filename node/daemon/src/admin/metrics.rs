@@ -18,7 +18,7 @@ use std::{
 use clock::Now;
 use meridian_node::{
     machine::{container, process},
-    parts::names,
+    parts::{names, usage::Figures},
     server::{
         Server,
         status::{ClusterStatus, HomesStatus},
@@ -88,6 +88,27 @@ pub(super) fn write_durations(server: &Server, text: &mut String) -> fmt::Result
         writeln!(text, "{name}_bucket{{{label},le=\"+Inf\"}} {}", durations.calls)?;
         writeln!(text, "{name}_sum{{{label}}} {}", durations.sum.as_secs_f64())?;
         writeln!(text, "{name}_count{{{label}}} {}", durations.calls)?;
+    }
+    Ok(())
+}
+
+/// Writes the figures by prefix. The recorder would keep the counters of prefixes that are no longer named.
+pub(super) fn write_usage(server: &Server, text: &mut String) -> fmt::Result {
+    type Metric = (&'static str, &'static str, fn(&Figures) -> f64);
+    const METRICS: [Metric; 6] = [
+        (names::PREFIX_KEYS, "values", |it| it.keys),
+        (names::PREFIX_MEMORY_BYTES, "bytes of entries", |it| it.memory_bytes),
+        (names::PREFIX_HITS_TOTAL, "reads that found a value", |it| it.hits),
+        (names::PREFIX_MISSES_TOTAL, "reads that found no value", |it| it.misses),
+        (names::PREFIX_LINK_BYTES_TOTAL, "bytes written for other regions, before compression", |it| it.link_bytes),
+        (names::PREFIX_CONFLICTS_TOTAL, "conflicts", |it| it.conflicts),
+    ];
+    let all = server.usage.all();
+    for (name, help, value) in METRICS.into_iter().filter(|_| !all.is_empty()) {
+        writeln!(text, "# HELP {name} {help}, by prefix; an estimate")?;
+        writeln!(text, "# TYPE {name} {}", if name.ends_with("_total") { "counter" } else { "gauge" })?;
+        all.iter()
+            .try_for_each(|(prefix, figures)| writeln!(text, "{name}{{prefix=\"{prefix}\"}} {:.0}", value(figures)))?;
     }
     Ok(())
 }
@@ -233,6 +254,7 @@ fn describe() {
     describe_gauge!(names::CLUSTER_PRIMARY, "1 if this node is the primary of a shard");
     describe_gauge!(names::CLUSTER_SLOTS, "slots of this node's shard");
     describe_gauge!(names::CLUSTER_SLOTS_WITHOUT_PRIMARY, "slots whose primary has failed or does not respond");
+    describe_gauge!(names::CLUSTER_ZONE_RISKS, "shards and majorities that depend on one zone");
     describe_gauge!(names::CLUSTER_SUSPECTED, "nodes that do not respond to this node");
     describe_gauge!(
         names::CLUSTER_SYNCED,

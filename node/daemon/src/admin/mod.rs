@@ -18,6 +18,7 @@
 
 mod availability;
 pub mod console;
+mod findings;
 mod guard;
 mod limits;
 mod listener;
@@ -95,7 +96,7 @@ impl Subject for Server {
 
     fn append_metrics(&self, text: &mut String) {
         // Writing to a string cannot fail.
-        _ = metrics::write_durations(self, text);
+        _ = metrics::write_durations(self, text).and(metrics::write_usage(self, text));
     }
 
     fn readiness(&self) -> Result<Value, String> {

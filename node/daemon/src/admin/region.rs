@@ -105,9 +105,16 @@ async fn inspect(server: &Arc<Server>, topic: &str) -> Option<String> {
         let permit = threads.acquire().await;
         aside(move || {
             let _permit = permit;
-            list.map_or_else(|| json!(Summary::of(&server)), |list| list.of(&server).into()).to_string()
+            list.map_or_else(|| json!(summary(&server)), |list| list.of(&server).into()).to_string()
         })
         .await
     };
     timeout(patience, describe).await.ok()
+}
+
+fn summary(server: &Server) -> Summary {
+    let mut summary = Summary::of(server);
+    summary.figures["findings"] = json!(super::findings::of(server));
+    summary.figures["events"] = json!(crate::logging::events::latest());
+    summary
 }

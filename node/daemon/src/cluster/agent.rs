@@ -428,6 +428,9 @@ impl NodeAgent {
                 Response::Libraries(self.answer_texts(Topic::Libraries, digest, texts))
             }
             Request::Users { digest, texts } => Response::Users(self.answer_texts(Topic::Users, digest, texts)),
+            Request::Settings { digest, texts } => {
+                Response::Settings(self.answer_texts(Topic::Settings, digest, texts))
+            }
             Request::Inspect(topic) => crate::admin::answer(&self.parts.server, &topic).await,
             Request::Outlive(loss) => match self.parts.plane.outlive(&loss).await {
                 Ok(()) => Response::Done,
@@ -459,6 +462,7 @@ impl NodeAgent {
             keys: self.keys.load(Relaxed),
             group: self.parts.plane.group(self.is_led(FIND_INTERVAL)),
             gateways: self.parts.gateways.states(),
+            zones: server.zones(),
         }
     }
 

@@ -8,8 +8,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bus::ticks::{next_tick, ticks};
-use clock::OsClock;
 use meridian_node::parts::cluster::gateways::Gateways;
+use meridian_node::server::Server;
 use node_cluster::{Controller, MapCommand, NodeId, Report, ReportReply, Run, Term};
 use raft::{ControlPlane, Proposed};
 use tokio::{
@@ -31,7 +31,7 @@ pub(crate) struct Reported {
 pub(crate) struct ControlLoop {
     pub(crate) controller: Controller,
     pub(crate) plane: Arc<ControlPlane>,
-    pub(crate) clock: Arc<OsClock>,
+    pub(crate) server: Arc<Server>,
     pub(crate) reports: mpsc::Receiver<Reported>,
     pub(crate) gateways: Arc<Gateways>,
 }
@@ -83,7 +83,7 @@ impl ControlLoop {
     }
 
     fn now(&self) -> Duration {
-        self.clock.now().monotonic
+        self.server.clock.now().monotonic
     }
 
     fn lead(&mut self, term: Option<Term>) {
@@ -91,6 +91,7 @@ impl ControlLoop {
             Some(term) => tracing::info!(term = term.0, "this node leads the region's control plane"),
             None => tracing::debug!("this node does not lead"),
         }
+        self.server.cluster.set_voters(Default::default());
         self.controller.handle_leadership(self.now(), term);
         self.controller.handle_map(&self.plane.map().borrow());
     }
@@ -123,9 +124,10 @@ impl ControlLoop {
     /// Brings the members of the Raft group closer to the map, one step at a time.
     fn settle(&self, settling: &mut JoinSet<bool>) {
         if settling.is_empty() {
-            let (plane, offers) = (self.plane.clone(), self.gateways.voters());
+            let (plane, offers, zones) = (self.plane.clone(), self.gateways.voters(), self.server.zones());
+            self.server.cluster.set_voters(plane.members().1);
             settling.spawn(async move {
-                let outcome = plane.settle(&offers).await;
+                let outcome = plane.settle(&offers, zones).await;
                 outcome.inspect_err(|error| tracing::debug!(%error, "cannot change the Raft group yet")).is_ok()
             });
         }
@@ -133,7 +135,7 @@ impl ControlLoop {
 
     fn propose(&mut self, proposals: &mut JoinSet<(Term, Proposed)>) {
         let Some(term) = self.controller.term() else { return };
-        let now = self.clock.now();
+        let now = self.server.clock.now();
         if let Some(command) = self.controller.poll_command(now.monotonic, now.wall) {
             tell(&command);
             let plane = self.plane.clone();

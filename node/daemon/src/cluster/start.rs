@@ -63,6 +63,9 @@ use crate::{
     snapshots::Found,
 };
 
+/// The socket of the bus, and the way of the clients that connect there.
+type Listener = (net::TcpListener, mpsc::Sender<Arrival>);
+
 /// The running cluster tasks.
 pub(crate) struct Running {
     thread: JoinHandle<()>,
@@ -106,7 +109,7 @@ pub(crate) fn addresses(
 pub(crate) fn start(
     server: &Arc<Server>,
     dir: &Path,
-    socket: net::TcpListener,
+    listener: Listener,
     credentials: Option<Arc<Credentials>>,
     founder: Founder,
     snapshot: Option<Found>,
@@ -127,7 +130,7 @@ pub(crate) fn start(
                 Ok(assembly) => {
                     // The receiver waits for this message, so it still exists.
                     let _ = started.send(Ok(()));
-                    assembly.run(&server, &cluster, socket, stopping).await;
+                    assembly.run(&server, &cluster, listener, stopping).await;
                 }
             }
         });
@@ -190,7 +193,7 @@ async fn assemble(
     let control_loop = ControlLoop {
         controller,
         plane: plane.clone(),
-        clock: server.clock.clone(),
+        server: server.clone(),
         reports: reported,
         gateways: gateways.clone(),
     };
@@ -222,12 +225,12 @@ fn controller_options(config: &Config) -> ControllerOptions {
 
 impl Assembly {
     /// Runs until `stopping`, and then shuts down in the order described at the top of this file.
-    async fn run(self, server: &Server, cluster: &Cluster, socket: net::TcpListener, stopping: CancellationToken) {
+    async fn run(self, server: &Server, cluster: &Cluster, (socket, clients): Listener, stopping: CancellationToken) {
         let Self { bus, credentials, plane, agent, control_loop, gossiping, newcomer, packets, replication, feeds } =
             self;
         let replicating = CancellationToken::new();
         let thread = replication.start(replicating.clone());
-        let handlers = Arc::new(Node { agent: agent.clone(), plane: plane.clone(), packets, feeds });
+        let handlers = Arc::new(Node { agent: agent.clone(), plane: plane.clone(), packets, feeds, clients });
         let mut tasks = JoinSet::new();
         let until = || stopping.clone();
         let (listening, failed) = (until(), plane.clone());
@@ -289,6 +292,7 @@ struct Node {
     plane: Arc<ControlPlane>,
     packets: mpsc::Sender<Bytes>,
     feeds: Handle,
+    clients: mpsc::Sender<Arrival>,
 }
 
 impl Handlers for Node {
@@ -319,5 +323,9 @@ impl Handlers for Node {
     fn feed(&self, arrival: Arrival) {
         // A connection that does not fit is closed, and the other node dials again.
         let _ = self.feeds.arrivals.try_send(arrival);
+    }
+
+    fn client(&self, arrival: Arrival) {
+        let _ = self.clients.try_send(arrival);
     }
 }

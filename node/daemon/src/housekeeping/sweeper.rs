@@ -28,6 +28,7 @@ use meridian_node::{
         memory::{
             MemoryLimiter, {self},
         },
+        survey::Survey,
         waiting::WaitingRoom,
     },
 };
@@ -48,6 +49,7 @@ pub(crate) struct Sweeper {
     memory: MemoryLimiter,
     idle: Idle,
     waiting: WaitingRoom,
+    survey: Survey,
 }
 
 impl Sweeper {
@@ -59,6 +61,7 @@ impl Sweeper {
             memory: MemoryLimiter::default(),
             idle: Idle::default(),
             waiting: WaitingRoom::default(),
+            survey: Survey::default(),
         }
     }
 
@@ -69,6 +72,7 @@ impl Sweeper {
             self.server.tracking.tend(&self.server.store, self.server.parameters.tracked_keys_max());
             self.server.links.follow_refill(&self.server, self.server.clock.now());
             self.waiting.tend(&self.server, self.server.clock.now());
+            self.survey.tend(&self.server, self.server.clock.now());
             if let Some(lone) = &mut self.lone {
                 lone.decide();
             }

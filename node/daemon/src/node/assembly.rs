@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener},
+    net::TcpListener,
     path::Path,
     sync::{Arc, atomic::Ordering::Relaxed},
     thread::JoinHandle,
@@ -23,7 +23,7 @@ use meridian_node::{
     },
     serving::{
         acceptor::{
-            Listening, {self},
+            Door, {self},
         },
         aside::Aside,
         tls,
@@ -38,7 +38,11 @@ use node_store::{Store, StoreOptions};
 use tokio::{runtime::Builder, sync::mpsc};
 use tokio_util::sync::CancellationToken;
 
-use super::{Addresses, Node, spawn, watch_links};
+use super::{
+    Addresses, Node,
+    doors::{self, Doors},
+    spawn, watch_links,
+};
 use crate::{
     admin,
     certificates::Certificates,
@@ -85,7 +89,7 @@ impl Node {
         let incarnation = ShardIncarnation::of_lone_node(config.region.id, state, clock.now().wall);
         let store = Arc::new(build_store(&config, max_memory, &regions, incarnation, found.is_some()));
         let recorder = admin::install_recorder()?;
-        let (listening, mut addresses) = bind_client_sockets(&config)?;
+        let Doors { all: listening, mut addresses, tls, from_bus } = Doors::open(&config)?;
         let admin = open_admin(&config)?;
         addresses.admin = admin.as_ref().map(TcpListener::local_addr).transpose()?;
 
@@ -113,6 +117,8 @@ impl Node {
         server.functions.restore(dir.as_ref().map(StateDir::libraries).unwrap_or_default());
         server.users.restore(dir.as_ref().map(StateDir::users).transpose()?.unwrap_or_default());
         server.users.configure(&server.config.auth, server.clock.now().wall)?;
+        let settings = dir.as_ref().map(StateDir::settings).transpose()?.unwrap_or_default();
+        server.restore_settings(settings, doors::profile(&server.config, &addresses));
         let path = dir.as_ref().map(|dir| dir.path().to_owned());
 
         let admin = admin.map(|listener| start_admin(&server, recorder, listener)).transpose()?;
@@ -125,20 +131,20 @@ impl Node {
         server.snapshots.status().changes = server.store.log_end();
         server.snapshots.status().refused = path.as_deref().map_or(0, snapshots::count_refused);
         server.snapshots.status().is_unfit = !has_snapshot && path.as_deref().is_some_and(snapshots::exists);
-        let certificates =
-            certificates(&server, credentials.clone(), listening.iter().find_map(|door| door.tls.clone()));
+        let certificates = certificates(&server, credentials.clone(), tls);
         let (housekeeping, sweeper) = Housekeeping::new(server.clone(), dir, certificates);
         let disk = housekeeping.disk();
         let sweeper = spawn("sweeper", move || sweeper.run())?;
         let housekeeping = spawn("housekeeping", move || housekeeping.run())?;
         server.mark.kept_by(housekeeping.thread().clone());
-        server.users.kept_by(housekeeping.thread().clone());
+        server.users.settling.kept_by(housekeeping.thread().clone());
+        server.settings.settling.kept_by(housekeeping.thread().clone());
         let (queues, workers) = start_workers(&server, workers)?;
         let kept = path.as_deref().and_then(|dir| Kept::find(&server, dir));
         addresses.gateway = Links::start(&server)?;
         let cluster = membership
             .zip(path.as_ref())
-            .map(|(own, path)| own.start(&server, path, credentials, &addresses, in_cluster))
+            .map(|(own, path)| own.start(&server, path, credentials, &addresses, in_cluster, from_bus))
             .transpose()?;
         if !has_snapshot {
             // The loaded keys must not count as what an empty process holds.
@@ -198,6 +204,8 @@ impl Node {
             redis = addresses.redis.map(tracing::field::display),
             tls = addresses.tls.map(tracing::field::display),
             proxy = addresses.proxy.map(tracing::field::display),
+            tls_proxy = addresses.tls_proxy.map(tracing::field::display),
+            sentinel = addresses.sentinel.map(tracing::field::display),
             admin = addresses.admin.map(tracing::field::display),
             gateway = addresses.gateway.map(tracing::field::display),
             "node is up"
@@ -228,11 +236,12 @@ impl Membership {
         credentials: Option<Arc<Credentials>>,
         addresses: &Addresses,
         snapshot: Option<Found>,
+        clients: mpsc::Sender<bus::Arrival>,
     ) -> anyhow::Result<start::Running> {
         let bus = self.socket.local_addr()?;
         let addresses = start::addresses(&server.config.cluster, addresses.redis, addresses.tls, bus);
         let founder = Founder { id: self.id, run: self.run, addresses };
-        start::start(server, dir, self.socket, credentials, founder, snapshot)
+        start::start(server, dir, (self.socket, clients), credentials, founder, snapshot)
     }
 }
 
@@ -336,29 +345,6 @@ fn policy(configured: config::MaxmemoryPolicy) -> node_store::EvictionPolicy {
     node_store::EvictionPolicy::from_name(&name).expect("both lists have the same names")
 }
 
-/// Binds the sockets for clients before any thread starts, so that an address in use is reported at once.
-fn bind_client_sockets(config: &NodeConfig) -> anyhow::Result<(Vec<Listening>, Addresses)> {
-    let (mut listening, mut addresses) = (Vec::new(), Addresses::default());
-    let bind = |listen: SocketAddr| acceptor::bind(listen).with_context(|| format!("cannot listen at {listen}"));
-    if let Listen::At(listen) = config.node.listen {
-        let listener = bind(listen)?;
-        addresses.redis = Some(listener.local_addr()?);
-        listening.push(Listening { listener, tls: None, proxied: false });
-    }
-    if let (Listen::At(listen), Some(files)) = (config.tls.listen, config.tls.files()) {
-        let tls = Some(Arc::new(tls::Handshakes::new(files)?));
-        let listener = bind(listen)?;
-        addresses.tls = Some(listener.local_addr()?);
-        listening.push(Listening { listener, tls, proxied: false });
-    }
-    if let Listen::At(listen) = config.cluster.proxy {
-        let listener = bind(listen)?;
-        addresses.proxy = Some(listener.local_addr()?);
-        listening.push(Listening { listener, tls: None, proxied: true });
-    }
-    Ok((listening, addresses))
-}
-
 fn open_admin(config: &NodeConfig) -> anyhow::Result<Option<TcpListener>> {
     let Listen::At(listen) = config.node.admin else { return Ok(None) };
     // A bad certificate fails the start.
@@ -410,7 +396,7 @@ fn start_workers(server: &Arc<Server>, count: usize) -> anyhow::Result<Workers> 
 
 fn start_acceptor(
     server: &Arc<Server>,
-    listening: Vec<Listening>,
+    listening: Vec<Door>,
     queues: acceptor::Workers,
 ) -> anyhow::Result<JoinHandle<()>> {
     let server = server.clone();

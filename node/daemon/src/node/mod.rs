@@ -21,6 +21,7 @@
 //! opens one then, because a restart would empty the only copy of its data.
 
 mod assembly;
+mod doors;
 
 use std::{
     fmt, io,
@@ -84,6 +85,10 @@ pub struct Addresses {
     pub tls: Option<SocketAddr>,
     /// For clients that do not support clusters.
     pub proxy: Option<SocketAddr>,
+    /// The same over TLS.
+    pub tls_proxy: Option<SocketAddr>,
+    /// For clients of Sentinel.
+    pub sentinel: Option<SocketAddr>,
     /// For metrics, health and status.
     pub admin: Option<SocketAddr>,
     /// For links from other regions.

@@ -15,7 +15,7 @@ use super::{
     layout::ORDINARY,
     operator::Operator,
     output::{ChangeArgs, Consent, Output, Plan},
-    table,
+    survival, table,
 };
 use crate::{
     UsageError,
@@ -107,7 +107,10 @@ pub(super) async fn add_at(
     let new = operator.caller().introduction(address).await?;
     check_region(address, &new, (operator.node(), &known))?;
     check_free(address, &new)?;
-    if !output.agree(&plan(operator.map(), &new, &joins), consent)? {
+    let mut plan = plan(operator.map(), &new, &joins);
+    let others = operator.map().nodes().filter(|(_, node)| joins == Joins::Shard(node.shard)).map(|(id, _)| id);
+    plan.lines.extend(survival::crowding(others, new.node.id, &survival::zones_of([&known, &new])));
+    if !output.agree(&plan, consent)? {
         return Ok(());
     }
     let id = new.node.id;

@@ -63,6 +63,14 @@ pub struct ConvergeArgs {
     #[arg(long)]
     shrink: bool,
 
+    /// With --shrink: also end if no node answers, unless the cluster has more nodes than are named
+    #[arg(long, requires = "shrink")]
+    unless_down: bool,
+
+    /// How many nodes the cluster has, for --unless-down
+    #[arg(long, value_name = "N", env = "MERIDIAN_INSTALLED_NODES", default_value_t = 0)]
+    installed_nodes: usize,
+
     /// Give up after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 3_600, value_parser = value_parser!(u32).range(1..))]
     timeout: u32,
@@ -125,6 +133,10 @@ impl Run<'_> {
             // Certificates are read each time, since they may have been renewed.
             let (caller, _) = self.args.credentials.caller()?;
             let (seen, source) = look(&caller, &self.wanted).await;
+            let is_down = seen.answers.values().all(Result::is_err);
+            if is_down && self.args.unless_down && self.args.installed_nodes <= self.wanted.nodes.len() {
+                return Ok(self.output.result("No node runs, and none has to leave.", json!({ "nodes": 0 }))?);
+            }
             let failure = match decision::decide(&self.wanted, &seen) {
                 Ok(Some(step)) => match self.take(step, caller, source, consent).await {
                     Ok(()) if consent == Consent::DryRun => return Ok(()),

@@ -16,6 +16,7 @@ use node_cluster::{
 use super::{
     connection::{Caller, OperateError, unexpected},
     layout::{self, LayoutError},
+    survival::zones_of,
 };
 
 /// The plan of a new cluster.
@@ -90,8 +91,9 @@ impl Founding {
         let (region, region_name) = check(addresses, &nodes)?;
         let first = addresses.iter().zip(&nodes).min_by_key(|(_, node)| (node.group.is_none(), node.node.id));
         let first = first.map(|(address, _)| address.clone()).unwrap_or_default();
+        let zones = zones_of(&nodes);
         let founders: Vec<Founder> = nodes.into_iter().map(|introduction| introduction.node).collect();
-        let shards = layout::shards(founders, shards, weights, new_label)?;
+        let shards = layout::shards(founders, &zones, shards, weights, new_label)?;
         Ok(Self { addresses: addresses.to_vec(), first, region, region_name, shards })
     }
 

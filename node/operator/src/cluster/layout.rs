@@ -6,12 +6,13 @@
 //! avoid it. Then each shard takes its primary from the host with the fewest primaries so far. Nodes of one host keep
 //! the order in which they were named: on a single machine, the first ones become the primaries.
 //!
-//! Not considered: racks and zones, which a host name does not reveal.
+//! If that leaves more nodes of one zone together than necessary, the hosts are listed zone by zone instead. Primaries
+//! are spread over zones before they are spread over hosts.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 use node_cluster::{
-    FoundShard, Founder, Id, ShardId,
+    FoundShard, Founder, Id, ShardId, Zones,
     limits::WEIGHT_MAX,
     placement::{Share, place},
 };
@@ -81,6 +82,7 @@ pub(crate) fn count(nodes: usize, replicas: usize) -> Result<usize, LayoutError>
 /// [`LayoutError`]
 pub(crate) fn shards(
     nodes: Vec<Founder>,
+    zones: &Zones,
     count: usize,
     weights: &[u16],
     mut label: impl FnMut() -> Id,
@@ -97,7 +99,10 @@ pub(crate) fn shards(
     let weight = |index: usize| weights.get(index).copied().unwrap_or(ORDINARY);
     let share = |index| Share { shard: ShardId(index as u16), weight: weight(index) };
     let placement = place(&(0..count).map(share).collect::<Vec<_>>(), |_| None);
-    let groups = with_primaries(distribute(nodes, count));
+    let layouts = [&Zones::new(), zones].map(|zones| distribute(nodes.clone(), zones, count));
+    let together = |nodes: &[Founder]| nodes.iter().map(|node| in_zone_of(node, nodes, zones)).sum::<usize>();
+    let best = layouts.into_iter().min_by_key(|shards| shards.iter().map(|nodes| together(nodes)).sum::<usize>());
+    let groups = with_primaries(best.unwrap_or_default(), zones);
     let shards = groups.into_iter().enumerate().map(|(index, nodes)| FoundShard {
         label: label(),
         nodes,
@@ -107,8 +112,8 @@ pub(crate) fn shards(
     Ok(shards.collect())
 }
 
-/// Deals nodes out to `count` shards, with as few nodes of one host in the same shard as possible.
-fn distribute(nodes: Vec<Founder>, count: usize) -> Vec<Vec<Founder>> {
+/// Deals nodes out to `count` shards, with as few nodes of one zone or host in the same shard as possible.
+fn distribute(nodes: Vec<Founder>, zones: &Zones, count: usize) -> Vec<Vec<Founder>> {
     let mut hosts: Vec<(String, Vec<Founder>)> = Vec::new();
     for node in nodes {
         let host = &node.addresses.host;
@@ -118,23 +123,31 @@ fn distribute(nodes: Vec<Founder>, count: usize) -> Vec<Vec<Founder>> {
         }
     }
     hosts.sort_by_key(|(_, nodes)| Reverse(nodes.len()));
+    let mut nodes: Vec<_> = hosts.into_iter().flat_map(|(_, nodes)| nodes).collect();
+    nodes.sort_by_key(|node| zones.get(&node.id));
     let mut shards = vec![Vec::new(); count];
-    for (index, node) in hosts.into_iter().flat_map(|(_, nodes)| nodes).enumerate() {
+    for (index, node) in nodes.into_iter().enumerate() {
         shards[index % count].push(node);
     }
     shards
 }
 
-/// Puts a primary first in each shard: a node of the host with the fewest primaries so far.
-fn with_primaries(mut shards: Vec<Vec<Founder>>) -> Vec<Vec<Founder>> {
-    let mut primaries: BTreeMap<String, usize> = BTreeMap::new();
+/// Puts a primary first in each shard: a node of the zone, and then of the host, with the fewest primaries so far.
+fn with_primaries(mut shards: Vec<Vec<Founder>>, zones: &Zones) -> Vec<Vec<Founder>> {
+    let mut primaries: Vec<Founder> = Vec::new();
     for nodes in &mut shards {
-        let at_host = |node: &Founder| primaries.get(&node.addresses.host).copied().unwrap_or(0);
-        let chosen = (0..nodes.len()).min_by_key(|index| at_host(&nodes[*index])).unwrap_or(0);
+        let at_host = |node: &Founder| primaries.iter().filter(|it| it.addresses.host == node.addresses.host).count();
+        let crowd = |node: &Founder| (in_zone_of(node, &primaries, zones), at_host(node));
+        let chosen = (0..nodes.len()).min_by_key(|index| crowd(&nodes[*index])).unwrap_or(0);
         nodes[..=chosen].rotate_right(1);
-        *primaries.entry(nodes[0].addresses.host.clone()).or_default() += 1;
+        primaries.push(nodes[0].clone());
     }
     shards
+}
+
+/// Returns how many of the `others` are in the zone of a node.
+fn in_zone_of(node: &Founder, others: &[Founder], zones: &Zones) -> usize {
+    zones.get(&node.id).map_or(0, |zone| others.iter().filter(|other| zones.get(&other.id) == Some(zone)).count())
 }
 
 #[cfg(test)]
@@ -160,7 +173,10 @@ mod tests {
     }
 
     fn laid_out(nodes: &[Founder], replicas: usize) -> Vec<FoundShard> {
-        shards(nodes.to_vec(), count(nodes.len(), replicas).unwrap(), &[], || Id::from_bytes([7; 20])).unwrap()
+        shards(nodes.to_vec(), &Default::default(), count(nodes.len(), replicas).unwrap(), &[], || {
+            Id::from_bytes([7; 20])
+        })
+        .unwrap()
     }
 
     proptest! {
@@ -209,14 +225,16 @@ mod tests {
     #[test]
     fn slots_are_divided_by_weight() {
         let nodes = vec![founder(0, "a"), founder(1, "b")];
-        let shards = shards(nodes, 2, &[100, 300], || Id::from_bytes([7; 20])).unwrap();
+        let shards = shards(nodes, &Default::default(), 2, &[100, 300], || Id::from_bytes([7; 20])).unwrap();
         assert_eq!(shards.iter().map(|shard| shard.slots.len()).collect::<Vec<_>>(), [4_096, 12_288]);
     }
 
     #[test]
     fn impossible_layouts_are_refused_with_a_suggestion() {
         let nodes: Vec<_> = (0..5).map(|index| founder(index, "here")).collect();
-        let of = |count, weights: &[u16]| shards(nodes.clone(), count, weights, || Id::from_bytes([7; 20]));
+        let of = |count, weights: &[u16]| {
+            shards(nodes.clone(), &Default::default(), count, weights, || Id::from_bytes([7; 20]))
+        };
         let error = count(5, 1).unwrap_err();
         let words = "5 nodes cannot be divided into shards of 2 (a primary and 1 replica); name 4 or 6";
         assert_eq!(error.to_string(), words);
@@ -229,7 +247,7 @@ mod tests {
     #[test]
     fn nodes_that_are_left_over_become_further_replicas() {
         let nodes = (0..7).map(|index| founder(index, &format!("h{index}"))).collect();
-        let shards = shards(nodes, 3, &[], || Id::from_bytes([7; 20])).unwrap();
+        let shards = shards(nodes, &Default::default(), 3, &[], || Id::from_bytes([7; 20])).unwrap();
         assert_eq!(shards.iter().map(|shard| shard.nodes.len()).collect::<Vec<_>>(), [3, 2, 2]);
     }
 }

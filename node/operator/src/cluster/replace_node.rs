@@ -19,7 +19,7 @@ use super::{
     limits::{ATTEMPT_PAUSE, COPY_MAX, TAKE_OVER_MAX},
     operator::Operator,
     output::{ChangeArgs, Consent, Output, Plan},
-    table,
+    survival, table,
 };
 use crate::{
     UsageError,
@@ -53,6 +53,7 @@ struct Replacement {
     old: NodeId,
     new: Founder,
     shard: ShardId,
+    zones: node_cluster::Zones,
     /// Whether the old node answered at the start.
     is_alive: bool,
 }
@@ -93,14 +94,16 @@ impl Replacement {
         let (map, caller) = (operator.map(), operator.caller());
         let address = caller.reach(new).await?;
         let new = caller.introduction(&address).await?;
-        check_region(&address, &new, (operator.node(), &caller.introduction(operator.node()).await?))?;
+        let known = caller.introduction(operator.node()).await?;
+        check_region(&address, &new, (operator.node(), &known))?;
         // The new node may have the address of the old one.
         let old = table::find_among(map, old, |id| id != new.node.id).map_err(UsageError::new)?;
         let (shard, _) = map.shard_of(old).context("the old node is in no shard")?;
         if map.node(new.node.id).is_none_or(|joined| joined.shard != shard) {
             check_free(&address, &new)?;
         }
-        Ok(Self { old, new: new.node, shard, is_alive: keys(operator, old).await.is_some() })
+        let zones = survival::zones_of([&known, &new]);
+        Ok(Self { old, zones, new: new.node, shard, is_alive: keys(operator, old).await.is_some() })
     }
 
     async fn plan(&self, operator: &Operator) -> Plan {
@@ -112,6 +115,8 @@ impl Replacement {
         let (new, old) = (self.new.addresses.redis(), table::name(map, self.old));
         let text = format!("Node {} ({new}) joins shard {shard}, and {old} leaves.", table::short(self.new.id));
         let mut lines = vec![Line::default().with(Style::Bold, text)];
+        let others = map.nodes().filter(|(id, node)| node.shard == shard && ![self.old, self.new.id].contains(id));
+        lines.extend(survival::crowding(others.map(|(id, _)| id), self.new.id, &self.zones));
         if !has_copy {
             let text = "No node of the shard answers. It begins empty after 30 s, and gets what other regions hold.";
             lines.push(Line::default().with(Style::Warn, text));

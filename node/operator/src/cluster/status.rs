@@ -91,8 +91,13 @@ fn lines(map: &ClusterMap, answers: &Answers) -> Vec<Line> {
     let width = table::address_width(map.nodes().map(|(_, node)| &node.addresses));
     let columns = table::head(width).right(Style::Dim, 13, "keys").with(Style::Dim, "   health");
     let mut lines = vec![Line::default().with(Style::Bold, head), Line::default(), columns];
-    for (shard, _) in map.shards() {
-        lines.extend(members(map, shard).filter_map(|node| node_line(map, answers, node, width)));
+    let zones = survival::zones_of(answers.values().flatten());
+    for node in map.shards().flat_map(|(shard, _)| members(map, shard)) {
+        let zone = zones.get(&node).map(|zone| format!(", in {zone}"));
+        lines.extend(
+            node_line(map, answers, node, width)
+                .map(|line| zone.into_iter().fold(line, |line, zone| line.with(Style::Dim, zone))),
+        );
     }
     lines.extend(gateway_lines(answers));
     lines.push(Line::default());
@@ -107,6 +112,7 @@ fn lines(map: &ClusterMap, answers: &Answers) -> Vec<Line> {
     let shards = survival::working(map, answers).into_iter();
     lines.extend(shards.filter_map(|(shard, working)| shard_line(map, answers, shard, working)));
     lines.extend(Survival::of(map, answers).map(|survival| survival.line(map)));
+    lines.extend(survival::risks(map, answers).iter().map(|risk| Line::default().with(Style::Warn, risk.to_string())));
     lines
 }
 
@@ -197,11 +203,15 @@ fn moving(map: &ClusterMap) -> BTreeMap<(ShardId, ShardId), usize> {
 }
 
 fn json(map: &ClusterMap, answers: &Answers) -> Value {
+    let zones = survival::zones_of(answers.values().flatten());
     let node = |id: NodeId| {
         let (node, answer) = (map.node(id)?, answers.get(&id).and_then(Option::as_ref));
         let mut json = table::node_json(id, &node.addresses);
         json["role"] = (if map.role(id) == Some(Role::Primary) { "primary" } else { "replica" }).into();
         json["health"] = (if node.health == Health::Up { "up" } else { "failed" }).into();
+        if let Some(zone) = zones.get(&id) {
+            json["zone"] = zone.as_str().into();
+        }
         json["answers"] = answer.is_some().into();
         json["keys"] = answer.map(|answer| answer.keys).into();
         Some(json)
@@ -227,6 +237,7 @@ fn json(map: &ClusterMap, answers: &Answers) -> Value {
             "name": name, "bus": gateway.address, "known_to": gateway.known, "lost": gateway.known == 0,
         })).collect::<Vec<_>>(),
         "voters": Survival::of(map, answers).map(|survival| survival.json()),
+        "zone_risks": survival::risks(map, answers).iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }
 

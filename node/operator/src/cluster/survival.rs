@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use node_cluster::{
-    ClusterMap, Health, NodeId, ShardId,
+    ClusterMap, Health, NodeId, ShardId, ZoneRisk, Zones,
     control::{GroupStatus, Introduction},
     limits::VOTERS_MAX,
+    zone_risks,
 };
 use serde_json::{Value, json};
 
@@ -47,6 +48,27 @@ pub(super) fn works(map: &ClusterMap, answers: &Answers, id: NodeId) -> bool {
 pub(super) fn working(map: &ClusterMap, answers: &Answers) -> BTreeMap<ShardId, usize> {
     let nodes = |shard| map.nodes().filter(|(id, node)| node.shard == shard && works(map, answers, *id)).count();
     map.owners().filter_map(|(_, owner)| owner).map(|shard| (shard, nodes(shard))).collect()
+}
+
+/// Returns the zones that nodes have named. What a node says about itself counts most.
+pub(super) fn zones_of<'a>(answers: impl IntoIterator<Item = &'a Introduction> + Clone) -> Zones {
+    let own = answers.clone().into_iter().filter_map(|answer| answer.zones.get_key_value(&answer.node.id));
+    let all = answers.into_iter().flat_map(|answer| &answer.zones).chain(own);
+    all.map(|(id, zone)| (*id, zone.clone())).collect()
+}
+
+/// Returns what the failure of one zone would cost.
+pub(super) fn risks(map: &ClusterMap, answers: &Answers) -> Vec<ZoneRisk> {
+    let voters = Survival::of(map, answers).map(|it| it.nodes.into_keys().chain(it.gateways).collect());
+    zone_risks(map, &voters.unwrap_or_default(), &zones_of(answers.values().flatten()))
+}
+
+/// Warns if a `new` node would be in the same zone as all that it joins.
+pub(super) fn crowding(others: impl Iterator<Item = NodeId>, new: NodeId, zones: &Zones) -> Option<Line> {
+    let theirs: BTreeSet<_> = others.map(|id| zones.get(&id)).collect();
+    let zone = zones.get(&new).filter(|zone| theirs == BTreeSet::from([Some(*zone)]))?;
+    let text = format!("All copies of the shard would be in zone {zone}. Choose a node of another zone.");
+    Some(Line::default().with(Style::Warn, text))
 }
 
 /// The voters of a cluster, and which of them answer.

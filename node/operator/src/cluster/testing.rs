@@ -40,6 +40,7 @@ pub(super) fn introduction(index: u8, keys: u64) -> Introduction {
         keys,
         group: None,
         gateways: Vec::new(),
+        zones: Default::default(),
     }
 }
 
@@ -50,7 +51,7 @@ pub(super) fn introduction(index: u8, keys: u64) -> Introduction {
 #[must_use]
 pub fn founded(region: u8, nodes: Vec<Founder>, replicas: usize) -> ClusterMap {
     let count = layout::count(nodes.len(), replicas).unwrap();
-    let shards = layout::shards(nodes, count, &[], || Id::from_bytes([7; 20])).unwrap();
+    let shards = layout::shards(nodes, &Default::default(), count, &[], || Id::from_bytes([7; 20])).unwrap();
     let mut map = ClusterMap::new();
     let region = RegionId::new(region).unwrap();
     map.apply(&MapCommand::Found { region, shards, at: Time::from_unix_ms(1) }).unwrap();

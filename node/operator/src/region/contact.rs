@@ -79,6 +79,11 @@ impl Region {
         self.ahead = self.ahead.max(other.ahead);
     }
 
+    /// Returns a node that has answered.
+    pub(super) fn any_node(&self) -> String {
+        self.known[0].clone()
+    }
+
     /// Returns its primaries: the nodes that own slots.
     pub(super) fn primaries(&self) -> Vec<String> {
         let mut primaries: Vec<_> = self.owners.iter().map(|(_, address)| address.clone()).collect();

@@ -3,7 +3,7 @@
 //! ```text
 //! connection   one node, every byte counted             replies   parses the answers of nodes
 //! contact      one region: its map, its primaries       limits    limits and timeouts
-//! peers        add, remove, pause, resume, limit        home, restamp, status, verify: one subcommand each
+//! peers        add, remove, pause, resume, limit        home, restamp, set, status, verify: one subcommand each
 //! ```
 
 pub mod connection;
@@ -13,6 +13,7 @@ mod limits;
 mod peers;
 mod replies;
 mod restamp;
+mod set;
 mod status;
 mod verify;
 
@@ -33,6 +34,7 @@ pub enum RegionCommand {
     Pause(peers::PauseArgs),
     Resume(peers::ResumeArgs),
     Limit(peers::LimitArgs),
+    Set(set::SetArgs),
     Home(home::HomeArgs),
     Restamp(restamp::RestampArgs),
     Status(status::StatusArgs),
@@ -65,6 +67,7 @@ pub fn run(command: RegionCommand) -> anyhow::Result<ExitCode> {
             RegionCommand::Pause(args) => peers::pause(args).await,
             RegionCommand::Resume(args) => peers::resume(args).await,
             RegionCommand::Limit(args) => peers::limit(args).await,
+            RegionCommand::Set(args) => set::run(args).await,
             RegionCommand::Home(args) => home::run(args).await,
             RegionCommand::Restamp(args) => restamp::run(args).await,
             RegionCommand::Status(args) => status::run(args).await,

@@ -14,6 +14,7 @@ pub mod replication;
 pub(crate) mod testing;
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
         atomic::{
@@ -27,15 +28,13 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use bus::{Bus, CallError};
+use bus::{Bus, Peer};
 use bytes::Bytes;
 use clock::{RegionId, Time};
-use config::Secret;
 use metrics::counter;
 use node_cluster::{
     Addresses, ClusterMap, FoundShard, Founder, Health, Id, MapCommand, Node, NodeId, Place, Role, Routing, Run,
     Sequencer, SequencerOptions, ShardId, Unused,
-    control::{Request, Response},
 };
 use node_protocol::slot::SlotSet;
 use tokio::{
@@ -45,7 +44,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{gateways::Gateways, observed::Observed, replication::Shared};
-use crate::limits::{COPY_WAIT_MAX, DIAL_MAX, WAIT_CHECK_INTERVAL};
+use crate::limits::{COPY_WAIT_MAX, WAIT_CHECK_INTERVAL};
 
 /// What the threads of a node share about its cluster.
 #[derive(Debug)]
@@ -72,6 +71,7 @@ pub struct Cluster {
     /// Offsets of the other nodes' clocks from this node's clock, in seconds.
     clock_offsets: Mutex<Vec<(NodeId, f64)>>,
     observations: observed::Observations,
+    voters: ArcSwap<BTreeSet<NodeId>>,
     /// Whether this node cannot join a cluster without an operator.
     awaits_operator: AtomicBool,
     /// The running parts, set once they have started.
@@ -134,6 +134,7 @@ impl Cluster {
             outvoted: AtomicBool::new(false),
             clock_offsets: Mutex::default(),
             observations: observed::Observations::default(),
+            voters: ArcSwap::default(),
             awaits_operator: AtomicBool::new(false),
             running: OnceLock::new(),
             messages: Default::default(),
@@ -454,23 +455,23 @@ impl Cluster {
         self.running.get().map(|running| running.gateways.clone())
     }
 
-    /// Returns the secret with which this node's proxy logs in at the node with this client address. Returns none if
-    /// that node runs version 0.2.0 or older.
-    ///
-    /// # Errors
-    /// If it is unknown or does not answer. Without the secret it would take the proxy for a client of the cluster.
-    pub(crate) async fn admission(&self, address: &str) -> Result<Option<Secret>, CallError> {
+    /// Returns the bus of the node with this client address.
+    pub(crate) fn peer_at(&self, address: &str) -> Option<Peer> {
         let map = self.map();
         // A node that was replaced may have had the same address.
         let there = map.nodes().filter(|(_, node)| node.addresses.redis() == address);
-        let node = there.max_by_key(|(_, node)| node.health == Health::Up);
-        let ((_, node), running) = node.zip(self.running.get()).ok_or(CallError::Lost)?;
-        let peer = running.replication.bus.peer(node.addresses.bus());
-        match peer.ask(&Request::Admit, DIAL_MAX / 2).await {
-            Ok(Response::Admission(secret)) => Ok(Some(Secret::new(secret))),
-            Ok(_) | Err(CallError::Unsupported(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let (_, node) = there.max_by_key(|(_, node)| node.health == Health::Up)?;
+        Some(self.running.get()?.replication.bus.peer(node.addresses.bus()))
+    }
+
+    /// Stores the voters while this node leads; none otherwise.
+    pub fn set_voters(&self, voters: BTreeSet<NodeId>) {
+        self.voters.store(Arc::new(voters));
+    }
+
+    /// Returns the voters, if this node leads.
+    pub(crate) fn voters(&self) -> Arc<BTreeSet<NodeId>> {
+        self.voters.load_full()
     }
 
     /// Asks the primary of this replica's shard to hand over to this replica.

@@ -10,6 +10,7 @@
 //! notices itself; a lost lease of this node, after which another node may take writes; and a slot that leaves.
 
 mod batch;
+mod relay;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,7 @@ use node_protocol::{
     database::Database,
     resp::{Protocol, Reply},
 };
-use node_store::{Invalidation, NotedKey, Store};
+use node_store::{NotedKey, Store};
 
 pub(crate) use self::batch::Batch;
 use crate::{limits::READERS_TEND_MAX, parts::clients::Clients};
@@ -45,6 +46,8 @@ pub(crate) struct Mode {
     pub(crate) opt_out: bool,
     /// Not the client's own changes.
     pub(crate) no_loop: bool,
+    /// Whether it is a client of the proxy, which hears of changes through the [`relay`].
+    pub(crate) is_relayed: bool,
 }
 
 /// The clients that track. See the module documentation.
@@ -53,6 +56,7 @@ pub struct Tracking {
     modes: RwLock<BTreeMap<u64, Mode>>,
     /// The clients that follow prefixes. Locked after `modes`.
     followers: RwLock<BTreeSet<u64>>,
+    relay: relay::Relay,
     /// Whether this node had a lease at the last look.
     was_leased: AtomicBool,
     /// Whether a client has stopped tracking its reads since the last sweep for its notes began.
@@ -68,7 +72,8 @@ impl Tracking {
         let (tracking, clients) = (Arc::downgrade(self), Arc::downgrade(clients));
         store.on_invalidation(Box::new(move |changed| {
             if let (Some(tracking), Some(clients)) = (Weak::upgrade(&tracking), Weak::upgrade(&clients)) {
-                tracking.tell(&clients, &changed);
+                let name = changed.key.map(|key| Database::split(key).1);
+                tracking.tell(&clients, name, changed.readers, Some(changed.writer));
             }
         }));
     }
@@ -85,12 +90,14 @@ impl Tracking {
         let (followed, follows) =
             (followers.remove(&client), mode.as_ref().is_some_and(|mode| mode.prefixes.is_some()));
         followers.extend(follows.then_some(client));
+        self.relay.set(client, mode.as_ref().is_some_and(|mode| mode.is_relayed));
         match mode {
             Some(mode) => _ = modes.insert(client, mode),
             None => _ = self.has_lost_reader.fetch_or(modes.remove(&client).is_some() && !followed, Relaxed),
         }
         if followed || follows {
-            let prefixes: BTreeSet<_> = followers.iter().flat_map(|client| &modes[client].prefixes).flatten().collect();
+            let own = followers.iter().map(|client| &modes[client]).filter(|mode| !mode.is_relayed);
+            let prefixes: BTreeSet<_> = own.flat_map(|mode| &mode.prefixes).flatten().collect();
             store.follow_prefixes(prefixes.into_iter().map(|prefix| (prefix, ())).collect());
         }
     }
@@ -108,15 +115,17 @@ impl Tracking {
         (modes.len(), modes.values().flat_map(|mode| &mode.prefixes).map(BTreeSet::len).sum())
     }
 
-    fn tell(&self, clients: &Clients, changed: &Invalidation<'_>) {
+    /// Tells readers and followers of a changed key, or all clients. A change without a `writer` is from the relay.
+    fn tell(&self, clients: &Clients, key: Option<&[u8]>, readers: &BTreeSet<u64>, writer: Option<u64>) {
         let modes = self.modes.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(key) = changed.key.map(|key| Database::split(key).1) else {
-            modes.iter().for_each(|(reader, mode)| send(clients, *reader, mode, None));
-            return;
+        let is_concerned = |(_, mode): &(&u64, &Mode)| mode.is_relayed == writer.is_none();
+        let Some(key) = key else {
+            return modes.iter().filter(is_concerned).for_each(|(reader, mode)| send(clients, *reader, mode, None));
         };
         let followers = self.followers.read().unwrap_or_else(PoisonError::into_inner);
-        for (reader, mode) in changed.readers.union(&followers).filter_map(|reader| modes.get_key_value(reader)) {
-            if mode.no_loop && changed.writer == *reader {
+        let all = readers.union(&followers).filter_map(|reader| modes.get_key_value(reader));
+        for (reader, mode) in all.filter(is_concerned) {
+            if mode.no_loop && writer == Some(*reader) {
                 continue;
             }
             let Some(prefixes) = &mode.prefixes else {

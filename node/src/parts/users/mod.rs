@@ -14,14 +14,7 @@ use std::{
     },
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{
-            AtomicBool, AtomicU64,
-            Ordering::{Acquire, Relaxed, Release},
-        },
-    },
-    thread::Thread,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -32,33 +25,19 @@ use node_acl::{Dialect, Hash, Log, Request, Saved, file};
 use node_cluster::Texts;
 use node_protocol::{command_table::Command, database::Database};
 use ring::digest::{SHA256, digest};
-use tokio::{
-    sync::{Notify, watch},
-    time::timeout,
-};
 
-use crate::{
-    limits::USERS_SETTLE_MAX,
-    parts::{
-        channels::Channels,
-        clients::{Client, Clients},
-    },
+use crate::parts::{
+    channels::Channels,
+    clients::{Client, Clients},
+    settling::Settling,
 };
 
 /// The users of a node. See the module documentation.
 #[derive(Debug)]
 pub struct Users {
     state: Mutex<State>,
-    /// Rises with every change. It begins at 1.
-    version: AtomicU64,
-    /// The latest version on disk, and the latest that the other nodes were told.
-    settled: watch::Sender<[u64; 2]>,
-    /// Whether this node has compared its users with those of the others since it started.
-    is_informed: AtomicBool,
-    /// Notified when the other nodes have to be told.
-    pub changed: Notify,
-    /// The thread that persists the users.
-    keeper: OnceLock<Thread>,
+    /// How far the latest change has come.
+    pub settling: Settling,
     log: Mutex<Log>,
     clients: Arc<Clients>,
     channels: Arc<Channels>,
@@ -101,14 +80,9 @@ impl Users {
     /// Creates the users of a node before it has read any: `default` may do everything.
     pub(crate) fn new(config: &NodeConfig, clients: Arc<Clients>, channels: Arc<Channels>) -> Self {
         let users = node_acl::Users::new(Saved::default(), dialect(&config.auth));
-        let unless = |is_needed: bool| if is_needed { 0 } else { u64::MAX };
         Self {
             state: Mutex::new(State { users, path: None, configured: None, password: None }),
-            version: AtomicU64::new(1),
-            settled: watch::Sender::new([config.node.dir.is_some(), config.cluster.listen.is_on()].map(unless)),
-            is_informed: AtomicBool::new(false),
-            changed: Notify::new(),
-            keeper: OnceLock::new(),
+            settling: Settling::new(config),
             log: Mutex::default(),
             clients,
             channels,
@@ -221,7 +195,7 @@ impl Users {
     /// Returns a number that rises with every change.
     #[inline]
     pub fn version(&self) -> u64 {
-        self.version.load(Acquire)
+        self.settling.version()
     }
 
     /// Returns the changes that commands have made in the region.
@@ -241,25 +215,9 @@ impl Users {
         let ours = (state.users.changes() != other).then(|| state.users.changes().clone());
         if is_news {
             // Clients may have logged in by rules that the region had changed before this node started.
-            self.publish(state, !self.is_informed());
+            self.publish(state, !self.settling.is_informed());
         }
         ours
-    }
-
-    /// Returns whether this node has compared its users with those of the others since it started.
-    pub fn is_informed(&self) -> bool {
-        self.is_informed.load(Relaxed)
-    }
-
-    /// Records that all other nodes were offered this version, and whether any has answered.
-    pub fn note_told(&self, version: u64, is_answered: bool) {
-        self.is_informed.fetch_or(is_answered, Relaxed);
-        self.settled.send_modify(|[_, told]| *told = version.max(*told));
-    }
-
-    /// Sets the thread that calls [`keep`](Self::keep). It is unparked after each change.
-    pub fn kept_by(&self, keeper: Thread) {
-        _ = self.keeper.set(keeper);
     }
 
     /// Persists the users with `write`, if they have changed.
@@ -267,22 +225,10 @@ impl Users {
     /// # Errors
     /// That of `write`; the next call tries again.
     pub fn keep<E>(&self, write: impl FnOnce(&Saved) -> Result<(), E>) -> Result<(), E> {
-        let version = self.version();
-        if self.settled.borrow()[0] < version {
+        self.settling.keep(|| {
             let saved = self.state().users.saved().cloned();
-            saved.as_ref().map_or(Ok(()), write)?;
-            self.settled.send_modify(|[kept, _]| *kept = version);
-        }
-        Ok(())
-    }
-
-    /// Waits until a version is on disk and at the other nodes that answer, or for [`USERS_SETTLE_MAX`].
-    pub(crate) async fn until_settled(&self, version: u64) {
-        let mut settled = self.settled.subscribe();
-        let both = async { settled.wait_for(|settled| settled.iter().all(|it| *it >= version)).await.is_ok() };
-        if timeout(USERS_SETTLE_MAX, both).await.is_err() {
-            tracing::warn!("a change of users is in effect, but not yet on disk or at the other nodes");
-        }
+            saved.as_ref().map_or(Ok(()), write)
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -293,16 +239,15 @@ impl Users {
         let mut state = self.state();
         let result = change(&mut state);
         self.publish(state, false);
-        self.changed.notify_one();
+        self.settling.changed.notify_one();
         result
     }
 
     /// Puts a change into effect. If it `ends_logins`, all clients of the changed users are closed.
     fn publish(&self, mut state: MutexGuard<'_, State>, ends_logins: bool) {
         let names = state.users.poll_changed();
-        self.version.fetch_add(1, Release);
+        self.settling.note_change();
         drop(state);
-        self.keeper.get().iter().for_each(|keeper| keeper.unpark());
         if !names.is_empty() {
             self.close_clients(&names, ends_logins);
         }

@@ -123,7 +123,7 @@ fn first_news_from_the_region_ends_logins_that_were_made_without_it() {
     admin.gives(&[("ACL SETUSER default >secret", "+OK")]);
     worker.server.users.merge(&other.server.users.texts_now());
     assert!(early.session.client.is_closing());
-    worker.server.users.note_told(0, true);
+    worker.server.users.settling.note_told(0, true);
     let mut late = Client::of(&worker);
     late.gives(&[("PING", "-NOAUTH Authentication required."), ("AUTH secret", "+OK")]);
     admin.gives(&[("ACL SETUSER default >other", "+OK")]);

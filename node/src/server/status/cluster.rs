@@ -6,7 +6,7 @@
 
 use clock::{Now, Time};
 use metrics::gauge;
-use node_cluster::{ClusterMap, Health, Role};
+use node_cluster::{ClusterMap, Health, Role, zone_risks};
 use node_protocol::slot::Slot;
 use serde::Serialize;
 
@@ -50,6 +50,8 @@ pub struct ClusterStatus {
     gateways: Vec<GatewayStatus>,
     /// How many gateways have vanished without notice and have not returned.
     lost_gateways: usize,
+    /// What the failure of one zone would cost. Only the leader knows the voters.
+    zone_risks: Vec<String>,
 }
 
 /// The difference to another node's clock.
@@ -98,6 +100,7 @@ impl ClusterStatus {
             suspected: suspected.map(|id| id.to_string()).collect(),
             gateways: cluster.gateways().map(|gateways| gateways.status()).unwrap_or_default(),
             lost_gateways: cluster.gateways().map_or(0, |gateways| gateways.lost()),
+            zone_risks: zone_risks(&map, &cluster.voters(), &server.zones()).iter().map(ToString::to_string).collect(),
         })
     }
 
@@ -115,6 +118,7 @@ impl ClusterStatus {
         gauge!(names::CLUSTER_SUSPECTED).set(self.suspected.len() as f64);
         gauge!(names::CLUSTER_GATEWAYS).set(self.gateways.len() as f64);
         gauge!(names::CLUSTER_GATEWAYS_LOST).set(self.lost_gateways as f64);
+        gauge!(names::CLUSTER_ZONE_RISKS).set(self.zone_risks.len() as f64);
         gauge!(names::CLUSTER_CLOCK_OUTVOTED).set(is(self.clock_outvoted));
         for replica in &self.replicas {
             gauge!(names::REPLICA_UP, "replica" => replica.node.clone()).set(is(replica.online));

@@ -7,7 +7,7 @@ use node_protocol::database::Database;
 use node_store::Conflict;
 use serde_json::{Value, json};
 
-use crate::server::Server;
+use crate::{parts::slowlog, server::Server};
 
 /// A list of keys. Each entry has `key`, `db`, and the `figure` by which the list is sorted, the greatest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub enum KeyList {
     Large,
     /// By the time at which they were found, in milliseconds since 1970.
     Conflicts,
+    /// The slow log, by the same time. `key` is the whole command.
+    Slow,
 }
 
 impl KeyList {
@@ -25,7 +27,7 @@ impl KeyList {
     pub const ENTRIES_MAX: usize = 10;
 
     /// All lists.
-    pub const ALL: [Self; 3] = [Self::Hot, Self::Large, Self::Conflicts];
+    pub const ALL: [Self; 4] = [Self::Hot, Self::Large, Self::Conflicts, Self::Slow];
 
     /// Returns the list of this name.
     pub fn named(name: &str) -> Option<Self> {
@@ -34,12 +36,12 @@ impl KeyList {
 
     /// Returns its name in routes and on the bus.
     pub const fn name(self) -> &'static str {
-        ["hot", "large", "conflicts"][self as usize]
+        ["hot", "large", "conflicts", "slow"][self as usize]
     }
 
     /// Returns the command that shows the same.
     pub const fn command(self) -> [&'static str; 2] {
-        [["HOTKEYS", "GET"], ["CACHE", "LARGEST"], ["REGION", "CONFLICTS"]][self as usize]
+        [["HOTKEYS", "GET"], ["CACHE", "LARGEST"], ["REGION", "CONFLICTS"], ["SLOWLOG", "GET"]][self as usize]
     }
 
     /// Returns the entries of one node. May wait for stripes.
@@ -56,6 +58,7 @@ impl KeyList {
             Self::Conflicts => {
                 server.store.ledger().latest(Self::ENTRIES_MAX).iter().map(|one| conflict(server, one)).collect()
             }
+            Self::Slow => server.slowlog.latest(Self::ENTRIES_MAX).iter().map(slow).collect(),
         }
     }
 }
@@ -90,6 +93,11 @@ fn conflict(server: &Server, conflict: &Conflict) -> Value {
     entry["winner"] = region(conflict.winner).into();
     entry["loser"] = region(conflict.loser).into();
     entry
+}
+
+fn slow(call: &slowlog::Entry) -> Value {
+    let command = printable(&call.arguments.join(&b' '));
+    json!({ "key": command, "db": 0, "figure": call.unix_seconds * 1_000, "seconds": call.took.as_secs_f64() })
 }
 
 fn entry(stored: &[u8], figure: u64) -> Value {

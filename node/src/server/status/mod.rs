@@ -45,7 +45,8 @@ pub struct Status {
     dropped_in_doubt: u64,
     /// The age of the frontier.
     frontier_age_seconds: f64,
-    pub(crate) links: LinksStatus,
+    /// The links with other regions.
+    pub links: LinksStatus,
     /// The node's state in its cluster, if it is in one.
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<ClusterStatus>,

@@ -34,7 +34,7 @@ pub struct Summary {
     is_leaving: bool,
     progress: Progress,
     /// Its [`Status`] and its counters.
-    figures: Value,
+    pub figures: Value,
 }
 
 /// A region. See the module documentation.
@@ -72,6 +72,9 @@ impl Summary {
             "conflicts": counters.conflicts,
             "max_memory_bytes": server.store.settings().max_memory(),
             "resident_bytes": process::resident_bytes(),
+            "zone": server.config.node.zone,
+            "durations": durations(server),
+            "prefixes": server.usage.all(),
         });
         let progress = server.links.with(|region| region.progress(server.clock.now())).unwrap_or_default();
         let is_leaving = server.ending.is_cancelled() || server.cluster.is_replica();
@@ -79,6 +82,16 @@ impl Summary {
             server.links.with(geo_link::Region::is_being_refilled) == Some(true) && !server.cluster.is_replica();
         Self { not_ready: server.readiness(now).err(), is_refilled, is_leaving, progress, figures }
     }
+}
+
+/// Returns bounds in seconds, each with the number of calls that took no longer. Waits of clients do not count.
+fn durations(server: &Server) -> Vec<(f64, u64)> {
+    let mut all = BTreeMap::<Duration, u64>::new();
+    for command in server.stats.since_start().durations() {
+        let longest = command.within.last().map(|(bound, _)| (*bound * 4, command.calls));
+        command.within.into_iter().chain(longest).for_each(|(bound, calls)| *all.entry(bound).or_default() += calls);
+    }
+    all.into_iter().map(|(bound, calls)| (bound.as_secs_f64(), calls)).collect()
 }
 
 impl Overview {
@@ -133,6 +146,7 @@ impl Overview {
             "version": env!("CARGO_PKG_VERSION"),
             "unavailable": self.availability(Some(tolerance)).err().map(|why| why.to_string()),
             "peers": self.describe_peers(),
+            "gateways": self.server.cluster.gateways().map(|gateways| gateways.states()).unwrap_or_default(),
             "shards": self.map.shards().map(shard).collect::<Vec<_>>(),
         })
     }

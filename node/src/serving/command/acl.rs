@@ -74,7 +74,7 @@ pub(super) fn save(call: Context<'_, '_, '_>) -> Done {
 fn note_change(Context { worker, session, args, .. }: &mut Context<'_, '_, '_>, users: &str) {
     let (command, by) = (utf8(&args[1]).to_uppercase(), session.login.user().map(node_acl::User::name));
     tracing::info!(command, ?users, ?by, address = %session.client.address, "users changed");
-    session.login.unsettled = Some(worker.server.users.version());
+    session.login.unsettled = Some((node_cluster::Topic::Users, worker.server.users.version()));
     worker.server.follow_users(session);
 }
 

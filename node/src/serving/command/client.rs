@@ -141,12 +141,14 @@ pub(crate) fn describe(server: &Server, client: &Client, now: Duration) -> Strin
     let (labels, mode) = (client.labels(), server.tracking.mode(client.id));
     let seconds = |since: Duration| now.saturating_sub(since).as_secs();
     let queued = client.queued.load(Relaxed);
-    let mut flags = String::new();
+    let (mut flags, path) =
+        (String::new(), server.config.node.unixsocket.as_ref().filter(|_| client.local.port() == 0));
     for (set, flag) in [
         (client.is_monitor.load(Relaxed), 'O'),
         (client.is_subscribed.load(Relaxed), 'P'),
         (queued >= 0, 'x'),
         (client.blocked.load(Relaxed), 'b'),
+        (path.is_some(), 'U'),
         (client.no_evict.load(Relaxed), 'e'),
         (client.no_touch.load(Relaxed), 'T'),
         (mode.is_some(), 't'),
@@ -160,7 +162,9 @@ pub(crate) fn describe(server: &Server, client: &Client, now: Duration) -> Strin
         flags.push('N');
     }
     let (pending, unsent) = (client.pending_bytes.load(Relaxed), client.unsent_bytes.load(Relaxed));
-    let mut line = format!("id={} addr={} laddr={} fd={}", client.id, client.address, client.local, client.fd);
+    let shown = |address: SocketAddr| path.map_or_else(|| address.to_string(), |path| format!("{}:0", path.display()));
+    let mut line =
+        format!("id={} addr={} laddr={} fd={}", client.id, shown(client.address), shown(client.local), client.fd);
     // Writing to a string cannot fail.
     let _ = write!(line, " name={} age={} idle={}", labels.name, seconds(client.since), seconds(client.active()));
     let (database, watched) = (client.database.load(Relaxed), client.watched.load(Relaxed));

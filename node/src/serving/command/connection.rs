@@ -19,7 +19,7 @@ use crate::serving::{
 };
 
 /// The Redis version whose behaviour clients can expect.
-pub(super) const REDIS_VERSION: &str = "7.4.0";
+pub(crate) const REDIS_VERSION: &str = "7.4.0";
 
 /// `PING [message]`
 pub(super) fn ping(call: Context<'_, '_, '_>) -> Done {
@@ -162,7 +162,8 @@ pub(super) fn hello(call: Context<'_, '_, '_>) -> Done {
     let mode = if call.session.sees(cluster) { "cluster" } else { "standalone" };
     let is_replica = call.session.sees(cluster) && cluster.is_replica();
     let (session, reply) = (call.session, call.reply);
-    reply.map(7);
+    let zone = call.worker.server.config.node.zone.as_deref();
+    reply.map(7 + usize::from(zone.is_some()));
     for (field, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
         reply.text(field);
         reply.text(value);
@@ -177,6 +178,7 @@ pub(super) fn hello(call: Context<'_, '_, '_>) -> Done {
     }
     reply.text("modules");
     reply.array(0);
+    zone.into_iter().flat_map(|zone| ["availability_zone", zone]).for_each(|text| reply.text(text));
     Ok(())
 }
 

@@ -167,6 +167,7 @@ fn server(text: &mut Text<'_>) {
         ("config_file", &server.config_file.as_deref().unwrap_or_default()),
         ("io_threads_active", &usize::from(server.config.node.worker_count() > 1)),
     ]);
+    server.config.node.zone.iter().for_each(|zone| text.line("availability_zone", zone));
 }
 
 fn clients(text: &mut Text<'_>) {
@@ -306,7 +307,7 @@ fn stats(text: &mut Text<'_>) {
 }
 
 fn replication(text: &mut Text<'_>) {
-    for (name, value) in super::replication::info(text.server, text.counts.log_end) {
+    for (name, value) in super::replication::info(text.server, text.clustered, text.counts.log_end) {
         text.lines(&[(&name, &value)]);
     }
 }

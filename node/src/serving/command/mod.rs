@@ -44,8 +44,10 @@ pub(crate) use self::{
     channels::refusal_to_subscriber,
     client::{describe as describe_client, kills_asker},
     confirmation::{Confirmation, Question, token_recheck},
+    connection::REDIS_VERSION,
     region::{rule_of, stamp},
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},
+    slowlog::slow_entries_wanted,
     words::utf8,
 };
 use crate::{
@@ -284,6 +286,9 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::RegionHome => region::home(call),
         C::RegionHomes => region::homes(call),
         C::RegionReleased => region::released(call),
+        C::RegionSet => config::set_for_region(call),
+        C::RegionSettings => config::settings(call),
+        C::RegionUnset => config::unset(call),
         C::RegionLag => region::lag(call),
         C::RegionWait => region::wait(call),
         C::RegionToken => region::token(call),

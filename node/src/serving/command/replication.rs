@@ -67,10 +67,11 @@ fn replicas(cluster: &Cluster) -> Vec<Shown> {
     followers.into_iter().filter_map(shown).collect()
 }
 
-/// Returns the host and port of this node's primary, if this node is a replica.
-fn primary(cluster: &Cluster) -> Option<(String, u16)> {
+/// Returns the host and port of this node's primary, if this node is a replica and its client sees that.
+/// The proxy port takes writes at every node.
+fn primary(cluster: &Cluster, sees_cluster: bool) -> Option<(String, u16)> {
     let map = cluster.map();
-    let (_, shard) = map.shard_of(cluster.me).filter(|(_, shard)| shard.primary != cluster.me)?;
+    let (_, shard) = map.shard_of(cluster.me).filter(|(_, shard)| sees_cluster && shard.primary != cluster.me)?;
     map.node(shard.primary).map(|node| (node.addresses.host.clone(), node.addresses.port))
 }
 
@@ -78,7 +79,7 @@ fn primary(cluster: &Cluster) -> Option<(String, u16)> {
 pub(super) fn role(call: Context<'_, '_, '_>) -> Done {
     let server = &call.worker.server;
     let offset = call.keyspace.log_end().cast_signed();
-    if let Some((host, port)) = primary(&server.cluster) {
+    if let Some((host, port)) = primary(&server.cluster, call.session.sees(&server.cluster)) {
         call.reply.array(5);
         call.reply.text("slave");
         call.reply.text(&host);
@@ -107,10 +108,10 @@ fn is_synced(server: &Server) -> bool {
 }
 
 /// Returns the lines of INFO replication, in the order of Redis. `offset` is the end of the log.
-pub(super) fn info(server: &Server, offset: u64) -> Vec<(String, String)> {
+pub(super) fn info(server: &Server, sees_cluster: bool, offset: u64) -> Vec<(String, String)> {
     let mut lines = Lines(Vec::new());
 
-    if let Some((host, port)) = primary(&server.cluster) {
+    if let Some((host, port)) = primary(&server.cluster, sees_cluster) {
         let is_synced = is_synced(server);
         lines.put("role", "slave");
         lines.put("master_host", host);

@@ -1,5 +1,7 @@
 //! SLOWLOG: the commands that took long. [`crate::parts::slowlog`] documents what is recorded and how it is shortened.
 
+use node_protocol::resp::Args;
+
 use super::{Context, Done, Failure, words::entries_wanted};
 
 /// How many entries SLOWLOG GET returns by default, as in Redis.
@@ -7,11 +9,7 @@ const ENTRIES: usize = 10;
 
 /// `SLOWLOG GET [count]`
 pub(super) fn get(call: Context<'_, '_, '_>) -> Done {
-    if call.args.len() > 3 {
-        return Err(Failure::too_many_arguments(call.args));
-    }
-    let count = entries_wanted(call.args.get(2), ENTRIES)?;
-    let entries = call.server().slowlog.latest(count);
+    let entries = call.server().slowlog.latest(slow_entries_wanted(call.args)?);
     let reply = call.reply;
     reply.array(entries.len());
     for entry in entries {
@@ -25,6 +23,11 @@ pub(super) fn get(call: Context<'_, '_, '_>) -> Done {
         reply.text(&entry.name);
     }
     Ok(())
+}
+
+/// Returns how many entries SLOWLOG GET asks for.
+pub(crate) fn slow_entries_wanted(args: Args<'_>) -> Result<usize, Failure> {
+    if args.len() > 3 { Err(Failure::too_many_arguments(args)) } else { entries_wanted(args.get(2), ENTRIES) }
 }
 
 /// `SLOWLOG LEN`

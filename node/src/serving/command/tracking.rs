@@ -58,17 +58,12 @@ fn receiver(call: &Context<'_, '_, '_>, text: &[u8]) -> Result<u64, Failure> {
 pub(super) fn tracking(call: Context<'_, '_, '_>) -> Done {
     let options = Options::parse(&call, call.args.from(3))?;
     let mode = if is(&call.args[2], "on") {
-        Some(merge(call.session.tracking.as_deref(), options)?)
+        Some(Mode { is_relayed: call.session.proxied.is_some(), ..merge(call.session.tracking.as_deref(), options)? })
     } else if is(&call.args[2], "off") {
         None
     } else {
         return Err(Failure::SYNTAX);
     };
-    if mode.is_some() && call.session.proxied.is_some() {
-        return Err(Failure::text(
-            "ERR the proxy cannot track the keys of other nodes; connect to the nodes themselves",
-        ));
-    }
     call.server().tracking.set(call.session.client.id, mode.clone(), &call.server().store);
     call.session.tracking = mode.map(Box::new);
     call.session.caching = None;
@@ -102,7 +97,7 @@ fn merge(present: Option<&Mode>, options: Options) -> Result<Mode, Failure> {
     }
     let before = present.and_then(|mode| mode.prefixes.clone());
     let prefixes = broadcast.then(|| add(before.unwrap_or_default(), prefixes)).transpose()?;
-    Ok(Mode { redirect, prefixes, opt_in, opt_out, no_loop })
+    Ok(Mode { redirect, prefixes, opt_in, opt_out, no_loop, is_relayed: false })
 }
 
 /// Adds prefixes, none of which may overlap with another one. Without any, the client follows all keys.

@@ -62,19 +62,19 @@ impl Worker {
     async fn follow_key(&self, copied: &Copied) -> io::Result<Infallible> {
         let (primary, replica) = self.sources(copied.slot).ok_or(io::ErrorKind::NotFound)?;
         let mut primary = timeout(DIAL_MAX, self.dial(&primary, Protocol::Resp3)).await??;
-        primary.ask(&[&[b"CLIENT", b"TRACKING", b"ON"]], || {}).await?;
+        primary.ask(&[&[b"CLIENT", b"TRACKING", b"ON"]], |_| {}).await?;
         let mut replica = match replica {
             Some(replica) => timeout(DIAL_MAX, self.dial(&replica, Protocol::Resp3)).await.ok().and_then(Result::ok),
             None => None,
         };
-        let (key, invalidate) = (&copied.key[..], || copied.state().handle_invalidation());
+        let (key, invalidate) = (&copied.key[..], |_: &[Value]| copied.state().handle_invalidation());
         loop {
             let asked = self.server.clock.now().monotonic;
             let version = primary.ask(&[&[b"REGION", b"VERSION", key]], invalidate).await?;
             let is_current = |content: &Arc<Content>| content.version == version;
             let mut content = copied.state().content().filter(is_current);
             if let Some(mut source) = replica.take_if(|_| content.is_none())
-                && let Ok(fetched) = fetch(&mut source, key, || {}).await
+                && let Ok(fetched) = fetch(&mut source, key, |_| {}).await
             {
                 (content, replica) = (Some(fetched).filter(is_current), Some(source));
             }
@@ -84,7 +84,7 @@ impl Worker {
             };
             copied.state().handle_answer(content, asked);
             tokio::select! {
-                () = primary.until_pushed() => invalidate(),
+                () = primary.until_pushed() => invalidate(&[]),
                 () = copied.missed.notified() => {}
                 () = sleep(self.server.config.hotkeys.proxy_max_age / 3) => {}
             }
@@ -101,7 +101,7 @@ impl Worker {
     }
 }
 
-async fn fetch(source: &mut Upstream, key: &[u8], invalidate: impl Fn()) -> io::Result<Arc<Content>> {
+async fn fetch(source: &mut Upstream, key: &[u8], invalidate: impl Fn(&[Value])) -> io::Result<Arc<Content>> {
     let reads: [&[&[u8]]; 6] = [
         &[b"READONLY"],
         &[b"MULTI"],

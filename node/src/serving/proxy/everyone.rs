@@ -1,4 +1,4 @@
-//! Commands about clients and their subscriptions. At the proxy port they cover every node of the region, since the
+//! Commands about clients, their subscriptions, settings and the slow log. At the proxy port they cover every node of the region, since the
 //! clients of an application may be connected to any. A node that has failed is left out.
 //!
 //! So is a node before 0.3.0, where it refuses the command: it has no channels. It also takes the connections of proxies
@@ -7,7 +7,7 @@
 //! A transaction cannot wait for other nodes while it holds its keys. So such commands in it are carried out after the
 //! rest, in their order, and only if the transaction has run. Their replies are put in their places.
 
-use std::{collections::BTreeSet, mem, ops::Range};
+use std::{cmp::Reverse, collections::BTreeSet, mem, ops::Range};
 
 use node_cluster::{ClusterMap, Health, NodeId};
 use node_protocol::{
@@ -17,17 +17,15 @@ use node_protocol::{
 
 use super::{
     exec,
-    join::{Unexpected, elements},
+    join::{Unexpected, bulks, elements},
     plan::{Join, Request, Subrequest, Target},
     upstream::UpstreamReply,
 };
 use crate::serving::{
-    command::kills_asker,
+    command::{kills_asker, slow_entries_wanted},
     session::{Replies, Session},
     worker::Worker,
 };
-
-const EVENTS: &[u8] = b"notify-keyspace-events";
 
 /// The commands that a transaction on this node leaves for later.
 #[derive(Default)]
@@ -66,8 +64,9 @@ impl Worker {
             C::ClientList => Join::Lines,
             C::ClientKill if args.len() == 3 => Join::AnyDone,
             C::ClientKill => Join::Sum,
-            // A subscriber here gets the events of all nodes.
-            C::ConfigSet if args.from(2).iter().step_by(2).any(|name| name.eq_ignore_ascii_case(EVENTS)) => Join::Same,
+            C::ConfigSet | C::ConfigResetstat | C::SlowlogReset => Join::Same,
+            C::SlowlogLen => Join::Sum,
+            C::SlowlogGet => Join::Latest(slow_entries_wanted(args).ok()?),
             _ => return None,
         };
         let is_name = |word: &[u8]| word.eq_ignore_ascii_case(b"id") || word.eq_ignore_ascii_case(b"addr");
@@ -177,6 +176,19 @@ pub(super) fn write_lines(answers: &[&UpstreamReply], reply: &mut Reply<'_>) -> 
     let texts = answers.iter().map(|answer| text_of(&answer.value)).collect::<Result<Vec<_>, _>>()?;
     reply.verbatim(&String::from_utf8_lossy(&texts.concat()));
     Ok(())
+}
+
+/// Writes the latest entries of all slow logs.
+pub(super) fn write_latest(answers: &[&UpstreamReply], count: usize, reply: &mut Reply<'_>) -> Result<(), Unexpected> {
+    let mut entries = Vec::new();
+    for entry in
+        answers.iter().map(|answer| elements(&answer.value)).collect::<Result<Vec<_>, _>>()?.into_iter().flatten()
+    {
+        let [_, Value::Integer(second), ..] = elements(entry)? else { return Err(Unexpected) };
+        entries.push((Reverse(second), entry));
+    }
+    entries.sort_by_key(|(second, _)| *second);
+    bulks(entries.into_iter().take(count).map(|(_, entry)| entry), reply)
 }
 
 fn text_of(value: &Value) -> Result<&[u8], Unexpected> {

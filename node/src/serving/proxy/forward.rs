@@ -363,9 +363,6 @@ pub(super) fn primary_of(map: &ClusterMap, shard: Option<ShardId>) -> Result<Str
 
 fn address_of(map: &ClusterMap, node: Option<NodeId>) -> Result<String, &'static str> {
     let addresses = &node.and_then(|node| map.node(node)).ok_or("CLUSTERDOWN Hash slot not served")?.addresses;
-    if addresses.port == 0 {
-        return Err("CLUSTERDOWN the owner has no plain port through which the proxy could reach it");
-    }
     Ok(addresses.redis())
 }
 

@@ -83,6 +83,7 @@ impl Join {
             Self::Names => everyone::write_names(answers, &mut reply)?,
             Self::Counts => everyone::write_counts(answers, &mut reply)?,
             Self::Lines => everyone::write_lines(answers, &mut reply)?,
+            Self::Latest(count) => everyone::write_latest(answers, *count, &mut reply)?,
             Self::Waited(_) | Self::Surveyed(_) => return Err(Unexpected),
             Self::Tokens => {
                 let tokens = answers.iter().map(|answer| match &answer.value {

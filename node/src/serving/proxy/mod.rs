@@ -26,8 +26,8 @@
 //!   client gets the owner's refusal. This requires a pipeline with several commands on a slot that is moving.
 //!
 //! # Appearance of one server
-//! INFO and HELLO describe this port as a standalone server, and CLUSTER is refused. Otherwise clients that support
-//! clusters would look for the other nodes. INFO, CONFIG, CLIENT and REGION refer to this node, except for
+//! INFO, HELLO and ROLE describe this port as a standalone primary, and CLUSTER is refused. Otherwise clients that support
+//! clusters would look for the other nodes. INFO, CONFIG GET, CLIENT and REGION refer to this node, except for
 //! tokens and [`waits`], which cover all shards, and for the lists of [`everyone`].
 //!
 //! # Keys of several slots
@@ -51,9 +51,8 @@
 //! # Hot keys
 //! If it is configured, GET of a hot key is answered from a copy; see [`copies`].
 //!
-//! # Limitations
-//! The proxy does not use TLS to other nodes: it connects to the plain port that they announce, and cannot reach a node
-//! without one.
+//! # Tracking
+//! The node follows the changes of all primaries for its clients; see [`relay`].
 
 mod blocking;
 mod cache;
@@ -65,6 +64,7 @@ mod forward;
 mod join;
 mod patience;
 mod plan;
+mod relay;
 mod scripts;
 mod spans;
 mod survey;
@@ -210,6 +210,9 @@ impl Worker {
         routed: &Routed<'_>,
     ) -> Option<Admission> {
         let plan = self.plan(session, command, args, writes, routed);
+        if session.tracking.is_some() {
+            self.track(session, (command, args), matches!(plan, Plan::Forward { .. }));
+        }
         let proxied = session.proxied.as_mut()?;
         match plan {
             Plan::Forward { request, alone } if proxied.has_room(&request, alone) => {
@@ -222,7 +225,7 @@ impl Worker {
                 }
                 self.server.show_request(session, command, args, Source::Forwarded);
                 session.client.note_command(command.id);
-                session.wait.asked = None;
+                (session.wait.asked, session.caching) = (None, None);
                 session.replies = session.replies.after_command();
                 Some(Admission::Forwarded)
             }
@@ -247,7 +250,8 @@ impl Worker {
     /// Returns the reply to a GET of a hot key, unless it has to be forwarded, or runs here anyway.
     fn answer_hot_key(&self, session: &Session, key: &[u8], routed: &Routed<'_>) -> Option<Vec<u8>> {
         let (server, slot, run) = (&self.server, Slot::of(key), &session.proxied.as_ref()?.run);
-        let copied = server.copies.find(slot, key)?;
+        // A copy may be older than an invalidation that the client has had.
+        let copied = server.copies.find(slot, key).filter(|_| session.tracking.is_none())?;
         // It must not overtake a request on its slot.
         if run.iter().flat_map(|request| &request.subrequests).any(|subrequest| subrequest.may_concern(slot)) {
             return None;

@@ -112,6 +112,8 @@ pub(super) enum Join {
     Counts,
     /// All texts in a row.
     Lines,
+    /// So many entries of slow logs, the latest first.
+    Latest(usize),
     /// The tokens, joined by commas.
     Tokens,
     /// There are no subrequests; the owners of slots are asked until all slots are covered.

@@ -1,5 +1,5 @@
-//! Connections of a worker to other nodes, as their client. They are opened when needed, kept, and used by one run at a
-//! time.
+//! Connections of a worker to other nodes, as their client on the bus. They are opened when needed, kept, and used by
+//! one run at a time.
 //!
 //! A run has a connection to itself, so a slow command of one client (a long KEYS, a script) does not delay the replies
 //! to another. [`UPSTREAMS_MAX`] bounds the connections to one node; at the bound a run waits until one is free. A
@@ -18,8 +18,10 @@ use std::{
     time::Duration,
 };
 
+use bus::{BusStream, CallError, Peer, socket_of};
 use node_acl::NODE;
 use node_client::{Received, ReplyLimits, RespClient, put_command};
+use node_cluster::control::{Request, Response};
 use node_protocol::resp::{ArgsBuf, Protocol, Value};
 use socket2::SockRef;
 use tokio::{
@@ -27,12 +29,15 @@ use tokio::{
     sync::{Mutex, Semaphore},
     time::timeout,
 };
+use tokio_util::either::Either;
 
 use super::super::{homes::turns_away, worker::Worker};
 use crate::{
     limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
     parts::signal::Signal,
 };
+
+const TRACKING_LIMITS: ReplyLimits = ReplyLimits { bytes_max: COPY_BYTES_MAX, silence_max: Some(DIAL_MAX) };
 
 /// The connections of a worker to other nodes.
 #[derive(Default)]
@@ -49,7 +54,7 @@ struct Pool {
 }
 
 /// A connection to a node.
-pub(super) struct Upstream(RespClient<TcpStream>);
+pub(super) struct Upstream(RespClient<BusStream>);
 
 /// One reply: its bytes and its value.
 #[derive(Clone, Debug)]
@@ -123,32 +128,41 @@ impl Worker {
         Ok(())
     }
 
-    /// Connects, logs in, and selects the protocol version of the client.
+    /// Connects to the node with this client address, and selects the protocol version of the client.
     pub(super) async fn dial(&self, address: &str, protocol: Protocol) -> io::Result<Upstream> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let mut upstream = Upstream(RespClient::new(stream));
-        let mut words = Vec::new();
-        words.extend(self.login(address).await?);
-        if protocol == Protocol::Resp3 {
-            words.push(["HELLO", "3"].into_iter().collect());
-        }
-        let mut greeting = Batch { replies: words.len(), silence_max: Some(DIAL_MAX), ..Batch::default() };
-        for words in &words {
+        let peer = self.server.cluster.peer_at(address).ok_or_else(|| io::Error::other("no node has this address"))?;
+        let (stream, login) = match peer.connect_as_client().await.map_err(io::Error::other)? {
+            Some(stream) => (stream, None),
+            None => self.dial_older(&peer, address).await?,
+        };
+        // Its reply shows that a worker has the connection, before any write is sent.
+        let hello: ArgsBuf = ["HELLO", &protocol.version().to_string()].into_iter().collect();
+        let mut greeting = Batch { silence_max: Some(DIAL_MAX), ..Batch::default() };
+        for words in login.into_iter().chain([hello]) {
             put_command(words.as_args().iter(), &mut greeting.bytes);
+            greeting.replies += 1;
         }
-        let (bytes_max, mut answers) = (self.server.parameters.output_bytes_max(), Vec::new());
-        upstream.exchange(&greeting, bytes_max, &mut answers).await?;
+        let (mut upstream, mut answers) = (Upstream(RespClient::new(stream)), Vec::new());
+        upstream.exchange(&greeting, self.server.parameters.output_bytes_max(), &mut answers).await?;
         last_reply(answers.into_iter().map(|answer| answer.value)).map(|_| upstream)
     }
 
-    /// Returns the command that logs in to another node, whose password may be different. A node of an older version
-    /// does not support the separate login and gets this node's own password.
-    async fn login(&self, address: &str) -> io::Result<Option<ArgsBuf>> {
-        Ok(match self.server.cluster.admission(address).await.map_err(io::Error::other)? {
-            Some(secret) => Some(["AUTH", NODE, secret.expose()].into_iter().collect()),
-            None => self.server.users.password().map(|password| ["AUTH", password.expose()].into_iter().collect()),
-        })
+    /// Connects to the plain port of a node before 0.4.0. Also returns the command that logs in: with the secret of
+    /// that node, or before 0.3.0 with this node's own password.
+    async fn dial_older(&self, peer: &Peer, address: &str) -> io::Result<(BusStream, Option<ArgsBuf>)> {
+        if self.server.cluster.map().nodes().any(|(_, it)| it.addresses.port == 0 && it.addresses.redis() == address) {
+            return Err(io::Error::other("a node before 0.4.0 needs a plain port for the proxy"));
+        }
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let login = match peer.ask(&Request::Admit, DIAL_MAX / 2).await {
+            Ok(Response::Admission(secret)) => Some(["AUTH", NODE, &secret].into_iter().collect()),
+            Ok(_) | Err(CallError::Unsupported(_)) => {
+                self.server.users.password().map(|password| ["AUTH", password.expose()].into_iter().collect())
+            }
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        Ok((Either::Left(stream), login))
     }
 }
 
@@ -181,38 +195,45 @@ impl Pool {
 }
 
 impl Upstream {
-    /// Sends commands for the copy of a hot key, and returns the last reply. Calls `pushed` for each message in
-    /// between.
+    /// Sends commands on a connection that tracks keys, and returns the last reply. Calls `pushed` for each message
+    /// in between.
     ///
     /// # Errors
     /// If the connection breaks, or any reply is an error.
-    pub(super) async fn ask(&mut self, commands: &[&[&[u8]]], pushed: impl Fn()) -> io::Result<Value> {
-        let limits = ReplyLimits { bytes_max: COPY_BYTES_MAX, silence_max: Some(DIAL_MAX) };
+    pub(super) async fn ask(&mut self, commands: &[&[&[u8]]], pushed: impl Fn(&[Value])) -> io::Result<Value> {
         let (mut requests, mut replies) = (Vec::new(), Vec::new());
         commands.iter().for_each(|words| put_command(words.iter().copied(), &mut requests));
         while replies.len() < commands.len() {
             let missing = commands.len() - replies.len();
             let receive = |received: Received<'_>| match received {
-                Received::Reply(Value::Push(_)) => pushed(),
+                Received::Reply(Value::Push(message)) => pushed(&message),
                 Received::Reply(reply) => replies.push(reply),
                 Received::Bytes(_) => {}
             };
-            self.0.exchange(&std::mem::take(&mut requests), missing, limits, receive).await?;
+            self.0.exchange(&std::mem::take(&mut requests), missing, TRACKING_LIMITS, receive).await?;
         }
         last_reply(replies.into_iter())
     }
 
     /// Waits until a message begins to arrive, or the connection ends.
-    pub(super) async fn until_pushed(&self) {
-        if !self.0.has_input() {
-            _ = self.0.stream().peek(&mut [0]).await;
-        }
+    pub(super) async fn until_pushed(&mut self) {
+        self.0.until_input().await;
+    }
+
+    /// Reads a message that has begun to arrive.
+    pub(super) async fn read_pushed(&mut self, pushed: impl Fn(&[Value])) -> io::Result<()> {
+        let receive = |received: Received<'_>| {
+            if let Received::Reply(Value::Push(message)) = received {
+                pushed(&message);
+            }
+        };
+        self.0.exchange(&[], 1, TRACKING_LIMITS, receive).await
     }
 
     /// Asks the kernel, since the runtime may not have noticed the end yet. A connection with unexpected bytes also
     /// counts as closed.
     fn is_open(&self) -> bool {
-        let peeked = SockRef::from(self.0.stream()).peek(&mut [MaybeUninit::uninit(); 1]);
+        let peeked = SockRef::from(socket_of(self.0.stream())).peek(&mut [MaybeUninit::uninit(); 1]);
         !self.0.has_input() && peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
@@ -231,7 +252,7 @@ impl Upstream {
             self.0.exchange(std::mem::take(&mut unsent), 0, limits, &mut receive).await?;
             tokio::select! {
                 () = self.until_pushed() => {}
-                () = signal.until_unblocked() => SockRef::from(self.0.stream()).shutdown(Shutdown::Write)?,
+                () = signal.until_unblocked() => SockRef::from(socket_of(self.0.stream())).shutdown(Shutdown::Write)?,
             }
         }
         self.0.exchange(unsent, batch.replies - batch.optional, limits, &mut receive).await?;

@@ -1,9 +1,7 @@
 //! The console of a node and the page of a lab, in Chromium. tests/libraries/console/drive.js has the steps.
 
 use anyhow::ensure;
-use meridian_tests::{is_installed, is_missing, node_js, until, with_lab};
-
-use super::program;
+use meridian_tests::{is_installed, is_missing, node_js, program, until, with_lab};
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
@@ -18,10 +16,8 @@ fn console_tells_the_truth_through_a_cut_and_the_lab_obeys_its_page() {
         let mut set = redis::cmd("SET");
         set.arg(key).arg("v".repeat(1 << 20));
         until("the key is set", || Ok(region.client().run::<()>(key, &set).ok()))?;
-        // The page has the port below that of the first node.
-        let page = region.addr.parse::<std::net::SocketAddr>()?.port() - 1;
         let mut command = node_js();
-        command.arg(program("console/drive.js")).args([&format!("127.0.0.1:{page}"), &region.admin, key]);
+        command.arg(program("console/drive.js")).args([&lab.page()?, &region.admin, key]);
         let output = command.output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Ok(())

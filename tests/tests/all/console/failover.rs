@@ -1,15 +1,10 @@
 //! Clients choose a region by the availability routes.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    process::{ChildStdout, Stdio},
-};
-
-use anyhow::{Context, Result, ensure};
-use meridian_tests::{ChildProcess, Lab, Node, is_installed, is_missing, of_one_node, python, until, with_lab};
+use anyhow::{Result, ensure};
+use meridian_tests::{Driven, Lab, Node, is_installed, is_missing, of_one_node, program, python, until, with_lab};
 use serde_json::json;
 
-use super::{curl, program};
+use super::curl;
 
 const WITH_LAG: &str = "?extend_check=lag&availability_lag_tolerance_ms=1000";
 
@@ -22,9 +17,9 @@ fn redis_py_leaves_a_dead_or_lagging_region_returns_and_works_on_both_sides_of_a
         return;
     }
     with_lab(&of_one_node(&["--regions=a,b,c"]), |lab| {
-        let mut client = MultiClient::start(lab, &["a", "b", "c"])?;
+        let mut client = multi_client(lab, &["a", "b", "c"])?;
         // These reach only their side of the cut.
-        let (mut left, mut right) = (MultiClient::start(lab, &["a"])?, MultiClient::start(lab, &["b", "c"])?);
+        let (mut left, mut right) = (multi_client(lab, &["a"])?, multi_client(lab, &["b", "c"])?);
         client.until("SET key first", "a True")?;
 
         lab.regions[0].kill()?;
@@ -116,31 +111,10 @@ fn until_says(node: &Node, query: &str, status: u16, words: &str) -> Result<()> 
     })
 }
 
-/// redis-py's multi-database client, in a process of its own.
-struct MultiClient {
-    process: ChildProcess,
-    replies: BufReader<ChildStdout>,
-}
-
-impl MultiClient {
-    fn start(lab: &Lab, regions: &[&str]) -> Result<Self> {
-        let mut command = python();
-        command.arg(program("failover/client.py")).env("no_proxy", "*").stdout(Stdio::piped());
-        command.args(regions.iter().map(|name| format!("{name},{},{}", lab.region(name).addr, lab.region(name).admin)));
-        let log = lab.dir.path().join(format!("client-{}.log", regions.concat()));
-        let mut process = ChildProcess::start(&mut command, &log)?;
-        let replies = BufReader::new(process.child().stdout.take().context("no output")?);
-        Ok(Self { process, replies })
-    }
-
-    /// Repeats a command until the expected region gives the expected reply.
-    fn until(&mut self, command: &str, expected: &str) -> Result<()> {
-        until(&format!("{command} gets {expected}"), || {
-            writeln!(self.process.child().stdin.as_mut().context("no input")?, "{command}")?;
-            let mut line = String::new();
-            self.replies.read_line(&mut line)?;
-            ensure!(line.trim_end() == expected, "it gets {line}");
-            Ok(Some(()))
-        })
-    }
+/// Starts redis-py's multi-database client.
+fn multi_client(lab: &Lab, regions: &[&str]) -> Result<Driven> {
+    let mut command = python();
+    command.arg(program("failover/client.py"));
+    command.args(regions.iter().map(|name| format!("{name},{},{}", lab.region(name).addr, lab.region(name).admin)));
+    Driven::start(&mut command, &lab.dir.path().join(format!("client-{}.log", regions.concat())))
 }

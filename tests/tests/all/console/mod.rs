@@ -4,14 +4,9 @@ mod browser;
 mod failover;
 mod guard;
 
-use std::{path::PathBuf, process::Command};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-
-/// Returns a program of tests/libraries.
-fn program(path: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "libraries", path].iter().collect()
-}
 
 /// Requests a URL with curl, and returns the status and the body.
 fn curl(url: &str, options: &[&str]) -> Result<(u16, String)> {

@@ -38,6 +38,10 @@ fn compose_file_starts_three_linked_regions_and_prometheus() {
             let client = redis::Client::open(format!("redis://:meridian@{name}"))?;
             let mut connection = until(&format!("{name} answers"), || Ok(Some(client.get_connection()?)))?;
             connection.set::<_, _, ()>(name, "hello")?;
+            let check = text(&file["services"][name]["healthcheck"]["test"][2]);
+            let is_healthy = |port| succeed(Command::new(meridian()?).args([check, &format!("{name}:{port}")]));
+            until(&format!("{name} is healthy"), || is_healthy(9379).map(Some))?;
+            ensure!(is_healthy(9380).is_err());
             regions.push((region, connection));
         }
         let _prometheus = start_prometheus(&file["services"]["prometheus"], dir)?;

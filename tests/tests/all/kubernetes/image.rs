@@ -34,6 +34,7 @@ fn image_runs_a_node_that_is_not_root() -> Result<()> {
     ensure!(names.lines().any(|line| line == name), "{names}");
     let image: Value = serde_json::from_str(&succeed(buildah().args(["inspect", "--type=image", name]))?)?;
     let config = &image["OCIv1"]["config"];
+    ensure!(image["Docker"]["config"]["Healthcheck"]["Test"][2] == "health", "the image has no health check");
     let container = succeed(buildah().args(["from", "--pull-never", name]))?;
 
     let address = format!("127.{}.{}.1:6379", rand::random_range(1..255), rand::random_range(1..255));

@@ -112,6 +112,16 @@ impl<'a> Kubelet<'a> {
             let (at, is_read_only) = (text(&mount["mountPath"]).to_owned(), mount["readOnly"] == true);
             spec.mounts.push(Mount { folder, at, is_read_only });
         }
+        let [namespace, name] = ["namespace", "name"].map(|key| text(&pod["metadata"][key]));
+        let binding = json!({ "metadata": { "name": name }, "target": { "name": MACHINE } });
+        self.plane.call("POST", &format!("{}/binding", path(pod)), &binding)?;
+        let pod = &self.plane.read(&path(pod))?;
+        for source in items(&container["envFrom"]).map(|source| text(&source["configMapRef"]["name"])) {
+            let map =
+                self.plane.read(&format!("/api/v1/namespaces/{namespace}/configmaps/{source}")).unwrap_or_default();
+            let variables = map["data"].as_object().into_iter().flatten();
+            spec.env.extend(variables.map(|(name, value)| (name.clone(), text(value).to_owned())));
+        }
         for variable in items(&container["env"]) {
             let field = variable["valueFrom"]["fieldRef"]["fieldPath"].as_str();
             let value = field.map_or(&variable["value"], |field| field.split('.').fold(pod, |of, key| &of[key]));
@@ -119,10 +129,6 @@ impl<'a> Kubelet<'a> {
         }
         let expand = |arg: String, (name, value): &(String, String)| arg.replace(&format!("$({name})"), value);
         spec.args = items(&container["args"]).map(|arg| spec.env.iter().fold(text(arg).to_owned(), expand)).collect();
-
-        let [namespace, name] = ["namespace", "name"].map(|key| text(&pod["metadata"][key]));
-        let binding = json!({ "metadata": { "name": name }, "target": { "name": MACHINE } });
-        self.plane.call("POST", &format!("{}/binding", path(pod)), &binding)?;
         self.image.run(&spec, &self.dir.join(format!("{namespace}.{name}.log"))).map(Some)
     }
 

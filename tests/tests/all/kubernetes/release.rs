@@ -42,6 +42,9 @@ fn release_founds_grows_updates_repairs_and_shrinks_without_losing_a_write() {
         us.until_complete(1, 2)?;
         eu.until_complete(1, 1)?;
 
+        let hooks = eu.run_hooks(&["--set=region.id=9,shards=1,replicasPerShard=0"])?;
+        ensure!(hooks == [false, true], "another id is accepted without `lookup`");
+
         let mut load = Load::new(&us)?;
         (0..KEYS).try_for_each(|_| load.write())?;
         meanwhile(
@@ -122,8 +125,26 @@ impl Release<'_> {
         });
         let file = self.plane.dir().join("values.json");
         fs::write(&file, values.to_string())?;
-        self.helm(&["install", "meridian", &chart(), &self.example(), &format!("--values={}", file.display())])
-            .map(drop)
+        let values = format!("--values={}", file.display());
+        ensure!(self.run_hooks(&[&values])? == [true, true], "a hook blocks the first sync");
+        self.helm(&["install", "meridian", &chart(), &self.example(), &values]).map(drop)
+    }
+
+    /// Runs the jobs as Argo CD does before it syncs: from `helm template`. Returns which of them have succeeded.
+    fn run_hooks(&self, values: &[&str]) -> Result<Vec<bool>> {
+        let objects = self.helm(&[&["template", "meridian", &chart(), &self.example()], values].concat())?;
+        let file = self.plane.dir().join("job.yaml");
+        let run = |job: &str| {
+            fs::write(&file, job)?;
+            let name = self.kubectl(&["create", "--output=name", &format!("--filename={}", file.display())])?;
+            let path = format!("/apis/batch/v1/namespaces/{}/{}", self.region, name.trim().replace(".batch", "s"));
+            let has_succeeded = poll("the job has ended", || {
+                let status = &self.plane.read(&path)?["status"];
+                Ok((status["succeeded"] == 1 || status["failed"] == 1).then_some(status["succeeded"] == 1))
+            })?;
+            self.kubectl(&["delete", name.trim()]).map(|_| has_succeeded)
+        };
+        objects.split("\n---\n").filter(|object| object.contains("\nkind: Job\n")).map(run).collect()
     }
 
     fn create_namespace(&self) -> Result<()> {

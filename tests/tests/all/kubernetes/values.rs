@@ -13,7 +13,13 @@ pub(super) const EVERYTHING: &str = "--set=secrets.clients=tls,image.pullSecrets
     node.podLabels.a=b,node.podAnnotations.a=b,node.nodeSelector.a=b,node.tolerations[0].operator=Exists,\
     clients.service.admin=true,gateway.priorityClassName=high,links.service.loadBalancerSourceRanges={10.0.0.0/8},\
     monitoring.podMonitor.enabled=true,monitoring.rules.enabled=true,monitoring.rules.labels.a=b,\
-    monitoring.rules.alertPages=https://example.com/alerts/,monitoring.dashboard.enabled=true";
+    monitoring.rules.alertPages=https://example.com/alerts/,monitoring.dashboard.enabled=true,\
+    clients.sentinel=true,commonLabels.team=cache,serviceAccount.create=true,links.service.nodePort=30379,\
+    links.service.loadBalancerClass=example.com/fast,spread.copies=zone,node.extraEnv[0].name=A,\
+    node.extraVolumes[0].name=more,node.extraVolumes[0].configMap.name=more,node.extraVolumeMounts[0].name=more,\
+    node.extraVolumeMounts[0].mountPath=/more,gateway.sidecars[0].name=side,gateway.sidecars[0].image=side,\
+    gateway.sidecars[0].securityContext.allowPrivilegeEscalation=false,\
+    gateway.sidecars[0].securityContext.capabilities.drop={ALL}";
 
 #[test]
 fn chart_and_compose_file_have_the_version_of_the_program() -> Result<()> {
@@ -21,6 +27,39 @@ fn chart_and_compose_file_have_the_version_of_the_program() -> Result<()> {
     let chart = fs::read_to_string(deployed("helm/meridian/Chart.yaml"))?;
     ensure!(chart.contains(&format!("\nversion: {version}\nappVersion: {version}\n")), "{chart}");
     ensure!(fs::read_to_string(deployed("compose/compose.yaml"))?.contains(&format!("meridian:{version}}}")));
+    Ok(())
+}
+
+#[test]
+fn chart_has_its_own_copies_of_rules_and_dashboard() -> Result<()> {
+    for (name, folder) in [("meridian.rules.yml", "prometheus"), ("meridian.json", "grafana")] {
+        let (copy, source) =
+            (deployed(&format!("helm/meridian/files/{name}")), deployed(&format!("../{folder}/{name}")));
+        let is_current = !copy.is_symlink() && fs::read(&copy)? == fs::read(&source)?;
+        ensure!(is_current, "run: cp {} {}", source.display(), copy.display());
+    }
+    Ok(())
+}
+
+#[test]
+fn values_reach_their_objects() -> Result<()> {
+    if !is_installed("helm") {
+        return Ok(());
+    }
+    let digest = format!("sha256:{}", "0".repeat(64));
+    let more = format!("--set=image.digest={digest},node.config.snapshot.at_stop=true,node.storage.size=3Gi");
+    let objects =
+        render(&[&format!("--values={}", deployed("helm/regions/us-east.yaml").display()), EVERYTHING, &more])?;
+    ensure!(objects.matches("image: ").count() == objects.matches(&format!("meridian@{digest}")).count());
+    ensure!(objects.split("\n---\n").all(|object| object.contains("team: cache") || !object.contains("kind: ")));
+    let headless = objects.split("\n---\n").filter(|object| object.contains("clusterIP: None")).collect::<String>();
+    ensure!([6379, 6381, 8379, 8381, 26379].iter().all(|port| headless.contains(&format!("port: {port} "))));
+    for text in ["nodePort: 30379", "loadBalancerClass", "\"/more\"", "\"image\":\"side\"", "serviceAccountName"] {
+        ensure!(objects.contains(text), "{text} is missing");
+    }
+    for (version, source) in [("1.34.0", "spec.nodeName"), ("1.35.0", "labels['topology.kubernetes.io/zone']")] {
+        ensure!(render(&["--kube-version", version])?.contains(source), "the zone in {version}");
+    }
     Ok(())
 }
 
@@ -68,6 +107,8 @@ fn wrong_values_are_refused_with_the_reason() -> Result<()> {
         ("shards=501", "at most 1000 nodes"),
         ("region.name=US", "name"),
         ("clients.plainText=false", "no port"),
+        ("node.config.snapshot.at_stop=true,node.storage.size=3G", "at least 3072Mi"),
+        ("node.config.snapshot.interval=1m,node.config.memory.maxmemory=600mb", "at least 1200Mi"),
         (&format!("{peer},region.id=2"), "the same id"),
         (&format!("{peer},gateway.replicas=0"), "peers need"),
     ] {

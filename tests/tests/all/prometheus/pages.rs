@@ -13,8 +13,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use meridian_tests::{
-    ChildProcess, Lab, Node, Prometheus, kill, members, of_one_node, operate, operate_regions, until, until_follows,
-    verify, with_lab,
+    ChildProcess, Lab, Node, Prometheus, is_installed, kill, members, node_js, of_one_node, operate, operate_regions,
+    program, until, until_follows, verify, with_lab,
 };
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64Mcg;
@@ -27,6 +27,37 @@ use crate::container::container;
 
 /// Starts a Prometheus in the lab, with rules that are ten times as fast as the shipped ones.
 const FASTEST: &str = "--prometheus=10";
+
+/// The alerts about the set-up of Prometheus, of which a console knows nothing.
+const ABOUT_PROMETHEUS: [&str; 2] = ["MeridianNothingScraped", "MeridianMetricMissing"];
+
+#[test]
+fn console_has_a_finding_for_every_alert() {
+    let findings = [
+        include_str!("../../../../node/daemon/src/admin/console/findings.js"),
+        include_str!("../../../../node/daemon/src/admin/findings.rs"),
+    ];
+    for name in config::ALERT_RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        assert!(findings.concat().contains(&format!("\"{name}\"")) || ABOUT_PROMETHEUS.contains(&name), "{name}");
+    }
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn page_of_a_region_in_one_zone_helps() {
+    monitored(&["--regions=a", "--primaries=1", "--replicas=2", "--node-set=node.zone=one"], |lab, alerts| {
+        alerts.fires("MeridianZoneRisk")?;
+        shows(|| operate(lab, &lab.regions[0].nodes[0].name, &["status"]), &["shard 0", "zone one"])?;
+        for (place, zone) in [(1, "two"), (2, "three")] {
+            let node = &mut lab.regions[0].nodes[place];
+            let file = lab.dir.path().join(format!("{}.toml", node.name));
+            fs::write(&file, fs::read_to_string(&file)?.replace("\"one\"", &format!("\"{zone}\"")))?;
+            node.terminate()?;
+            node.restart()?;
+        }
+        alerts.resolves("MeridianZoneRisk")
+    });
+}
 
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
@@ -286,7 +317,7 @@ fn page_of_a_process_that_outgrows_its_container_helps() -> Result<()> {
     let wrapper = container("echo 160M | numfmt --from=iec >memory.max")?;
     let Some(wrapper) = wrapper.filter(|_| Prometheus::is_installed()) else { return Ok(()) };
     let lab = Lab::start_under(&wrapper, &of_one_node(&["--regions=a,b", "--wan=none", FASTEST]))?;
-    let (alerts, node) = (Alerts(watching(&lab)?), lab.region("a"));
+    let (alerts, node) = (Alerts(watching(&lab)?, Some(lab.page()?)), lab.region("a"));
     fill(node, "key", 90)?;
     alerts.fires("MeridianMemoryHigh")?;
     alerts.has("meridian_memory_max_bytes == 0")?;
@@ -311,7 +342,7 @@ fn page_of_a_job_with_another_name_helps() -> Result<()> {
         let scraping = rules::scraping([("a", &address)], 20).replace("job_name: meridian", job);
         fs::write(dir.path().join("prometheus.yml"), scraping)?;
         let process = start_server("prometheus", &address, dir.path(), &ARGUMENTS)?;
-        Ok((Alerts(Prometheus::at(&address)), process))
+        Ok((Alerts(Prometheus::at(&address), None), process))
     };
     let misnamed = start("job_name: cache")?;
     misnamed.0.fires("MeridianNothingScraped")?;
@@ -321,12 +352,20 @@ fn page_of_a_job_with_another_name_helps() -> Result<()> {
     alerts.has("up{job=\"meridian\"} unless on () ALERTS{alertname=\"MeridianNothingScraped\"}")
 }
 
-/// The alerts of a lab. Each method waits for its condition.
-pub(crate) struct Alerts(pub(crate) Prometheus);
+/// The alerts of a lab, and the address of its console if it has one. Each method waits for its condition.
+pub(crate) struct Alerts(pub(crate) Prometheus, pub(crate) Option<String>);
 
 impl Alerts {
+    /// Also waits until the console shows the same fault.
     pub(crate) fn fires(&self, name: &str) -> Result<()> {
-        self.until(name, true)
+        self.until(name, true)?;
+        let Some(console) = self.1.as_ref().filter(|_| !ABOUT_PROMETHEUS.contains(&name)) else { return Ok(()) };
+        until(&format!("the console agrees with {name}"), || {
+            let output = node_js().arg(program("console/findings.js")).arg(console).output()?;
+            let found = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            ensure!(found.contains(name) && !found.starts_with("good"), "it has {found}");
+            Ok(Some(()))
+        })
     }
 
     pub(crate) fn resolves(&self, name: &str) -> Result<()> {
@@ -353,7 +392,7 @@ pub(crate) fn monitored(arguments: &[&str], test: impl FnOnce(&mut Lab, &Alerts)
         return;
     }
     with_lab(&[arguments, &[FASTEST]].concat(), |lab| {
-        let alerts = Alerts(watching(lab)?);
+        let alerts = Alerts(watching(lab)?, is_installed("node").then_some(lab.page()?));
         let counts = "meridian_forgotten_early_total == 0";
         until("Prometheus has seen the counters at zero", || {
             Ok((alerts.0.query(counts)? >= lab.regions.len()).then_some(()))

@@ -14,7 +14,10 @@ precedence over `config` in the values.
 {{- $_ := merge $own (dict "auth" (dict "aclfile" "/etc/meridian/users/users.acl")) -}}
 {{- end -}}
 {{- if .Values.secrets.clients -}}
-{{- $_ := set $own "tls" (dict "listen" (print $any ":8379") "cert" "/etc/meridian/clients/tls.crt" "key" "/etc/meridian/clients/tls.key") -}}
+{{- $_ := set $own "tls" (dict "listen" (print $any ":8379") "proxy" (print $any ":8381") "cert" "/etc/meridian/clients/tls.crt" "key" "/etc/meridian/clients/tls.key") -}}
+{{- end -}}
+{{- if .Values.clients.sentinel -}}
+{{- $_ := set $own "sentinel" (dict "listen" (print $any ":26379") "tls" (not .Values.clients.plainText)) -}}
 {{- end -}}
 {{- /* Only gateways dial, so a new address restarts no node. */ -}}
 {{- range $own.peer }}{{ $_ := unset . "addr" }}{{ end -}}

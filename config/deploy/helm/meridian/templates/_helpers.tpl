@@ -21,12 +21,54 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "meridian.region" -}}
+{{- printf "%s=%d" .Values.region.name (int .Values.region.id) -}}
+{{- end }}
+
+{{/* The ports for clients, by name, as JSON. */}}
+{{- define "meridian.clientPorts" -}}
+{{- $ports := dict -}}
+{{- if .Values.clients.plainText }}{{ $ports = dict "redis" 6379 "proxy" 6381 }}{{ end -}}
+{{- if .Values.secrets.clients }}{{ $ports = merge $ports (dict "tls" 8379 "tls-proxy" 8381) }}{{ end -}}
+{{- if .Values.clients.sentinel }}{{ $ports = merge $ports (dict "sentinel" 26379) }}{{ end -}}
+{{- toJson $ports -}}
+{{- end }}
+
+{{/* The first fields of a service's spec. It takes the values of the service. */}}
+{{- define "meridian.service" -}}
+type: {{ .type }}
+{{- range $key, $value := pick . "loadBalancerSourceRanges" "loadBalancerClass" }}
+{{- with $value }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The bytes of a size in the notation of Kubernetes or of Meridian, which has kb for 1024. */}}
+{{- define "meridian.bytes" -}}
+{{- $number := regexFind "^[0-9.]+(e\\+[0-9]+)?" (toString .) -}}
+{{- $unit := trimPrefix $number (toString .) | trim | lower -}}
+{{- $bytes := float64 $number -}}
+{{- range until (get (dict "k" 1 "m" 2 "g" 3 "t" 4) (trunc 1 $unit) | default 0) -}}
+{{- $bytes = mulf $bytes (ternary 1024 1000 (gt (len $unit) 1)) -}}
+{{- end -}}
+{{- int64 $bytes -}}
 {{- end }}
 
 {{/* The templates from here on take a list: the root, and a component. */}}
 {{- define "meridian.component" -}}
 {{ include "meridian.selector" (first .) }}
 app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* The labels of a pod. It also takes the values of the component. */}}
+{{- define "meridian.podLabels" -}}
+{{- toYaml (merge (include "meridian.component" (initial .) | fromYaml) (last .).podLabels (first .).Values.commonLabels) -}}
 {{- end }}
 
 {{- define "meridian.metadata" -}}
@@ -45,7 +87,14 @@ labels:
 
 {{/* What all pods have in common. In place of a component, it takes the values of one. */}}
 {{- define "meridian.pod" -}}
+{{- $pod := . -}}
 {{- $ := first . -}}
+{{- with $.Values.serviceAccount }}
+{{- /* A hook can run before the account exists. */}}
+{{- if and (or .create .name) (not (and .create (last $pod).isHook)) }}
+serviceAccountName: {{ .name | default (include "meridian.name" $) | quote }}
+{{- end }}
+{{- end }}
 automountServiceAccountToken: false
 # The variables of services would begin with MERIDIAN_, as settings do.
 enableServiceLinks: false
@@ -67,7 +116,9 @@ imagePullSecrets:
 {{/* What all containers have in common; likewise. */}}
 {{- define "meridian.container" -}}
 {{- $ := first . -}}
-image: {{ printf "%s:%s" $.Values.image.repository ($.Values.image.tag | default $.Chart.AppVersion) | quote }}
+{{- $image := $.Values.image -}}
+{{- $version := ternary (print ":" ($image.tag | default $.Chart.AppVersion)) (print "@" $image.digest) (empty $image.digest) -}}
+image: {{ print $image.repository $version | quote }}
 imagePullPolicy: {{ $.Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
@@ -92,5 +143,12 @@ resources: {{ toJson (last .).resources }}
 {{- if $secret }}
 - { name: {{ $name }}, mountPath: /etc/meridian/{{ $name }}, readOnly: true }
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The items of a list in the values, as further items of a list in the template. */}}
+{{- define "meridian.items" -}}
+{{- range . }}
+- {{ toJson . }}
 {{- end }}
 {{- end }}

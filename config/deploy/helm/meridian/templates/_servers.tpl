@@ -24,6 +24,12 @@ spec:
   ports:
     - { name: bus, port: 16379 }
     - { name: admin, port: 9379 }
+    {{- /* A service mesh lets only the named ports through, and nodes send clients to these. */}}
+    {{- if eq (last .) "node" }}
+    {{- range $name, $port := include "meridian.clientPorts" $ | fromJson }}
+    - { name: {{ $name }}, port: {{ $port }} }
+    {{- end }}
+    {{- end }}
 {{- if $.Values.disruptionBudget.enabled }}
 ---
 apiVersion: policy/v1
@@ -52,7 +58,7 @@ selector:
 template:
   metadata:
     labels:
-      {{- toYaml (merge (include "meridian.component" . | fromYaml) $values.podLabels) | nindent 6 }}
+      {{- include "meridian.podLabels" (append . $values) | nindent 6 }}
     annotations:
       {{- $checksum := include (print "meridian.config." (last .)) $ | sha256sum }}
       {{- toYaml (merge (dict "checksum/config" $checksum) $values.podAnnotations) | nindent 6 }}
@@ -74,6 +80,12 @@ template:
 env:
   - name: POD
     valueFrom: { fieldRef: { fieldPath: metadata.name } }
+  {{- if eq (last .) "node" }}
+  {{- $copies := $.Values.spread.copies | default (ternary "zone" "machine" (semverCompare ">=1.35.0-0" $.Capabilities.KubeVersion.Version)) }}
+  - name: MERIDIAN_ZONE
+    valueFrom: { fieldRef: { fieldPath: {{ ternary "metadata.labels['topology.kubernetes.io/zone']" "spec.nodeName" (eq $copies "zone") | quote }} } }
+  {{- end }}
+  {{- include "meridian.items" (get $.Values (last .)).extraEnv | indent 2 }}
 readinessProbe:
   httpGet: { path: /health/ready, port: admin }
   periodSeconds: 2

@@ -1,8 +1,4 @@
 {{/* Refuses what the schema of the values cannot express. */}}
-{{- define "meridian.region" -}}
-{{- printf "%s=%d" .Values.region.name (int .Values.region.id) -}}
-{{- end }}
-
 {{- $regions := prepend .Values.peers .Values.region }}
 {{- range $key := list "name" "id" }}
 {{- $all := list }}
@@ -28,6 +24,18 @@
 {{- fail "admin_tls needs the certificate secrets.clients" }}
 {{- end }}
 
+{{- $snapshot := dig "snapshot" (dict) .Values.node.config }}
+{{- if or $snapshot.at_stop (ne (toString (dig "interval" "off" $snapshot)) "off") }}
+{{- $memory := dig "memory" "maxmemory" 0 .Values.node.config }}
+{{- $limit := include "meridian.bytes" (dig "limits" "memory" 0 .Values.node.resources) | int64 }}
+{{- $bytes := include "meridian.bytes" $memory | int64 | default $limit }}
+{{- if hasSuffix "%" (toString $memory) }}{{ $bytes = div (mul $limit $bytes) 100 }}{{ end }}
+{{- if lt (include "meridian.bytes" .Values.node.storage.size | int64) (mul 2 $bytes) }}
+{{- fail (printf "snapshots need twice maxmemory: set node.storage.size to at least %dMi" (div (add (mul 2 $bytes) 1048575) 1048576)) }}
+{{- end }}
+{{- end }}
+
+{{- /* The job NAME-check repeats the rest for tools that only render the chart, where `lookup` finds nothing. */}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print (include "meridian.name" .) "-node") }}
 {{- $installed := dig "metadata" "annotations" "meridian/region" "" . }}
 {{- if and $installed (ne $installed (include "meridian.region" $)) }}

@@ -26,10 +26,13 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/meridian/config, readOnly: true }
             {{- include "meridian.secretMounts" $secrets | trim | nindent 12 }}
+            {{- include "meridian.items" .Values.gateway.extraVolumeMounts | indent 12 }}
+        {{- include "meridian.items" .Values.gateway.sidecars | indent 8 }}
       volumes:
         - name: config
           configMap: { name: {{ include "meridian.name" . }}-gateway }
         {{- include "meridian.secretVolumes" $secrets | trim | nindent 8 }}
+        {{- include "meridian.items" .Values.gateway.extraVolumes | indent 8 }}
 {{- if .Values.peers }}
 ---
 apiVersion: v1
@@ -38,13 +41,10 @@ metadata:
   {{- include "meridian.metadata" (list . "links") | nindent 2 }}
   annotations: {{ toJson .Values.links.service.annotations }}
 spec:
-  type: {{ .Values.links.service.type }}
-  {{- with .Values.links.service.loadBalancerSourceRanges }}
-  loadBalancerSourceRanges: {{ toJson . }}
-  {{- end }}
+  {{- include "meridian.service" .Values.links.service | nindent 2 }}
   selector:
     {{- include "meridian.component" $gateway | nindent 4 }}
   ports:
-    - { name: links, port: 7379, targetPort: links }
+    - { name: links, port: 7379, targetPort: links{{ with .Values.links.service.nodePort }}, nodePort: {{ int . }}{{ end }} }
 {{- end }}
 {{- end }}

@@ -9,22 +9,18 @@ spec:
       {{- include "meridian.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # The bus, and the port to which proxies forward.
+    # The bus, the ports for clients, and the admin port for the check before an upgrade.
     - from:
         - podSelector:
             matchLabels:
               {{- include "meridian.selector" . | nindent 14 }}
-      ports: [{ port: 16379 }, { port: 6379 }]
+      ports: [{ port: 16379 }, { port: 6379 }, { port: 8379 }, { port: 9379 }]
     {{- /* A rule without sources would admit everybody. */}}
     {{- with .Values.networkPolicy.clients }}
     - from: {{ toJson . }}
       ports:
-        {{- if $.Values.clients.plainText }}
-        - port: 6379
-        - port: 6381
-        {{- end }}
-        {{- if $.Values.secrets.clients }}
-        - port: 8379
+        {{- range include "meridian.clientPorts" $ | fromJson }}
+        - port: {{ . }}
         {{- end }}
     {{- end }}
     {{- with .Values.networkPolicy.admin }}

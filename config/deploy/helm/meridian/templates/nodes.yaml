@@ -1,5 +1,6 @@
 {{- $node := list . "node" -}}
 {{- $secrets := omit .Values.secrets "links" -}}
+{{- $ports := include "meridian.clientPorts" . | fromJson -}}
 {{ include "meridian.server.objects" $node }}
 ---
 apiVersion: apps/v1
@@ -23,8 +24,8 @@ spec:
         {{- end }}
         resources: { requests: { storage: {{ quote .Values.node.storage.size }} } }
   {{- include "meridian.server.spec" $node | nindent 2 }}
-      # A primary waits up to five minutes for a replica that is still copying.
-      terminationGracePeriodSeconds: 310
+      # A primary waits up to five minutes for a replica that is still copying, and may then write a snapshot.
+      terminationGracePeriodSeconds: 330
       containers:
         - name: node
           args:
@@ -33,21 +34,22 @@ spec:
             - --cluster-announce=$(POD).{{ include "meridian.domain" $node }}
           {{- include "meridian.server.container" $node | nindent 10 }}
           ports:
-            - { name: redis, containerPort: 6379 }
-            {{- if .Values.secrets.clients }}
-            - { name: tls, containerPort: 8379 }
+            {{- range $name, $port := $ports }}
+            - { name: {{ $name }}, containerPort: {{ $port }} }
             {{- end }}
-            - { name: proxy, containerPort: 6381 }
             - { name: admin, containerPort: 9379 }
             - { name: bus, containerPort: 16379 }
           volumeMounts:
             - { name: state, mountPath: /var/lib/meridian }
             - { name: config, mountPath: /etc/meridian/config, readOnly: true }
             {{- include "meridian.secretMounts" $secrets | trim | nindent 12 }}
+            {{- include "meridian.items" .Values.node.extraVolumeMounts | indent 12 }}
+        {{- include "meridian.items" .Values.node.sidecars | indent 8 }}
       volumes:
         - name: config
           configMap: { name: {{ include "meridian.name" . }}-node }
         {{- include "meridian.secretVolumes" $secrets | trim | nindent 8 }}
+        {{- include "meridian.items" .Values.node.extraVolumes | indent 8 }}
 ---
 apiVersion: v1
 kind: Service
@@ -55,19 +57,12 @@ metadata:
   {{- include "meridian.metadata" (list . "") | nindent 2 }}
   annotations: {{ toJson .Values.clients.service.annotations }}
 spec:
-  type: {{ .Values.clients.service.type }}
-  {{- with .Values.clients.service.loadBalancerSourceRanges }}
-  loadBalancerSourceRanges: {{ toJson . }}
-  {{- end }}
+  {{- include "meridian.service" .Values.clients.service | nindent 2 }}
   selector:
     {{- include "meridian.component" $node | nindent 4 }}
   ports:
-    {{- if .Values.clients.plainText }}
-    - { name: redis, port: 6379, targetPort: redis }
-    - { name: proxy, port: 6381, targetPort: proxy }
-    {{- end }}
-    {{- if .Values.secrets.clients }}
-    - { name: tls, port: 8379, targetPort: tls }
+    {{- range $name, $port := $ports }}
+    - { name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }} }
     {{- end }}
     {{- if .Values.clients.service.admin }}
     - { name: admin, port: 9379, targetPort: admin }

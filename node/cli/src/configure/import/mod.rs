@@ -71,6 +71,9 @@ enum Form {
 /// The settings that have one counterpart: the name in Redis, the section and the key here, and the form.
 const COUNTERPARTS: &[(&str, &str, &str, Form)] = &[
     ("notify-keyspace-events", "node", "notify_keyspace_events", Form::Text),
+    ("unixsocket", "node", "unixsocket", Form::Text),
+    ("unixsocketperm", "node", "unixsocketperm", Form::Number),
+    ("availability-zone", "node", "zone", Form::Text),
     ("proto-max-bulk-len", "limits", "proto_max_bulk_len", Form::Size),
     ("client-query-buffer-limit", "limits", "client_query_buffer_limit", Form::Size),
     ("maxclients", "limits", "maxclients", Form::Number),

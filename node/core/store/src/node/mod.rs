@@ -41,7 +41,7 @@ use super::{
     eviction::Order,
     memory::{Census, Counters, LogPosition},
     progress::{Claim, Matrix},
-    records::{Address, KeyHash, Ledger, Prefixes},
+    records::{Address, KeyHash, Ledger, Prefixes, Reach, Rule, bit},
     settings::Settings,
     stripe::{Shared, Stripe},
     tracking::{Listener, Listening},
@@ -281,6 +281,18 @@ impl Store {
         (0..self.stripes()).for_each(|index| self.lock(index).set_prefixes(prefixes.clone()));
         self.settings.prefixes_checksum.store(prefixes.checksum, Relaxed);
         *self.prefixes.write().unwrap_or_else(PoisonError::into_inner) = prefixes;
+    }
+
+    /// Returns how many other regions get the values of a key.
+    pub fn count_receivers(&self, key: &[u8]) -> usize {
+        let (prefixes, peers) = (self.prefixes.read().unwrap_or_else(PoisonError::into_inner), self.settings.peers());
+        match prefixes.rule(key) {
+            Rule { reach: Reach::Values, regions: None, .. } => peers.count_ones() as usize,
+            Rule { reach: Reach::Values, regions: Some(all), .. } => {
+                all.iter().filter(|it| peers & bit(**it) != 0).count()
+            }
+            _ => 0,
+        }
     }
 
     /// Returns whether the messages of a channel may reach a region: they go where the value of such a key would.

@@ -9,7 +9,7 @@ use super::{Present, Stripe};
 use crate::{
     collection::{Stored, Wanted},
     limits::{RUN_KEYS_MAX, SCAN_ENTRIES_PER_HOLD},
-    memory::{Bucket, Entry, Item, LogPosition, SlotTable, Subject},
+    memory::{Bucket, Entry, Handle, Item, LogPosition, SlotTable, Subject},
     progress::Seen,
     records::{Address, KeyHash, Kind, Record, Sabotage, State},
 };
@@ -159,6 +159,19 @@ impl Stripe {
     pub fn keys_with_values(&self, slot: Slot) -> impl Iterator<Item = &[u8]> {
         let entries = self.table(slot).handles().map(|handle| Entry::at(&self.heap, handle));
         entries.filter(move |entry| entry.kind() == Kind::Value && !self.is_flushed(slot, *entry)).map(Entry::key)
+    }
+
+    /// Visits a sample of a slot's keys, each with how many keys it stands for, and with its bytes. Those of a large
+    /// entry are zero: a sample would miss the few that matter, and [`scan_large`](Self::scan_large) has them all.
+    pub fn sample_keys(&self, slot: Slot, mut visit: impl FnMut(&[u8], f64, usize)) {
+        let count = self.count_values(slot);
+        let is_value = |handle: &Handle| Entry::at(&self.heap, *handle).kind() == Kind::Value;
+        let values = self.table(slot).handles().take(SCAN_ENTRIES_PER_HOLD).filter(is_value);
+        let sample: Vec<_> = values.take(count.min(2 + count / 256)).collect();
+        for handle in &sample {
+            let bytes = if handle.is_large() { 0 } else { self.heap.block_size(*handle) };
+            visit(Entry::at(&self.heap, *handle).key(), count as f64 / sample.len() as f64, bytes);
+        }
     }
 
     /// Visits the keys whose entries are too large for a page of the heap, with the bytes that each takes, from the

@@ -77,6 +77,7 @@ export const bytes = orDash((value) => {
 export const duration = orDash((seconds) => {
   // A lag counts from 1970 while nothing of a region was seen.
   if (seconds >= 1e9) return "unknown";
+  if (seconds > 0 && seconds < 0.001) return `${Math.round(seconds * 1e6)} µs`;
   if (seconds < 1) return `${Math.round(seconds * 1000)} ms`;
   if (seconds < 120) return `${short(seconds)} s`;
   return seconds < 7200 ? `${short(seconds / 60)} min` : `${short(seconds / 3600)} h`;

@@ -1,12 +1,13 @@
 // Polls the node or the lab, keeps the log-in, and draws the page.
 
 import { h, show } from "./dom.js";
-import { build, headline } from "./model.js";
+import { findings, headline } from "./findings.js";
+import { build } from "./model.js";
 import { plot } from "./plots.js";
 import * as views from "./views.js";
 
 /** The pauses between requests, in milliseconds. Large keys take a scan. */
-const PAUSE_MS = { overview: 1000, hot: 2000, conflicts: 2000, large: 15000 };
+const PAUSE_MS = { overview: 1000, hot: 2000, conflicts: 2000, slow: 2000, large: 15000 };
 /** How long an answer may take, in milliseconds. After that the page says that its figures are old. */
 const PATIENCE_MS = 4000;
 
@@ -35,6 +36,8 @@ async function ask(path, body, as = login) {
     body: JSON.stringify(body),
     headers: { "X-Requested-With": "console", "Content-Type": "application/json", ...(as && { Authorization: as.header }) },
     signal: AbortSignal.timeout(PATIENCE_MS),
+  }).catch(({ name }) => {
+    throw new Error(name === "TimeoutError" ? "The node takes too long to answer." : "The node cannot be reached.");
   });
   if (response.ok) return response.json();
   // The password has changed. Repeating the old one would fill ACL LOG.
@@ -71,7 +74,10 @@ async function loadList(name) {
 /** @type {() => [import("./model.js").Tone, string, string]} */
 function news() {
   if (isRefused()) return ["unknown", "Log in to see this region", failure.status === 403 ? failure.message : ""];
-  if (!failure) return headline(model);
+  if (!failure) {
+    const { tone, title, detail } = headline(model);
+    return [tone, title, detail];
+  }
   return ["bad", "No answer", model ? `The figures below are from ${updated.toLocaleTimeString("en-GB")}.` : failure.message];
 }
 
@@ -89,11 +95,14 @@ function draw() {
   Object.assign(document.querySelector("main"), { hidden: !model, className: failure ? "stale" : "" });
   show("keys", model && views.keys(model, lists, isLocked()));
   if (!model) return;
+  show("findings", views.findings(findings(model).slice(1)));
   show("regions", views.regions(model, lab));
   show("links", views.links(model, lab));
   show("homes", views.homes(model));
   show("lab", lab?.panel(model));
   show("shards", views.shards(model, lab));
+  show("prefixes", views.prefixes(model));
+  show("events", views.events(model));
 }
 
 /** @type {(next: typeof login) => void} */

@@ -17,12 +17,13 @@ use serde_json::{Value, json};
 
 use super::{guard, limits::TOLERANCE, listener::Caller, region::Region};
 
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
     ("/", include_str!("index.html")),
     ("/console/icon.svg", include_str!("icon.svg")),
     ("/console/style.css", include_str!("style.css")),
     ("/console/main.js", include_str!("main.js")),
     ("/console/model.js", include_str!("model.js")),
+    ("/console/findings.js", include_str!("findings.js")),
     ("/console/views.js", include_str!("views.js")),
     ("/console/dom.js", include_str!("dom.js")),
     ("/console/plots.js", include_str!("plots.js")),

@@ -3,8 +3,6 @@
 // A node describes its own region, and passes on what the other regions have reported. What nobody has measured lately
 // is unknown: it is NaN here, and so is every sum that would need it.
 
-import { duration, plural } from "./dom.js";
-
 /** @typedef {"good" | "warn" | "bad" | "unknown"} Tone */
 /**
  * @typedef {object} Member A node of a region.
@@ -16,7 +14,8 @@ import { duration, plural } from "./dom.js";
  */
 /** @typedef {{id: number, slots: [number, number][], slots_arriving: number, nodes: Member[]}} Shard */
 /** @typedef {{name: string, id: number, report: ?{age_seconds: number, lag_seconds: Record<string, number>}}} Peer */
-/** @typedef {{name: string, id: number, version: string, unavailable: ?string, peers: Peer[], shards: Shard[]}} Overview */
+/** @typedef {{name: string, address: string, lost_seconds: ?number}} Gateway */
+/** @typedef {{name: string, id: number, version: string, unavailable: ?string, peers: Peer[], gateways?: Gateway[], shards: Shard[]}} Overview */
 /** @typedef {{regions: Overview[], lab?: any}} Answer */
 /**
  * @typedef {object} Region
@@ -30,7 +29,10 @@ import { duration, plural } from "./dom.js";
  * @property {number} [memory]
  * @property {number} [commands] Per second.
  * @property {number} [hitRatio]
+ * @property {number} [latency] The time within which 99 % of the commands have ended, in seconds.
+ * @property {Prefix[]} [prefixes]
  */
+/** @typedef {{name: string, keys: number, memory: number, hitRatio: number, linkBytes: number, conflicts: number}} Prefix */
 /**
  * @typedef {object} Link
  * @property {string} from
@@ -38,6 +40,8 @@ import { duration, plural } from "./dom.js";
  * @property {number} lag In seconds.
  * @property {boolean} isMeasured Whether the receiver was asked. Otherwise the lag is from its latest report.
  * @property {number} roundTrip In seconds.
+ * @property {number} clockOffset In seconds.
+ * @property {number} slotsDiffering
  * @property {string} state
  * @property {Tone} tone
  * @property {string} [error]
@@ -55,7 +59,7 @@ import { duration, plural } from "./dom.js";
 /** @typedef {{regions: Region[], links: Link[], homes: Home[], lab?: any}} Model */
 
 /** The lag in seconds above which a link is marked. */
-const LAG_MAX = 2;
+export const LAG_MAX = 1;
 /** The age in seconds above which a report says nothing about the present. */
 const REPORT_AGE_MAX = 3;
 
@@ -68,7 +72,7 @@ const sum = (items, value) => items.reduce((total, item) => total + value(item),
 export const greatest = (values) => (values.length ? Math.max(...values.map((value) => value ?? NaN)) : NaN);
 
 /** @type {(overview?: Overview) => Member[]} */
-const primaries = (overview) => overview?.shards.filter(({ slots }) => slots.length).map(({ nodes }) => nodes[0]) ?? [];
+export const primaries = (overview) => overview?.shards.filter(({ slots }) => slots.length).map(({ nodes }) => nodes[0]) ?? [];
 
 /** @type {(node: Member) => boolean} */
 export const isWell = (node) => Boolean(node.figures) && !node.not_ready;
@@ -113,7 +117,36 @@ function asked(overview, earlier) {
     memory: sum(primaries(overview), (node) => node.figures?.status.used_memory_bytes),
     commands: rate("commands"),
     hitRatio: rate("hits") / (rate("hits") + rate("misses")),
+    latency: latency(nodes, earlier?.nodes ?? []),
+    prefixes: prefixes(overview, nodes),
   };
+}
+
+/** Returns the bound of the 99th percentile of the commands since the earlier answer.
+ * @type {(nodes: Member[], earlier: Member[]) => number} */
+function latency(nodes, earlier) {
+  const calls = new Map();
+  for (const { id, figures } of nodes) {
+    const old = new Map(earlier.find((node) => node.id === id)?.figures?.durations);
+    for (const [bound, count] of figures?.durations ?? []) {
+      if (count >= old.get(bound)) calls.set(bound, (calls.get(bound) ?? 0) + count - old.get(bound));
+    }
+  }
+  const all = Math.max(...calls.values());
+  return all > 0 ? Math.min(...[...calls].filter(([, count]) => count >= 0.99 * all).map(([bound]) => bound)) : NaN;
+}
+
+/** @type {(overview: Overview, nodes: Member[]) => Prefix[]} */
+function prefixes(overview, nodes) {
+  const names = new Set(nodes.flatMap((node) => Object.keys(node.figures?.prefixes ?? {})));
+  return [...names].map((name) => {
+    const total = (of, figure) => sum(of, ({ figures }) => (figures?.prefixes ? figures.prefixes[name]?.[figure] ?? 0 : NaN));
+    const [own, all] = [primaries(overview), nodes.filter((node) => node.figures?.prefixes)];
+    return {
+      name, keys: total(own, "keys"), memory: total(own, "memory_bytes"), linkBytes: total(all, "link_bytes"),
+      conflicts: total(own, "conflicts"), hitRatio: total(all, "hits") / (total(all, "hits") + total(all, "misses")),
+    };
+  }).sort((a, b) => b.memory - a.memory);
 }
 
 /** Describes a region that was not asked. Whether it serves its clients is not known here.
@@ -143,33 +176,9 @@ function link(from, to, overviews) {
   return {
     from, to, lag, tone, state,
     isMeasured: Boolean(receiver),
+    clockOffset: greatest(outs.map((end) => Math.abs(end?.clock_offset_seconds ?? 0))),
+    slotsDiffering: sum(ins, (end) => end?.slots_differing ?? 0),
     roundTrip: broken.length ? NaN : greatest(outs.map((end) => end?.rtt_seconds)),
     error: [...broken, ...ends].find((end) => end.last_error)?.last_error,
   };
-}
-
-/** Returns the most important fact: its tone, a title and a detail.
- * @type {(model: Model) => [Tone, string, string]} */
-export function headline({ regions, links, homes }) {
-  const worst = greatest(links.map((link) => link.lag).filter(Number.isFinite));
-  const lag = Number.isNaN(worst) ? "" : `The greatest known lag is ${duration(worst)}.`;
-  const failed = regions.find(({ state }) => state === "unavailable" || state === "no answer");
-  if (failed?.overview) return ["bad", `${failed.name} is unavailable`, `Reason: ${failed.overview.unavailable}.`];
-  if (failed) return ["bad", `${failed.name} does not answer`, "None of its nodes can be reached."];
-  const down = links.filter((link) => link.tone === "bad");
-  if (down.length) {
-    const hub = regions.find(({ name }) => down.every(({ from, to }) => name === from || name === to))?.name;
-    const others = [...new Set(down.map(({ from, to }) => (from === hub ? to : from)))];
-    const title = hub ? `${hub} has lost contact with ${new Intl.ListFormat("en").format(others)}` : `${down.length} links are down`;
-    return ["bad", title, `Writes follow when the links return. ${lag}`];
-  }
-  const stuck = homes.find(({ problem, state }) => problem && state !== "moving");
-  if (stuck) return ["bad", `${stuck.region} refuses writes of keys with a home`, `Reason: ${stuck.problem}.`];
-  const unwell = regions.flatMap((region) => region.nodes ?? []).filter((node) => !isWell(node)).length;
-  if (unwell) return ["warn", `${plural(unwell, "node")} ${unwell === 1 ? "is" : "are"} not ready`, lag];
-  for (const [tone, words] of [["warn", "not current"], ["unknown", "in an unknown state"]]) {
-    const marked = links.filter((link) => link.tone === tone).length;
-    if (marked) return ["warn", `${marked} of ${links.length} links ${marked === 1 ? "is" : "are"} ${words}`, lag];
-  }
-  return ["good", links.length ? `All ${regions.length} regions are current` : `${regions[0].name} is serving`, lag];
 }

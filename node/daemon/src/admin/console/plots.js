@@ -1,7 +1,7 @@
 // The live plots: one line for each region, since the page was opened. What is unknown leaves a gap.
 
 import { bytes, count, duration, h, percent } from "./dom.js";
-import { greatest } from "./model.js";
+import { LAG_MAX, greatest } from "./model.js";
 
 /** @import { Model, Region } from "./model.js" */
 
@@ -9,16 +9,21 @@ import { greatest } from "./model.js";
 const [SPAN_MIN, SPAN_MAX] = [30, 300];
 const HEIGHT = 130;
 
-/** @type {(region: Region, model: Model) => number | undefined} */
+/** Returns the greatest lag that counts for a region. That of a link counts for its sender, unless the receiver has more
+ * lagging links. So the line of a region that is cut off rises alone.
+ * @type {(region: Region, model: Model) => number | undefined} */
 function lagOf({ name }, { links }) {
-  const measured = links.filter((link) => link.from === name && link.isMeasured);
-  return measured.length ? greatest(measured.map((link) => link.lag)) : undefined;
+  const troubles = (region) => links.filter(({ from, to, lag }) => [from, to].includes(region) && lag > LAG_MAX).length;
+  const cause = ({ from, to, lag }) => (lag > LAG_MAX && troubles(to) > troubles(from) ? to : from);
+  const own = links.filter((link) => link.isMeasured && cause(link) === name);
+  return own.length ? greatest(own.map((link) => link.lag)) : undefined;
 }
 
 /** `value` is undefined for a region without a line. The axis reaches at least to `top`. */
 const PLOTS = [
-  { title: "Lag, by sender", format: duration, top: 0.1, value: lagOf },
+  { title: "Lag, by region", format: duration, top: 0.1, value: lagOf },
   { title: "Commands per second", format: count, top: 10, value: (region) => region.commands },
+  { title: "Command time, 99th percentile", format: duration, top: 0.0001, value: (region) => region.latency },
   { title: "Hit ratio", format: percent, top: 1, value: (region) => region.hitRatio },
   { title: "Memory", format: bytes, top: 1024, value: (region) => region.memory },
 ].map((plot) => ({ ...plot, element: h("article.panel", {}, h("h3", {}, plot.title)), lines: new Map(), chart: null }));

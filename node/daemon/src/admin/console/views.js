@@ -1,6 +1,6 @@
 // The parts of the page, as functions of the model.
 
-import { bytes, count, duration, h, plural } from "./dom.js";
+import { bytes, count, duration, h, percent, plural } from "./dom.js";
 import { greatest, isWell } from "./model.js";
 
 /** @import { Child } from "./dom.js" */
@@ -15,6 +15,11 @@ import { greatest, isWell } from "./model.js";
 /** @typedef {{entries?: Record<string, any>[], silent_nodes?: number, error?: string}} KeyList */
 
 const SLOTS = 16384;
+/** How many findings and events are shown. */
+const ROWS_MAX = 12;
+
+/** @type {(ms: number) => string} */
+const time = (ms) => new Date(ms).toLocaleTimeString("en-GB");
 
 /** @type {(tone: Tone, text: string) => Child} */
 export const pill = (tone, text) => h(`span.pill.${tone}`, {}, text);
@@ -27,6 +32,35 @@ export const heading = (title, hint, ...more) => h("div.heading", {}, h("h2", {}
 
 /** @type {(share: number) => Child} */
 const meter = (share) => h("span.meter", { style: `--share: ${(100 * Math.min(share, 1)).toFixed(1)}%` });
+
+/** @type {(all: import("./findings.js").Finding[]) => Child} */
+export function findings(all) {
+  const row = ({ tone, title, detail, alerts }) => h("li", { title: alerts.join(", ") }, h(`span.${tone}`, {}, title), h("span.dim", {}, ` ${detail}`));
+  return all.length > 0 && [heading("Also", plural(all.length, "more finding")), h("ul", {}, all.slice(0, ROWS_MAX).map(row))];
+}
+
+/** @type {(model: Model) => Child} */
+export function prefixes({ regions }) {
+  const rows = regions.flatMap((region) => (region.prefixes ?? []).map((prefix) => h("tr", {},
+    h("td", {}, label(region)), h("td", {}, h("code", {}, prefix.name)),
+    [count(prefix.keys), bytes(prefix.memory), percent(prefix.hitRatio), bytes(prefix.linkBytes), count(prefix.conflicts)].map((text) => h("td", {}, text)))));
+  const columns = ["Region", "Prefix", "Keys", "Memory", "Hit ratio", "To other regions", "Conflicts"];
+  return rows.length > 0 && [
+    heading("Prefixes", "Estimates from samples. The last three columns count since the start of the nodes"),
+    h("div.scroll", {}, h("table.nodes.usage", {}, h("tr", {}, columns.map((name) => h("th", { scope: "col" }, name))), rows)),
+  ];
+}
+
+/** @type {(model: Model) => Child} */
+export function events({ regions }) {
+  const all = regions.flatMap((region) => (region.nodes ?? []).flatMap((node) => (node.figures?.events ?? []).map((event) => ({ ...event, region, node }))));
+  const row = ({ unix_ms: ms, is_warning: isWarning, message, details, region, node }) => h("li", { title: details },
+    h("span.dim", {}, time(ms)), label(region), h("small", {}, node.addr), h(isWarning ? "span.warn" : "span", {}, message), h("small.details", {}, details));
+  return all.length > 0 && [
+    heading("Events", "The latest messages in the logs of the nodes"),
+    h("ul", {}, all.sort((a, b) => b.unix_ms - a.unix_ms).slice(0, ROWS_MAX).map(row)),
+  ];
+}
 
 /** @type {(model: Model, controls?: Controls) => Child} */
 export function regions(model, controls) {
@@ -118,9 +152,16 @@ export function shards(model, controls) {
             h("b", {}, `Shard ${shard.id}`), ` ${first}–${last}`))),
         h("div.scroll", {}, h("table.nodes", {},
           h("tr", {}, columns.map((name) => h("th", { scope: "col" }, name))),
-          shards.map((shard) => shard.nodes.map((node) => nodeRow(shard, node, controls?.nameOf(node, model)))))));
+          shards.map((shard) => shard.nodes.map((node) => nodeRow(shard, node, controls?.nameOf(node, model)))),
+          region.overview.gateways?.map(gatewayRow))));
     }),
   ];
+}
+
+/** @type {(gateway: import("./model.js").Gateway) => Child} */
+function gatewayRow({ name, address, lost_seconds: lost }) {
+  const state = lost == null ? pill("good", "gateway") : [pill("bad", "lost"), h("small", {}, ` ${duration(lost)} ago`)];
+  return h("tr", { "data-gateway": name }, h("td", {}), h("td", {}, name, h("small", {}, ` ${address}`)), h("td", { colspan: 6 }, state));
 }
 
 /** @type {(shard: Shard, node: Member, name?: string) => Child} */
@@ -137,7 +178,8 @@ function nodeRow(shard, node, name) {
   const [used, limit] = [figures?.status.used_memory_bytes, figures?.max_memory_bytes];
   return h("tr", {},
     h("td", {}, isPrimary && [h("b", {}, shard.id), h("small", {}, ` ${plural(slots, "slot")}${arriving}`)]),
-    h("td", { title: node.id }, name ? [name, h("small", {}, ` ${node.addr}`)] : h("code", {}, node.addr ?? node.id.slice(0, 8))),
+    h("td", { title: node.id }, name ? [name, h("small", {}, ` ${node.addr}`)] : h("code", {}, node.addr ?? node.id.slice(0, 8)),
+      figures?.zone && h("small", {}, ` in ${figures.zone}`)),
     h("td", {}, state),
     h("td", {}, count(figures?.status.keys)),
     h("td", { title: figures && `The process has ${bytes(figures.resident_bytes)}` },
@@ -149,10 +191,8 @@ function nodeRow(shard, node, name) {
 export const KEY_LISTS = {
   hot: { title: "Hot keys", hint: "Requests per second, sampled", none: "No key has 150 requests per second.", figure: count },
   large: { title: "Large keys", hint: "Memory", none: "No key is large.", figure: bytes },
-  conflicts: {
-    title: "Conflicts", hint: "The latest", none: "No conflict was found.",
-    figure: (ms) => new Date(ms).toLocaleTimeString("en-GB"),
-  },
+  conflicts: { title: "Conflicts", hint: "The latest", none: "No conflict was found.", figure: time },
+  slow: { title: "Slow commands", hint: "The latest", none: "No command was slow.", figure: time },
 };
 
 /** @type {(model: Model, lists: Record<string, KeyList>, isLocked: boolean) => Child} */
@@ -160,12 +200,12 @@ export function keys({ regions }, lists, isLocked) {
   return Object.entries(KEY_LISTS).map(([name, { title, hint, none, figure }]) => {
     const { entries = [], silent_nodes: silent, error } = lists[name] ?? { error: "Loading…" };
     const most = greatest(entries.map((entry) => entry.figure));
-    const items = entries.map(({ key, db, figure: value, region: place, kind, winner, loser }) => {
+    const items = entries.map(({ key, db, figure: value, region: place, kind, winner, loser, seconds }) => {
       const region = regions.find(({ name }) => name === place) ?? regions.find(({ overview }) => overview);
       return h("li", { style: region && `--color: ${region.color}` },
         h("code", { title: key }, db > 0 && h("small", {}, `db ${db} `), key),
         h("span", {}, place && !kind && h("small", {}, `${place} `), figure(value)),
-        kind ? h("small", {}, `${kind}: ${winner} won over ${loser}`) : meter(value / most));
+        kind ? h("small", {}, `${kind}: ${winner} won over ${loser}`) : seconds ? h("small", {}, duration(seconds)) : meter(value / most));
     });
     let content = items.length ? h("ol", {}, items) : h("p.empty", {}, error ?? none);
     if (isLocked) content = h("p.empty", {}, h("button", { "data-action": "login" }, "Log in to see key names"));

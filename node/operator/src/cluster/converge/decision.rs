@@ -6,7 +6,8 @@
 //! - **Silence proves nothing.** A cluster is founded only if all nodes answer and none has a map. A node counts as
 //!   lost only if another node answers at its address.
 //! - **Nodes join in their order, and never change their shard.** Each fills the first shard that has room, or begins a
-//!   new one. So the last nodes can leave again without leaving a shard short of replicas.
+//!   new one. So the last nodes can leave again without leaving a shard short of replicas. The order gives way only
+//!   where it would put two nodes of one zone together.
 //! - **Nodes leave last**: after all slots have moved, and all at once. A node that has left cannot return with its
 //!   state directory, so until then a change of mind costs nothing.
 //!
@@ -25,6 +26,7 @@ use node_cluster::{
 use crate::cluster::{
     layout::ORDINARY,
     rebalance::{self, PlanError, Rebalancing},
+    survival::zones_of,
 };
 
 /// The weight that marks a shard whose slots move away.
@@ -267,14 +269,20 @@ impl<'a> View<'a> {
         Ok(first.map(|(old, new)| Step::Replace { old, new }))
     }
 
-    /// Adds the first node that is missing.
+    /// Adds the first node that is missing, or the first that brings its shard another zone.
     fn grow(&self) -> Result<Option<Step>, Obstacle> {
-        let Some(node) = self.missing.first() else { return Ok(None) };
+        let Some(first) = self.missing.first() else { return Ok(None) };
+        let shard = self.staying.iter().find(|(_, nodes)| nodes.len() < self.wanted.size());
+        let zones = zones_of(self.seen.answers.values().flatten());
+        let zone_at = |address: &str| zones.get(&self.seen.answer(address).ok()?.node.id);
+        let members = self.map.nodes().filter(|(_, node)| shard.is_some_and(|(shard, _)| node.shard == *shard));
+        let taken: BTreeSet<_> = members.filter_map(|(id, _)| zones.get(&id)).collect();
+        let is_apart = |address: &&&str| zone_at(address).is_none_or(|zone| !taken.contains(zone));
+        let node = self.missing.iter().find(is_apart).unwrap_or(first);
         if !is_empty(self.seen.answer(node)?) {
             return Err(Obstacle::Stranger((*node).to_owned()));
         }
-        let shard = self.staying.iter().find(|(_, nodes)| nodes.len() < self.wanted.size()).map(|(shard, _)| *shard);
-        Ok(Some(Step::Add { node: (*node).to_owned(), shard }))
+        Ok(Some(Step::Add { node: (*node).to_owned(), shard: shard.map(|(shard, _)| *shard) }))
     }
 
     /// Gives the shards that stay their shares of the slots, and the others none.

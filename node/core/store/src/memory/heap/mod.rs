@@ -69,7 +69,7 @@ impl Handle {
         Self((page as u32) << INDEX_BITS | index as u32)
     }
 
-    pub(super) const fn is_large(self) -> bool {
+    pub(crate) const fn is_large(self) -> bool {
         self.0 & LARGE != 0
     }
 

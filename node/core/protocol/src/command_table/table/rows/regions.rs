@@ -170,10 +170,18 @@ rows! { $ regions:
         "0.1.0" "O(N), where N is the number of keys in the slot, some thousand at a time"
         "slot:integer cursor:integer buckets:integer bucket:integer..."
         "Returns everything but the values of the keys in some buckets of a slot" in shell;
+    RegionSet "region|set" -4 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
+        "0.4.0" "O(N), where N is the number of parameters" "data=(parameter value)..."
+        "Changes parameters on all nodes of this region, for good" in shell;
+    RegionSettings "region|settings" 2 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
+        "0.4.0" "O(N), where N is the number of parameters" "" "Returns the parameters that are set for this region" in shell;
     RegionStatus "region|status" 2 [LOADING STALE] [] Region NO_KEYS VARIES
         "0.1.0" "O(N), where N is the number of regions" "" "Describes the links to other regions" in shell;
     RegionToken "region|token" 2 [] [CONNECTION] Region NO_KEYS VARIES
         "0.1.0" "O(1)" "" "Returns a token that covers the earlier writes of this node" in shell;
+    RegionUnset "region|unset" -3 [ADMIN NOSCRIPT LOADING STALE] [DANGEROUS] Region NO_KEYS NO_TIPS
+        "0.4.0" "O(N), where N is the number of parameters" "parameter..."
+        "Lets each node of this region use its own values of parameters again" in shell;
     RegionVersion "region|version" 3 [READONLY FAST] [] Region LOOK_SECOND NO_TIPS
         "0.2.0" "O(1)" "key:key" "Returns the version of a key, for REGION WATCH; null if the key does not exist"
         in shell;
