@@ -939,3 +939,84 @@ tests:
               summary: "5461 slots of eu-west have no primary"
               description: "Their primary has failed and no replica has taken over. Requests for their keys fail in this region."
               runbook: "`meridian cluster status` names the shard and says whether there is a leader. Start the nodes of that shard again."
+
+  - name: a follower that lags, fails or is gone is critical, unless another copy takes over
+    interval: 5s
+    input_series:
+      - { series: 'meridian_invalidate_following{instance="a", slot="slow"}', values: 1x24 }
+      - { series: 'meridian_invalidate_lag_seconds{instance="a", slot="slow"}', values: 0+5x24 }
+      - { series: 'meridian_invalidate_following{instance="b", slot="failing"}', values: 1 0x23 }
+      - { series: 'meridian_invalidate_following{instance="c", slot="gone"}', values: 1 stale }
+      - { series: 'meridian_invalidate_following{instance="d", slot="replaced"}', values: 1 stale }
+      - { series: 'meridian_invalidate_following{instance="e", slot="replaced"}', values: 0 0 1x22 }
+    alert_rule_test:
+      - { eval_time: 30s, alertname: MeridianInvalidationLag }
+      - eval_time: 1m
+        alertname: MeridianInvalidationLag
+        exp_alerts:
+          - exp_labels: { severity: critical, slot: slow }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationLag.md"
+              summary: "changes of the database do not reach the cache through the slot slow"
+              description: "No copy of `meridian invalidate` follows the log, or it is more than 10 s behind. Readers may get old rows."
+              runbook: "`/health/ready` and the log of each copy give the reason. Start the copies that are down."
+          - exp_labels: { severity: critical, slot: failing }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationLag.md"
+              summary: "changes of the database do not reach the cache through the slot failing"
+              description: "No copy of `meridian invalidate` follows the log, or it is more than 10 s behind. Readers may get old rows."
+              runbook: "`/health/ready` and the log of each copy give the reason. Start the copies that are down."
+          - exp_labels: { severity: critical, slot: gone }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationLag.md"
+              summary: "changes of the database do not reach the cache through the slot gone"
+              description: "No copy of `meridian invalidate` follows the log, or it is more than 10 s behind. Readers may get old rows."
+              runbook: "`/health/ready` and the log of each copy give the reason. Start the copies that are down."
+
+  - name: a log that the database keeps for long is a warning
+    interval: 1m
+    input_series:
+      - { series: 'meridian_invalidate_retained_bytes{instance="a", slot="stuck"}', values: 2147483648x8 }
+      - { series: 'meridian_invalidate_retained_bytes{instance="b", slot="busy"}', values: 2147483648x2 1000x5 }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: MeridianInvalidationLog }
+      - eval_time: 6m
+        alertname: MeridianInvalidationLog
+        exp_alerts:
+          - exp_labels: { severity: warning, slot: stuck }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationLog.md"
+              summary: "the database keeps 2GiB of its log for the slot stuck"
+              description: "The disk of the database fills up, until max_slot_wal_keep_size ends the slot."
+              runbook: "Look for a transaction that has been open for long, and for the lag of `meridian invalidate`."
+
+  - name: a sweep that stays owed, a problem of the set-up and a gap are warnings
+    interval: 5s
+    input_series:
+      - { series: 'meridian_invalidate_sweep_owed_seconds{instance="a", slot="a", peer="eu-west"}', values: 0+5x24 }
+      - { series: 'meridian_invalidate_sweep_owed_seconds{instance="a", slot="a", peer="us-east"}', values: 0 5 0x22 }
+      - { series: 'meridian_invalidate_problems{instance="b", slot="b"}', values: 0x12 1x11 }
+      - { series: 'meridian_invalidate_gaps_total{instance="c", slot="c"}', values: 0x12 1x11 }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: MeridianInvalidationIncomplete }
+      - eval_time: 2m
+        alertname: MeridianInvalidationIncomplete
+        exp_alerts:
+          - exp_labels: { severity: warning, slot: a, peer: eu-west }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationIncomplete.md"
+              summary: "invalidation through the slot a needs attention in eu-west"
+              description: "A region has not ended the keys of a rule, the set-up of the database has a problem, or changes were missed."
+              runbook: "The log of `meridian invalidate` says what has happened, and what to do."
+          - exp_labels: { severity: warning, slot: b }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationIncomplete.md"
+              summary: "invalidation through the slot b needs attention"
+              description: "A region has not ended the keys of a rule, the set-up of the database has a problem, or changes were missed."
+              runbook: "The log of `meridian invalidate` says what has happened, and what to do."
+          - exp_labels: { severity: warning, slot: c }
+            exp_annotations:
+              runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationIncomplete.md"
+              summary: "invalidation through the slot c needs attention"
+              description: "A region has not ended the keys of a rule, the set-up of the database has a problem, or changes were missed."
+              runbook: "The log of `meridian invalidate` says what has happened, and what to do."

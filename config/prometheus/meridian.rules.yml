@@ -435,3 +435,47 @@ groups:
           description: "A node has missed a change for a minute. It may redirect clients to the wrong node, which redirects them again. It cannot accept writes for slots of other nodes."
           runbook: "The node with the smallest meridian_cluster_epoch is cut off from the leader, or overloaded."
           runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianClusterMapsDisagree.md"
+
+  # `meridian invalidate`. Scrape it as the job meridian-invalidate.
+  - name: meridian-invalidate
+    interval: 5s
+    rules:
+      # The second part also fires when all copies are gone.
+      - alert: MeridianInvalidationLag
+        expr: >-
+          max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_invalidate_lag_seconds) > 10
+          or max without (instance, region, job, pod, container, endpoint, service, node, host) (last_over_time(meridian_invalidate_following[6h]))
+            unless max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_invalidate_following) == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "changes of the database do not reach the cache through the slot {{ $labels.slot }}"
+          description: "No copy of `meridian invalidate` follows the log, or it is more than 10 s behind. Readers may get old rows."
+          runbook: "`/health/ready` and the log of each copy give the reason. Start the copies that are down."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationLag.md"
+
+      - alert: MeridianInvalidationLog
+        expr: max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_invalidate_retained_bytes) > 1024 ^ 3
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the database keeps {{ humanize1024 $value }}B of its log for the slot {{ $labels.slot }}"
+          description: "The disk of the database fills up, until max_slot_wal_keep_size ends the slot."
+          runbook: "Look for a transaction that has been open for long, and for the lag of `meridian invalidate`."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationLog.md"
+
+      - alert: MeridianInvalidationIncomplete
+        expr: >-
+          max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_invalidate_sweep_owed_seconds) > 60
+          or max without (instance, region, job, pod, container, endpoint, service, node, host) (meridian_invalidate_problems) > 0
+          or max without (instance, region, job, pod, container, endpoint, service, node, host) (increase(meridian_invalidate_gaps_total[10m])) > 0
+        for: 15s
+        labels:
+          severity: warning
+        annotations:
+          summary: "invalidation through the slot {{ $labels.slot }} needs attention{{ with $labels.peer }} in {{ . }}{{ end }}"
+          description: "A region has not ended the keys of a rule, the set-up of the database has a problem, or changes were missed."
+          runbook: "The log of `meridian invalidate` says what has happened, and what to do."
+          runbook_url: "file:///usr/share/doc/meridian/alerts/MeridianInvalidationIncomplete.md"

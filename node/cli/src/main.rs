@@ -22,7 +22,7 @@ use clap::{Parser, Subcommand};
 use lab::{LabArgs, leash};
 use meridian_node::server::memory::allow_huge_pages;
 use operator::{USAGE, cluster, cluster::ClusterCommand, region, region::RegionCommand};
-use transfer::{ExportArgs, ImportArgs};
+use transfer::{ExportArgs, ImportArgs, invalidate::InvalidateArgs};
 
 /// A geo-replicated, multi-region cache that speaks the Redis protocol.
 #[derive(Debug, Parser)]
@@ -62,6 +62,7 @@ enum Command {
     Region(RegionCommand),
     Import(ImportArgs),
     Export(ExportArgs),
+    Invalidate(InvalidateArgs),
     /// Write configuration files and certificates, and check them
     #[command(subcommand)]
     Config(configure::ConfigCommand),
@@ -101,6 +102,10 @@ fn run(command: Command, until_stdin_closes: bool) -> anyhow::Result<ExitCode> {
         Command::Region(command) => region::run(command),
         Command::Import(args) => transfer::import(args),
         Command::Export(args) => transfer::export(args),
+        Command::Invalidate(args) => {
+            daemon::logging::install(&config::Log::default());
+            transfer::invalidate::run(args)
+        }
         Command::Config(command) => configure::run(&command),
         Command::Certify(args) => certify::run(&args),
         Command::Plan(args) => plan::run(&args),

@@ -86,7 +86,11 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     text::read(path).map_err(|error| TlsError::File { path: path.to_owned(), error: pem::Error::Io(error) })
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+/// Reads the certificates in a file.
+///
+/// # Errors
+/// [`TlsError`]
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let failed = |error| TlsError::File { path: path.to_owned(), error };
     let all: Vec<_> = CertificateDer::pem_slice_iter(&read(path)?).collect::<Result<_, _>>().map_err(failed)?;
     if all.is_empty() { Err(TlsError::Empty(path.to_owned())) } else { Ok(all) }

@@ -17,10 +17,11 @@ pub const USAGE: u8 = 2;
 /// Wrong usage: the command ends with exit code 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct UsageError(String);
+pub struct UsageError(String);
 
 impl UsageError {
-    pub(crate) fn new(error: impl Display) -> Self {
+    /// Wraps what is wrong.
+    pub fn new(error: impl Display) -> Self {
         Self(error.to_string())
     }
 }

@@ -14,6 +14,8 @@
 //! health    restarts, failovers and evictions     report    what was copied, and what was not
 //! primacy   whether a source has the last writes  limits    limits and timeouts
 //! ```
+//!
+//! [`invalidate`] is such a client too. It turns the changes of a PostgreSQL database into deletes.
 
 mod backlog;
 mod compare;
@@ -22,6 +24,7 @@ mod file;
 mod follow;
 mod health;
 mod input;
+pub mod invalidate;
 mod keys;
 mod limits;
 mod listing;

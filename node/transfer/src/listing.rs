@@ -4,7 +4,11 @@
 //! listed slot by slot. Before and after each slot the node is asked for a key of it, and redirects unless it has the
 //! whole slot. Where a cluster refuses that, the pass uses SCAN, and fails if a slot has moved.
 
-use std::{collections::BTreeMap, ops::Range, sync::LazyLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::LazyLock,
+};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use node_protocol::{
@@ -22,6 +26,8 @@ use super::{
 pub(crate) struct Listing {
     /// A database, and what is left of it. The last one is next.
     parts: Vec<(u64, Part)>,
+    /// What lists a slot.
+    command: Lister,
     /// Keys that are listed, and not returned yet.
     found: Vec<Key>,
     /// The owners of the slots, if they must not change.
@@ -29,6 +35,10 @@ pub(crate) struct Listing {
     /// The number of keys when the pass began.
     pub(crate) total: u64,
 }
+
+type Lister = [&'static [u8]; 2];
+
+const KEYS: Lister = [b"CLUSTER", b"GETKEYSINSLOT"];
 
 enum Part {
     /// A slot of a primary, and the cursor there.
@@ -46,18 +56,25 @@ impl Listing {
     pub(crate) async fn begin(servers: &mut Servers) -> Result<Self> {
         let counts = count(servers).await?;
         let is_allowed = |replies: Vec<Vec<Value>>| !replies.iter().flatten().any(|it| matches!(it, Value::Error(_)));
-        let by_slot = servers.is_cluster && is_allowed(servers.ask(&[slot_request(0, 0, b"0")]).await?);
+        let by_slot = servers.is_cluster && is_allowed(servers.ask(&[slot_request(KEYS, 0, 0, b"0")]).await?);
         let mut parts = Vec::new();
         for (database, (keys, _)) in &counts.0 {
             if by_slot {
-                let width = (BATCH_KEYS as u64 * u64::from(SLOTS) / keys.max(&1)).clamp(1, BATCH_SLOTS_MAX);
-                parts.push((*database, Part::Slots(0..SLOTS, width as usize)));
+                parts.push((*database, Part::all_slots(*keys)));
             } else {
                 parts.extend(servers.shards().into_iter().map(|slot| (*database, Part::Cursor(slot, b"0".into()))));
             }
         }
         let owners = (servers.is_cluster && !by_slot).then(|| servers.owners());
-        Ok(Self { parts, found: Vec::new(), owners, total: counts.total() })
+        Ok(Self { parts, command: KEYS, found: Vec::new(), owners, total: counts.total() })
+    }
+
+    /// Begins a pass over some databases of a region that also has the fills which only CACHE GET sees.
+    pub(crate) async fn with_fills(servers: &mut Servers, databases: BTreeSet<u64>) -> Result<Self> {
+        let counts = count(servers).await?;
+        let part = |database| (database, Part::all_slots(counts.0.get(&database).map_or(0, |(keys, _)| *keys)));
+        let parts = databases.into_iter().map(part).collect();
+        Ok(Self { parts, command: [b"CACHE", b"KEYS"], found: Vec::new(), owners: None, total: counts.total() })
     }
 
     /// Returns the next keys, which may be none; `None` at the end.
@@ -66,7 +83,7 @@ impl Listing {
             let Some((database, part)) = self.parts.pop() else { return self.end(servers).await.map(|()| None) };
             let (names, rest) = match part {
                 Part::Cursor(slot, cursor) => scan(servers, slot, database, &cursor).await?,
-                Part::Slots(slots, width) => list(servers, slots, width, database).await?,
+                Part::Slots(slots, width) => list(servers, self.command, slots, width, database).await?,
             };
             self.parts.extend(rest.map(|rest| (database, rest)));
             self.found.extend(names.into_iter().filter_map(bulk).map(|name| Key { database, name }));
@@ -83,6 +100,12 @@ impl Listing {
             servers.seed
         );
         Ok(())
+    }
+}
+
+impl Part {
+    fn all_slots(keys: u64) -> Self {
+        Self::Slots(0..SLOTS, (BATCH_KEYS as u64 * u64::from(SLOTS) / keys.max(1)).clamp(1, BATCH_SLOTS_MAX) as usize)
     }
 }
 
@@ -146,11 +169,13 @@ async fn scan(servers: &mut Servers, slot: u16, database: u64, cursor: &[u8]) ->
 
 async fn list(
     servers: &mut Servers,
+    command: Lister,
     mut slots: Range<u16>,
     width: usize,
     database: u64,
 ) -> Result<(Vec<Value>, Option<Part>)> {
-    let requests: Vec<_> = slots.by_ref().take(width).map(|slot| slot_request(slot, database, b"2147483647")).collect();
+    let requests: Vec<_> =
+        slots.by_ref().take(width).map(|slot| slot_request(command, slot, database, b"2147483647")).collect();
     let mut names = Vec::new();
     for reply in servers.ask(&requests).await?.into_iter().flatten() {
         if let Value::Array(listed) = accepted(reply).with_context(|| format!("{} lists no keys", servers.seed))? {
@@ -160,10 +185,10 @@ async fn list(
     Ok((names, (!slots.is_empty()).then_some(Part::Slots(slots, width))))
 }
 
-fn slot_request(slot: u16, database: u64, count: &[u8]) -> Request {
+fn slot_request([family, name]: Lister, slot: u16, database: u64, count: &[u8]) -> Request {
     let key = format!("{{{}}}:meridian-listing", TAGS[usize::from(slot)]);
     let (probe, number) = ([&b"EXISTS"[..], key.as_bytes()], slot.to_string());
-    Request::at(slot, database).and(&probe).and(&[b"CLUSTER", b"GETKEYSINSLOT", number.as_bytes(), count]).and(&probe)
+    Request::at(slot, database).and(&probe).and(&[family, name, number.as_bytes(), count]).and(&probe)
 }
 
 /// For each slot, a number whose digits are a key of it.

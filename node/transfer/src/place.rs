@@ -122,7 +122,7 @@ fn is_address(text: &str) -> bool {
 }
 
 /// Replaces each `%` and the two hexadecimal digits after it by their byte.
-fn unescape(text: &str) -> Option<String> {
+pub(crate) fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -16,8 +17,6 @@ use super::{
     backlog::Key,
     limits::{ATTEMPT_PAUSE, OUTAGE_MAX, VALUE_BYTES_MAX},
 };
-
-const LIMITS: ReplyLimits = ReplyLimits { bytes_max: VALUE_BYTES_MAX, silence_max: Some(OUTAGE_MAX) };
 
 /// About what RESP adds to each word.
 const WORD_OVERHEAD: usize = 16;
@@ -46,6 +45,8 @@ pub(crate) struct Servers {
     pub(crate) is_cluster: bool,
     /// How often a connection has failed. Another process may answer afterwards.
     pub(crate) breaks: u64,
+    /// How long a server may be silent, and a request may fail.
+    pub(crate) patience: Duration,
     /// The first slot of each range, and its primary and replicas, in the order of the slots.
     ranges: Vec<(u16, Vec<String>)>,
     /// Whether all requests go to one shard, whichever slots it has.
@@ -99,6 +100,7 @@ impl Servers {
             has_exact_expiries: false,
             is_cluster: false,
             breaks: 0,
+            patience: OUTAGE_MAX,
             ranges: Vec::new(),
             is_pinned: false,
             known: BTreeSet::new(),
@@ -130,17 +132,20 @@ impl Servers {
 
     /// Returns a client of only the shard that has a slot now. It stays with that shard if the slot moves.
     pub(crate) fn pinned(&self, slot: u16) -> Self {
+        Self { ranges: vec![(0, self.nodes(slot).to_vec())], is_pinned: true, ..self.another() }
+    }
+
+    /// Returns a client of the same servers, with connections of its own.
+    pub(crate) fn another(&self) -> Self {
         Self {
             dialler: self.dialler.clone(),
             seed: self.seed.clone(),
-            has_exact_expiries: self.has_exact_expiries,
-            is_cluster: self.is_cluster,
             breaks: 0,
-            ranges: vec![(0, self.nodes(slot).to_vec())],
-            is_pinned: true,
+            ranges: self.ranges.clone(),
             known: self.known.clone(),
             links: HashMap::new(),
             selected: self.selected.clone(),
+            ..*self
         }
     }
 
@@ -176,10 +181,10 @@ impl Servers {
 
     async fn read_map(&mut self, address: &str) -> Result<()> {
         let mut client = RespClient::new(self.dialler.open(address).await?);
-        let pong = client.ask(&["PING"], LIMITS).await.with_context(|| format!("{address} does not answer"))?;
+        let pong = client.ask(&["PING"], self.limits()).await.with_context(|| format!("{address} does not answer"))?;
         accepted(pong).with_context(|| format!("{address} refuses"))?;
         let (mut ranges, host) = (Vec::new(), address.rsplit_once(':').map_or(address, |(host, _)| host));
-        match client.ask(&["CLUSTER", "SLOTS"], LIMITS).await? {
+        match client.ask(&["CLUSTER", "SLOTS"], self.limits()).await? {
             Value::Array(listed) => {
                 self.is_cluster = true;
                 for range in listed {
@@ -191,7 +196,7 @@ impl Servers {
                 }
             }
             refusal => {
-                let (info, refusal) = (text(&client.ask(&["INFO", "cluster"], LIMITS).await?), text(&refusal));
+                let (info, refusal) = (text(&client.ask(&["INFO", "cluster"], self.limits()).await?), text(&refusal));
                 let is_cluster = field(&info, "cluster_enabled").map_or(refusal.starts_with("NOPERM"), |it| it == "1");
                 if is_cluster || self.is_cluster {
                     bail!("{address} refuses CLUSTER SLOTS, so its other shards are unknown: {refusal}");
@@ -222,10 +227,10 @@ impl Servers {
                 Err(error) => outcomes[at] = Err(error),
             }
         }
-        let (dialler, links) = (&self.dialler, &mut self.links);
+        let (limits, dialler, links) = (self.limits(), &self.dialler, &mut self.links);
         let exchanges = shares.iter().map(|(address, share)| {
             let (link, requests) = (links.remove(address), share.iter().map(|at| requests[*at]).collect::<Vec<_>>());
-            async move { (address, share, exchange(dialler, address, link, &requests).await) }
+            async move { (address, share, exchange(dialler, address, link, &requests, limits).await) }
         });
         for (address, share, exchanged) in join_all(exchanges).await {
             match exchanged {
@@ -257,7 +262,7 @@ impl Servers {
             }
             match failure {
                 None => return Ok(replies),
-                Some(error) if start.elapsed() > OUTAGE_MAX => {
+                Some(error) if start.elapsed() > self.patience => {
                     return Err(error.context(format!("{} fails", self.seed)));
                 }
                 Some(_) => sleep(ATTEMPT_PAUSE).await,
@@ -278,11 +283,15 @@ impl Servers {
         texts.collect::<Result<_>>().with_context(|| format!("{} refuses INFO", self.seed))
     }
 
+    const fn limits(&self) -> ReplyLimits {
+        ReplyLimits { bytes_max: VALUE_BYTES_MAX, silence_max: Some(self.patience) }
+    }
+
     /// Returns the error with which the servers refuse a database.
     async fn refusal_of(&mut self, database: u64) -> Result<Option<Value>> {
         if !self.selected.contains_key(&database) {
             let mut client = RespClient::new(self.dialler.open(self.primary(0)).await?);
-            self.selected.insert(database, client.ask(&["SELECT", &database.to_string()], LIMITS).await?);
+            self.selected.insert(database, client.ask(&["SELECT", &database.to_string()], self.limits()).await?);
         }
         Ok(self.selected.get(&database).filter(|reply| matches!(reply, Value::Error(_))).cloned())
     }
@@ -294,6 +303,7 @@ async fn exchange(
     address: &str,
     link: Option<Link>,
     requests: &[&Request],
+    limits: ReplyLimits,
 ) -> Result<(Link, Vec<Vec<Value>>)> {
     let mut link = match link {
         Some(link) => link,
@@ -316,7 +326,7 @@ async fn exchange(
             replies.push(value);
         }
     };
-    link.client.exchange(&bytes, count, LIMITS, receive).await.with_context(|| format!("{address} does not answer"))?;
+    link.client.exchange(&bytes, count, limits, receive).await.with_context(|| format!("{address} does not answer"))?;
     let (mut replies, mut each) = (replies.into_iter(), Vec::with_capacity(requests.len()));
     for (request, selects) in requests.iter().zip(selects) {
         replies.by_ref().take(selects).try_for_each(|reply| accepted(reply).map(drop))?;

@@ -16,7 +16,7 @@ const LAB: [&str; 4] = ["--regions=a", "--primaries=2", "--replicas=1", "--node-
 fn proxy_port_of_a_replica_is_one_server_with_all_keys() {
     with_lab(&LAB, |lab| {
         let region = &lab.regions[0];
-        let proxy = lab.proxy_of(region.nodes_of_role("slave").next().context("no replica")?)?;
+        let proxy = lab.proxy_of(region.nodes_of_role("replica").next().context("no replica")?)?;
         let (mut reader, mut writer) = (Wire::connect(&proxy)?, Wire::connect(&lab.proxy_of(&region.nodes[0])?)?);
         ensure!(reader.ask("ROLE")?.contains("master") && reader.ask("INFO replication")?.contains("role:master"));
         ensure!(reader.ask("HELLO 3")?.contains("master"));
@@ -32,7 +32,7 @@ fn proxy_port_of_a_replica_is_one_server_with_all_keys() {
         ensure!(reader.ask("CLIENT TRACKING ON")? == "+OK");
         for (turn, key) in ["a", "b", "a", "b"].into_iter().enumerate() {
             if turn == 2 {
-                region.nodes_of_role("slave").try_for_each(|heir| fail_over(lab, region, heir))?;
+                region.nodes_of_role("replica").try_for_each(|heir| fail_over(lab, region, heir))?;
             }
             // The node says that all keys have changed whenever it begins to follow a primary.
             until(&format!("{key} is invalidated"), || {
@@ -54,7 +54,7 @@ fn glide_and_caching_clients_use_a_replica_and_its_unix_socket() {
     }
     with_lab(&LAB, |lab| {
         let (folder, region) = (lab.dir.path().to_owned(), &mut lab.regions[0]);
-        let place = region.nodes.iter().position(|node| node.role == "slave").context("no replica")?;
+        let place = region.nodes.iter().position(|node| node.role == "replica").context("no replica")?;
         let (node, socket) = (&mut region.nodes[place], folder.join("socket"));
         let file = folder.join(format!("{}.toml", node.name));
         fs::write(&file, fs::read_to_string(&file)?.replace("[node]\n", "[node]\nunixsocket = 'socket'\n"))?;

@@ -22,6 +22,7 @@ mod fills;
 mod first_deployment;
 mod gateway;
 mod homes;
+mod invalidation;
 mod kubernetes;
 mod late_writes;
 mod layers;

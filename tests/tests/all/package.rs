@@ -60,6 +60,7 @@ impl Root {
             "usr/bin/meridian",
             "usr/lib/systemd/system/meridian.service",
             "usr/lib/systemd/system/meridian-gateway.service",
+            "usr/lib/systemd/system/meridian-invalidate.service",
             "usr/share/man/man1/meridian-node.1.gz",
             "usr/share/bash-completion/completions/meridian",
             "usr/share/doc/meridian/config/prometheus/alerts/MeridianLinkDown.md",

@@ -45,7 +45,7 @@ fn under_faults(lab: &Lab, work: impl FnOnce() -> Result<()>) -> Result<()> {
     let faults = || {
         for weight in ["0=85", "0=115"].into_iter().cycle().take(20).take_while(|_| !is_done.load(Relaxed)) {
             operate(lab, &region.nodes[0].name, &["rebalance", "--weight", weight, "--yes"])?;
-            region.nodes_of_role("slave").take(1).try_for_each(|heir| fail_over(lab, region, heir))?;
+            region.nodes_of_role("replica").take(1).try_for_each(|heir| fail_over(lab, region, heir))?;
         }
         Ok(())
     };

@@ -139,6 +139,29 @@ converge:
   affinity: {}
   priorityClassName: ""
 
+# Deletes keys when rows of PostgreSQL change; see docs/invalidate.md. Give the releases of all regions the same rules.
+invalidate:
+  # - { table: users, key: "user:{id}" }
+  rules: []
+  # An existing secret with PGHOST, PGDATABASE, PGUSER, PGPASSWORD and so on. With "", the pods only end the keys of this
+  # region when those of another region ask for it.
+  secret: ""
+  # One follows the log, and the others stand by.
+  replicas: 2
+  # More options, such as --hold=5s. The pods log in as `default` at the plain port, unless these say otherwise.
+  extraArgs: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  resources:
+    requests: { cpu: 100m, memory: 64Mi }
+    limits: { memory: 256Mi }
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
 # How long a rolling update waits after a pod is ready. A new pod has a new IP address, so this must cover the time for
 # which the cluster's DNS keeps the old one.
 minReadySeconds: 30

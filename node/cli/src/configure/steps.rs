@@ -62,7 +62,8 @@ pub(super) fn for_nodes(dir: &Path, fleet: &Fleet, region: &Region, first: usize
     steps.say("When they run:");
     for (index, node) in new.iter().enumerate() {
         let is_primary = index.is_multiple_of(2) && index + 1 < new.len();
-        let before = word(&region.nodes[first + index - 1]);
+        // The port for clients may be off.
+        let before = word(&bus(&region.nodes[first + index - 1]));
         let role = if is_primary { String::new() } else { format!(" --replica-of {before}") };
         steps.cluster(region, &format!("add-node {}{role}", word(&bus(node))));
     }
@@ -81,7 +82,7 @@ pub(super) fn for_replacement(dir: &Path, fleet: &Fleet, Replacement { region, o
     steps.start_nodes(region, last);
     if region.is_cluster() {
         steps.say("When it runs:");
-        steps.cluster(region, &format!("replace-node {} {}", word(old), word(&bus(&region.nodes[last]))));
+        steps.cluster(region, &format!("replace-node {} {}", word(&bus(old)), word(&bus(&region.nodes[last]))));
         if *old != region.nodes[last] {
             steps.say(&format!("Then stop the node at {old}, if it still runs."));
         }

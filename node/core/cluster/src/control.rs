@@ -160,6 +160,9 @@ pub struct Introduction {
     /// The zones that the node knows, its own among them. Versions up to 0.3.0 do not send this.
     #[serde(default, skip_serializing_if = "Zones::is_empty")]
     pub zones: Zones,
+    /// Whether the node still lacks the data of its shard. Versions up to 0.3.0 do not send this.
+    #[serde(default)]
+    pub is_loading: bool,
 }
 
 /// A gateway as a node knows it.

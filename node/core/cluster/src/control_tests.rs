@@ -69,6 +69,7 @@ fn answers_of_the_first_version_keep_their_bytes() {
         group: None,
         gateways: Vec::new(),
         zones: crate::Zones::new(),
+        is_loading: false,
     };
     keeps(&Response::Done, r"\xa4Done");
     keeps(&Response::Attached(None), r"\x81\xa8Attached\xc0");

@@ -463,6 +463,7 @@ impl NodeAgent {
             group: self.parts.plane.group(self.is_led(FIND_INTERVAL)),
             gateways: self.parts.gateways.states(),
             zones: server.zones(),
+            is_loading: server.cluster.lacks_data(),
         }
     }
 

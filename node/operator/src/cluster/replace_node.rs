@@ -81,6 +81,7 @@ pub(super) async fn replace(
     }
     replacement.join(operator).await?;
     replacement.leave(operator, output).await?;
+    replacement.until_loaded(operator, output).await?;
     let (old, new) = (replacement.old, replacement.new.id);
     let told = |known, of| _ = output.progress("nodes that know of it", known, of);
     operator.until_known(|map| map.node(old).is_none(), told).await?;
@@ -174,6 +175,17 @@ impl Replacement {
             }
             sleep(ATTEMPT_PAUSE).await;
             operator.refresh().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the new node could take over. After a dead node has left, it may still be copying.
+    async fn until_loaded(&self, operator: &Operator, output: &mut Output) -> anyhow::Result<()> {
+        let (until, mut wanted) = (Instant::now() + COPY_MAX, u64::MAX);
+        while operator.caller().introduction(&self.new.addresses.bus()).await?.is_loading {
+            ensure!(Instant::now() < until, "the old node has left, but the new one has no full copy: see its log");
+            self.has_copied(operator, &mut wanted, output).await?;
+            sleep(ATTEMPT_PAUSE).await;
         }
         Ok(())
     }

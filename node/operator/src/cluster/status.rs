@@ -125,6 +125,7 @@ fn node_line(map: &ClusterMap, answers: &Answers, id: NodeId, address_width: usi
     let answer = answers.get(&id).and_then(Option::as_ref);
     let keys = answer.map_or_else(|| "-".to_owned(), |answer| grouped(answer.keys));
     let (style, health) = match (node.health, answer) {
+        (Health::Up, Some(answer)) if answer.is_loading => (Style::Warn, "up, and still copying"),
         (Health::Up, Some(_)) => (Style::Good, "up"),
         (Health::Up, None) => (Style::Warn, "up, but does not answer here"),
         (Health::Failed, _) => (Style::Bad, "failed"),

@@ -41,6 +41,7 @@ pub(super) fn introduction(index: u8, keys: u64) -> Introduction {
         group: None,
         gateways: Vec::new(),
         zones: Default::default(),
+        is_loading: false,
     }
 }
 

@@ -310,7 +310,7 @@ impl Cluster {
 
     /// Returns whether this node is a replica that is still loading its data, or has a snapshot that has not caught up.
     #[inline]
-    pub(crate) fn lacks_data(&self) -> bool {
+    pub fn lacks_data(&self) -> bool {
         !self.has_copy() && (self.is_replica() || self.is_loaded())
     }
 

@@ -250,6 +250,7 @@ fn execute_here(id: ShellCommand, command: &Command, call: Context<'_, '_, '_>) 
         C::ClusterKeyslot => cluster::slots::keyslot(call),
         C::ClusterCountkeysinslot => cluster::slots::countkeysinslot(call),
         C::ClusterGetkeysinslot => cluster::slots::getkeysinslot(call),
+        C::CacheKeys => cluster::slots::keys_and_fills(call),
         C::Asking => cluster::set_mode(call, |mode| mode.asking = true),
         C::Readonly => cluster::set_mode(call, |mode| mode.readonly = true),
         C::Readwrite => cluster::set_mode(call, |mode| mode.readonly = false),

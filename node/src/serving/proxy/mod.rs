@@ -295,7 +295,7 @@ impl Worker {
             }
             CommandId::Watch if !transaction::is_open(session) => return alone(Request::watch(command.keys_of(args))),
             CommandId::Watch => return Plan::Fail,
-            CommandId::CacheLargest => return Plan::Here,
+            CommandId::CacheLargest | CommandId::CacheKeys => return Plan::Here,
             CommandId::Get if let Some(reply) = self.answer_hot_key(session, &args[1], routed) => {
                 return Plan::Forward { request: Request::answered(reply), alone: false };
             }

@@ -19,7 +19,8 @@ pub(super) const EVERYTHING: &str = "--set=secrets.clients=tls,image.pullSecrets
     node.extraVolumes[0].name=more,node.extraVolumes[0].configMap.name=more,node.extraVolumeMounts[0].name=more,\
     node.extraVolumeMounts[0].mountPath=/more,gateway.sidecars[0].name=side,gateway.sidecars[0].image=side,\
     gateway.sidecars[0].securityContext.allowPrivilegeEscalation=false,\
-    gateway.sidecars[0].securityContext.capabilities.drop={ALL}";
+    gateway.sidecars[0].securityContext.capabilities.drop={ALL},\
+    invalidate.secret=database,invalidate.rules[0].table=users,invalidate.rules[0].key=user:{id}";
 
 #[test]
 fn chart_and_compose_file_have_the_version_of_the_program() -> Result<()> {

@@ -41,7 +41,8 @@ fn upgrade_restarts_one_process_at_a_time_and_leaves_the_configuration_alone() -
     };
     // There is no node.toml, as on the machine of a gateway.
     fs::set_permissions(system.path("etc/meridian"), fs::Permissions::from_mode(0o711))?;
-    assert_eq!(upgrade()?, [RELOAD, RESTART_NODE, "systemctl try-restart meridian-gateway.service"]);
+    let others = ["gateway", "invalidate"].map(|name| format!("systemctl try-restart meridian-{name}.service"));
+    assert_eq!(upgrade()?, [RELOAD, RESTART_NODE, &others[0], &others[1]]);
     ensure!(system.mode("etc/meridian")? == 0o711);
 
     fs::write(system.path("etc/meridian/node.toml"), "")?;
@@ -62,7 +63,11 @@ fn removal_stops_the_processes_and_only_a_purge_deletes_state() -> Result<()> {
     let left = ["var/lib/meridian/node-id", "etc/systemd/system/multi-user.target.wants/meridian.service"];
     fs::write(system.path(left[0]), "")?;
     symlink(system.path("usr/lib/systemd/system/meridian.service"), system.path(left[1]))?;
-    let stops = ["systemctl stop meridian.service", "systemctl stop meridian-gateway.service"];
+    let stops = [
+        "systemctl stop meridian.service",
+        "systemctl stop meridian-gateway.service",
+        "systemctl stop meridian-invalidate.service",
+    ];
     assert_eq!(system.run("prerm", &["remove"])?, stops);
     assert_eq!(system.run("postrm", &["remove"])?, [RELOAD]);
     assert_eq!(left.map(|file| system.path(file).exists()), [true; 2]);

@@ -38,7 +38,9 @@ fn console_has_a_finding_for_every_alert() {
         include_str!("../../../../node/daemon/src/admin/findings.rs"),
     ];
     for name in config::ALERT_RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-        assert!(findings.concat().contains(&format!("\"{name}\"")) || ABOUT_PROMETHEUS.contains(&name), "{name}");
+        // A node knows nothing of its clients' databases either.
+        let is_foreign = ABOUT_PROMETHEUS.contains(&name) || name.starts_with("MeridianInvalidation");
+        assert!(is_foreign || findings.concat().contains(&format!("\"{name}\"")), "{name}");
     }
 }
 

@@ -1,6 +1,8 @@
 {{- $monitor := .Values.monitoring.podMonitor }}
 {{- if $monitor.enabled }}
-{{- range $component, $own := dict "node" $monitor.nodeEndpoint "gateway" (dict) }}
+{{- $components := dict "node" $monitor.nodeEndpoint "gateway" (dict) }}
+{{- if (.Values.invalidate).rules }}{{ $_ := set $components "invalidate" (dict) }}{{ end }}
+{{- range $component, $own := $components }}
 {{- $endpoint := mergeOverwrite (deepCopy $monitor.endpoint) $own }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -16,7 +18,7 @@ spec:
     - port: admin
       # Rules and dashboard need the job and the region. A pod keeps its name, but not its IP address.
       relabelings:
-        - { action: replace, targetLabel: job, replacement: meridian }
+        - { action: replace, targetLabel: job, replacement: meridian{{ if eq $component "invalidate" }}-invalidate{{ end }} }
         - { action: replace, targetLabel: region, replacement: {{ quote $.Values.region.name }} }
         - { action: replace, targetLabel: instance, sourceLabels: [region, __meta_kubernetes_pod_name], separator: / }
         {{- with $endpoint.relabelings }}{{ toYaml . | nindent 8 }}{{ end }}

@@ -90,6 +90,9 @@ rows! { $ regions:
         "Returns hit, stale or miss, the value, and a token if the caller has to fill the key" in shell;
     CacheHelp "cache|help" 2 [LOADING STALE] [] Cache NO_KEYS NO_TIPS
         "0.2.0" "O(1)" "" "Prints this help" => help::help;
+    CacheKeys "cache|keys" 4 [READONLY] [KEYSPACE] Cache NO_KEYS VARIES
+        "0.4.0" "O(N), where N is the number of keys in the slot" "slot:integer count:integer"
+        "Lists the keys of a slot, also fills that GET does not see" in shell;
     CacheLargest "cache|largest" -2 [READONLY ADMIN ALL_KEYS] [] Cache NO_KEYS SHARDS_VARY
         "0.2.0" "O(N), where N is the number of keys over 2 KiB" "[count:integer]"
         "Returns the keys of this node that take most memory" => keyspace_wide::largest;
