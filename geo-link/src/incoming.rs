@@ -226,6 +226,7 @@ impl Link<'_> {
     fn take(&mut self, receiver: &Receiver, id: LinkId, change: &[FeedItem<'_>], now: Now) -> Result<(), StreamEnd> {
         if let Some(claim) = self.stream.take_change(receiver, &self.region.store, change, now)? {
             self.region.links(|links| links.claimed(&self.region.store, id, &claim));
+            self.region.arrivals.notify_waiters();
         }
         Ok(())
     }

@@ -50,6 +50,8 @@ pub struct Region {
     pub(crate) peers: Peers<PeerState>,
     /// Notified when the log has news.
     pub(crate) news: Arc<Notify>,
+    /// Notified when more of another region's writes are known to be here.
+    pub arrivals: Arc<Notify>,
     /// Notified when what is wanted of a stream may have changed.
     pub(crate) wishes: Notify,
     started: Now,
@@ -134,6 +136,7 @@ impl Region {
             name: name.to_owned(),
             options,
             is_end: AtomicBool::new(true),
+            arrivals: Arc::default(),
             peers: Peers::new(peers, |peer| PeerState::new(name, peer)),
             news,
             wishes: Notify::new(),

@@ -24,11 +24,14 @@ use geo_link::{
 };
 use geo_link_core::stream::Message;
 use node_cluster::{Refilling, RefillingOptions, Rejoin, Traffic};
-use tokio::sync::Notify;
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX},
+    limits::{CATCH_UP_CHECK_INTERVAL, CATCH_UP_MAX, REFILL_CONTACT_MAX, REFILL_MAX, REGION_RECHECK},
     parts::{
         cluster::replication::{RegionRoute, traffic},
         snapshots::Merge,
@@ -131,6 +134,16 @@ impl Links {
     /// Tells the streams that a client is about to wait in another region for the writes so far.
     pub(crate) fn note_awaited(&self) {
         self.with(Region::note_awaited);
+    }
+
+    /// Pauses before the next look at a token. One that comes with a reply from a home is about to be reached, and a
+    /// timer would add a millisecond to that.
+    pub(crate) async fn until_next_look(&self, waited: Duration, left: Duration) {
+        let pause = (waited / 16).clamp(Duration::from_micros(1), REGION_RECHECK).min(left);
+        match self.with(|region| region.arrivals.clone()).filter(|_| waited < 16 * Duration::from_millis(1)) {
+            Some(arrivals) => _ = timeout(pause, arrivals.notified()).await,
+            None => sleep(pause).await,
+        }
     }
 
     /// Returns the ends of the streams, if this node has links.

@@ -2,9 +2,9 @@
 //!
 //! There are up to five voters, so that the group survives the loss of two and no decision waits for more disks than
 //! necessary. Their number is odd, since an additional voter that makes it even tolerates no further loss. They are
-//! spread over the zones, and then over the shards, since operators tend to place the nodes of one shard close together. A node that answers
-//! replaces a voter that has failed. If there is no such node, the failed voter stays: with fewer voters, the next loss
-//! would do more harm.
+//! spread over the zones, and then over the shards, since operators tend to place the nodes of one shard close
+//! together. A node that answers replaces a voter that has failed. If there is no such node, the failed voter stays:
+//! with fewer voters, the next loss would do more harm.
 //!
 //! A voter keeps its vote unless there is a reason against it. So choosing again from the result gives the same result,
 //! and a node that returns changes nothing.

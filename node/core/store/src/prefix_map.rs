@@ -1,7 +1,7 @@
 //! Finds the longest of several prefixes that a key begins with.
 //!
-//! Every write asks, and most keys have none of the prefixes. So a table of hashes of the first few bytes answers before
-//! any search.
+//! Every write asks, and most keys have none of the prefixes. So tables of the first byte, and of hashes of the first
+//! few, answer before any search.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -15,6 +15,8 @@ pub struct PrefixMap<T> {
     common: Vec<Entry<T>>,
     /// Those for each database, as keys are stored there.
     own: BTreeMap<Database, Vec<Entry<T>>>,
+    /// For each byte, whether a stored key that begins with it can have one of the prefixes.
+    firsts: [bool; 256],
     /// For each hash of a key's head, whether the key can have one of the prefixes. The head is as many of the first
     /// eight bytes of the stored key as the shortest prefix has.
     heads: Vec<bool>,
@@ -48,6 +50,10 @@ impl<T> PrefixMap<T> {
         for prefix in &stored {
             let place = map.place_of(prefix);
             map.heads[place] = true;
+            prefix
+                .first()
+                .map_or(0..=u8::MAX, |byte| *byte..=*byte)
+                .for_each(|byte| map.firsts[usize::from(byte)] = true);
         }
         map
     }
@@ -55,7 +61,8 @@ impl<T> PrefixMap<T> {
     /// Returns `false` for nearly all stored keys without a value, at almost no cost.
     #[inline(always)]
     pub fn may_have(&self, key: &[u8]) -> bool {
-        self.heads.get(self.place_of(key)) == Some(&true)
+        !matches!(key, [first, ..] if !self.firsts[usize::from(*first)])
+            && self.heads.get(self.place_of(key)) == Some(&true)
     }
 
     #[inline(always)]
@@ -122,6 +129,7 @@ impl<T> Default for PrefixMap<T> {
         Self {
             common: Vec::new(),
             own: BTreeMap::new(),
+            firsts: [false; 256],
             heads: Vec::new(),
             head_mask: 0,
             exact_heads: HashSet::default(),

@@ -1,8 +1,8 @@
 //! Spreads the libraries of functions, the users and the settings over the region.
 //!
 //! When a client changes any, this node tells all others. It also compares them with those of one other node from time
-//! to time. So a node that is new, or was away, gets them from any other. The others cannot wait that long: a node asks all
-//! others for them as soon as it knows of any, and keeps offering a change to each node that has not answered.
+//! to time. So a node that is new, or was away, gets them from any other. The others cannot wait that long: a node asks
+//! all others for them as soon as it knows of any, and keeps offering a change to each node that has not answered.
 
 use futures_util::future::join_all;
 use meridian_node::parts::settling::Settling;

@@ -120,14 +120,14 @@ impl Confirmation {
             }
             return sleep(REGION_RECHECK).await;
         }
-        let is_token = matches!(self.question, Question::Token(_));
-        let pause = if is_token { token_recheck(now.saturating_sub(self.began)) } else { REGION_RECHECK };
-        match (changed, left) {
-            (None, _) => sleep(left.map_or(pause, |left| left.min(pause))).await,
-            // A move may end the wait without a word of a replica.
-            (Some(changed), _) => {
-                _ = timeout(left.map_or(PRIMARY_RECHECK, |left| left.min(PRIMARY_RECHECK)), changed).await;
+        let most = left.unwrap_or(Duration::MAX);
+        match changed {
+            None if matches!(self.question, Question::Token(_)) => {
+                server.links.until_next_look(now.saturating_sub(self.began), most).await;
             }
+            None => sleep(most.min(REGION_RECHECK)).await,
+            // A move may end the wait without a word of a replica.
+            Some(changed) => _ = timeout(most.min(PRIMARY_RECHECK), changed).await,
         }
     }
 
@@ -158,11 +158,6 @@ impl Confirmation {
         let is_idle = || server.cluster.replication().is_some_and(|shared| shared.progress.serving().is_none());
         self.wait.is_void(&server.store) || is_idle()
     }
-}
-
-/// Returns the pause before the next look at a token. One that comes with a reply from a home is about to be reached.
-pub(crate) fn token_recheck(waited: Duration) -> Duration {
-    (waited / 16).clamp(Duration::from_micros(1), REGION_RECHECK)
 }
 
 fn replicated(server: &Server, until: Time) -> usize {

@@ -43,7 +43,7 @@ pub(crate) use self::{
     cache::{FILLING, FillWait},
     channels::refusal_to_subscriber,
     client::{describe as describe_client, kills_asker},
-    confirmation::{Confirmation, Question, token_recheck},
+    confirmation::{Confirmation, Question},
     connection::REDIS_VERSION,
     region::{rule_of, stamp},
     script::{Runtime, go_aside, only_reads, stays_with_its_keys},

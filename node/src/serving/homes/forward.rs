@@ -22,7 +22,7 @@ use crate::{
         names,
     },
     serving::{
-        command::{Question, UNBLOCKED, stamp, token_recheck},
+        command::{Question, UNBLOCKED, stamp},
         session::Session,
         transaction,
         worker::Worker,
@@ -145,7 +145,7 @@ impl Worker {
             if waited >= patience {
                 return false;
             }
-            sleep(token_recheck(waited)).await;
+            server.links.until_next_look(waited, patience - waited).await;
         }
         self.confirm(&Question::Token(token.clone()), slots, Some(began + patience)).await.count() > 0
     }

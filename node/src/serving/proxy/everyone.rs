@@ -1,5 +1,5 @@
-//! Commands about clients, their subscriptions, settings and the slow log. At the proxy port they cover every node of the region, since the
-//! clients of an application may be connected to any. A node that has failed is left out.
+//! Commands about clients, their subscriptions, settings and the slow log. At the proxy port they cover every node of
+//! the region, since the clients of an application may be connected to any. A node that has failed is left out.
 //!
 //! So is a node before 0.3.0, where it refuses the command: it has no channels. It also takes the connections of proxies
 //! for clients, so CLIENT KILL closes only those of its clients that are named by id or address.

@@ -26,8 +26,8 @@
 //!   client gets the owner's refusal. This requires a pipeline with several commands on a slot that is moving.
 //!
 //! # Appearance of one server
-//! INFO, HELLO and ROLE describe this port as a standalone primary, and CLUSTER is refused. Otherwise clients that support
-//! clusters would look for the other nodes. INFO, CONFIG GET, CLIENT and REGION refer to this node, except for
+//! INFO, HELLO and ROLE describe this port as a standalone primary, and CLUSTER is refused. Otherwise clients that
+//! support clusters would look for the other nodes. INFO, CONFIG GET, CLIENT and REGION refer to this node, except for
 //! tokens and [`waits`], which cover all shards, and for the lists of [`everyone`].
 //!
 //! # Keys of several slots

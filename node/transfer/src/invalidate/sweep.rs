@@ -3,8 +3,8 @@
 //! Fills stay in their region, so each region has to be searched. The copy that follows the log writes an order into the
 //! [ledger](super::ledger), and any copy that reaches a region carries it out there: after a cut, when the order arrives.
 //!
-//! A reader may have read a row before it changed, and store it after the search has passed. No tombstone stops that fill,
-//! so the search is repeated after the hold.
+//! A reader may have read a row before it changed, and store it after the search has passed. No tombstone stops that
+//! fill, so the search is repeated after the hold.
 
 use std::convert::Infallible;
 
