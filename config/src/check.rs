@@ -49,7 +49,7 @@ impl Kind {
         name: "node",
         keys: &[
             "region", "node", "limits", "memory", "auth", "tls", "clock", "cluster", "gateway", "peer", "prefix",
-            "slowlog", "latency", "snapshot", "hotkeys", "log",
+            "slowlog", "latency", "snapshot", "hotkeys", "log", "sentinel",
         ],
         check: |path, text| {
             let config = NodeConfig::parse(&path.display().to_string(), text)?;

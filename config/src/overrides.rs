@@ -311,6 +311,7 @@ mod tests {
             "--cluster-listen=127.0.0.1:5 --cluster-announce=n --cluster-seed=n:5 --cluster-cert=c --cluster-key=k",
             "--cluster-ca=a --cluster-proxy=127.0.0.1:6 --cluster-announce-tls-port=7 --cluster-announce-bus-port=8",
             "--gateway-listen=127.0.0.1:4 --gateway-cert=c --gateway-key=k --gateway-ca=a --peer=b=2@b:7",
+            "--unixsocket=s --zone=z --tls-proxy=127.0.0.1:9 --sentinel-listen=127.0.0.1:10",
             "--clock-offset=-1s --log-level=debug --log-format=json",
         ];
         let args: Vec<_> = args.iter().flat_map(|line| line.split(' ')).collect();

@@ -36,6 +36,8 @@ pub struct Clients {
     accepted: AtomicU64,
     refused: AtomicU64,
     connected: AtomicUsize,
+    /// How many of those count for `maxclients`.
+    limited: AtomicUsize,
     by_id: Mutex<BTreeMap<u64, Arc<Client>>>,
     buffers: Arc<Buffers>,
 }
@@ -79,25 +81,27 @@ impl Clients {
         Self { last_id: AtomicU64::new(rand::random_range(0..1 << 52)), ..Self::default() }
     }
 
-    /// Admits a client, unless `max` clients are connected already.
+    /// Admits a client, unless `max` clients are connected already. Without a `max` it is another node, and takes no
+    /// client's place.
     pub(crate) fn admit(
         self: &Arc<Self>,
         address: SocketAddr,
         local: SocketAddr,
         fd: i32,
         now: Duration,
-        max: usize,
+        max: Option<usize>,
     ) -> Option<Admission> {
-        if self.connected.fetch_add(1, Relaxed) >= max {
-            self.connected.fetch_sub(1, Relaxed);
+        if max.is_some_and(|max| self.limited.fetch_add(1, Relaxed) >= max) {
+            self.limited.fetch_sub(1, Relaxed);
             self.refused.fetch_add(1, Relaxed);
             return None;
         }
+        self.connected.fetch_add(1, Relaxed);
         self.accepted.fetch_add(1, Relaxed);
         let id = self.last_id.fetch_add(1, Relaxed) + 1;
         let client = Arc::new(Client::new(id, address, local, fd, now, self.buffers.clone()));
         self.by_id.lock().unwrap_or_else(PoisonError::into_inner).insert(id, client.clone());
-        Some(Admission { client, clients: self.clone() })
+        Some(Admission { client, clients: self.clone(), is_limited: max.is_some() })
     }
 
     /// Creates the client of an errand from another region. It is not listed, and does not count as connected.
@@ -247,12 +251,14 @@ pub(crate) enum Limit {
 pub(crate) struct Admission {
     pub(crate) client: Arc<Client>,
     clients: Arc<Clients>,
+    is_limited: bool,
 }
 
 impl Drop for Admission {
     fn drop(&mut self) {
         self.clients.by_id.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.client.id);
         self.clients.connected.fetch_sub(1, Relaxed);
+        self.clients.limited.fetch_sub(self.is_limited.into(), Relaxed);
         self.client.note_pending(0, 0);
         self.client.note_unsent(0, 0);
     }

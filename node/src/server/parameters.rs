@@ -21,6 +21,11 @@ pub(crate) struct Parameter {
 }
 
 impl Parameter {
+    /// Returns the name under which a region keeps its value. Some parameters have two.
+    pub(crate) fn setting_name(&self) -> String {
+        self.name.replace("ziplist", "listpack").replace("lua-time-limit", "busy-reply-threshold")
+    }
+
     /// Returns whether a region keeps its value. The password belongs to the users, which a region keeps anyway.
     pub(crate) fn is_setting(&self) -> bool {
         !matches!(self.change, Fixed | Only(_)) && !["requirepass", "save"].contains(&self.name)

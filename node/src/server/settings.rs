@@ -89,7 +89,9 @@ impl Server {
     pub(crate) fn set_for_region<'v>(&self, values: impl Iterator<Item = (&'v Parameter, Option<&'v [u8]>)>) -> u64 {
         let now = self.clock.now().wall;
         self.change_settings(|state| {
-            values.for_each(|(parameter, value)| state.texts.set(parameter.name, value.map(<[u8]>::to_vec), now));
+            values.for_each(|(parameter, value)| {
+                state.texts.set(&parameter.setting_name(), value.map(<[u8]>::to_vec), now)
+            });
         });
         self.settings.settling.changed.notify_one();
         self.settings.settling.version()
@@ -156,10 +158,7 @@ impl Server {
 
     fn apply_settings(&self, State { texts, applied, .. }: &mut State) {
         let known = PARAMETERS.iter().filter(|parameter| parameter.is_setting());
-        let mut known: Vec<_> = known.filter_map(|parameter| Some((texts.get(parameter.name)?, parameter))).collect();
-        // Some parameters have two names.
-        known.sort_by_key(|(text, _)| text.at);
-        for (text, parameter) in known {
+        for (text, parameter) in known.filter_map(|parameter| Some((texts.get(parameter.name)?, parameter))) {
             match (&text.code, applied.remove(parameter.name)) {
                 (None, None) => {}
                 (None, Some((_, own))) => self.apply(parameter, own.as_bytes()),

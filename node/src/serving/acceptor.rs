@@ -150,8 +150,13 @@ impl Usher {
     async fn hand_over(&mut self, entrance: Entrance, (address, local): (SocketAddr, SocketAddr), proxied: bool) {
         let (server, socket) = (&self.server, entrance.socket());
         let (fd, now) = (socket.as_raw_fd(), server.clock.now().monotonic);
-        let max = if is_reserved(fd, server.file_limit) { 0 } else { server.parameters.max_clients.load(Relaxed) };
-        let Some(admission) = server.clients.admit(address, local, fd, now, max as usize) else {
+        let max = match entrance {
+            _ if is_reserved(fd, server.file_limit) => Some(0),
+            // Idle connections of proxies would lock clients out.
+            Entrance::Bus(_) => None,
+            _ => Some(server.parameters.max_clients.load(Relaxed) as usize),
+        };
+        let Some(admission) = server.clients.admit(address, local, fd, now, max) else {
             let refused = server.clients.refused();
             if refused.is_power_of_two() {
                 tracing::warn!(refused, maxclients = max, "refusing clients, because there are too many");

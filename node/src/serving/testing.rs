@@ -61,7 +61,7 @@ impl<'w> Client<'w> {
     /// Creates a client at this address, in the state of a new connection.
     pub(crate) fn at(worker: &'w Worker, address: SocketAddr) -> Self {
         let server = &worker.server;
-        let admission = server.clients.admit(address, address, -1, Duration::ZERO, usize::MAX).unwrap();
+        let admission = server.clients.admit(address, address, -1, Duration::ZERO, None).unwrap();
         let mut session = Session::new(admission.client.clone());
         server.welcome(&mut session);
         Self { worker, session, _admission: admission }

@@ -29,6 +29,12 @@ fn proxy_port_of_a_replica_is_one_server_with_all_keys() {
         let slow = reader.ask("SLOWLOG GET -1")?;
         ensure!(slow.contains("first") && slow.contains("second"), "{slow}");
 
+        // The connections of other nodes take no place of a client.
+        ensure!(reader.ask("CONFIG SET maxclients 1")? == "+OK");
+        let other = region.primaries()?.into_iter().find(|node| node.addr != region.addr).context("one shard")?;
+        other.until_result(&["PING"], &"PONG".to_owned())?;
+        ensure!(reader.ask("CONFIG SET maxclients 100")? == "+OK");
+
         ensure!(reader.ask("CLIENT TRACKING ON")? == "+OK");
         for (turn, key) in ["a", "b", "a", "b"].into_iter().enumerate() {
             if turn == 2 {

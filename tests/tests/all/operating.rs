@@ -46,7 +46,11 @@ fn setting_holds_on_nodes_that_restart_were_away_or_are_new_until_it_is_removed(
         };
         lab.regions[0].nodes[2].terminate()?;
         operate_regions(&lab.regions, &["set", "maxmemory=200mb", "notify_keyspace_events=Ex", "--yes"])?;
-        ensure!(operate_regions(&lab.regions, &["set", "maxmemory=much", "--yes"]).is_err());
+        for wrong in ["maxmemory=much", "maxmemory=8"] {
+            ensure!(operate_regions(&lab.regions, &["set", wrong, "--yes"]).is_err(), "{wrong}");
+        }
+        operate_regions(&lab.regions, &["set", "busy-reply-threshold=88", "--yes"])?;
+        operate_regions(&lab.regions, &["set", "--unset", "lua-time-limit", "--yes"])?;
         lab.regions[0].nodes[2].restart()?;
         has(&lab.regions[0].nodes[2], 200 << 20)?;
 

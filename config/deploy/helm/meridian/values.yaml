@@ -49,10 +49,9 @@ secrets:
   clients: ""
 
 clients:
-  # Whether the service and the network policy offer the ports without TLS: 6379, and 6381 for clients without cluster
-  # support.
+  # Whether nodes have the ports without TLS: 6379, and 6381 for clients without cluster support.
   plainText: true
-  # Whether clients of Sentinel find the region at port 26379. It uses TLS unless `plainText` is set.
+  # Whether clients of Sentinel find the region at port 26379. That port has TLS if `plainText` is false.
   sentinel: false
   service:
     type: ClusterIP
@@ -148,7 +147,8 @@ invalidate:
   secret: ""
   # One follows the log, and the others stand by.
   replicas: 2
-  # More options, such as --hold=5s. The pods log in as `default` at the plain port, unless these say otherwise.
+  # More options, such as --hold=5s. The pods log in as `default`, unless these say otherwise. Without plain ports they
+  # need ca.crt in `secrets.clients`.
   extraArgs: []
   extraVolumes: []
   extraVolumeMounts: []

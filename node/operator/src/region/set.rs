@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     cluster::output::Plan,
-    terminal::{Line, Style},
+    terminal::{Line, Style, grouped},
 };
 
 /// Change settings on all nodes of a region, for good
@@ -47,10 +47,13 @@ pub(super) async fn run(SetArgs { settings, unset, common }: SetArgs) -> anyhow:
         ("UNSET", unset.iter().map(name_of).collect()),
     ];
     let (mut regions, mut output) = (meet(&common.connection.dialler()?, &common.nodes).await?, common.change.output());
-    if let Some(plan) = plan(&regions, &settings, &unset)
-        && !output.agree(&plan, common.change.consent())?
-    {
-        return Ok(ExitCode::SUCCESS);
+    if let Some(mut plan) = plan(&regions, &settings, &unset) {
+        for region in regions.iter_mut().filter(|_| settings.iter().any(|(name, _)| name == "maxmemory")) {
+            plan.lines.push(memory_warning(region).await?);
+        }
+        if !output.agree(&plan, common.change.consent())? {
+            return Ok(ExitCode::SUCCESS);
+        }
     }
     for region in &mut regions {
         let (name, node) = (region.identity.name.clone(), region.any_node());
@@ -67,6 +70,17 @@ pub(super) async fn run(SetArgs { settings, unset, common }: SetArgs) -> anyhow:
         output.result(&format!("{name}: {text}"), json!({ "region": name, "settings": all }))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn memory_warning(region: &mut Region) -> anyhow::Result<Line> {
+    let mut used = 0;
+    for primary in region.primaries() {
+        used = region.status(&primary).await?["used_memory_bytes"].as_u64().unwrap_or(0).max(used);
+    }
+    let (name, mib) = (&region.identity.name, grouped(used.div_ceil(1 << 20)));
+    let text =
+        format!("The fullest node of {name} holds {mib} MiB. Above its limit, a node evicts keys or refuses writes.");
+    Ok(Line::default().with(Style::Warn, text))
 }
 
 fn plan(regions: &[Region], settings: &[(String, String)], unset: &[String]) -> Option<Plan> {

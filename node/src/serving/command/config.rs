@@ -70,6 +70,12 @@ fn change_region(call: Context<'_, '_, '_>, values: Vec<(&Parameter, Option<&[u8
     if let Some((parameter, _)) = values.iter().find(|(parameter, _)| !parameter.is_setting()) {
         return Err(format!("ERR '{}' cannot be set for a region", parameter.name).into());
     }
+    let is_tiny =
+        |value: &[u8]| node_protocol::number::parse_i64(value).is_some_and(|bytes| (1..1 << 20).contains(&bytes));
+    let is_limit = |name| ["maxmemory", "tombstone-budget"].contains(&name);
+    if let Some((parameter, _)) = values.iter().find(|(it, value)| is_limit(it.name) && value.is_some_and(is_tiny)) {
+        return Err(format!("ERR '{}' needs a unit, as in 8gb: a number alone means bytes", parameter.name).into());
+    }
     if call.server().config.node.dir.is_none() {
         return Err(Failure::text("ERR this node has no state directory to keep a setting in; see dir in its file"));
     }

@@ -3,12 +3,13 @@
 //! | field | value |
 //! |---|---|
 //! | `position SYSTEM` | a position in the log of that server. It is written before it is confirmed |
+//! | `alone SYSTEM` | the primaries that have confirmed deletes which no other region has yet, as in a cut |
 //! | `shape RULE` | the words of the rule's [shape](Shape) |
 //! | `sweep RULE` | the latest order to end the rule's keys: its time, and the kinds of the columns |
 //! | `swept REGION RULE` | the latest order that this region has carried out |
 //!
-//! A slot that is ahead of the ledger has skipped changes, or the region has lost deletes. So one comparison finds every
-//! gap, and whatever happens to the ledger itself costs at most a sweep that was not needed.
+//! A slot that is ahead of the ledger has skipped changes, or the region has lost deletes. So it may have if the
+//! primaries that were alone are gone. Whatever happens to the ledger itself costs at most a sweep that was not needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,10 +39,13 @@ impl Ledger {
     }
 
     /// Writes these fields. Returns the error if the region refuses.
+    ///
+    /// It makes one attempt. A position must not reach a primary that has replaced the one with the deletes.
     pub(super) async fn write(&self, servers: &mut Servers, name: &str) -> Result<Result<()>> {
         let (key, fields) = (key(name), self.0.iter().flat_map(|(field, value)| [field, value]).map(String::as_bytes));
-        let words = Vec::from_iter([b"HSET", &key.name[..]].into_iter().chain(fields));
-        Ok(accepted(servers.ask_one(Request::on(&key).and(&words)).await?).map(drop).with_context(|| refused(name)))
+        let request = Request::on(&key).and(&Vec::from_iter([b"HSET", &key.name[..]].into_iter().chain(fields)));
+        let replies = servers.send(&[&request]).await.pop().context("a request has an outcome")??;
+        Ok(replies.into_iter().try_for_each(|reply| accepted(reply).map(drop)).with_context(|| refused(name)))
     }
 
     /// Removes the fields that still have the values that were `written`.
@@ -59,6 +63,14 @@ impl Ledger {
 
     pub(super) fn set_position(&mut self, system: &str, position: Lsn) {
         self.0.insert(format!("position {system}"), position.to_string());
+    }
+
+    pub(super) fn alone(&self, system: &str) -> Option<&str> {
+        self.0.get(&format!("alone {system}")).map(String::as_str).filter(|primaries| !primaries.is_empty())
+    }
+
+    pub(super) fn set_alone(&mut self, system: &str, primaries: Option<String>) {
+        self.0.insert(format!("alone {system}"), primaries.unwrap_or_default());
     }
 
     pub(super) fn shape(&self, rule: &Rule) -> BTreeSet<String> {
@@ -91,7 +103,7 @@ impl Order<'_> {
     }
 }
 
-fn key(name: &str) -> Key {
+pub(super) fn key(name: &str) -> Key {
     Key { database: 0, name: format!("meridian:invalidate:{name}").into() }
 }
 

@@ -86,9 +86,22 @@ impl Primaries {
                 bail!("the region has a new primary");
             }
             let origin = report(servers, slot).await?.region.origin;
-            runs.insert(servers.primary(slot).to_owned(), format!("{:?} {origin}", field(&info, "run_id")));
+            runs.insert(
+                servers.primary(slot).to_owned(),
+                format!("{} {origin}", field(&info, "run_id").unwrap_or_default()),
+            );
         }
         Ok(Self(runs))
+    }
+
+    /// Returns a text that changes with them.
+    pub(super) fn name(&self) -> String {
+        Vec::from_iter(self.0.values().map(String::as_str)).join(", ")
+    }
+
+    /// Fails unless the connections of a client lead to these primaries.
+    pub(super) async fn check(&self, servers: &mut Servers) -> Result<()> {
+        (Self::of(servers).await? == *self).then_some(()).context("the region has a new primary")
     }
 
     /// Fails if a client has learnt of another primary.
@@ -98,26 +111,30 @@ impl Primaries {
     }
 
     /// Waits until all that these primaries have done is at a replica, if they have one. If it `travels`, it also has to
-    /// be in another region, while a link carries writes. Fails if they are no longer the primaries.
-    pub(super) async fn until_safe(&self, servers: &mut Servers, travels: bool) -> Result<()> {
+    /// be in another region, while a link carries writes. Returns whether a region has other ones, and none of them was
+    /// waited for. Fails if they are no longer the primaries.
+    pub(super) async fn until_safe(&self, servers: &mut Servers, travels: bool) -> Result<bool> {
         loop {
-            let (shards, mut requests) = (servers.shards(), Vec::new());
+            let (shards, mut requests, mut is_alone) = (servers.shards(), Vec::new(), false);
             for slot in shards {
                 let is_open = |link: &Link| link.up && ["tailing", "scanning"].contains(&link.state.as_str());
                 if servers.nodes(slot).len() > 1 {
                     requests.push(Request::at(slot, 0).and(&[b"WAIT", b"1", WAIT_MS]));
                 }
-                if travels && report(servers, slot).await?.links.out.iter().any(is_open) {
+                let links = if travels { report(servers, slot).await?.links.out } else { Vec::new() };
+                if links.iter().any(is_open) {
                     requests.push(Request::at(slot, 0).and(&[b"REGION", b"WAIT", b"1", WAIT_MS]));
+                } else {
+                    is_alone |= !links.is_empty();
                 }
             }
             let counts = servers.ask(&requests).await?.into_iter().flatten().map(accepted);
             let is_safe = counts.collect::<Result<Vec<_>>>()?.iter().all(|count| matches!(count, Value::Integer(1..)));
             // Replicas come and go.
             servers.refresh().await;
-            ensure!(Self::of(servers).await? == *self, "the region has a new primary");
+            self.check(servers).await?;
             if is_safe {
-                return Ok(());
+                return Ok(is_alone);
             }
         }
     }

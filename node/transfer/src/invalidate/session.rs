@@ -10,6 +10,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeSet, VecDeque},
     convert::Infallible,
+    mem,
     time::Duration,
 };
 
@@ -23,7 +24,7 @@ use super::{
     Job,
     address::Address,
     changes::{Batch, Changes, Lsn, Relation, is_visible},
-    ledger::Ledger,
+    ledger::{self, Ledger},
     limits::{CHECK_EVERY, MARKS_MAX, SILENCE_MAX, TICK, UNSAFE_DELETES_MAX},
     postgres::{Input, Output, Postgres, Refusal},
     region::{self, Primaries},
@@ -81,7 +82,9 @@ pub(super) async fn run(job: &Job, address: &Address, servers: &mut Servers) -> 
     let confirmed = setup::slot(&mut database, name).await?.context("the slot is gone")?.confirmed;
     let end = database.row("SELECT pg_current_wal_flush_lsn()").await?.value(0)?;
     let known = ledger.position(&system);
-    let is_whole = known.is_some_and(|known| (confirmed..=end).contains(&known));
+    let (alone, present) = (ledger.alone(&system), primaries.name());
+    let is_whole =
+        known.is_some_and(|known| (confirmed..=end).contains(&known)) && alone.is_none_or(|it| it == present);
     if !is_whole && (job.status.has_begun() || !ledger.is_empty()) {
         tracing::warn!(slot = %confirmed, "changes may have been missed: all keys of the rules end");
         job.status.note_gap();
@@ -112,7 +115,7 @@ pub(super) async fn run(job: &Job, address: &Address, servers: &mut Servers) -> 
     job.status.note_following();
     let Err(error) = tokio::select! {
         failure = session.apply(&mut log.input, &mut questions, servers) => failure,
-        failure = session.confirm(&mut waiting) => failure,
+        failure = session.confirm(&mut waiting, alone.is_some()) => failure,
         failure = session.watch(&mut database, &mut log.output) => failure,
     };
     // The log is read with the publications of its time, so a slot cannot pass a time without one.
@@ -196,17 +199,22 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn carry_out(&self, batch: Batch, questions: &mut Questions, servers: &mut Servers) -> Result<()> {
+    async fn carry_out(&self, mut batch: Batch, questions: &mut Questions, servers: &mut Servers) -> Result<()> {
         let deletes = (batch.keys.len() + batch.named.len()) as u64;
         if deletes > 0 || !batch.sweeps.is_empty() {
             questions.until_visible(&batch.transactions).await?;
             region::delete(servers, &batch.keys).await?.map_or(Ok(()), |refusal| bail!(refusal))?;
             // Any user of the database can name a key, and must not stop the log with that.
+            batch.named.retain(|key| *key != ledger::key(&self.job.name));
             if let Some(refusal) = region::delete(servers, &batch.named).await? {
                 tracing::debug!(refusal, "a message has named a key that stays");
                 self.job.status.note_refused();
             }
             self.primaries.check_known(servers)?;
+            if !batch.sweeps.is_empty() {
+                // TRUNCATE also changes the shape, and one sweep is enough for both.
+                self.read_catalog(&mut questions.0).await?;
+            }
             batch.sweeps.into_iter().for_each(|rule| self.order_sweep(rule));
             self.job.status.note_deletes(deletes);
         }
@@ -215,20 +223,30 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn confirm(&self, servers: &mut Servers) -> Result<Infallible> {
+    /// `is_marked` says whether the ledger names primaries that are alone with deletes.
+    async fn confirm(&self, servers: &mut Servers, mut is_marked: bool) -> Result<Infallible> {
+        // The deletes that another region has.
+        let mut shared = 0;
+        self.unwritten.borrow_mut().set_alone(&self.system, is_marked.then(|| self.primaries.name()));
         loop {
             let (applied, safe, next) = (self.applied.get(), self.safe.get(), Instant::now() + TICK);
             let mut fields = self.unwritten.borrow().clone();
-            if applied != safe || !fields.is_empty() {
+            if applied != safe || !fields.is_empty() || is_marked {
                 fields.set_position(&self.system, applied.position);
+                self.primaries.check(servers).await?;
                 // A region that is full takes deletes, but no ledger.
                 let refusal = fields.write(servers, &self.job.name).await?.err();
-                self.primaries.until_safe(servers, true).await?;
+                let is_alone = self.primaries.until_safe(servers, true).await?;
+                shared = if is_alone { shared } else { applied.deletes };
+                let needs_mark = is_alone && (is_marked || applied.deletes > shared);
+                let is_recorded = refusal.is_none() && (is_marked || !needs_mark);
                 if refusal.is_none() {
                     self.unwritten.borrow_mut().forget(&fields);
                 }
-                self.safe
-                    .set(Progress { position: if refusal.is_none() { applied } else { safe }.position, ..applied });
+                if mem::replace(&mut is_marked, needs_mark) != needs_mark {
+                    self.unwritten.borrow_mut().set_alone(&self.system, needs_mark.then(|| self.primaries.name()));
+                }
+                self.safe.set(Progress { position: if is_recorded { applied } else { safe }.position, ..applied });
                 self.job.status.note_ledger(refusal.map(|error| format!("{error:#}")));
                 self.became_safe.notify_one();
                 self.pass_marks();

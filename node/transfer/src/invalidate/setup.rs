@@ -178,6 +178,9 @@ impl Catalog {
         match database.rows(&format!("SET LOCAL lock_timeout = '1s'; {sql}")).await {
             Ok(_) => tracing::info!(sql, "the publication has changed"),
             Err(error) if Refusal::has_code(&error, "42710") || Refusal::has_code(&error, "23505") => {}
+            Err(error) if Refusal::has_code(&error, "55P03") => {
+                self.problems.insert(format!("a lock on the table holds up {sql}: try again when that has ended"));
+            }
             Err(error) if error.is::<Refusal>() => {
                 _ = self.problems.insert(format!("{error}: let the table's owner run {sql};"))
             }
@@ -205,7 +208,7 @@ impl Shape {
 }
 
 fn word(row: &Row) -> String {
-    format!("{}/{}{}", row.text(ID), row.text(PUBLISHED), row.text(MEMBERSHIP))
+    [ID, PUBLISHED, HISTORY].map(|column| row.text(column)).join("/")
 }
 
 // The columns of `describe`.
@@ -213,7 +216,8 @@ const ID: usize = 0;
 const TABLE: usize = 1;
 const KIND: usize = 2;
 const PUBLISHED: usize = 3;
-const MEMBERSHIP: usize = 4;
+/// It changes when a table is published, attached or rewritten, and so also when it was unlogged for a while.
+const HISTORY: usize = 4;
 const FILTERED: usize = 5;
 const COLUMNS: usize = 6;
 const MISSING: usize = 7;
@@ -226,14 +230,14 @@ async fn describe(database: &mut Postgres, name: &str, rule: &Rule) -> Result<Ve
     let sql = format!(
         "WITH RECURSIVE publication AS (SELECT oid, puballtables FROM pg_publication WHERE pubname = '{name}'),
          members AS (SELECT * FROM pg_publication_rel WHERE prpubid IN (SELECT oid FROM publication)),
-         tree(id, depth, has_published_parent) AS (
-           SELECT to_regclass({table})::oid, 0, false UNION ALL
-           SELECT inhrelid, depth + 1, has_published_parent OR id IN (SELECT prrelid FROM members)
+         tree(id, depth, attached, has_published_parent) AS (
+           SELECT to_regclass({table})::oid, 0, '', false UNION ALL
+           SELECT inhrelid, depth + 1, pg_inherits.xmin::text, has_published_parent OR id IN (SELECT prrelid FROM members)
            FROM pg_inherits JOIN tree ON inhparent = id
          )
          SELECT c.oid, c.oid::regclass, CASE relpersistence WHEN 'p' THEN relkind::text END,
            member.oid IS NOT NULL OR relispartition AND has_published_parent OR true IN (SELECT puballtables FROM publication),
-           member.oid,
+           concat_ws('-', member.oid, attached, relfilenode),
            coalesce(to_jsonb(member) ->> 'prqual', to_jsonb(member) ->> 'prattrs') IS NOT NULL, used.types, used.missing,
            relreplident = 'f' OR EXISTS (
              SELECT FROM pg_index WHERE indrelid = c.oid AND indimmediate

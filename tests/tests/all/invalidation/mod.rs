@@ -72,6 +72,12 @@ fn each_kind_of_change_ends_its_keys_in_the_other_region_and_no_other_key() {
             ("SELECT pg_logical_emit_message(true, 'meridian:3', 'named')", &all[3..]),
             (&format!("{partition}; UPDATE orders SET id = 100"), &all[..2]),
             ("TRUNCATE high", &all[..2]),
+            (
+                "BEGIN; ALTER TABLE orders DETACH PARTITION low; INSERT INTO low VALUES (1);
+                 ALTER TABLE orders ATTACH PARTITION low FOR VALUES FROM (0) TO (100); COMMIT",
+                &all[..2],
+            ),
+            ("BEGIN; ALTER TABLE low SET UNLOGGED; DELETE FROM low; ALTER TABLE low SET LOGGED; COMMIT", &all[..2]),
             ("DROP TABLE low", &all[..2]),
         ] {
             ends(&mut far, &all, ended, || sql.run(change).map(drop)).context(change.to_owned())?;
@@ -154,6 +160,38 @@ fn cut_keeps_no_log_and_the_region_behind_it_sweeps_afterwards() {
             until("b owes a sweep", || Ok((follower.metric("sweep_owed_seconds")? > 1.5).then_some(())))?;
             lab.wan.heal()
         })
+    });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn shard_that_loses_confirmed_deletes_in_a_cut_causes_a_sweep() {
+    if Database::is_missing() {
+        return;
+    }
+    with_lab(&["--regions=a,b", "--primaries=2", "--replicas=0", "--prefix=user:,reach=deletes,hold=1ms"], |lab| {
+        let database = Database::start(SCHEMA)?;
+        let (follower, mut sql) = (database.follow(lab, &["--key=users=user:{id}", "--hold=1ms"])?, database.sql()?);
+        follower.until_logs(SWEPT, 2)?;
+        // One shard has the ledger, and the other one has not.
+        for shard in 0..2 {
+            let far = &lab.regions[1].nodes[shard];
+            let is_there = |id: &usize| far.run::<bool>(&["EXISTS", &format!("user:{id}")]).is_ok();
+            let (id, mut far) = ((0..100).find(is_there).context("no key")?, far.connect()?);
+            let key = format!("user:{id}");
+            ends(&mut far, &[&key], &[&key], || {
+                lab.wan.partition(&["b"])?;
+                let end = sql.run(&format!("INSERT INTO users VALUES ({id}); SELECT pg_current_wal_lsn()"))?;
+                let confirmed = format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots");
+                until("the position is confirmed", || Ok((sql.run(&confirmed)? == "t").then_some(())))?;
+                lab.regions[0].nodes[shard].kill()?;
+                lab.regions[0].nodes[shard].restart()?;
+                lab.wan.heal()
+            })?;
+            follower.until_logs("changes may have been missed", shard + 1)?;
+            until("b has swept", || Ok((follower.metric("sweep_owed_seconds")? == 0.0).then_some(())))?;
+        }
+        Ok(())
     });
 }
 

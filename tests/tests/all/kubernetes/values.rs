@@ -58,6 +58,8 @@ fn values_reach_their_objects() -> Result<()> {
     for text in ["nodePort: 30379", "loadBalancerClass", "\"/more\"", "\"image\":\"side\"", "serviceAccountName"] {
         ensure!(objects.contains(text), "{text} is missing");
     }
+    let (node, _) = files(&render(&[EVERYTHING, "--set=clients.plainText=false"])?)?;
+    ensure!(!node.node.listen.is_on() && !node.cluster.proxy.is_on() && node.tls.proxy.is_on() && node.sentinel.tls);
     for (version, source) in [("1.34.0", "spec.nodeName"), ("1.35.0", "labels['topology.kubernetes.io/zone']")] {
         ensure!(render(&["--kube-version", version])?.contains(source), "the zone in {version}");
     }

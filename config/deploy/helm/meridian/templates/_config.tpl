@@ -7,6 +7,9 @@ precedence over `config` in the values.
 {{- $own := include "meridian.config.shared" . | fromJson -}}
 {{- $_ := set $own "node" (dict "listen" (print $any ":6379") "admin" (print $any ":9379") "dir" "/var/lib/meridian") -}}
 {{- $_ := set $own.cluster "proxy" (print $any ":6381") -}}
+{{- if not .Values.clients.plainText -}}
+{{- $_ := set $own.node "listen" "off" }}{{ $_ := set $own.cluster "proxy" "off" -}}
+{{- end -}}
 {{- if .Values.secrets.password -}}
 {{- $_ := set $own "auth" (dict "requirepass_file" "/etc/meridian/password/password") -}}
 {{- end -}}

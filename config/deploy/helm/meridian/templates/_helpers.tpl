@@ -42,7 +42,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{/* The first fields of a service's spec. It takes the values of the service. */}}
 {{- define "meridian.service" -}}
 type: {{ .type }}
-{{- range $key, $value := pick . "loadBalancerSourceRanges" "loadBalancerClass" }}
+{{- range $key, $value := pick (ternary . (dict) (eq .type "LoadBalancer")) "loadBalancerSourceRanges" "loadBalancerClass" }}
 {{- with $value }}
 {{ $key }}: {{ toJson . }}
 {{- end }}

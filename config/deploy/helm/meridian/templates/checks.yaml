@@ -24,6 +24,12 @@
 {{- fail "admin_tls needs the certificate secrets.clients" }}
 {{- end }}
 
+{{- range $key, $_ := .Values.commonLabels }}
+{{- if regexMatch "^(app.kubernetes.io/(name|instance|component|version|managed-by)|helm.sh/chart)$" $key }}
+{{- fail (printf "the chart sets the label %s itself: remove it from commonLabels" $key) }}
+{{- end }}
+{{- end }}
+
 {{- $snapshot := dig "snapshot" (dict) .Values.node.config }}
 {{- if or $snapshot.at_stop (ne (toString (dig "interval" "off" $snapshot)) "off") }}
 {{- $memory := dig "memory" "maxmemory" 0 .Values.node.config }}

@@ -45,6 +45,6 @@ spec:
   selector:
     {{- include "meridian.component" $gateway | nindent 4 }}
   ports:
-    - { name: links, port: 7379, targetPort: links{{ with .Values.links.service.nodePort }}, nodePort: {{ int . }}{{ end }} }
+    - { name: links, port: 7379, targetPort: links{{ with and (ne .Values.links.service.type "ClusterIP") .Values.links.service.nodePort }}, nodePort: {{ int . }}{{ end }} }
 {{- end }}
 {{- end }}

@@ -1,7 +1,7 @@
 {{- if (.Values.invalidate).rules -}}
 {{- $values := .Values.invalidate -}}
 {{- $component := list . "invalidate" -}}
-{{- $secrets := pick .Values.secrets "password" -}}
+{{- $secrets := pick .Values.secrets "password" (ternary "" "clients" .Values.clients.plainText) -}}
 {{- $rules := include "meridian.toml" (dict "rule" $values.rules) -}}
 apiVersion: v1
 kind: ConfigMap
@@ -32,7 +32,10 @@ spec:
           args:
             - invalidate
             - --rules=/etc/meridian/config/rules.toml
-            - --to={{ include "meridian.domain" (list . "node") }}:6379
+            - --to={{ include "meridian.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ ternary 6379 8379 .Values.clients.plainText }}
+            {{- if $secrets.clients }}
+            - --tls-ca=/etc/meridian/clients/ca.crt
+            {{- end }}
             - --admin={{ ternary "[::]" "0.0.0.0" .Values.ipv6 }}:9379
             {{- if $secrets.password }}
             - --password-file=/etc/meridian/password/password

@@ -38,6 +38,9 @@ function* outages({ regions }) {
       const reason = `Reason: ${overview.unavailable}.`;
       yield finding("bad", `${name} is unavailable`, reason, "MeridianSlotsWithoutPrimary", "MeridianPrimaryWithoutLease");
     }
+    if (overview?.peers.length && primaries(overview).some((node) => node.figures?.status.cluster?.gateways.length === 0)) {
+      yield finding("bad", `A primary of ${name} has no gateway`, "Its writes reach no other region.", "MeridianNoGateway");
+    }
   }
 }
 
@@ -79,9 +82,6 @@ function* ofClusters({ regions }) {
   for (const { name, overview, nodes } of regions.filter((region) => region.overview)) {
     const states = (members) => members.map((node) => node.figures?.status.cluster).filter(Boolean);
     const [leading, all] = [states(primaries(overview)), states(nodes)];
-    if (overview.peers.length && leading.some((state) => !state.gateways.length)) {
-      yield finding("bad", `A primary of ${name} has no gateway`, "Its writes reach no other region.", "MeridianNoGateway");
-    }
     for (const gateway of overview.gateways?.filter((gateway) => gateway.lost_seconds != null) ?? []) {
       yield finding("warn", `${gateway.name} of ${name} has failed`, "", "MeridianGatewayLost", "MeridianNodeDown");
     }
