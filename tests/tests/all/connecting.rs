@@ -30,8 +30,8 @@ fn proxy_port_of_a_replica_is_one_server_with_all_keys() {
         ensure!(slow.contains("first") && slow.contains("second"), "{slow}");
 
         // The connections of other nodes take no place of a client.
-        ensure!(reader.ask("CONFIG SET maxclients 1")? == "+OK");
         let other = region.primaries()?.into_iter().find(|node| node.addr != region.addr).context("one shard")?;
+        ensure!(reader.ask("CONFIG SET maxclients 1")? == "+OK");
         other.until_result(&["PING"], &"PONG".to_owned())?;
         ensure!(reader.ask("CONFIG SET maxclients 100")? == "+OK");
 

@@ -46,7 +46,7 @@ fn requests_that_once_took_gigabytes_take_little() -> Result<()> {
 
 #[test]
 fn large_reply_that_repeats_little_is_sent() -> Result<()> {
-    let node = LoneNode::start(&["--maxmemory", "100MiB"], "")?;
+    let node = LoneNode::start(&[], "[memory]\nmaxmemory = '100MiB'")?;
     let (mut client, value) = (node.connect()?, vec![b'v'; MIB]);
     (0..50).try_for_each(|key| cmd("SET").arg(key).arg(&value).exec(&mut client))?;
     let values: Vec<Vec<u8>> = cmd("MGET").arg(Vec::from_iter((0..50).chain(45..50))).query(&mut client)?;

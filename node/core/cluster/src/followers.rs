@@ -110,10 +110,18 @@ impl Followers {
 
     /// Returns whether a failover keeps what the log contained at a moment: a replica has that, or none could succeed.
     /// A replica cannot if it is loading its first copy, or has failed by the `map` and has not followed since. One that
-    /// follows again counts at once: this node may be cut off before the map with its recovery arrives.
-    pub fn keep(&self, moment: Duration, map: &ClusterMap, is_loading: impl Fn(NodeId) -> bool) -> bool {
+    /// follows again counts at once: this node may be cut off before the map with its recovery arrives. That also
+    /// breaks the feed, so the replica counts until this node's `lease` would have ended.
+    pub fn keep(
+        &self,
+        moment: Duration,
+        map: &ClusterMap,
+        lease: Duration,
+        is_loading: impl Fn(NodeId) -> bool,
+    ) -> bool {
         let may_succeed = |(node, follower): (NodeId, &Follower)| {
-            let is_back = follower.is_online && follower.heard_before_failure.is_some_and(|last| follower.heard > last);
+            let is_back = follower.heard_before_failure.is_some_and(|last| follower.heard > last)
+                && moment < follower.heard + 2 * lease;
             map.node(node).is_some_and(|it| it.health == Health::Up || is_back)
                 && (follower.until > Time::ZERO || !is_loading(node))
         };

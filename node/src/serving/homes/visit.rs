@@ -104,7 +104,8 @@ impl Worker {
         shared.followers.want(moment);
         loop {
             let (changed, followers) = (shared.followers.changed(), shared.followers.lock().clone());
-            let is_copied = followers.keep(moment, &cluster.map(), |node| cluster.is_loading(node));
+            let is_copied = followers
+                .keep(moment, &cluster.map(), self.server.config.cluster.lease, |node| cluster.is_loading(node));
             if store.origin() != origin || shared.progress.serving().is_none() || Instant::now() >= deadline {
                 return false;
             }

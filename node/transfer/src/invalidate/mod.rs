@@ -1,8 +1,8 @@
 //! `meridian invalidate`: follows the log of a PostgreSQL database, and deletes the keys of the rows that change.
 //!
-//! Deletes can be repeated. So every doubt has one answer: the [`session`] ends, and the next one reads again from the
+//! Deletes can be repeated. So every doubt has one answer: the session ends, and the next one reads again from the
 //! position that the database has as confirmed. Whatever cannot be expressed as deletes of single keys, from a TRUNCATE
-//! to a lost slot, has one answer too: a [`sweep`] of the rule's keys in every region.
+//! to a lost slot, has one answer too: a sweep of the rule's keys in every region.
 //!
 //! ```text
 //! rules     which keys belong to a row (pure)       changes   from the log to keys (pure)

@@ -85,6 +85,7 @@ impl Region {
             return;
         }
         process.controller.handle_map(&map);
+        process.followers.follow_map(&map);
         self.sequencer(index, |sequencer, node| sequencer.handle_map(node, map));
         self.has_changed |= self.processes[index].follow_regions(&self.make.peers);
     }

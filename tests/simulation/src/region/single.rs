@@ -122,7 +122,6 @@ impl Process {
     pub(super) fn serve(&mut self, map: &Arc<ClusterMap>) {
         if map.epoch() > self.map.epoch() {
             self.map = map.clone();
-            self.followers.follow_map(map);
             self.routing = Arc::new(Routing::new(map, self.node.id));
         }
     }

@@ -20,6 +20,17 @@ fn neighbours_form_the_shards_of_a_new_cluster() {
 }
 
 #[test]
+fn new_shard_takes_its_replica_from_another_zone() {
+    let mut world = World::founded(2, 2);
+    world.add(4, Joins::New { label: Id::from_bytes([9; 20]), weight: 100 });
+    let mut seen = world.seen();
+    for (index, zone) in [(4, "a"), (5, "a"), (6, "b"), (7, "b")] {
+        seen.change(index, |answer| _ = answer.zones.insert(answer.node.id, zone.to_owned()));
+    }
+    assert_eq!(decide(&wanted(4, 2), &seen), Ok(Some(Step::Add { node: address(6), shard: Some(ShardId(2)) })));
+}
+
+#[test]
 fn no_cluster_is_founded_while_any_node_may_know_of_one() {
     let mut seen = World::new(4).seen();
     assert!(matches!(decide(&wanted(2, 2), &seen), Ok(Some(Step::Found(_)))));

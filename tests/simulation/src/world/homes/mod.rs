@@ -92,7 +92,7 @@ impl World {
         let (process, region) = (self.process(place), &self.regions[place.0]);
         let is_loading = |node| region.processes[region.index_of(node)].progress.holding().is_none();
         let is_copied = self.options.broken == Some(crate::Broken::HomeWaitsForNobody)
-            || process.followers.keep(moment, &process.map, is_loading)
+            || process.followers.keep(moment, &process.map, region.lease, is_loading)
                 && !process.sequencer.transfers().is_unconfirmed();
         self.is_running(place) && is_copied && process.has_lease(process.clock.at(self.now).monotonic)
     }
