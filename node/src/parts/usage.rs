@@ -1,7 +1,7 @@
 //! Who uses what: keys, memory, hits, link bytes and conflicts by prefix. All figures are estimates from samples.
 //!
 //! The prefix of a key ends with its first colon. Only the largest prefixes are named, and only if many keys share
-//! them. So the metrics are bounded, and show nothing of a single key. All other keys count for [`OTHER`].
+//! them. So the metrics are bounded, and show nothing of a single key. All other keys count for `other`.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! The settings of a region: values of [parameters](super::parameters) that hold on all of its nodes, and what each
+//! The settings of a region: values of parameters that hold on all of its nodes, and what each
 //! node says about itself.
 //!
 //! They are [`Texts`], as the users are. So they need no leader, survive restarts, and reach nodes that were away or are
