@@ -161,7 +161,7 @@ pub struct Introduction {
     #[serde(default, skip_serializing_if = "Zones::is_empty")]
     pub zones: Zones,
     /// Whether the node still lacks the data of its shard. Versions up to 0.3.0 do not send this.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_loading: bool,
 }
 
