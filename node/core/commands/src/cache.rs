@@ -90,6 +90,9 @@ impl<'a> Read<'a> {
             let asking = Asking { timeout: self.timeout, lead: -self.beta * random().ln() };
             keyspace.with(key, |mut key| key.look_up_string(asking).map(|lookup| write_lookup(lookup, reply)))?;
             repeats.note(reply, key);
+            if reply.is_too_large() {
+                break;
+            }
         }
         Ok(())
     }

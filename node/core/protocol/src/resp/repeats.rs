@@ -72,8 +72,8 @@ mod tests {
     #[test]
     fn only_repeated_data_counts_against_the_lower_limit() {
         assert_eq!(written(0..2_000), 1_000);
-        assert_eq!(written((0..500).chain(490..500).chain(500..2_000)), 1_000);
-        assert_eq!(written((0..500).chain(400..500)), 510);
-        assert_eq!(written(std::iter::repeat_n(7, 2_000)), 21);
+        assert_eq!(written((0..500).chain(495..500).chain(500..2_000)), 1_000);
+        assert_eq!(written((0..500).chain(400..500)), 505);
+        assert_eq!(written(std::iter::repeat_n(7, 2_000)), 20);
     }
 }

@@ -97,7 +97,8 @@ impl<'a> Reply<'a> {
     /// Returns how many repeated bytes there may be, and from which size of the buffer on they are counted.
     #[inline]
     pub(super) const fn repeats_max(&self) -> usize {
-        self.repeating_bytes_max / 2
+        // Early enough that the buffer does not double beyond the lower limit.
+        self.repeating_bytes_max / 4
     }
 
     /// Applies the lower limit.
