@@ -521,6 +521,9 @@ impl Worker {
         }
         if output.len() > bytes_max {
             output.truncate(start);
+            // Several such requests within a second would add up in the resident set.
+            output.shrink_to_fit();
+            crate::machine::allocator::give_back();
             let is_own = bytes_max >= self.server.parameters.output_bytes_max();
             if is_own {
                 _ = session.client.close_at(Limit::Output)
