@@ -314,6 +314,10 @@ pub const FORWARD_HOPS_MAX: usize = 4;
 /// node by then.
 pub const DIAL_MAX: Duration = Duration::from_secs(1);
 
+/// Connections that a worker's proxy opens to one node at a time. After a failover all its clients need one at once,
+/// and that many TLS handshakes side by side would all exceed [`DIAL_MAX`]. Policy: the others wait for their turn.
+pub const DIALS_MAX: usize = 4;
+
 /// Connections of the proxy to one node, for each worker and protocol. Policy: a run waits for a free connection, and
 /// is refused after [`FORWARD_MAX`].
 pub const UPSTREAMS_MAX: usize = 32;

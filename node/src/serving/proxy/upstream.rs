@@ -33,7 +33,9 @@ use tokio_util::either::Either;
 
 use super::super::{homes::turns_away, worker::Worker};
 use crate::{
-    limits::{COPY_BYTES_MAX, DIAL_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX},
+    limits::{
+        COPY_BYTES_MAX, DIAL_MAX, DIALS_MAX, FORWARD_MAX, RUN_REPLY_BYTES_MAX, UPSTREAM_TARGETS_MAX, UPSTREAMS_MAX,
+    },
     parts::signal::Signal,
 };
 
@@ -48,6 +50,8 @@ pub(crate) struct Upstreams {
 /// The connections to one node in one protocol.
 struct Pool {
     permits: Semaphore,
+    /// The turns to open a connection. Clients that wait have their own, so they delay no others.
+    dials: [Semaphore; 2],
     idle: RefCell<Vec<Upstream>>,
     /// Held by the exchange that watches whether the node has failed.
     lookout: Mutex<()>,
@@ -110,10 +114,7 @@ impl Worker {
         };
         let mut upstream = match pool.idle_and_open() {
             Some(upstream) => upstream,
-            None => match timeout(DIAL_MAX, self.dial(address, protocol)).await {
-                Ok(dialled) => dialled.map_err(Broken::NotSent)?,
-                Err(_) => return Err(Broken::NotSent(io::ErrorKind::TimedOut.into())),
-            },
+            None => self.dial_in_turn(&pool, batch.waits, address, protocol).await.map_err(Broken::NotSent)?,
         };
         let bytes_max = self.server.parameters.output_bytes_max();
         self.while_running(address, (batch, &pool.lookout), upstream.exchange(batch, bytes_max, answers))
@@ -126,6 +127,15 @@ impl Worker {
             idle.push(upstream);
         }
         Ok(())
+    }
+
+    /// Returns a new connection, or one that has become idle meanwhile.
+    async fn dial_in_turn(&self, pool: &Pool, waits: bool, address: &str, protocol: Protocol) -> io::Result<Upstream> {
+        let _turn = timeout(DIAL_MAX, pool.dials[usize::from(waits)].acquire()).await?;
+        match pool.idle_and_open() {
+            Some(upstream) => Ok(upstream),
+            None => timeout(DIAL_MAX, self.dial(address, protocol)).await?,
+        }
     }
 
     /// Connects to the node with this client address, and selects the protocol version of the client.
@@ -178,6 +188,7 @@ impl Upstreams {
         let new = || {
             Rc::new(Pool {
                 permits: Semaphore::new(UPSTREAMS_MAX),
+                dials: [DIALS_MAX; 2].map(Semaphore::new),
                 idle: RefCell::default(),
                 lookout: Mutex::default(),
             })
