@@ -6,7 +6,7 @@ use std::{
 };
 
 use clock::{Now, Origin};
-use node_cluster::{Epoch, homes::Table};
+use node_cluster::{Routing, homes::Table};
 use node_store::keyspace::Keyspace;
 
 use crate::{limits::BLOCKED_CHECK_INTERVAL, server::Server};
@@ -17,13 +17,13 @@ pub struct WaitingRoom {
     /// When the next round is due, in monotonic time.
     due: Duration,
     terms: Option<Terms>,
+    routing: Weak<Routing>,
     homes: Weak<Table>,
 }
 
-/// What decides whether this node carries out a request, apart from homes.
+/// What decides whether this node carries out a request, apart from routing and homes.
 #[derive(Debug, PartialEq, Eq)]
 struct Terms {
-    map: Epoch,
     origin: Origin,
     has_lease: bool,
     users: u64,
@@ -39,14 +39,14 @@ impl WaitingRoom {
         self.due = now.monotonic + BLOCKED_CHECK_INTERVAL;
         let homes = server.homes.table().as_ref().map(Arc::downgrade).unwrap_or_default();
         let terms = Some(Terms {
-            map: server.cluster.map().epoch(),
             origin: server.store.origin(),
             has_lease: server.cluster.has_lease(server.clock.uptime()),
             users: server.users.version(),
             is_read_only: server.parameters.read_only.load(Relaxed),
         });
-        if terms != self.terms || !homes.ptr_eq(&self.homes) {
-            (self.terms, self.homes) = (terms, homes);
+        let routing = Arc::downgrade(&server.cluster.routing());
+        if terms != self.terms || !routing.ptr_eq(&self.routing) || !homes.ptr_eq(&self.homes) {
+            (self.terms, self.routing, self.homes) = (terms, routing, homes);
             server.store.waiters().wake_all();
         }
         let version = |key: &[u8]| Keyspace::new(&server.store, now).with(key, |mut key| Some(key.probe()?.stamp));
