@@ -58,7 +58,7 @@ impl Outflow {
             Purpose::Follow => Feed::resume(store, Scope::Everything, consumer, seen),
             Purpose::Return => {
                 store.distrust_base(&mut seen);
-                self.returned.add(&store.drop_unseen_fills(&seen));
+                self.returned.add(&store.drop_unseen_fills(consumer, &seen));
                 seen.join_table(&self.acknowledged);
                 Feed::resume(store, Scope::Region(store.origin().region()), consumer, seen)
             }

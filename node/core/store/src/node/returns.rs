@@ -6,11 +6,14 @@
 
 use std::{sync::PoisonError, time::Duration};
 
-use clock::{Now, Stamp, Time};
+use clock::{Now, Origin, Stamp, Time};
 use node_protocol::slot::SlotSet;
 
 use super::Store;
-use crate::{memory::Entry, progress::SeenTable};
+use crate::{
+    memory::Entry,
+    progress::{SeenTable, all_of},
+};
 
 /// For calls that must not advance the clocks of the stripes.
 const NO_TIME: Now = Now { wall: Time::ZERO, monotonic: Duration::ZERO };
@@ -52,8 +55,11 @@ impl Store {
         slots.iter().for_each(|slot| self.lock(self.stripe_of(slot)).resends.add(slot, now));
     }
 
-    /// Drops the fills that a primary has not `seen`. Returns their slots.
-    pub fn drop_unseen_fills(&self, seen: &SeenTable) -> SlotSet {
+    /// Drops the fills that a `primary` has not `seen`. Returns their slots.
+    ///
+    /// A primary corrects `seen` only for its predecessor. So after an incarnation that this replica has missed, all
+    /// fills count as unseen.
+    pub fn drop_unseen_fills(&self, primary: Origin, seen: &SeenTable) -> SlotSet {
         let mut slots = SlotSet::new();
         for slot in self.owned_or_all().iter() {
             let mut stripe = self.lock(self.stripe_of(slot));
@@ -61,9 +67,17 @@ impl Store {
                 continue;
             }
             let (there, newest) = (seen.of(slot), stripe.table(slot).newest);
-            let is_unseen = |entry: Entry<'_>| entry.is_fill() && entry.stamp().time > there.at(entry.stamp().origin);
+            let here = stripe.seen().of(slot);
+            let has_missed_one = there.iter().any(|(origin, time)| {
+                let is_former =
+                    origin.region() == primary.region() && ![primary, all_of(origin.region())].contains(&origin);
+                is_former && time > there.base() && here.at(origin) <= here.base()
+            });
+            let is_unseen = |entry: Entry<'_>| {
+                entry.is_fill() && (has_missed_one || entry.stamp().time > there.at(entry.stamp().origin))
+            };
             let is_ahead = |(origin, time): (_, Time)| time.min(newest) > there.at(origin);
-            let may_have = stripe.seen().of(slot).iter().any(is_ahead) || stripe.heard.of(slot).iter().any(is_ahead);
+            let may_have = has_missed_one || here.iter().any(is_ahead) || stripe.heard.of(slot).iter().any(is_ahead);
             if may_have && stripe.drop_where(slot, is_unseen) {
                 stripe.publish();
                 slots.insert(slot);

@@ -157,9 +157,22 @@ fn replica_drops_the_fills_that_its_new_primary_never_got() {
     fill(&former, KEY, 3);
     heir.begin_incarnation(origin(1, 1), at_ms(4).wall, Time::ZERO);
     former.follow(heir.origin(), at_ms(4).wall);
-    let slots = former.drop_unseen_fills(&heir.seen_table_at_home(at_ms(5)));
+    let slots = former.drop_unseen_fills(heir.origin(), &heir.seen_table_at_home(at_ms(5)));
     assert_eq!(slots.iter().collect::<Vec<_>>(), [Slot::of(KEY)]);
     assert_eq!((has_key(&former), read(&former, b"{t}copied", 5).is_some()), (false, true));
+}
+
+#[test]
+fn replica_that_has_missed_an_incarnation_keeps_no_fill() {
+    let former = node(1, 1, 100);
+    fill(&former, KEY, 3);
+    let [missed, primary] = [origin(1, 1), origin(1, 2)];
+    // Other regions have vouched for the former primary, but fills do not reach them.
+    let mut seen = node_store::SeenTable::new(SlotRange::ALL);
+    seen.join(Slot::of(KEY), &[(former.origin(), at_ms(4).wall), (missed, at_ms(5).wall)].into_iter().collect());
+    former.follow(primary, at_ms(6).wall);
+    assert_eq!(former.drop_unseen_fills(primary, &seen).iter().collect::<Vec<_>>(), [Slot::of(KEY)]);
+    assert!(!has_key(&former));
 }
 
 #[test]
