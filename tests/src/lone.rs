@@ -53,12 +53,22 @@ impl LoneNode {
     /// # Errors
     /// If it cannot be started.
     pub fn peer() -> Result<Self> {
+        Self::peer_with(&[])
+    }
+
+    /// As [`peer`](Self::peer), with further options.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub fn peer_with(options: &[&str]) -> Result<Self> {
         let named = env::var_os("VALKEY_SERVER").and_then(|paths| env::split_paths(&paths).next());
         let (dir, port) = (tempfile::tempdir()?, free_address()?.port());
         let mut command = Command::new(named.unwrap_or_else(|| PathBuf::from("redis-server")));
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]).current_dir(&dir);
-        command.args(["--repl-diskless-sync-delay", "0", "--logfile", "server.log"]);
-        Ok(Self { process: ChildProcess::start(&mut command, &dir.path().join("log"))?, port, dir })
+        command.args(["--repl-diskless-sync-delay", "0", "--logfile", "server.log"]).args(options);
+        let mut process = ChildProcess::start(&mut command, &dir.path().join("log"))?;
+        process.is_foreign = true;
+        Ok(Self { process, port, dir })
     }
 
     /// Connects as soon as the node is up.

@@ -166,6 +166,8 @@ fn id(pid: u32) -> Result<Pid> {
 #[derive(Debug)]
 pub struct ChildProcess {
     child: Child,
+    /// Whether the program ignores the end of its standard input, and has to be killed.
+    pub(crate) is_foreign: bool,
 }
 
 impl ChildProcess {
@@ -176,7 +178,7 @@ impl ChildProcess {
     pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
         let log = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
         let child = command.stdin(Stdio::piped()).stderr(log).spawn();
-        Ok(Self { child: child.with_context(|| format!("cannot start {command:?}"))? })
+        Ok(Self { child: child.with_context(|| format!("cannot start {command:?}"))?, is_foreign: false })
     }
 
     /// Returns the process id.
@@ -200,7 +202,7 @@ impl ChildProcess {
     fn end(&mut self) -> io::Result<()> {
         drop(self.child.stdin.take());
         // This also waits for a process that was killed or has ended, so that it does not remain as a zombie.
-        if until("the process ends", || Ok(self.child.try_wait()?)).is_err() {
+        if self.is_foreign || until("the process ends", || Ok(self.child.try_wait()?)).is_err() {
             self.child.kill()?;
             self.child.wait()?;
         }

@@ -1,7 +1,7 @@
 //! Follows one shard of a source by its keyspace events, for servers that accept no replicas.
 //!
 //! Events name only keys. There are none for FLUSHALL, FLUSHDB and SWAPDB, nor for deliveries and acknowledgements in
-//! streams. Those of a time without a connection are lost, so a comparison follows it.
+//! streams. Those of a time without a connection are lost, and a failover has none, so a comparison follows both.
 
 use std::{collections::VecDeque, convert::Infallible};
 
@@ -14,7 +14,7 @@ use super::{
     health::Run,
     limits::{MARK_EVERY, MARKS_MAX},
     report::say,
-    servers::{Request, Servers, accepted, text},
+    servers::{Request, Servers, accepted, field, text},
     wire::{Change, Changes, Wire, pass_on, reconnect},
 };
 
@@ -25,6 +25,8 @@ pub(crate) struct Listener {
     /// The name of the shard in marks.
     slot: u16,
     wire: Wire,
+    /// The [`history`] of the server at the subscription.
+    history: String,
     run: Run,
     needs_events: bool,
 }
@@ -32,8 +34,12 @@ pub(crate) struct Listener {
 impl Listener {
     /// Subscribes at the primary of a shard. Fails if events are needed, and it is known to send none.
     pub(crate) async fn open(mut servers: Servers, slot: u16, needs_events: bool) -> Result<Self> {
-        let wire = subscribe(&mut servers, needs_events).await?;
-        Ok(Self { run: Run::of(&mut servers).await?, servers, slot, wire, needs_events })
+        let open = async |servers: &mut Servers| subscribe(servers, needs_events).await;
+        let (wire, history) = match open(&mut servers).await {
+            Err(failure) if failure.is::<NoPrimary>() => reconnect(&mut servers, failure, open).await?,
+            opened => opened?,
+        };
+        Ok(Self { run: Run::of(&mut servers).await?, servers, slot, wire, history, needs_events })
     }
 
     /// Passes on changes until it fails for good.
@@ -43,7 +49,7 @@ impl Listener {
             let Err(failure) = self.follow(&changes).await;
             let open = async |servers: &mut Servers| subscribe(servers, needs_events).await;
             let heard = self.wire.close().await;
-            self.wire = reconnect(&mut self.servers, failure, open).await?;
+            (self.wire, self.history) = reconnect(&mut self.servers, failure, open).await?;
             self.run.resume(&mut self.servers, heard.elapsed(), None).await?;
             say(&format!("resumed {}", self.servers.primary(0)));
             pass_on(&changes, vec![Change::Gap]).await;
@@ -67,6 +73,9 @@ impl Listener {
                     _ => batch.extend(pings.pop_front().map(|time| Change::Mark(self.slot, time))),
                 }
             }
+            if batch.iter().any(|change| matches!(change, Change::Mark(..))) {
+                ensure!(history(&mut self.servers).await? == self.history, "the server has another history");
+            }
             pass_on(changes, batch).await;
             if Instant::now() >= next_ping {
                 next_ping = Instant::now() + MARK_EVERY;
@@ -83,7 +92,21 @@ impl Listener {
     }
 }
 
-async fn subscribe(servers: &mut Servers, needs_events: bool) -> Result<Wire> {
+/// A node of a cluster has become a replica.
+#[derive(Debug, thiserror::Error)]
+#[error("the server is no longer a primary")]
+struct NoPrimary;
+
+/// Returns a name for the series of changes at the primary. It is another one after a failover.
+async fn history(servers: &mut Servers) -> Result<String> {
+    let info = servers.info(0, &["replication"]).await?;
+    ensure!(!servers.is_cluster || field(&info, "role") != Some("slave"), NoPrimary);
+    Ok(format!("{} {:?}", servers.primary(0), field(&info, "master_replid")))
+}
+
+/// Returns the connection with the events, and the [`history`] from before the first one.
+async fn subscribe(servers: &mut Servers, needs_events: bool) -> Result<(Wire, String)> {
+    let history = history(servers).await?;
     let mut wire = Wire::open(servers).await?;
     if needs_events {
         check_setting(servers).await?;
@@ -91,7 +114,7 @@ async fn subscribe(servers: &mut Servers, needs_events: bool) -> Result<Wire> {
     wire.send(&["PSUBSCRIBE", "__keyevent@*"]).await?;
     loop {
         if let Some((reply, _)) = wire.value()? {
-            return accepted(reply).map(|_| wire).context("cannot subscribe to keyspace events");
+            return accepted(reply).map(|_| (wire, history)).context("cannot subscribe to keyspace events");
         }
         wire.fill().await?;
     }

@@ -143,7 +143,8 @@ pub(super) fn info(server: &Server, sees_cluster: bool, offset: u64) -> Vec<(Str
         lines.put(&format!("slave{index}"), format!("ip={host},port={port},state=online,offset={at},lag={lag}"));
     }
     lines.put("master_failover_state", "no-failover");
-    lines.put("master_replid", &server.run_id);
+    // As in Redis, a promotion changes it. Tools notice by that what a failover may have lost.
+    lines.put("master_replid", format!("{:.36}{:04x}", server.run_id, server.store.origin().bits()));
     lines.put("master_replid2", "0".repeat(40));
     lines.put("master_repl_offset", offset);
     lines.put("second_repl_offset", -1);

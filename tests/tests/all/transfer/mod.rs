@@ -1,15 +1,22 @@
 //! Import and export copy all keys, whatever happens to the clusters on both sides.
 
+mod redis_cluster;
+
 use std::{
     collections::BTreeMap,
+    fs::{self, File},
     process::Command,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
+    time::Duration,
 };
 
 use anyhow::{Result, ensure};
-use meridian_tests::{Lab, LoneNode, fail_over, meridian, operate, with_lab};
-use redis::{Connection, cmd};
+use meridian_tests::{ChildProcess, Lab, LoneNode, fail_over, meanwhile, meridian, operate, until, with_lab};
+use redis::{Connection, Value, cluster::ClusterClient, cmd};
+use rustix::process::{Pid, Signal, kill_process};
+
+use self::redis_cluster::RedisCluster;
 
 const LAB: [&str; 4] = ["--regions=us-east", "--primaries=2", "--replicas=1", "--node-set=cluster.proxy=127.0.0.1:0"];
 const KEYS: usize = 20_000;
@@ -37,6 +44,87 @@ fn all_keys_come_in_and_go_out_while_slots_move_and_primaries_change() {
         ensure!(contents(&mut loaded.connect()?)? == expected, "the file lacks keys");
         Ok(())
     });
+}
+
+#[test]
+#[ignore = "slow; runs with --include-ignored"]
+fn changes_are_followed_in_both_directions_through_faults_on_both_sides() {
+    with_lab(&LAB, |lab| {
+        let (redis, region) = (RedisCluster::start()?, &*lab.regions[0].addr);
+        let url = format!("redis://{}", redis.address());
+        for (words, source) in [(["import", &url, "--to"], &*redis.address()), (["export", &url, "--from"], region)] {
+            for node in &lab.regions[0].nodes {
+                node.run::<()>(&["CONFIG", "SET", "notify-keyspace-events", "EA"])?;
+            }
+            let log = lab.dir.path().join(format!("{}.log", words[0]));
+            let mut command = Command::new(meridian()?);
+            command.args(words).args([region, "--overwrite"]).stdout(File::create(&log)?);
+            let (mut writer, mut writes) = (ClusterClient::new([format!("redis://{source}")])?.get_connection()?, 0);
+            let write = || {
+                // Some writes fail. The oracle is what the source holds in the end.
+                for _ in 0..20 {
+                    writes += 1;
+                    _ = change(writes).exec(&mut writer);
+                }
+                Ok(())
+            };
+            let mut tool = meanwhile(Duration::from_millis(5), write, || {
+                let tool = ChildProcess::start(&mut command, &log.with_extension("errors.log"))?;
+                under_faults(lab, || {
+                    (0..2).try_for_each(|round| redis.disturb(round))?;
+                    until("it is ready", || Ok(fs::read_to_string(&log)?.contains("ready to switch").then_some(())))?;
+                    (2..6).try_for_each(|round| redis.disturb(round))
+                })?;
+                Ok(tool)
+            })?;
+            kill_process(Pid::from_child(tool.child()), Signal::INT)?;
+            ensure!(tool.until_ended()?.success(), "{} has failed", words[0]);
+            let (mut theirs, ours) = (BTreeMap::new(), states(&mut lab.connect_to_proxy(&lab.regions[0].nodes[0])?)?);
+            for mut primary in redis.primaries()? {
+                theirs.extend(states(&mut primary)?);
+            }
+            let differs = |key: &&String| ours.get(*key) != theirs.get(*key);
+            let differing: BTreeMap<_, _> = ours
+                .keys()
+                .chain(theirs.keys())
+                .filter(differs)
+                .map(|it| (it, [ours.get(it), theirs.get(it)]))
+                .collect();
+            ensure!(differing.is_empty() && !ours.is_empty(), "after {}, these keys differ: {differing:?}", words[0]);
+        }
+        Ok(())
+    });
+}
+
+/// Returns the write with this number. The name of a key begins with its type.
+fn change(number: usize) -> redis::Cmd {
+    let (key, value) = (number * 7_919 % 1_009, number.to_string());
+    let line = match number % 9 {
+        0 => format!("SET string:{key} {value}"),
+        1 => format!("INCR string:{key}"),
+        2 => format!("PEXPIREAT string:{key} {}", 4_000_000_000_000 + number),
+        3 | 4 => format!("RPUSH list:{key} {value}"),
+        5 => format!("LPOP list:{key}"),
+        6 | 7 => format!("ZINCRBY zset:{key} 1 {}", number % 5),
+        _ => format!("DEL {}:{key}", ["string", "list", "zset", "none"][number % 4]),
+    };
+    let mut request = redis::Cmd::new();
+    request.arg(Vec::from_iter(line.split(' ')));
+    request
+}
+
+/// Returns the content and the expiry of each key that [`change`] has left at a server.
+fn states(server: &mut Connection) -> Result<BTreeMap<String, Vec<Value>>> {
+    let (keys, mut reads) = (cmd("KEYS").arg("*").query::<Vec<String>>(server)?, redis::pipe());
+    for key in &keys {
+        match &key[..4] {
+            "list" => reads.cmd("LRANGE").arg(key).arg(0).arg(-1),
+            "zset" => reads.cmd("ZRANGE").arg(key).arg(0).arg(-1).arg("WITHSCORES"),
+            _ => reads.cmd("GET").arg(key),
+        };
+        reads.cmd("PEXPIRETIME").arg(key);
+    }
+    Ok(keys.into_iter().zip(reads.query::<Vec<Value>>(server)?.chunks(2).map(<[_]>::to_vec)).collect())
 }
 
 /// Moves slots back and forth, and replaces primaries, for as long as `work` runs.
