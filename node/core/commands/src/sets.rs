@@ -11,9 +11,10 @@ use node_protocol::{
 use node_store::{
     Class, Edit, Shape,
     Shape::Set,
-    View,
+    View, hash_of,
     keyspace::{Keyspace, WrongType},
 };
+use smallvec::SmallVec;
 
 use super::{
     Call, CommandError, Done,
@@ -220,7 +221,7 @@ pub(super) fn parse_limit(options: Args<'_>) -> Result<usize, CommandError> {
 
 fn reply_combined(call: &mut Call<'_, '_, '_>, operation: Operation) -> Done {
     let names = combine(call.keyspace, call.args.from(1), operation)?;
-    write_set(call.reply, names.len(), || names.iter().map(Vec::as_slice));
+    write_set(call.reply, names.len(), || names.iter().map(|(_, name)| &name[..]));
     Ok(())
 }
 
@@ -228,14 +229,17 @@ fn store_combined(call: &mut Call<'_, '_, '_>, operation: Operation, event: &'st
     call.keyspace.hold(call.args.from(1).iter());
     let names = combine(call.keyspace, call.args.from(2), operation)?;
     call.keyspace.with(&call.args[1], |mut key| {
-        key.store_collection(Set, event, |set| names.iter().for_each(|name| _ = set.put(name, &[])))
+        key.store_collection(Set, event, |set| names.iter().for_each(|(_, name)| _ = set.put(&name[..], &[])))
     })?;
     call.reply.count(names.len());
     Ok(())
 }
 
+/// A name. In a union it has its hash, which is quicker to compare.
+type Hashed = (u64, SmallVec<[u8; 16]>);
+
 /// Holds these keys, and returns the combination of their sets.
-fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) -> Result<Vec<Vec<u8>>, CommandError> {
+fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) -> Result<Vec<Hashed>, CommandError> {
     keyspace.hold(keys.iter());
     let length = |key| Ok((keyspace.with(key, |mut key| key.read_collection(Set).map(|set| set.len()))?, key));
     let mut sets = keys.iter().map(length).collect::<Result<Vec<_>, CommandError>>()?;
@@ -248,13 +252,14 @@ fn combine(keyspace: &mut Keyspace<'_>, keys: Args<'_>, operation: Operation) ->
     for (index, (_, key)) in sets.into_iter().enumerate() {
         let add = |set: View<'_>| match operation {
             Operation::Intersection | Operation::Difference if index > 0 => {
-                names.retain(|name: &Vec<u8>| set.value(name).is_some() == (operation == Operation::Intersection));
+                names.retain(|(_, name): &Hashed| set.value(name).is_some() == (operation == Operation::Intersection));
             }
-            _ => names.extend(set.iter().map(|(name, _)| name.to_vec())),
+            Operation::Union => names.extend(set.iter().map(|(name, _)| (hash_of(name), SmallVec::from_slice(name)))),
+            _ => names.extend(set.iter().map(|(name, _)| (0, SmallVec::from_slice(name)))),
         };
         keyspace.with(key, |mut key| key.peek_collection(Set).map(add))?;
         if operation == Operation::Union && (index.is_power_of_two() || index == last) {
-            names.sort();
+            names.sort_unstable();
             names.dedup();
         }
     }

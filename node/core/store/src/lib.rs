@@ -68,7 +68,7 @@ pub mod types;
 mod waiters;
 
 pub use self::{
-    collection::{Edit, Name, Pair, Patch, Piece, Push, Shape, TRIM, TRIMMABLE, View, number_of},
+    collection::{Edit, Name, Pair, Patch, Piece, Push, Shape, TRIM, TRIMMABLE, View, hash_of, number_of},
     compare::{Digest, Digests, Portion, Rows, RowsRead, Sections, bucket_of, content_of},
     events::{Class, Classes, Event, Events, UnknownClass},
     eviction::{Access, Eviction, PastUse},

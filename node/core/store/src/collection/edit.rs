@@ -21,6 +21,9 @@ use super::{
 };
 use crate::{limits::RETURNS_AWAITED, records::Expiry, types::sum::Amount};
 
+/// So many entries of a stream are removed in the time that it takes to copy one.
+const TRIMMED_PER_COPY: usize = 16;
+
 /// Who else gets the changes of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
 pub(crate) enum Sharing {
@@ -288,8 +291,29 @@ impl<'e> Edit<'e> {
         count
     }
 
+    /// Removes the members of a stream whose names begin with these bytes.
+    pub fn remove_within(&mut self, prefix: &[u8]) {
+        let rank = self.view().rank_of(prefix);
+        while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name.starts_with(prefix)) {
+            let name = SmallVec::<[u8; 48]>::from_slice(name);
+            self.take(&name);
+            if self.sharing == Sharing::Alone
+                && let Some((next, _)) = self.view().at(rank)
+            {
+                let next = SmallVec::<[u8; 48]>::from_slice(next);
+                self.collection.members.forget_run(&next, |name, _| name.starts_with(prefix));
+            }
+        }
+    }
+
     /// Removes the members of a stream that the trim with this name ends, even those that only another region has.
-    pub fn trim(&mut self, trim: &[u8]) {
+    /// `count` of them are here.
+    pub fn trim(&mut self, trim: &[u8], count: usize) {
+        if self.sharing == Sharing::Alone && count > TRIMMED_PER_COPY * (self.view().len() - count) {
+            let first = self.view().rank_of(&[TRIMMABLE]);
+            self.remove_ranks([first..first + count, 0..0]);
+            return;
+        }
         if self.sharing == Sharing::Alone {
             self.begin_write();
             self.collection.head.gone = self.stamp;

@@ -7,6 +7,7 @@
 use std::mem;
 
 use clock::{Stamp, Time};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::{
@@ -77,7 +78,23 @@ impl Large {
         }
         added.len()
     }
+
+    /// Removes pending entries from the second tree. Their names ascend.
+    fn forget_pending(&mut self, mut pending: Vec<(u64, PendingName)>) {
+        pending.sort_by_key(|(owner, _)| *owner);
+        let mut rest = &pending[..];
+        while let [(number, name), ..] = rest {
+            let (spot, mut names) = (Spot { number: *number, name }, rest.iter().map(|(_, name)| &name[..]));
+            let count = self.ranked.change(Order::ByValue, spot, |page, summary, _| {
+                cut_run((page, summary), Order::ByValue, spot, |(name, _), _| names.next() == Some(name))
+            });
+            rest = &rest[count.max(1)..];
+        }
+    }
 }
+
+/// A copy of the name of a pending entry.
+type PendingName = SmallVec<[u8; 48]>;
 
 /// The members that will outlast a delete. They are collected in steps while the collection is served as before, and
 /// follow its changes.
@@ -338,31 +355,28 @@ impl Members {
     }
 
     /// Forgets the member of a stream with this name, and the live ones after it in its leaf, for as long as `goes`
-    /// holds for their names and stamps. Returns how many were forgotten. None may be a pending entry.
+    /// holds for their names and stamps. Returns how many were forgotten.
     pub(super) fn forget_run(&mut self, first: &[u8], goes: impl Fn(&[u8], Stamp) -> bool) -> usize {
         let (spot, touched) = (Order::ByName.spot(first, &[]), self.touched);
         let lifted = self.large.as_ref().and_then(|large| large.lifted).unwrap_or(Stamp::ZERO);
         let mut sifted = self.large.as_mut().and_then(|large| large.sifted.take());
+        let (mut digest, mut pending) = (0_u64, Vec::new());
         let mut cut = |page: &mut Page, summary: &mut Summary| {
-            let (index, Ok(found)) = page.read().seek(Order::ByName, first, spot.number) else { return (0, 0) };
-            let (leaf, mut span, mut count, mut digest) = (Leaf(&page.bytes), found.span, 0, 0_u64);
-            for packed in leaf.packed_from(span.start) {
-                let stamp = leaf.unpack(&packed).stamp.max(lifted);
-                let Some(value) = packed.value.filter(|_| goes(packed.name, stamp)) else { break };
-                digest = digest.wrapping_add(digest_of((packed.name, value), None));
-                (span.end, count) = (packed.span.end, count + 1);
-                sifted.iter_mut().for_each(|sifted| sifted.forget(packed.name, touched));
-            }
-            if count > 0 {
-                page.cut(index..index + count, span);
-                (summary.all, summary.live) = (summary.all - count as u32, summary.live - count as u32);
-                summary.touched = touched;
-            }
-            (count, digest)
+            summary.touched = touched;
+            cut_run((page, summary), Order::ByName, spot, |(name, value), stamp| {
+                let is_cut = goes(name, stamp.max(lifted));
+                if is_cut {
+                    digest = digest.wrapping_add(digest_of((name, value), None));
+                    pending.extend(owner_of((name, value)).map(|owner| (owner, PendingName::from_slice(name))));
+                    sifted.iter_mut().for_each(|sifted| sifted.forget(name, touched));
+                }
+                is_cut
+            })
         };
-        let Some(large) = &mut self.large else { return cut(&mut self.packed.0, &mut self.packed.1).0 };
-        let (count, digest) = large.named.change(Order::ByName, spot, |page, summary, _| cut(page, summary));
+        let Some(large) = &mut self.large else { return cut(&mut self.packed.0, &mut self.packed.1) };
+        let count = large.named.change(Order::ByName, spot, |page, summary, _| cut(page, summary));
         (large.digest, large.sifted) = (large.digest.wrapping_sub(digest), sifted);
+        large.forget_pending(pending);
         count
     }
 
@@ -587,4 +601,26 @@ fn replace_in<T>(
     page.splice((index, span), number, member);
     member.into_iter().for_each(|member| summary.add(member));
     before
+}
+
+/// Removes the member at a spot and those after it, for as long as they are live and `goes` holds. Returns their number.
+fn cut_run(
+    (page, summary): (&mut Page, &mut Summary),
+    order: Order,
+    spot: Spot<'_>,
+    mut goes: impl FnMut(Pair<'_>, Stamp) -> bool,
+) -> usize {
+    let (index, Ok(found)) = page.read().seek(order, spot.name, spot.number) else { return 0 };
+    let (leaf, mut span, mut count) = (Leaf(&page.bytes), found.span, 0);
+    for packed in leaf.packed_from(span.start) {
+        if !packed.value.is_some_and(|value| goes((packed.name, value), leaf.unpack(&packed).stamp)) {
+            break;
+        }
+        (span.end, count) = (packed.span.end, count + 1);
+    }
+    if count > 0 {
+        page.cut(index..index + count, span);
+        (summary.all, summary.live) = (summary.all - count as u32, summary.live - count as u32);
+    }
+    count
 }

@@ -86,7 +86,7 @@ pub(crate) use self::{
 pub use self::{
     edit::Edit,
     name::{Name, Push},
-    order::{Shape, number_of},
+    order::{Shape, hash_of, number_of},
     patches::Patch,
     piece::Piece,
     trim::{TRIM, TRIMMABLE},

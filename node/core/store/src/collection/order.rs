@@ -68,8 +68,7 @@ impl Order {
     #[inline]
     pub(super) fn spot<'a>(self, name: &'a [u8], value: &[u8]) -> Spot<'a> {
         match self {
-            // The key is no secret. Even so, many names with one hash cannot be found.
-            Self::Hashed => Spot { number: SipHasher13::new().hash(name) & !(HASH_STEP - 1), name: &[] },
+            Self::Hashed => Spot { number: hash_of(name), name: &[] },
             Self::ByName => Spot { number: number_of(name), name },
             Self::ByValue => Spot { number: number_of(value), name },
         }
@@ -80,6 +79,13 @@ impl Order {
     pub(super) fn number_in_leaf(self, name: &[u8]) -> u64 {
         if self == Self::Hashed { 0 } else { number_of(name) }
     }
+}
+
+/// Returns the hash by which hashes and sets order a name. Members are added fastest in that order.
+#[inline]
+pub fn hash_of(name: &[u8]) -> u64 {
+    // The key is no secret. Even so, many names with one hash cannot be found.
+    SipHasher13::new().hash(name) & !(HASH_STEP - 1)
 }
 
 /// Returns the first eight bytes as a big-endian number. Missing bytes are zero.

@@ -260,11 +260,7 @@ impl Group<'_> {
     }
 
     fn remove_all(self, edit: &mut Edit<'_>, space: u8) {
-        let prefix = self.prefix(space);
-        let rank = edit.view().rank_of(&prefix);
-        while edit.view().at(rank).is_some_and(|(name, _)| name.starts_with(&prefix)) {
-            edit.pop(rank, |_, _| ());
-        }
+        edit.remove_within(&self.prefix(space));
     }
 }
 

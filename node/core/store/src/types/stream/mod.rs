@@ -239,7 +239,7 @@ pub fn trim(edit: &mut Edit<'_>, count: usize) {
     let Some(last) = count.checked_sub(1).and_then(|index| stream.nth(index)) else { return };
     let (past, last) = (stream.past(), last.id);
     write_past(edit, Past { removed: past.removed.saturating_add(count as u64), ..past });
-    edit.trim(Bytes::within(TRIM).id(last));
+    edit.trim(Bytes::within(TRIM).id(last), count);
 }
 
 /// As [`trim`], but leaves the entries that no client here can have read. Returns how many were removed.
