@@ -79,6 +79,10 @@ impl Stripe {
         now: Time,
     ) -> Result<Outcome, HeapFull> {
         self.drop_flushed(at);
+        if sender.source == Source::Original && content.head.is_lacking() {
+            // The original has dropped what had expired. This piece may bring another expiry, or none.
+            _ = self.find(at, key).and_then(|held| self.drop_if_expired(at, held, now));
+        }
         let (found, arrival) = (self.find(at, key), Arrival { at, key, content, sender, now });
         let conflict =
             found.and_then(|held| self.conflict_of_keys(at.slot, Entry::at(&self.heap, held), content, sender, now));

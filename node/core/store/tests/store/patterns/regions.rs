@@ -6,7 +6,7 @@ use rand_pcg::Pcg64Mcg;
 
 use crate::support::{
     at_ms,
-    nodes::{Link, links, node, replica_of, tend},
+    nodes::{Link, links, node, replica_among, tend},
 };
 
 pub(super) struct Nodes {
@@ -27,7 +27,7 @@ pub(super) struct Regions<'s> {
 impl Nodes {
     pub(super) fn new() -> Self {
         let primaries = [1, 2, 3].map(|id| node(id, 3, 64));
-        Self { replicas: primaries.each_ref().map(replica_of), primaries }
+        Self { replicas: primaries.each_ref().map(|primary| replica_among(primary, 3)), primaries }
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Store> {

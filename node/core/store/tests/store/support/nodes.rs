@@ -25,8 +25,14 @@ pub(crate) fn node(id: u8, regions: u8, log_records: usize) -> Store {
 
 /// Returns an empty replica of a node.
 pub(crate) fn replica_of(primary: &Store) -> Store {
+    replica_among(primary, 0)
+}
+
+/// The same, for a replica that knows how many regions there are.
+pub(crate) fn replica_among(primary: &Store, regions: u8) -> Store {
+    let peers = (1..=regions).map(region).filter(|peer| *peer != primary.origin().region()).collect();
     let unborn = Origin::new(primary.origin().region(), Incarnation::UNBORN);
-    let replica = Store::new(&StoreOptions { origin: unborn, ..options(2, 1_000) });
+    let replica = Store::new(&StoreOptions { origin: unborn, peers, ..options(2, 1_000) });
     replica.follow(primary.origin(), Time::ZERO);
     replica
 }
