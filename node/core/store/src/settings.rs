@@ -20,7 +20,7 @@ use super::{
 use crate::{
     limits::{BUDGET_SHARES, LIMITED_TOMBSTONE_BYTES_MIN, OLDER_NODE_MEMORY, STREAM_BLOCK_ENTRIES, TRACE_BYTES_MIN},
     progress::Succession,
-    ticks::UseClock,
+    ticks::{Ageing, UseClock},
 };
 
 /// The policy that decides which entries are evicted when memory is full. All but the last are those of Redis.
@@ -103,6 +103,7 @@ pub enum Usage {
 pub struct Settings {
     max_memory: AtomicUsize,
     pub(crate) use_clock: UseClock,
+    pub(crate) ageing: Ageing,
     /// The part of the memory limit that entries may use.
     entries_max: AtomicUsize,
     /// Held while these two limits change.
@@ -166,6 +167,7 @@ impl Default for Settings {
         Self {
             max_memory: AtomicUsize::new(0),
             use_clock: UseClock::default(),
+            ageing: Ageing::default(),
             entries_max: AtomicUsize::new(0),
             limits: Mutex::new(()),
             policy: AtomicU8::new(EvictionPolicy::default() as u8),

@@ -1,10 +1,11 @@
-//! The clock of LRU. It ticks each second, and also whenever a small share of the memory was evicted.
+//! The clocks of eviction. Real time alone is too slow for a cache that is replaced within seconds.
 //!
-//! Seconds alone could not order the values of a cache that is replaced within a few of them.
+//! That of LRU ticks each second, and also whenever a small share of the memory was evicted. That of LFU ticks each
+//! minute, and also while values with old uses leave new ones no time to be used.
 
 use std::sync::{
     Mutex, MutexGuard, PoisonError,
-    atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
 use clock::Time;
@@ -15,15 +16,61 @@ const TICKS_PER_TURNOVER: usize = 1_024;
 /// How many seconds with evictions are remembered. Policy: the older half is thinned, so old idle times are estimates.
 const SECONDS_MAX: usize = 1_024;
 
-/// See the module documentation.
+/// The cache is crowded while this many samples in a row have had a use that still counts.
+const CROWDED_FROM: usize = 10;
+
+/// A minute of LFU passes after one sample of a crowded cache for this many values. With these two numbers, all traces
+/// of `docs/benchmarks.md` have at least the hits that they have in Valkey.
+const VALUES_PER_CROWDED_SAMPLE: usize = 4;
+
+/// The minutes that LFU counts in addition to the real ones. Races between workers only lose a few samples.
+#[derive(Debug, Default)]
+pub(crate) struct Ageing {
+    minutes: AtomicU32,
+    /// The samples since the last one without a use.
+    used_in_a_row: AtomicUsize,
+    /// The samples of a crowded cache in this minute.
+    crowded: AtomicUsize,
+    /// How many of them make it worth counting the values again.
+    due: AtomicUsize,
+}
+
+impl Ageing {
+    #[inline]
+    pub(crate) fn minutes(&self) -> u32 {
+        self.minutes.load(Relaxed)
+    }
+
+    /// Notes for each of some samples whether it has a use that still counts.
+    pub(crate) fn note_samples(&self, are_used: impl Iterator<Item = bool>) {
+        let (mut in_a_row, mut crowded) = (self.used_in_a_row.load(Relaxed), 0);
+        for is_used in are_used {
+            in_a_row = if is_used { CROWDED_FROM.min(in_a_row + 1) } else { 0 };
+            crowded += usize::from(in_a_row == CROWDED_FROM);
+        }
+        self.used_in_a_row.store(in_a_row, Relaxed);
+        self.crowded.fetch_add(crowded, Relaxed);
+    }
+
+    /// Lets a minute pass if it is time for that. It seldom calls `values`, which counts what may be evicted.
+    pub(crate) fn tend(&self, values: impl FnOnce() -> usize) {
+        let crowded = self.crowded.load(Relaxed);
+        if crowded > self.due.load(Relaxed) {
+            let due = values() / VALUES_PER_CROWDED_SAMPLE;
+            let has_passed = crowded > due && self.crowded.swap(0, Relaxed) > due;
+            self.minutes.fetch_add(has_passed.into(), Relaxed);
+            self.due.store(if has_passed { 0 } else { due.min(2 * crowded) }, Relaxed);
+        }
+    }
+}
+
+/// The clock of LRU.
 #[derive(Debug, Default)]
 pub(crate) struct UseClock {
     /// The ticks that evictions have caused.
     ahead: AtomicU64,
     /// The bytes that were evicted since the last of them.
     evicted: AtomicUsize,
-    /// All evicted bytes, in units of [`TICKS_PER_TURNOVER`] to the limit. A large value is many units, but one tick.
-    turnovers: AtomicU64,
     /// The seconds with such ticks, each with `ahead` at its start.
     past: Mutex<Vec<(u64, u64)>>,
 }
@@ -34,19 +81,12 @@ impl UseClock {
         u64::from(now.unix_seconds()) + self.ahead.load(Relaxed)
     }
 
-    /// Returns how many times the limit of memory was evicted.
-    #[inline]
-    pub(crate) fn turnovers(&self) -> u64 {
-        self.turnovers.load(Relaxed) / TICKS_PER_TURNOVER as u64
-    }
-
     /// Notes an eviction under a limit of memory.
     pub(crate) fn note_eviction(&self, bytes: usize, limit: usize, now: Time) {
         if limit == 0 || self.evicted.fetch_add(bytes, Relaxed) + bytes < limit / TICKS_PER_TURNOVER {
             return;
         }
-        let units = self.evicted.swap(0, Relaxed).min(limit) * TICKS_PER_TURNOVER / limit;
-        self.turnovers.fetch_add(units as u64, Relaxed);
+        self.evicted.store(0, Relaxed);
         let (mut past, second) = (self.past(), u64::from(now.unix_seconds()));
         let before = self.ahead.fetch_add(1, Relaxed);
         if past.last().is_none_or(|(last, _)| *last < second) {

@@ -3,7 +3,7 @@
 //! For LRU they are the [tick](crate::ticks) of its last use. For LFU they are, in Redis's encoding, the minute of the
 //! last decay (16 bits) and a logarithmic counter (8 bits). For S3-FIFO they count uses and name a ticket.
 //!
-//! Evictions make minutes pass, too. Otherwise a cache that is replaced within seconds would fill up with values that
+//! Evictions make [minutes pass](crate::ticks), too. Otherwise a cache that is replaced within seconds would fill up with values that
 //! were used twice, long ago.
 
 use clock::Time;
@@ -11,16 +11,12 @@ use clock::Time;
 use crate::settings::{Settings, Usage};
 
 /// The counter of a new entry, which keeps it from being the first to be evicted; Redis's `LFU_INIT_VAL`.
-const LFU_START: u32 = 5;
+pub(super) const LFU_START: u32 = 5;
 
 pub(super) const ACCESS_MASK: u32 = 0x00ff_ffff;
 
 /// The mask of the minutes in the LFU encoding.
 const MINUTE_MASK: u32 = 0xffff;
-
-/// A minute of LFU passes whenever this many times the limit of memory was evicted. With fewer, the traces of
-/// `docs/benchmarks.md` that favour frequency have fewer hits than in Valkey.
-const TURNOVERS_PER_MINUTE: u64 = 8;
 
 /// How far ahead of the reader's clock a use may be recorded, in ticks or minutes: more than the clocks of workers
 /// differ.
@@ -129,7 +125,7 @@ fn lru_clock(now: Time, settings: &Settings) -> u32 {
 }
 
 fn lfu_minute(now: Time, settings: &Settings) -> u32 {
-    (now.unix_seconds() / 60).wrapping_add((settings.use_clock.turnovers() / TURNOVERS_PER_MINUTE) as u32) & MINUTE_MASK
+    (now.unix_seconds() / 60).wrapping_add(settings.ageing.minutes()) & MINUTE_MASK
 }
 
 /// Returns how far a clock that counts modulo `mask + 1` has advanced since `then`.

@@ -17,7 +17,7 @@ use clock::Time;
 use node_protocol::slot::Slot;
 
 use super::{
-    access::{decayed, idle_ticks},
+    access::{LFU_START, decayed, idle_ticks},
     values::{Choice, Eviction, Values},
 };
 use crate::{
@@ -154,6 +154,10 @@ impl Pool {
             });
             wanted -= found.len();
             self.fruitless = if found.is_empty() { self.fruitless + visits - before } else { 0 };
+            if policy.is_lfu() && !found.is_empty() {
+                let count = |handle: &_| decayed(values.entry(*handle).access(), now, values.settings);
+                values.settings.ageing.note_samples(found.iter().map(|handle| count(handle) > LFU_START));
+            }
             for handle in found {
                 let held = values.entry(handle);
                 let score = score(policy, held, now, values.settings);

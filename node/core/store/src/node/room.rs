@@ -71,6 +71,10 @@ impl Store {
             } else {
                 let sampled = next();
                 self.lock(sampled).sample_for_eviction(now);
+                self.settings.ageing.tend(|| {
+                    let census = self.census();
+                    if self.settings.policy().is_volatile() { census.volatile } else { census.values }
+                });
                 self.order.scores.best(sampled)
             };
             match self.lock(index).try_eviction(now, steps >= EVICTION_STEPS_MAX) {

@@ -93,6 +93,32 @@ fn lfu_evicts_rarely_used_keys_even_if_they_were_just_used() {
 }
 
 #[test]
+fn lfu_lets_new_keys_in_within_a_minute_whatever_their_size() {
+    for bytes in [200, 10_000] {
+        let (store, now, value) = (Store::new(&options(4, 64)), at_ms(0), vec![b'v'; bytes]);
+        store.settings().set_policy(EvictionPolicy::AllKeysLfu);
+        (0..400).for_each(|number| _ = write(&store, &name(number), &value, None, now));
+        (0..400 * 20).for_each(|number| read(&store, number % 400, now));
+        store.advance_frontier(now);
+        store.settings().set_max_memory(store.settings().used_bytes());
+        let (mut misses, mut random) = (0, Pcg64Mcg::seed_from_u64(14));
+        for _ in 0..50 {
+            misses = 0;
+            for number in (0..200).map(|_| random.random_range(1_000..1_200)) {
+                if held(&store, &name(number)).is_some() {
+                    read(&store, number, now);
+                    continue;
+                }
+                misses += 1;
+                store.make_room(now.wall).expect("there is enough to drop");
+                write(&store, &name(number), &value, None, now);
+            }
+        }
+        assert!(misses < 10, "{misses} of 200 reads of {bytes} bytes still miss");
+    }
+}
+
+#[test]
 fn ttl_evicts_keys_that_expire_first() {
     let mut random = Pcg64Mcg::seed_from_u64(13);
     let ends: Vec<u64> = (0..KEYS).map(|_| random.random_range(1_000_000..2_000_000)).collect();
