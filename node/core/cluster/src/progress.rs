@@ -105,7 +105,7 @@ impl Progress {
         self.is_outdated
     }
 
-    /// Returns the slots in which this replica has returned records, until its primary has sent them in full.
+    /// Returns the slots in which this replica has returned records or dropped fills, until its primary has sent them in full.
     pub const fn unsure(&self) -> &SlotSet {
         &self.unsure
     }
@@ -141,6 +141,11 @@ impl Progress {
     pub fn record_returned(&mut self, slots: &SlotSet) {
         self.unsure.add(slots);
         self.has_returned = true;
+    }
+
+    /// Records that this replica has dropped something in these slots that it counts as seen.
+    pub(super) fn record_unsure(&mut self, slots: &SlotSet) {
+        self.unsure.add(slots);
     }
 
     /// Records that a replica has everything that its primary had when it connected.

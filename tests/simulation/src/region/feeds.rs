@@ -271,7 +271,7 @@ impl Region {
         self.load.count_unused_as_seen(&mut seen, &process.store);
         let Some(source) = process.sources.iter_mut().find(|source| source.connection == connection) else { return };
         source.heard = self.now;
-        source.feed = Some(source.outflow.begin_feed(&process.store, consumer, whole, seen));
+        source.feed = Some(source.outflow.begin_feed(&process.store, consumer, (whole, seen), host!(process)));
     }
 
     fn apply(&mut self, pid: ProcessId, connection: u64, parcels: &[Parcel], saw: &Seen, settled: Option<Settled>) {

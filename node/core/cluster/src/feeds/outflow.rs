@@ -51,14 +51,22 @@ impl Outflow {
     ///
     /// Every feed includes records of ended origins that have arrived here. Those are the records that a replica
     /// returns. It cannot return fills, since its primary may have had a delete of their keys meanwhile.
-    pub fn begin_feed(&mut self, store: &Store, consumer: Origin, is_clone: bool, mut seen: SeenTable) -> Feed {
+    pub fn begin_feed(
+        &mut self,
+        store: &Store,
+        consumer: Origin,
+        (is_clone, mut seen): (bool, SeenTable),
+        mut host: impl FeedHost,
+    ) -> Feed {
         match &self.target.purpose {
             Purpose::Move(moving) => Feed::of_slots(store, moving.slots.clone()),
             Purpose::Follow if is_clone => Feed::clone_rest(store, Scope::Everything, consumer, seen),
             Purpose::Follow => Feed::resume(store, Scope::Everything, consumer, seen),
             Purpose::Return => {
                 store.distrust_base(&mut seen);
-                self.returned.add(&store.drop_unseen_fills(consumer, &seen));
+                // The next primary may have them, and this feed may never finish.
+                let dropped = store.drop_unseen_fills(consumer, &seen);
+                host.progress().record_unsure(&dropped);
                 seen.join_table(&self.acknowledged);
                 Feed::resume(store, Scope::Region(store.origin().region()), consumer, seen)
             }
@@ -131,7 +139,7 @@ mod tests {
     use node_store::{FeedItem, SeenTable, Store, StoreOptions};
 
     use super::{Drops, Outflow, Target};
-    use crate::{Id, NodeId, Purpose};
+    use crate::{Id, NodeId, Progress, Purpose, Transfers};
 
     #[test]
     fn return_that_starts_again_skips_the_acknowledged_slots() {
@@ -145,7 +153,8 @@ mod tests {
         let mut outflow = Outflow::new(Target { purpose: Purpose::Return, node, address: "heir".into() });
         let begin = |outflow: &mut Outflow| {
             outflow.connect(Drops::default());
-            outflow.begin_feed(&store, heir, false, SeenTable::new(SlotRange::ALL))
+            let host = (&mut Progress::default(), &mut Transfers::default());
+            outflow.begin_feed(&store, heir, (false, SeenTable::new(SlotRange::ALL)), host)
         };
         let mut feed = begin(&mut outflow);
         assert_eq!(feed.slots_waiting(), usize::from(SLOTS));

@@ -79,6 +79,7 @@ impl Store {
             let is_ahead = |(origin, time): (_, Time)| time.min(newest) > there.at(origin);
             let may_have = has_missed_one || here.iter().any(is_ahead) || stripe.heard.of(slot).iter().any(is_ahead);
             if may_have && stripe.drop_where(slot, is_unseen) {
+                stripe.resends.note_differing(slot);
                 stripe.publish();
                 slots.insert(slot);
             }

@@ -19,7 +19,7 @@ pub(crate) struct Resends {
     slots: BTreeMap<Slot, Time>,
     /// The highest base before one was lowered. Replicas may still count records up to it as seen.
     former_base: Time,
-    /// The slots in which this node has regained values as a replica.
+    /// The slots in which this node has regained values or dropped fills as a replica.
     regained: SlotSet,
 }
 
@@ -31,6 +31,11 @@ impl Resends {
 
     pub(crate) fn add(&mut self, slot: Slot, time: Time) {
         self.slots.insert(slot, time);
+    }
+
+    /// Notes that the other replicas may differ from this one in a slot.
+    pub(crate) fn note_differing(&mut self, slot: Slot) {
+        self.regained.insert(slot);
     }
 
     pub(crate) fn clear(&mut self, slot: Slot) {
@@ -63,7 +68,7 @@ impl Stripe {
     /// Passes a record on to the nodes that copy this one.
     pub(super) fn note_regained(&mut self, at: Address, now: Time) {
         if self.hlc.origin().incarnation() == Incarnation::UNBORN {
-            self.resends.regained.insert(at.slot);
+            self.resends.note_differing(at.slot);
         } else {
             let stamp = self.log_again(at, now);
             // A replica that misses the item gets the slot whole.

@@ -161,7 +161,7 @@ impl Source for Feeding<'_> {
             Want::Resume(seen) => (false, seen),
             Want::Later => return None,
         };
-        let feed = self.outflow.begin_feed(store, consumer, is_clone, seen);
+        let feed = self.outflow.begin_feed(store, consumer, (is_clone, seen), self.shared);
         let Target { address, purpose, .. } = &self.outflow.target;
         let scans = feed.slots_waiting();
         tracing::info!(%address, purpose = super::purpose_name(purpose), scans, "sending missing records");
