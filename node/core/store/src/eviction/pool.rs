@@ -161,7 +161,12 @@ impl Pool {
             for handle in found {
                 let held = values.entry(handle);
                 let score = score(policy, held, now, values.settings);
-                self.offer(Candidate { score, slot, hash: values.hash_of(handle), stamp: held.stamp() });
+                let hash = values.hash_of(handle);
+                if policy.is_lfu() {
+                    // Its count may have decayed since it became a candidate.
+                    self.candidates.retain(|known| (known.slot, known.hash) != (slot, hash));
+                }
+                self.offer(Candidate { score, slot, hash, stamp: held.stamp() });
             }
             if let Some(bucket) = stopped {
                 self.bucket = bucket;
