@@ -102,6 +102,10 @@ impl Worker {
         let (origin, moment, deadline) =
             (store.origin(), self.server.clock.now().monotonic, Instant::now() + FORWARD_MAX);
         shared.followers.want(moment);
+        if session.is_visitor || session.is_node() {
+            // The client's region has to get the writes too, and need not wait for the replica.
+            self.server.links.note_awaited();
+        }
         loop {
             let (changed, followers) = (shared.followers.changed(), shared.followers.lock().clone());
             let is_copied = followers
