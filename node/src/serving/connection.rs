@@ -134,7 +134,8 @@ impl Connection {
                     yield_to_ready_connections(&worker.yielded).await;
                 }
                 let session = &mut self.requests.session;
-                let is_copied = !session.cluster.awaits_copy || Box::pin(worker.until_copied(session)).await;
+                let is_copied = !session.cluster.awaits_copy
+                    || Box::pin(worker.until_copied(session, worker.server.clock.now().monotonic)).await;
                 if !is_copied || !worker.may_acknowledge(session) {
                     break;
                 }

@@ -105,7 +105,8 @@ impl Progress {
         self.is_outdated
     }
 
-    /// Returns the slots in which this replica has returned records or dropped fills, until its primary has sent them in full.
+    /// Returns the slots in which this replica has returned records or dropped fills, until its primary has sent them
+    /// in full.
     pub const fn unsure(&self) -> &SlotSet {
         &self.unsure
     }

@@ -1,6 +1,6 @@
 //! Carries out an errand at the home: as a connection to the proxy port would, without the socket.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, mem, sync::Arc, time::Duration};
 
 use node_cluster::homes::{Errand, Outcome};
 use node_protocol::{
@@ -56,6 +56,7 @@ impl Worker {
     /// Returns the replies to requests, or `None` where a client would lose its connection.
     async fn execute_all(&self, session: Session, bytes: Vec<u8>) -> Option<Vec<u8>> {
         let (mut requests, mut replies, mut next) = (Requests::of_bytes(session, bytes), Vec::new(), Next::Execute);
+        let (now, mut written) = (|| self.server.clock.now().monotonic, None);
         while next != Next::Read {
             let mut output = Vec::new();
             (output, next) = match next {
@@ -71,6 +72,8 @@ impl Worker {
                     requests.execute_pending(self)
                 }
                 Next::Forward => {
+                    // What this node forwards to itself waits for a replica there, and needs no second wait.
+                    written = mem::take(&mut requests.session.cluster.awaits_copy).then(now).or(written);
                     Box::pin(self.forward(&mut requests.session, &mut output)).await;
                     (output, Next::Execute)
                 }
@@ -89,18 +92,19 @@ impl Worker {
             }
         }
         let session = &mut requests.session;
-        let is_copied = !session.cluster.awaits_copy || self.until_copied(session).await;
-        (is_copied && self.may_acknowledge(session)).then_some(replies)
+        if let Some(moment) = session.cluster.awaits_copy.then(now).or(written) {
+            self.until_copied(session, moment).await.then_some(())?;
+        }
+        self.may_acknowledge(session).then_some(replies)
     }
 
-    /// Waits until a replica has all that this primary has, so that a failover keeps what a client is about to be told.
-    /// Returns `false` if this node was replaced, or no replica answers.
-    pub(in crate::serving) async fn until_copied(&self, session: &mut Session) -> bool {
+    /// Waits until a replica has all that this primary had at a moment, so that a failover keeps what a client is about
+    /// to be told. Returns `false` if this node was replaced, or no replica answers.
+    pub(in crate::serving) async fn until_copied(&self, session: &mut Session, moment: Duration) -> bool {
         session.cluster.awaits_copy = false;
         let (cluster, store) = (&self.server.cluster, &self.server.store);
         let Some(shared) = cluster.replication() else { return true };
-        let (origin, moment, deadline) =
-            (store.origin(), self.server.clock.now().monotonic, Instant::now() + FORWARD_MAX);
+        let (origin, deadline) = (store.origin(), Instant::now() + FORWARD_MAX);
         shared.followers.want(moment);
         if session.is_visitor || session.is_node() {
             // The client's region has to get the writes too, and need not wait for the replica.

@@ -3,8 +3,8 @@
 //! For LRU they are the [tick](crate::ticks) of its last use. For LFU they are, in Redis's encoding, the minute of the
 //! last decay (16 bits) and a logarithmic counter (8 bits). For S3-FIFO they count uses and name a ticket.
 //!
-//! Evictions make [minutes pass](crate::ticks), too. Otherwise a cache that is replaced within seconds would fill up with values that
-//! were used twice, long ago.
+//! Evictions make [minutes pass](crate::ticks), too. Otherwise a cache that is replaced within seconds would fill up
+//! with values that were used twice, long ago.
 
 use clock::Time;
 
