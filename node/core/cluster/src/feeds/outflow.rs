@@ -139,7 +139,7 @@ mod tests {
     use node_store::{FeedItem, SeenTable, Store, StoreOptions};
 
     use super::{Drops, Outflow, Target};
-    use crate::{Id, NodeId, Progress, Purpose, Transfers};
+    use crate::{Id, NodeId, Progress, Purpose, Run, Transfers};
 
     #[test]
     fn return_that_starts_again_skips_the_acknowledged_slots() {
@@ -153,7 +153,7 @@ mod tests {
         let mut outflow = Outflow::new(Target { purpose: Purpose::Return, node, address: "heir".into() });
         let begin = |outflow: &mut Outflow| {
             outflow.connect(Drops::default());
-            let host = (&mut Progress::default(), &mut Transfers::default());
+            let host = (&mut Progress::default(), &mut Transfers::new(node, Run(1)));
             outflow.begin_feed(&store, heir, (false, SeenTable::new(SlotRange::ALL)), host)
         };
         let mut feed = begin(&mut outflow);
