@@ -172,6 +172,8 @@ impl Queues {
 
     /// Queues a new value.
     pub(super) fn enqueue(&mut self, values: &mut Values<'_>, at: Address, handle: Handle) {
+        // No value is left from before the policy. The walk would put the next new ones into the main queue.
+        self.adopting.take_if(|_| values.census.values == 1);
         let order = &self.order;
         let ghost = self.ghosts.take(at, &order.clocks);
         ghost.into_iter().for_each(|queue| order.lengthen(queue));
