@@ -33,7 +33,7 @@ use super::{
     written::Written,
 };
 use crate::{
-    limits::{FORWARD_HOPS_MAX, FORWARD_MAX, FORWARD_PAUSE},
+    limits::{FORWARD_HOPS_MAX, FORWARD_MAX, FORWARD_PAUSE, FORWARD_PAUSES_MAX},
     serving::{command::stamp, homes::turns_away, session::Session, transaction, worker::Worker},
 };
 
@@ -145,7 +145,12 @@ impl Worker {
                 return open_subrequests(run).for_each(Subrequest::give_up);
             }
             hops += 1;
-            let rest = if hops < FORWARD_HOPS_MAX && !redirections.is_empty() { Duration::ZERO } else { FORWARD_PAUSE };
+            let rest = match run[0].waits_until() {
+                _ if hops < FORWARD_HOPS_MAX && !redirections.is_empty() => Duration::ZERO,
+                Some(until) => (FORWARD_PAUSE * hops.min(FORWARD_PAUSES_MAX) as u32)
+                    .min(until.saturating_duration_since(Instant::now()).max(FORWARD_PAUSE)),
+                None => FORWARD_PAUSE,
+            };
             sleep(rest).await;
             run.iter_mut().for_each(Request::keep_blocking);
         }

@@ -11,7 +11,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     io,
-    mem::MaybeUninit,
+    mem::{self, MaybeUninit},
     net::Shutdown,
     rc::Rc,
     sync::Arc,
@@ -27,7 +27,7 @@ use socket2::SockRef;
 use tokio::{
     net::TcpStream,
     sync::{Mutex, Semaphore},
-    time::timeout,
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::either::Either;
 
@@ -52,6 +52,9 @@ struct Pool {
     permits: Semaphore,
     /// The turns to open a connection. Clients that wait have their own, so they delay no others.
     dials: [Semaphore; 2],
+    /// The one turn of clients that wait for members, and how long the next one rests: as long as the last has dialled.
+    /// They may be thousands, and the thread that greets them also has to show that its node is alive.
+    blocked_dial: Mutex<Duration>,
     idle: RefCell<Vec<Upstream>>,
     /// Held by the exchange that watches whether the node has failed.
     lookout: Mutex<()>,
@@ -114,7 +117,7 @@ impl Worker {
         };
         let mut upstream = match pool.idle_and_open() {
             Some(upstream) => upstream,
-            None => self.dial_in_turn(&pool, batch.waits, address, protocol).await.map_err(Broken::NotSent)?,
+            None => self.dial_in_turn(&pool, batch, address, protocol).await.map_err(Broken::NotSent)?,
         };
         let bytes_max = self.server.parameters.output_bytes_max();
         self.while_running(address, (batch, &pool.lookout), upstream.exchange(batch, bytes_max, answers))
@@ -130,12 +133,29 @@ impl Worker {
     }
 
     /// Returns a new connection, or one that has become idle meanwhile.
-    async fn dial_in_turn(&self, pool: &Pool, waits: bool, address: &str, protocol: Protocol) -> io::Result<Upstream> {
-        let _turn = timeout(DIAL_MAX, pool.dials[usize::from(waits)].acquire()).await?;
-        match pool.idle_and_open() {
-            Some(upstream) => Ok(upstream),
-            None => timeout(DIAL_MAX, self.dial(address, protocol)).await?,
+    async fn dial_in_turn(
+        &self,
+        pool: &Pool,
+        batch: &Batch,
+        address: &str,
+        protocol: Protocol,
+    ) -> io::Result<Upstream> {
+        let turn = if batch.signal.is_some() {
+            let mut rest = timeout(DIAL_MAX, pool.blocked_dial.lock()).await?;
+            sleep(mem::take(&mut *rest)).await;
+            Either::Left(rest)
+        } else {
+            Either::Right(timeout(DIAL_MAX, pool.dials[usize::from(batch.waits)].acquire()).await?)
+        };
+        if let Some(upstream) = pool.idle_and_open() {
+            return Ok(upstream);
         }
+        let began = Instant::now();
+        let dialled = timeout(DIAL_MAX, self.dial(address, protocol)).await;
+        if let Either::Left(mut rest) = turn {
+            *rest = began.elapsed();
+        }
+        dialled?
     }
 
     /// Connects to the node with this client address, and selects the protocol version of the client.
@@ -189,6 +209,7 @@ impl Upstreams {
             Rc::new(Pool {
                 permits: Semaphore::new(UPSTREAMS_MAX),
                 dials: [DIALS_MAX; 2].map(Semaphore::new),
+                blocked_dial: Mutex::default(),
                 idle: RefCell::default(),
                 lookout: Mutex::default(),
             })
