@@ -306,7 +306,7 @@ pub const FORWARD_SCRIPT_MAX: Duration = Duration::from_secs(3_600);
 /// How long the proxy pauses before it sends a refused request again.
 pub const FORWARD_PAUSE: Duration = Duration::from_millis(20);
 
-/// A request that waits pauses longer after each refusal, up to this many times [`FORWARD_PAUSE`]. Thousands of them may
+/// A blocking command pauses longer after each refusal, up to this many times [`FORWARD_PAUSE`]. Thousands of them may
 /// be refused at once.
 pub const FORWARD_PAUSES_MAX: usize = 25;
 

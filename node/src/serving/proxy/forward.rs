@@ -145,7 +145,7 @@ impl Worker {
                 return open_subrequests(run).for_each(Subrequest::give_up);
             }
             hops += 1;
-            let rest = match run[0].waits_until() {
+            let rest = match run[0].blocking.as_ref().map(|it| it.until) {
                 _ if hops < FORWARD_HOPS_MAX && !redirections.is_empty() => Duration::ZERO,
                 Some(until) => (FORWARD_PAUSE * hops.min(FORWARD_PAUSES_MAX) as u32)
                     .min(until.saturating_duration_since(Instant::now()).max(FORWARD_PAUSE)),

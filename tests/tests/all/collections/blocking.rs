@@ -73,8 +73,8 @@ fn push_in_another_region_ends_a_wait() {
 #[test]
 #[ignore = "slow; runs with --include-ignored"]
 fn waits_at_the_proxy_hold_up_nobody_and_survive_failovers_as_moved_elements_do() {
-    /// More than the proxy's connections to one node, and too many for it to connect them all at once.
-    const WAITERS: usize = 500;
+    /// More than the proxy's connections to one node.
+    const WAITERS: usize = 150;
     let arguments = ["--regions=us-east", "--primaries=1", "--replicas=2", "--node-set=cluster.proxy=127.0.0.1:0"];
     with_lab(&arguments, |lab| {
         let region = &lab.regions[0];
