@@ -1,11 +1,17 @@
 //! A Redis cluster of two shards with a replica each, and its faults.
 
-use std::process::Command;
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, ensure};
 use meridian_tests::{LoneNode, until};
 use redis::{Connection, InfoDict, cmd};
 use sim_wan::free_address;
+
+/// Redis has given up a manual failover by then.
+const FAILOVER_MAX: Duration = Duration::from_secs(6);
 
 pub(super) struct RedisCluster(Vec<LoneNode>);
 
@@ -58,11 +64,16 @@ impl RedisCluster {
             }
             1 => {
                 let heir = &mut self.with_role("slave")?[round % 2];
+                let mut asked: Option<Instant> = None;
                 until("a replica takes over", || {
-                    _ = cluster("FAILOVER").exec(heir);
-                    let has_taken_over = |_| role(heir).is_ok_and(|role| role == "master");
-                    let pause = |_: &_| std::thread::sleep(std::time::Duration::from_millis(50));
-                    Ok((0..120).inspect(pause).any(has_taken_over).then_some(()))
+                    if role(heir)? == "master" {
+                        return Ok(Some(()));
+                    }
+                    if asked.is_none_or(|asked| asked.elapsed() > FAILOVER_MAX) {
+                        asked = Some(Instant::now());
+                        cluster("FAILOVER").exec(heir)?;
+                    }
+                    Ok(None)
                 })?;
             }
             _ => {
