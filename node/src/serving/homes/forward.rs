@@ -135,32 +135,19 @@ impl Worker {
     /// Waits until this region has what a token stands for in these slots. Returns `false` if that takes too long.
     pub(super) async fn until_reached(&self, token: &Token, slots: &SlotSet, patience: Duration) -> bool {
         let (server, began) = (&self.server, self.server.clock.now().monotonic);
-        let owned = || match server.store.owned() {
-            _ if server.cluster.is_replica() => SlotSet::new(),
-            owned => owned.map_or_else(|| slots.clone(), |owned| owned.intersection(slots)),
-        };
-        let (own, mut others) = (owned(), slots.clone());
-        others.subtract(&own);
-        let ask = async |slots: &SlotSet| {
-            let question = Question::Token(token.clone());
-            slots.is_empty() || self.confirm(&question, slots, Some(began + patience)).await.count() > 0
-        };
-        let look = async {
-            let is_own = || owned().has_all(&own);
-            while !own.is_empty() && is_own() {
-                // A script that runs for long would stop this worker at its stripes.
-                if !server.scripts.is_any_long() && token.is_reached_in(&server.store, &own) && is_own() {
-                    return true;
-                }
-                let waited = server.clock.now().monotonic.saturating_sub(began);
-                if waited >= patience {
-                    return false;
-                }
-                server.links.until_next_look(waited, patience - waited).await;
+        let is_own = || !server.cluster.is_replica() && server.store.owned().is_none_or(|owned| owned.has_all(slots));
+        while is_own() {
+            // A script that runs for long would stop this worker at its stripes.
+            if !server.scripts.is_any_long() && token.is_reached_in(&server.store, slots) && is_own() {
+                return true;
             }
-            ask(&own).await
-        };
-        tokio::join!(ask(&others), look) == (true, true)
+            let waited = server.clock.now().monotonic.saturating_sub(began);
+            if waited >= patience {
+                return false;
+            }
+            server.links.until_next_look(waited, patience - waited).await;
+        }
+        self.confirm(&Question::Token(token.clone()), slots, Some(began + patience)).await.count() > 0
     }
 }
 
