@@ -19,8 +19,8 @@ const SECONDS_MAX: usize = 1_024;
 /// The cache is crowded while this many samples in a row have had a use that still counts.
 const CROWDED_FROM: usize = 10;
 
-/// A minute of LFU passes after one sample of a crowded cache for this many values. With these two numbers, all traces
-/// of `docs/benchmarks.md` have at least the hits that they have in Valkey.
+/// A minute of LFU passes after one sample of a crowded cache for this many values. These two numbers are fitted to the
+/// traces of `docs/benchmarks.md`, for at least as many hits as Valkey has.
 const VALUES_PER_CROWDED_SAMPLE: usize = 4;
 
 /// The minutes that LFU counts in addition to the real ones. Races between workers only lose a few samples.

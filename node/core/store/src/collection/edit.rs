@@ -291,7 +291,7 @@ impl<'e> Edit<'e> {
         count
     }
 
-    /// Removes the members of a stream whose names begin with these bytes.
+    /// Removes each member of a stream that has this prefix in its name.
     pub fn remove_within(&mut self, prefix: &[u8]) {
         let rank = self.view().rank_of(prefix);
         while let Some((name, _)) = self.view().at(rank).filter(|(name, _)| name.starts_with(prefix)) {
