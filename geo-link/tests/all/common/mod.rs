@@ -21,7 +21,7 @@ use geo_link::{Gateway, GatewayEvent, GatewayOptions, Host, InStatus, LinkOption
 use node_store::{Store, StoreOptions};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt, copy, sink},
     net::{TcpListener, TcpStream},
     sync::watch,
 };
@@ -116,7 +116,7 @@ impl Cable {
         self.condition.send_replace(Condition::Stalled);
     }
 
-    /// Cuts the cable after about `bytes` more bytes were forwarded to the far end.
+    /// Cuts the cable after about `bytes` more bytes. The far end gets all of them, however slowly it reads.
     pub(crate) fn cut_after(&self, bytes: usize) {
         self.fuse.store(bytes, Relaxed);
     }
@@ -151,7 +151,14 @@ async fn forward(
             }
             read = near.read(&mut there), if near_speaks && now == Condition::Whole => match read {
                 Ok(0) if far.shutdown().await.is_ok() => near_speaks = false,
-                Ok(count) if count > 0 && burn(&fuse, count) && far.write_all(&there[..count]).await.is_ok() => {}
+                Ok(count) if !burn(&fuse, count) => {
+                    drop(near);
+                    // Closing a socket that has unread answers would reset it, and drop the bytes on their way.
+                    _ = far.shutdown().await;
+                    _ = copy(&mut far, &mut sink()).await;
+                    return;
+                }
+                Ok(count) if count > 0 && far.write_all(&there[..count]).await.is_ok() => {}
                 _ => return,
             },
             read = far.read(&mut back), if far_speaks && now == Condition::Whole => match read {
