@@ -39,6 +39,33 @@ fn approximate_trim_removes_whole_blocks_which_are_short_if_entries_are_large() 
 }
 
 #[test]
+fn removing_a_large_group_or_most_entries_leaves_the_rest_as_it_was() {
+    let mut server = Server::new();
+    (1..=3_000).for_each(|id| _ = server.send(&format!("XADD s {id} a {id}")));
+    let groups = ["g", "gg", "h"];
+    groups.iter().for_each(|group| _ = server.send(&format!("XGROUP CREATE s {group} 0")));
+    for consumer in ["ann", "bob"].iter().cycle().take(30) {
+        groups
+            .iter()
+            .for_each(|it| _ = server.send(&format!("XREADGROUP GROUP {it} {consumer} COUNT 100 STREAMS s >")));
+    }
+    let others_are_whole = [
+        ("XPENDING s g", "[3000, '1-0', '3000-0', [['ann', '1500'], ['bob', '1500']]]"),
+        ("XPENDING s h", "[3000, '1-0', '3000-0', [['ann', '1500'], ['bob', '1500']]]"),
+        ("XPENDING s h 2800 + 1 bob", "[['2901-0', 'bob', 0, 1]]"),
+    ];
+    server.gives(&[("XGROUP DESTROY s gg", "1"), ("XGROUP CREATE s gg $", "OK"), ("XLEN s", "3000")]);
+    server.gives(&[("XPENDING s gg - + 9", "[]"), ("XGROUP CREATECONSUMER s gg ann", "1")]);
+    server.gives(&[("XPENDING s gg - + 9 ann", "[]")]);
+    server.gives(&others_are_whole);
+    server.gives(&[
+        ("XTRIM s MAXLEN 2", "2998"),
+        ("XRANGE s - +", "[['2999-0', ['a', '2999']], ['3000-0', ['a', '3000']]]"),
+    ]);
+    server.gives(&others_are_whole);
+}
+
+#[test]
 fn only_entries_that_are_idle_are_claimed() {
     let mut server = Server::new();
     server.gives(&[("XADD s 1 a 1", "'1-0'"), ("XADD s 2 a 2", "'2-0'"), ("XGROUP CREATE s g 0", "OK")]);
