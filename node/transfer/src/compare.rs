@@ -5,7 +5,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use node_protocol::resp::Value as Reply;
 use operator::terminal::grouped;
 use rdb::{Dialect, Value, payload};
@@ -14,14 +14,24 @@ use super::{
     backlog::{Key, State},
     follow::Follower,
     keys::{fetch, now_ms},
-    limits::{BATCH_KEYS, EXPIRY_TOLERANCE_MS, SUSPECTS_MAX, VALUE_BYTES_MAX},
+    limits::{BATCH_KEYS, COMPARISONS_MAX, EXPIRY_TOLERANCE_MS, SUSPECTS_MAX, VALUE_BYTES_MAX},
     listing::Listing,
     report::say,
     servers::Request,
 };
 
-/// Compares, repairs, and says what it has found. A key that still differs is reported as not copied.
-pub(crate) async fn compare(follower: &mut Follower) -> Result<()> {
+/// Compares until nothing differs. Only that shows that no key was evicted, and no event lost, behind a proxy port.
+pub(crate) async fn until_equal(follower: &mut Follower) -> Result<()> {
+    for _ in 0..COMPARISONS_MAX {
+        if compare(follower).await? == 0 {
+            return Ok(());
+        }
+    }
+    bail!("keys still differ after {COMPARISONS_MAX} comparisons; if the target evicts, raise its maxmemory")
+}
+
+/// Compares, repairs, and returns how many keys have differed. One that still differs is reported as not copied.
+pub(crate) async fn compare(follower: &mut Follower) -> Result<u64> {
     let (mut suspects, mut compared, mut repaired) = (Vec::new(), 0, 0);
     let mut listing = Listing::begin(&mut follower.source).await?;
     while let Some(keys) = listing.next(&mut follower.source).await? {
@@ -40,18 +50,18 @@ pub(crate) async fn compare(follower: &mut Follower) -> Result<()> {
     }
     repaired += repair(follower, &mut suspects, 1).await?;
     say(&format!("compared {} keys: {} differed and were repaired", grouped(compared), grouped(repaired)));
-    Ok(())
+    Ok(repaired)
 }
 
 /// Applies the waiting changes. If there are at least `least` suspects, copies those that really differ, and returns how
-/// many they are.
+/// many they are. Streams with groups do not count, since they change without events.
 async fn repair(follower: &mut Follower, suspects: &mut Vec<Key>, least: usize) -> Result<u64> {
     if suspects.len() < least {
         return follower.step(Duration::ZERO).await.map(|()| 0);
     }
     let wrong = confirm(follower, std::mem::take(suspects)).await?;
-    let count = wrong.len() as u64;
-    if count > 0 {
+    let count = wrong.iter().filter(|key| !follower.streams.contains(key)).count() as u64;
+    if !wrong.is_empty() {
         wrong.iter().for_each(|key| follower.backlog.note_change(key.clone()));
         for key in confirm(follower, wrong).await? {
             if !follower.streams.contains(&key) {

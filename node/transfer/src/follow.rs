@@ -23,7 +23,7 @@ use tokio::{
 
 use super::{
     backlog::{Backlog, Key},
-    compare::compare,
+    compare::{compare, until_equal},
     events::Listener,
     keys::{self, States, Target},
     limits::{BATCH_KEYS, LARGE_PAUSE_FACTOR, MARK_EVERY, REMEMBERED_KEYS_MAX, VALUE_BYTES_MAX, WAITING_BATCHES_MAX},
@@ -184,6 +184,9 @@ impl Follower {
         }
         std::mem::take(&mut self.streams).into_iter().for_each(|key| self.backlog.note_change(key));
         self.catch_up().await?;
+        if self.source.is_proxy || self.target.servers.is_proxy {
+            until_equal(self).await?;
+        }
         self.backlog.has_gap |= self.counts_differ().await?;
         self.settle().await?;
         self.source.refresh().await;

@@ -72,3 +72,6 @@ pub(crate) const HELLO_MAX: Duration = Duration::from_secs(5);
 
 /// How long the switch waits for the primary that a replica or a Sentinel has named. Policy: a warning.
 pub(crate) const PROBE_MAX: Duration = Duration::from_secs(3);
+
+/// How often all keys are compared at the end, at a proxy port. Policy: fail.
+pub(crate) const COMPARISONS_MAX: usize = 3;

@@ -43,6 +43,8 @@ pub(crate) struct Servers {
     /// Whether they know PEXPIRETIME, as Redis does since 7.0.
     pub(crate) has_exact_expiries: bool,
     pub(crate) is_cluster: bool,
+    /// Whether the server is the proxy port of a region, which hides what happens at the nodes behind it.
+    pub(crate) is_proxy: bool,
     /// How often a connection has failed. Another process may answer afterwards.
     pub(crate) breaks: u64,
     /// How long a server may be silent, and a request may fail.
@@ -99,6 +101,7 @@ impl Servers {
             seed,
             has_exact_expiries: false,
             is_cluster: false,
+            is_proxy: false,
             breaks: 0,
             patience: OUTAGE_MAX,
             ranges: Vec::new(),
@@ -201,6 +204,7 @@ impl Servers {
                 if is_cluster || self.is_cluster {
                     bail!("{address} refuses CLUSTER SLOTS, so its other shards are unknown: {refusal}");
                 }
+                self.is_proxy = field(&info, "meridian_proxy").is_some();
                 ranges.push((0, vec![address.to_owned()]));
             }
         }

@@ -359,6 +359,9 @@ fn latencystats(text: &mut Text<'_>) {
 
 fn cluster(text: &mut Text<'_>) {
     text.line("cluster_enabled", u8::from(text.clustered));
+    if text.server.cluster.is_enabled && !text.clustered {
+        text.line("meridian_proxy", 1);
+    }
 }
 
 fn keyspace(text: &mut Text<'_>) {

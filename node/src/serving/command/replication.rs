@@ -143,8 +143,7 @@ pub(super) fn info(server: &Server, sees_cluster: bool, offset: u64) -> Vec<(Str
         lines.put(&format!("slave{index}"), format!("ip={host},port={port},state=online,offset={at},lag={lag}"));
     }
     lines.put("master_failover_state", "no-failover");
-    // As in Redis, a promotion changes it. Tools notice by that what a failover may have lost.
-    lines.put("master_replid", format!("{:.36}{:04x}", server.run_id, server.store.origin().bits()));
+    lines.put("master_replid", history(server, sees_cluster));
     lines.put("master_replid2", "0".repeat(40));
     lines.put("master_repl_offset", offset);
     lines.put("second_repl_offset", -1);
@@ -154,6 +153,13 @@ pub(super) fn info(server: &Server, sees_cluster: bool, offset: u64) -> Vec<(Str
     lines.put("repl_backlog_first_byte_offset", offset.saturating_sub(log_records) + 1);
     lines.put("repl_backlog_histlen", offset.min(log_records));
     lines.0
+}
+
+/// Returns the replication id. As in Redis, a promotion changes it, so tools notice that writes may be lost. At the
+/// proxy port, a promotion in any shard does.
+fn history(server: &Server, sees_cluster: bool) -> String {
+    let promoted = server.cluster.map().shards().filter(|_| !sees_cluster).map(|(_, shard)| shard.since.0).max();
+    format!("{:.28}{:08x}{:04x}", server.run_id, promoted.unwrap_or(0) as u32, server.store.origin().bits())
 }
 
 struct Lines(Vec<(String, String)>);

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use meridian_tests::{ChildProcess, Lab, LoneNode, fail_over, meanwhile, meridian, operate, until, with_lab};
-use redis::{Connection, Value, cluster::ClusterClient, cmd};
+use redis::{Connection, InfoDict, Value, cluster::ClusterClient, cmd};
 use rustix::process::{Pid, Signal, kill_process};
 
 use self::redis_cluster::RedisCluster;
@@ -92,6 +92,46 @@ fn changes_are_followed_in_both_directions_through_faults_on_both_sides() {
                 .collect();
             ensure!(differing.is_empty() && !ours.is_empty(), "after {}, these keys differ: {differing:?}", words[0]);
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn proxy_port_hides_no_loss() {
+    with_lab(&LAB, |lab| {
+        let (region, redis) = (&lab.regions[0], LoneNode::peer()?);
+        let (proxy, url) = (lab.proxy_of(&region.nodes[0])?, format!("redis://127.0.0.1:{}", redis.port));
+        let mut client = lab.connect_to_proxy(&region.nodes[0])?;
+        let write = |server: &mut Connection, value: &str| {
+            (0..300).try_for_each(|number| cmd("SET").arg(number).arg(value).exec(server))
+        };
+
+        // Events that are turned off stand for those that are lost between nodes.
+        cmd("CONFIG").arg(("SET", "notify-keyspace-events", "EA")).exec(&mut client)?;
+        write(&mut client, "old")?;
+        let (log, mut command) = (lab.dir.path().join("export.log"), Command::new(meridian()?));
+        command.args(["export", &url, "--from", &proxy]).stdout(File::create(&log)?);
+        let mut tool = ChildProcess::start(&mut command, &log.with_extension("errors.log"))?;
+        until("it is ready", || Ok(fs::read_to_string(&log)?.contains("ready to switch").then_some(())))?;
+        cmd("CONFIG").arg(("SET", "notify-keyspace-events", "")).exec(&mut client)?;
+        write(&mut client, "new")?;
+        kill_process(Pid::from_child(tool.child()), Signal::INT)?;
+        ensure!(tool.until_ended()?.success(), "the export has failed");
+        ensure!(contents(&mut redis.connect()?)? == contents(&mut client)?, "Redis lacks changes");
+
+        let mut history = || anyhow::Ok(cmd("INFO").query::<InfoDict>(&mut client)?.get::<String>("master_replid"));
+        for heir in region.nodes_of_role("replica") {
+            let before = history()?;
+            fail_over(lab, region, heir)?;
+            until("the proxy port shows the failover", || Ok((history()? != before).then_some(())))?;
+        }
+
+        for node in &region.nodes[1..] {
+            node.run::<()>(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "4mb"])?;
+        }
+        write(&mut redis.connect()?, &"x".repeat(50_000))?;
+        let error = run(&["import", &url, "--to", &proxy, "--once", "--overwrite"]).err().map(|it| it.to_string());
+        ensure!(error.as_ref().is_some_and(|it| it.contains("raise its maxmemory")), "the import says {error:?}");
         Ok(())
     });
 }
