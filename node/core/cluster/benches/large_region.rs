@@ -84,6 +84,7 @@ impl Region {
                         after: None,
                         held,
                         suspects: vec![],
+                        lagging: Vec::new(),
                         resigns_to: None,
                         saved: None,
                     },

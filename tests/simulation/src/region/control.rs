@@ -198,7 +198,8 @@ impl Region {
         let process = &mut self.processes[index];
         let now = process.clock.at(self.now);
         let (node, held) = (process.node.clone(), process.held(now));
-        let report = process.sequencer.report(node, (held, process.progress.saved()), suspects);
+        let lagging = process.followers.lagging(now.monotonic, process.sequencer.map(), self.lease);
+        let report = process.sequencer.report(node, (held, process.progress.saved()), (suspects, lagging));
         self.send(index, self.raft.leader, What::Reported(Box::new(report), now.monotonic));
     }
 
