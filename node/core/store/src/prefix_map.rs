@@ -1,9 +1,9 @@
 //! Finds the longest of several prefixes that a key begins with.
 //!
-//! Every write asks, and most keys have none of the prefixes. So tables of the first byte, and of hashes of the first
-//! few, answer before any search.
+//! Every write asks, and most keys have none of the prefixes. So tables of the first byte, and of hashes of a few
+//! more, answer before any search.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use foldhash::fast::FixedState;
 use node_protocol::database::Database;
@@ -17,9 +17,10 @@ pub struct PrefixMap<T> {
     own: BTreeMap<Database, Vec<Entry<T>>>,
     /// For each byte, whether a stored key that begins with it can have one of the prefixes.
     firsts: [bool; 256],
-    /// For each hash of a key's head, whether the key can have one of the prefixes. The head is as many of the first
-    /// eight bytes of the stored key as the shortest prefix has.
+    /// For each hash of a key's head, whether the key can have one of the prefixes. The head is the last eight of as
+    /// many bytes of the stored key as the shortest prefix has: those differ most, as in `tenant:17:lock:`.
     heads: Vec<bool>,
+    head_start: usize,
     head_mask: u64,
     /// The heads themselves, for the few keys whose hash matches by chance.
     exact_heads: HashSet<u64, FixedState>,
@@ -33,27 +34,23 @@ const PLACES_PER_HEAD: usize = 64;
 impl<T> PrefixMap<T> {
     /// Creates a map of prefixes, each with its database unless it concerns all.
     pub fn with_databases<P: AsRef<[u8]>>(entries: impl IntoIterator<Item = (Option<Database>, P, T)>) -> Self {
-        let (mut map, mut starts, mut stored) = (Self::default(), BTreeSet::new(), Vec::new());
+        let mut map = Self::default();
         for (database, prefix, value) in entries {
-            let start = &prefix.as_ref()[..prefix.as_ref().len().min(8)];
-            if starts.insert((database, start.len(), head_of(start))) {
-                let concerned = Database::all().filter(|other| database.is_none_or(|own| own == *other));
-                stored.extend(concerned.map(|database| database.stored(start)));
-            }
             let entries = database.map_or(&mut map.common, |database| map.own.entry(database).or_default());
             entries.push((database.unwrap_or_default().stored(prefix.as_ref()).into(), value));
         }
         map.own.values_mut().chain([&mut map.common]).for_each(|all| all.sort_by(|one, other| one.0.cmp(&other.0)));
-        map.head_mask = stored.iter().map(|prefix| head_of(&[0xff; 8][..prefix.len().min(8)])).min().unwrap_or(0);
-        map.exact_heads = stored.iter().map(|prefix| head_of(prefix) & map.head_mask).collect();
+        let common = map.common.iter().flat_map(|(prefix, _)| Database::all().map(|database| database.stored(prefix)));
+        let stored: Vec<_> = common.chain(map.own.values().flatten().map(|(prefix, _)| prefix.to_vec())).collect();
+        let shortest = stored.iter().map(Vec::len).min().unwrap_or(0);
+        (map.head_start, map.head_mask) = (shortest.saturating_sub(8), word_of(&[0xff; 8][..shortest.min(8)]));
+        map.exact_heads = stored.iter().map(|prefix| map.head_of(prefix)).collect();
         map.heads = vec![false; map.exact_heads.len() * PLACES_PER_HEAD];
         for prefix in &stored {
             let place = map.place_of(prefix);
             map.heads[place] = true;
-            prefix
-                .first()
-                .map_or(0..=u8::MAX, |byte| *byte..=*byte)
-                .for_each(|byte| map.firsts[usize::from(byte)] = true);
+            let firsts = prefix.first().map_or(0..=u8::MAX, |byte| *byte..=*byte);
+            firsts.for_each(|byte| map.firsts[usize::from(byte)] = true);
         }
         map
     }
@@ -67,8 +64,13 @@ impl<T> PrefixMap<T> {
 
     #[inline(always)]
     fn place_of(&self, key: &[u8]) -> usize {
-        let hash = (head_of(key) & self.head_mask).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let hash = self.head_of(key).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         ((u128::from(hash) * self.heads.len() as u128) >> 64) as usize
+    }
+
+    #[inline(always)]
+    fn head_of(&self, key: &[u8]) -> u64 {
+        word_of(key.get(self.head_start..).unwrap_or_default()) & self.head_mask
     }
 
     /// Returns the value for a key as it is stored: that of its longest prefix for its database, or else for all.
@@ -79,7 +81,7 @@ impl<T> PrefixMap<T> {
 
     #[inline(never)]
     fn search(&self, key: &[u8]) -> Option<&T> {
-        (self.may_have(key) && self.exact_heads.contains(&(head_of(key) & self.head_mask))).then_some(())?;
+        (self.may_have(key) && self.exact_heads.contains(&self.head_of(key))).then_some(())?;
         let (database, name) = Database::split(key);
         self.own.get(&database).and_then(|own| longest(own, key)).or_else(|| longest(&self.common, name))
     }
@@ -98,7 +100,7 @@ impl<T> PrefixMap<T> {
 
 /// Returns the first eight bytes, or fewer and zeros.
 #[inline(always)]
-fn head_of(key: &[u8]) -> u64 {
+fn word_of(key: &[u8]) -> u64 {
     if let Some(head) = key.first_chunk() {
         return u64::from_le_bytes(*head);
     }
@@ -131,6 +133,7 @@ impl<T> Default for PrefixMap<T> {
             own: BTreeMap::new(),
             firsts: [false; 256],
             heads: Vec::new(),
+            head_start: 0,
             head_mask: 0,
             exact_heads: HashSet::default(),
         }
@@ -152,7 +155,7 @@ mod tests {
     proptest! {
         #[test]
         fn finds_the_longest_prefix_for_the_database_or_else_for_all(
-            start in vec(0..2_u8, 0..10),
+            start in vec(0..2_u8, 0..16),
             prefixes in vec((option::of(0..3_i64), vec(0..3_u8, 0..4)), 0..12),
             (number, key) in (0..3_i64, vec(0..3_u8, 0..6)),
         ) {

@@ -63,6 +63,10 @@ impl Store {
     #[cold]
     fn evict_down_to(&self, limit: usize, now: Time) -> Result<(), OutOfMemory> {
         self.sweep_flushed_down_to(limit);
+        if self.order.begins(self.settings.policy_version.load(Relaxed)) {
+            // Queues with only a few of the present values would evict the newest, and adapt their sizes to that.
+            (0..self.stripes()).for_each(|index| _ = self.lock(index).tend_queues());
+        }
         let (mut hopeless, mut steps) = (0_u64, 0);
         while self.is_over(limit) {
             let next = || self.evict_hand.fetch_add(1, Relaxed) % self.stripes();

@@ -4,9 +4,10 @@ use clock::Time;
 
 use super::Stripe;
 use crate::{
+    collection::Sharing,
     events::Class,
     eviction::{Eviction, Evictor, Values},
-    memory::Handle,
+    memory::{Entry, Handle},
     records::{Address, Expiry},
     settings::Usage,
 };
@@ -50,7 +51,15 @@ impl Stripe {
         self.counters.evicted += 1;
         self.table_mut(at.slot).has_early_drops = true;
         self.key_to_report(at.slot, handle).inspect(|key| self.notify(Class::Evicted, "evicted", key));
-        self.drop_value(at, handle);
+        let held = Entry::at(&self.heap, handle);
+        // Nobody else can hold an older value. Markers would make the hits depend on the rate of evictions.
+        if self.sharing(held.key()) == Sharing::Alone && !held.is_fill() && self.fills.is_hold_over(held.newest().time)
+        {
+            self.forget_as(at.slot, handle, false);
+        } else {
+            self.drop_value(at, handle);
+        }
+        self.publish();
     }
 
     /// Does a bounded part of the upkeep of the queues. Returns whether there is more.

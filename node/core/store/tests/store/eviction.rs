@@ -370,6 +370,18 @@ fn s3fifo_takes_over_the_values_of_another_policy_and_keeps_no_tickets_of_delete
 }
 
 #[test]
+fn s3fifo_evicts_no_new_value_while_it_takes_over_the_old_ones() {
+    let store = Store::new(&options(64, 64));
+    (0..1_000).for_each(|number| _ = read_through(&store, &name(number), at_ms(0)));
+    store.settings().set_policy(EvictionPolicy::AllKeysS3Fifo);
+    store.settings().set_max_memory(store.settings().used_bytes());
+    let hits = || (1_000..1_050).filter(|number| read_through(&store, &name(*number), at_ms(0))).count();
+    assert_eq!([hits(), hits()], [0, 50]);
+    // A node without other nodes needs no markers.
+    assert_eq!((store.counters().evicted >= 50, store.census().tombstones), (true, 0));
+}
+
+#[test]
 fn spared_keys_stay_under_every_policy_until_their_rule_changes() {
     for (policy, _) in EvictionPolicy::NAMES.into_iter().skip(1) {
         let store = filled(policy, |_| in_ms(1 << 30));

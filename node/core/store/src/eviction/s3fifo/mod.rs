@@ -78,6 +78,8 @@ pub(crate) struct Order {
     clocks: [GhostClock; 2],
     /// The bytes of the values that have recently left the small queue: by their tickets, and in fact.
     left: [AtomicUsize; 2],
+    /// The version of the policy under which the last value was evicted.
+    policy_version: AtomicU32,
     /// What takes the place of the queues under the policies of Redis.
     pub(crate) scores: Arc<Scores>,
 }
@@ -93,12 +95,19 @@ impl Default for Order {
             share: AtomicU64::new(SHARE_START.to_bits()),
             clocks: Default::default(),
             left: Default::default(),
+            policy_version: AtomicU32::new(0),
             scores: Arc::default(),
         }
     }
 }
 
 impl Order {
+    /// Returns whether this is the first eviction under this version of the policy.
+    pub(crate) fn begins(&self, policy_version: u32) -> bool {
+        self.policy_version.load(Relaxed) != policy_version
+            && self.policy_version.swap(policy_version, Relaxed) != policy_version
+    }
+
     /// Returns the stripe with the ticket that is due.
     pub(crate) fn due_stripe(&self) -> Option<usize> {
         // A ticket that is issued during the search must count as the youngest.
@@ -245,21 +254,22 @@ impl Queues {
 
     /// Queues some of the values that were there before the policy. Returns whether any were left to examine.
     fn adopt_values(&mut self, values: &mut Values<'_>) -> bool {
-        let Some((table, from)) = self.adopting else { return false };
-        let mut found = Vec::new();
-        let stopped = values.tables[table].walk(from, |handle| {
-            found.push(handle);
-            found.len() < TICKETS_PER_HOLD
-        });
-        let next = || Some((table + 1, values.tables.get(table + 1)?.first_bucket()));
-        self.adopting = stopped.map(|bucket| (table, bucket)).or_else(next);
-        let slot = values.slots.at(table).expect("each table has a slot");
-        for handle in found {
+        let (was_adopting, mut found) = (self.adopting.is_some(), Vec::new());
+        while let Some((table, from)) = self.adopting.filter(|_| found.len() < TICKETS_PER_HOLD) {
+            let slot = values.slots.at(table).expect("each table has a slot");
+            let stopped = values.tables[table].walk(from, |handle| {
+                found.push((slot, handle));
+                found.len() < TICKETS_PER_HOLD
+            });
+            let next = || Some((table + 1, values.tables.get(table + 1)?.first_bucket()));
+            self.adopting = stopped.map(|bucket| (table, bucket)).or_else(next);
+        }
+        for (slot, handle) in found {
             if values.is_evictable(values.entry(handle)) {
                 self.push_ticket(values, MAIN, Address { slot, hash: values.hash_of(handle) }, handle, 0);
             }
         }
-        true
+        was_adopting
     }
 
     /// Removes tickets that were left behind, while they are the majority. Returns whether they still are.
