@@ -20,14 +20,9 @@
 //!
 //! From here on a request names its keys as they are stored: in a database other than 0, with a prefix.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use arc_swap::Guard;
 use clock::Now;
-use node_cluster::homes::Table;
 use node_protocol::{
     command_table,
     command_table::{Command, CommandId, Flags, Group, Rejection},
@@ -36,7 +31,8 @@ use node_protocol::{
 use node_store::keyspace::{Keyspace, KnownKey};
 
 use super::{
-    call, homes,
+    call,
+    homes::InForce,
     routed::Routed,
     session::{Replies, Session},
     wait::{Asked, Reason},
@@ -94,7 +90,7 @@ pub(crate) enum Flow {
 pub(crate) struct Turn<'w> {
     pub(super) now: Now,
     routed: Routed<'w>,
-    pub(super) homes: Guard<Option<Arc<Table>>>,
+    pub(super) homes: InForce,
     /// When the last command ended, or the turn began.
     pub(super) ticks: u64,
     /// Whether the persisted mark covers a write of this turn.
@@ -146,7 +142,7 @@ impl Worker {
             now,
             routed: Routed::begin(self, now.monotonic),
             // After the turn has begun, so that a move of a home can wait for it.
-            homes: self.server.homes.table(),
+            homes: self.homes_in_force(session),
             ticks: self.ticks.raw(),
             covered: self.server.mark.covers(now.wall),
             note_from_nanos,
@@ -314,9 +310,8 @@ impl Worker {
         let scripted = is(Flags::NO_MANDATORY_KEYS)
             && !command.is(Flags::READONLY)
             && !(session.cluster.readonly && routed.is_replica());
-        let table = turn.homes.as_deref();
-        if (homes::may_concern(table, command, args, known) || session.homebound.is_some())
-            && let Some(admitted) = self.admit_homed(table, session, (command, args), routed)
+        if (turn.homes.may_concern(command, args, known) || session.homebound.is_some())
+            && let Some(admitted) = self.admit_homed(turn.homes.table.as_deref(), session, (command, args), routed)
         {
             return admitted;
         }
@@ -349,7 +344,7 @@ impl Worker {
         }
         if is(Flags::NO_MANDATORY_KEYS) {
             routed.share_with_scripts(self);
-            self.script_homes.borrow_mut().clone_from(&turn.homes);
+            self.script_homes.borrow_mut().clone_from(&turn.homes.table);
             session.refusal = if routed.is_replica() {
                 Some(Failure::text("READONLY You can't write against a read only replica."))
             } else {

@@ -39,7 +39,7 @@ pub(super) fn prepare(
     if value.len() < READ_BYTES || transaction::is_open(session) || session.proxied.is_some() || turn.is_monitored {
         return None;
     }
-    if turn.homes.as_ref().is_some_and(|table| table.of_key(&session.database.stored(&args[1])).is_some()) {
+    if turn.homes.table.as_ref().is_some_and(|table| table.of_key(&session.database.stored(&args[1])).is_some()) {
         return None;
     }
     // The arguments of an inline command lie elsewhere.

@@ -19,8 +19,9 @@ mod keeper;
 mod run;
 mod visit;
 
-use std::{iter, ptr};
+use std::{iter, ptr, sync::Arc};
 
+use arc_swap::Guard;
 use node_cluster::homes::{Home, Standing, Table};
 use node_protocol::{
     command_table::{Command, CommandId, Flags, Group},
@@ -59,20 +60,38 @@ pub(super) fn turns_away(reply: &Value) -> bool {
     matches!(reply, Value::Error(why) if why.starts_with(ASK_HOME.as_bytes()))
 }
 
-/// Returns `false` for most requests that have nothing to do with homes, at almost no cost.
-#[inline(always)]
-pub(super) fn may_concern(table: Option<&Table>, command: &Command, args: Args<'_>, known: KnownKey<'_>) -> bool {
-    // Without closures, which would not be inlined.
-    let Some(table) = table else { return false };
-    let key = match known {
-        _ if !command.has_only_first_key => return true,
-        Some((key, _)) => key,
-        None => &args[1],
-    };
-    table.may_have(key) && table.of_key(key).is_some()
+/// The homes for one turn of a connection.
+pub(crate) struct InForce {
+    pub(super) table: Guard<Option<Arc<Table>>>,
+    /// Whether the reads of this connection are served as if no key had a home.
+    ignores_reads: bool,
+}
+
+impl InForce {
+    /// Returns `false` for most requests that have nothing to do with homes, at almost no cost.
+    #[inline(always)]
+    pub(super) fn may_concern(&self, command: &Command, args: Args<'_>, known: KnownKey<'_>) -> bool {
+        // Without closures, which would not be inlined.
+        let Some(table) = &*self.table else { return false };
+        let key = match known {
+            _ if command.is(Flags::READONLY) && self.ignores_reads && command.group != Group::Cache => return false,
+            _ if !command.has_only_first_key => return true,
+            Some((key, _)) => key,
+            None => &args[1],
+        };
+        table.may_have(key) && table.of_key(key).is_some()
+    }
 }
 
 impl Worker {
+    /// Returns the homes for a turn that has begun.
+    #[inline]
+    pub(super) fn homes_in_force(&self, session: &Session) -> InForce {
+        let (homes, table) = (&self.server.homes, self.server.homes.table());
+        let are_local = |table: &Table| table.are_reads_local && !session.is_visitor && !homes.behind.is_any();
+        InForce { ignores_reads: table.as_deref().is_some_and(are_local), table }
+    }
+
     /// Decides about a request while rules name homes. Returns `None` if it is admitted like any other.
     #[inline(never)]
     pub(super) fn admit_homed(

@@ -1,5 +1,6 @@
 //! What a node asks the primaries of its region for the sake of [homes](crate::serving::homes).
 
+use futures_util::future::join_all;
 use node_protocol::{
     resp::{ArgsBuf, Protocol, Value},
     slot::{Slot, SlotSet},
@@ -13,19 +14,20 @@ impl Worker {
     /// Returns a token for all writes to these slots so far, unless there are none, or an owner does not answer.
     pub(in crate::serving) async fn token_of(&self, slots: &SlotSet) -> Option<String> {
         let (server, map) = (&self.server, self.server.cluster.map());
-        let mut tokens = Vec::new();
-        for shard in owners(&map, slots) {
+        let ask = async |shard| {
             if map.shard(shard)?.primary != server.cluster.me {
-                tokens.push(self.ask_owner(map.slots(shard).iter().next()?, "TOKEN").await?);
-                continue;
+                return self.ask_owner(map.slots(shard).iter().next()?, "TOKEN").await;
             }
             // A script that runs for long would stop this worker at its stripes.
             while server.scripts.is_any_long() {
                 sleep(TURN_PAUSE).await;
             }
-            tokens.push(server.store.token_of(slots).to_string());
+            let token = server.store.token_of(slots).to_string();
             server.links.note_awaited();
-        }
+            Some(token)
+        };
+        let tokens =
+            join_all(owners(&map, slots).into_iter().map(ask)).await.into_iter().collect::<Option<Vec<_>>>()?;
         (!tokens.is_empty()).then(|| tokens.join(","))
     }
 

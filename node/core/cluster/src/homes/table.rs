@@ -79,6 +79,8 @@ pub struct Table {
     places: PrefixMap<Option<usize>>,
     /// What other regions know, and this one has not agreed on yet.
     news: Titles,
+    /// Whether no home needs to see reads: none has `reads = "home"`, and none is filling.
+    pub are_reads_local: bool,
 }
 
 impl Facts {
@@ -155,7 +157,8 @@ impl Table {
     fn new(homes: Vec<Home>, charter: &Charter, news: Titles) -> Self {
         let place = |keys: &Keys| homes.binary_search_by_key(&keys, |home| &home.keys).ok();
         let places = Keys::map(charter.rules.iter().map(|rule| (&rule.keys, place(&rule.keys))));
-        Self { homes, places, news }
+        let are_reads_local = homes.iter().all(|home| !home.reads_at_home && home.standing != Standing::Filling);
+        Self { homes, places, news, are_reads_local }
     }
 
     /// Returns `false` for most keys without a rule, at almost no cost.
