@@ -157,7 +157,8 @@ fn flush_spares_slots_that_are_not_owned_also_on_replicas() {
 /// record with a stamp between the two.
 #[test]
 fn replica_does_not_serve_an_older_value_than_one_its_primary_refused() {
-    let (primary, follower) = (Store::new(&StoreOptions { origin: origin(1, 0), ..options(1, 100) }), replica(1, 100));
+    let (primary, follower) =
+        (Store::new(&StoreOptions { peers: vec![region(3)], ..options(1, 100) }), replica(1, 100));
     let arrives = |ms| {
         let (key, stamp) = (b"{a}1", Stamp { time: at_ms(ms).wall, origin: origin(3, 0) });
         let record = Record { key, stamp, state: State::Value { bytes: b"v", expiry: None } };
