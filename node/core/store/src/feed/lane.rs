@@ -5,13 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use clock::{Origin, Stamp, Time};
+use clock::{Origin, RegionId, Stamp, Time};
 use node_protocol::slot::{Slot, SlotRange, SlotSet};
 
 use super::{FeedItem, answers::Asked, context::Context, pieces::Jobs, rounds::Round, scan::Scan};
 use crate::{
     memory::LogPosition,
     progress::{Seen, SeenTable},
+    records::bit,
     stripe::Stripe,
 };
 
@@ -34,6 +35,9 @@ pub(super) struct Lane {
     /// Slots whose next completed scan is whole in any case.
     pub(super) reset: BTreeSet<Slot>,
     pub(super) scan: Option<Scan>,
+    /// For each slot, the regions of which its last scan has claimed less than it had seen, as bits. Another scan would
+    /// do the same while the same origins speak.
+    pub(super) held_back: BTreeMap<Slot, u64>,
     /// If the consumer is another region: the latest time that it had seen of this region when the feed began.
     pub(super) overlap: Option<Time>,
     pub(super) asked: Asked,
@@ -59,6 +63,7 @@ impl Lane {
             queued: SlotSet::new(),
             reset: BTreeSet::new(),
             scan: None,
+            held_back: BTreeMap::new(),
             overlap: None,
             asked: Asked::default(),
             jobs: Jobs::default(),
@@ -67,6 +72,11 @@ impl Lane {
             round: None,
             minima: (u64::MAX, Seen::new()),
         }
+    }
+
+    /// Returns the slots whose last scan has held back what it had seen of a region.
+    pub(super) fn held_back_of(&self, region: RegionId) -> BTreeSet<Slot> {
+        self.held_back.iter().filter(|(_, regions)| *regions & bit(region) != 0).map(|(slot, _)| *slot).collect()
     }
 
     /// Notes what a stripe that has nothing left to send has seen of others. Returns whether that may have changed.

@@ -56,6 +56,8 @@ pub(super) struct Scan {
     low: Time,
     /// What this node had seen when the scan began.
     seen: Seen,
+    /// The regions of which it claims less than that, as bits.
+    held_back: u64,
     telling: Telling,
 }
 
@@ -133,8 +135,10 @@ impl Lane {
             self.scan = Some(scan);
             return Some(looks);
         }
-        let Scan { slot, whole, seen: claimed, .. } = scan;
+        let Scan { slot, whole, seen: claimed, held_back, .. } = scan;
         self.reset.remove(&slot);
+        self.held_back.remove(&slot);
+        self.held_back.extend((held_back != 0).then_some((slot, held_back)));
         let is_copied = context.vocabulary >= Vocabulary::Collections && context.scope == Scope::Everything;
         if is_copied {
             // A node that may take the slot over has to ask for the same keys. Those with a marker were sent already.
@@ -200,7 +204,8 @@ impl Scan {
         let known = stripe.known(slot);
         let is_due = known.absent().next().is_some() || stripe.has_forgotten_early(slot);
         let telling = Telling { known, is_due, told: None };
-        let mut scan = Self { slot, stage, position, whole: false, since: sent_since, low, seen, telling };
+        let mut scan =
+            Self { slot, stage, position, whole: false, since: sent_since, low, seen, held_back: 0, telling };
         scan.whole = scan.must_be_whole(stripe, context, is_reset);
         scan.telling.is_due |= scan.whole && floor > Time::ZERO;
         scan
@@ -246,7 +251,7 @@ impl Scan {
             Some(stored) => stripe.wanted_of(stored, whole, since, low).is_some(),
             None => stripe.is_wanted(entry.stamp(), whole, since) || stripe.is_wanted(entry.newest(), whole, since),
         };
-        let (mut has_vouched, claimed) = (false, &mut self.seen);
+        let (mut has_vouched, claimed, held_back) = (false, &mut self.seen, &mut self.held_back);
         let mut send = |entry: Entry<'_>, emit: &mut E| {
             let is_first = !has_vouched && is_wanted(entry);
             has_vouched |= is_first;
@@ -255,12 +260,12 @@ impl Scan {
             let is_awaited = |origin| !context.answers_for(origin, slot) && !context.is_the_consumers(origin, slot);
             if let Some(head) = stripe.stored(entry).map(|stored| stored.head()) {
                 let untold = head.lacks.iter().filter(|it| is_awaited(it.origin));
-                untold.for_each(|lacked| hold_back(claimed, lacked, since, stripe, context));
+                untold.for_each(|lacked| *held_back |= hold_back(claimed, lacked, since, stripe, context));
             } else if entry.kind() == Kind::Evicted
                 && is_awaited(entry.stamp().origin)
                 && stripe.prefixes.rule(entry.key()).is_everywhere()
             {
-                hold_back(claimed, entry.stamp(), since, stripe, context);
+                *held_back |= hold_back(claimed, entry.stamp(), since, stripe, context);
             }
             bytes + context.emit_scanned(stripe, slot, entry, (whole, since, low), emit)
         };
@@ -337,17 +342,20 @@ fn tell_traces(
 }
 
 /// Lowers what a scan has `claimed`, so that a consumer that has seen `since` waits for the feed of a write that is
-/// `lacked` here. That is not necessary as far as the piece says that writes are lost.
-fn hold_back(claimed: &mut Seen, lacked: Stamp, since: &Seen, stripe: &Stripe, context: &Context<'_>) {
+/// `lacked` here. That is not necessary as far as the piece says that writes are lost. Returns the bit of the region
+/// whose claim it has lowered, or zero.
+fn hold_back(claimed: &mut Seen, lacked: Stamp, since: &Seen, stripe: &Stripe, context: &Context<'_>) -> u64 {
     let region = lacked.origin.region();
     let settled = if context.is_blank(since) { context.settled(stripe) } else { Time::ZERO };
     // To claim a birth would make a region that has just joined look like one that the consumer has fallen behind.
     let reached = |origin| Some(since.at(origin)).filter(|time| *time > context.matrix.birth(origin));
     let known = |origin| reached(origin).unwrap_or_default().max(settled);
-    if lacked.time > known(lacked.origin) {
-        // What is seen of a successor includes the records of its predecessors.
-        *claimed = claimed.with(|of, seen| Some(if of.region() == region { seen.min(known(of)) } else { seen }));
+    if lacked.time <= known(lacked.origin) {
+        return 0;
     }
+    // What is seen of a successor includes the records of its predecessors.
+    *claimed = claimed.with(|of, seen| Some(if of.region() == region { seen.min(known(of)) } else { seen }));
+    bit(region)
 }
 
 impl Survey {

@@ -138,6 +138,7 @@ impl Feed {
         if self.ended_as_of.replace(matrix.changes()) != Some(matrix.changes()) {
             // A watermark also says that these records were sent.
             self.lanes.iter_mut().for_each(|lane| (lane.watermark, lane.round) = (None, None));
+            self.lanes.iter_mut().for_each(|lane| lane.held_back.clear());
         }
         // The report may be that of a former incarnation, which had more. That only matters until everything was sent.
         let is_current = self.has_drained && self.consumer.region() != store.origin().region();
@@ -166,7 +167,10 @@ impl Feed {
                 live.clear();
                 let queued = self.ended.get(&origin);
                 let among = lane.wanted_of(ended, stripe.slots());
-                lane.queue_newer_among(&among, stripe.seen(), &self.seen, &minima, origin, |_| true);
+                let held_back = lane.held_back_of(origin.region());
+                lane.queue_newer_among(&among, stripe.seen(), &self.seen, &minima, origin, |it| {
+                    !held_back.contains(&it)
+                });
                 lane.queue_newer_among(&among, &stripe.heard, &self.seen, &minima, origin, |slot| {
                     queued.is_none_or(|queued| !queued.contains(slot))
                 });
