@@ -110,6 +110,10 @@ impl<'a> Knowledge<'a> {
     fn regions_ahead(&self, seen: &Seen, until: Time, is_early: bool) -> u64 {
         let (own, here) = (self.stripe.hlc.origin().region(), self.stripe.seen.of(self.slot));
         let has_met = here.iter().any(|(origin, time)| origin.region() != own && time > Time::ZERO);
+        // A predecessor has met the others if the source has more of its writes than this node.
+        let is_predecessor =
+            |origin| Self::are_siblings(origin, self.stripe.hlc.origin()) && origin != self.stripe.hlc.origin();
+        let has_lost = || seen.iter().any(|(origin, time)| is_predecessor(origin) && time > here.at(origin));
         let is_ahead = |&(origin, time): &(Origin, Time)| {
             let reached = self.stripe.known_of(self.slot, origin.region());
             let counts = if self.stripe.members() & bit(origin.region()) == 0 {
@@ -118,7 +122,7 @@ impl<'a> Knowledge<'a> {
             } else {
                 // Nothing of a newcomer is forgotten before it has arrived here, unless this node has started empty.
                 let is_early = is_early && (reached > Time::ZERO || Some(origin.region()) == self.sender.region);
-                let is_copied = !has_met && (self.has_foreign || self.is_absent);
+                let is_copied = !has_met && (self.has_foreign || self.is_absent || has_lost());
                 !self.stripe.is_newcomer(self.slot, origin.region()) || is_early || is_copied
             };
             counts && reached < time.min(until)

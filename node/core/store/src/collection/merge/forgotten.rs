@@ -94,7 +94,8 @@ impl Collection {
                     continue;
                 }
                 let mut tally = Tally::of(Some(member));
-                let terms = tally.terms_in_doubt(&Tally::of(sent(&member.name)), gone);
+                let theirs = Tally::of(sent(&member.name));
+                let terms = tally.terms_in_doubt(&theirs, gone);
                 // The field may have lapsed at a source that has not seen its extension.
                 let knows_expiry = tally.expiry_stamp().is_none_or(|stamp| witness.source_has_seen(stamp));
                 let was_held = |term: &Stamp| term.time > piece.head.dropped && witness.source_has_seen(*term);
@@ -111,10 +112,13 @@ impl Collection {
                 }
                 if let Some(removed) = removed {
                     tally.remove_until(removed);
-                    if Some(removed) > known {
-                        merged.note_removed(&member.name, tally.terms().next().is_some());
+                    // A sum that goes on keeps the removal. A new stamp would end the increments that are on their way.
+                    let is_doubt = Some(removed) > known;
+                    let goes_on = tally.terms().next().is_some() || is_doubt && theirs.terms().next().is_some();
+                    if is_doubt {
+                        merged.note_removed(&member.name, goes_on);
                     }
-                    let is_left = member.stamp > gone || tally.terms().next().is_some();
+                    let is_left = member.stamp > gone || goes_on;
                     ended.push((member.name.to_vec(), tally.write(shape).filter(|_| is_left)));
                 }
             }
