@@ -20,9 +20,11 @@ pub struct PrefixMap<T> {
     /// For each hash of a key's head, whether the key can have one of the prefixes. The head is the last eight of as
     /// many bytes of the stored key as the shortest prefix has: those differ most, as in `tenant:17:lock:`.
     heads: Vec<bool>,
-    head_start: usize,
-    head_mask: u64,
-    /// The heads themselves, for the few keys whose hash matches by chance.
+    head_start: u32,
+    shortest: usize,
+    /// Turns eight bytes into the hash of the head that they begin with. No two heads have the same.
+    factor: u64,
+    /// The hashes themselves, for the few keys whose place matches by chance.
     exact_heads: HashSet<u64, FixedState>,
 }
 
@@ -30,6 +32,9 @@ type Entry<T> = (Box<[u8]>, T);
 
 /// With this many places for each head, few other keys share one.
 const PLACES_PER_HEAD: usize = 64;
+
+/// An odd number that spreads the bits of a word.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl<T> PrefixMap<T> {
     /// Creates a map of prefixes, each with its database unless it concerns all.
@@ -42,12 +47,13 @@ impl<T> PrefixMap<T> {
         map.own.values_mut().chain([&mut map.common]).for_each(|all| all.sort_by(|one, other| one.0.cmp(&other.0)));
         let common = map.common.iter().flat_map(|(prefix, _)| Database::all().map(|database| database.stored(prefix)));
         let stored: Vec<_> = common.chain(map.own.values().flatten().map(|(prefix, _)| prefix.to_vec())).collect();
-        let shortest = stored.iter().map(Vec::len).min().unwrap_or(0);
-        (map.head_start, map.head_mask) = (shortest.saturating_sub(8), word_of(&[0xff; 8][..shortest.min(8)]));
-        map.exact_heads = stored.iter().map(|prefix| map.head_of(prefix)).collect();
+        map.shortest = stored.iter().map(Vec::len).min().unwrap_or(0);
+        map.head_start = map.shortest.saturating_sub(8).try_into().unwrap_or(u32::MAX);
+        map.factor = GOLDEN_RATIO.unbounded_shl(8 * (8 - map.shortest.min(8) as u32));
+        map.exact_heads = stored.iter().map(|prefix| map.hash_of(prefix)).collect();
         map.heads = vec![false; map.exact_heads.len() * PLACES_PER_HEAD];
         for prefix in &stored {
-            let place = map.place_of(prefix);
+            let place = map.place_of(map.hash_of(prefix));
             map.heads[place] = true;
             let firsts = prefix.first().map_or(0..=u8::MAX, |byte| *byte..=*byte);
             firsts.for_each(|byte| map.firsts[usize::from(byte)] = true);
@@ -58,19 +64,24 @@ impl<T> PrefixMap<T> {
     /// Returns `false` for nearly all stored keys without a value, at almost no cost.
     #[inline(always)]
     pub fn may_have(&self, key: &[u8]) -> bool {
-        !matches!(key, [first, ..] if !self.firsts[usize::from(*first)])
-            && self.heads.get(self.place_of(key)) == Some(&true)
+        if matches!(key, [first, ..] if !self.firsts[usize::from(*first)]) {
+            return false;
+        }
+        let start = self.head_start as usize;
+        let Some(Ok(word)) = key.get(start..start + 8).map(<[u8; 8]>::try_from) else {
+            return key.len() >= self.shortest;
+        };
+        self.heads.get(self.place_of(u64::from_le_bytes(word).wrapping_mul(self.factor))) == Some(&true)
     }
 
     #[inline(always)]
-    fn place_of(&self, key: &[u8]) -> usize {
-        let hash = self.head_of(key).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    fn place_of(&self, hash: u64) -> usize {
         ((u128::from(hash) * self.heads.len() as u128) >> 64) as usize
     }
 
-    #[inline(always)]
-    fn head_of(&self, key: &[u8]) -> u64 {
-        word_of(key.get(self.head_start..).unwrap_or_default()) & self.head_mask
+    fn hash_of(&self, key: &[u8]) -> u64 {
+        let head = key.iter().skip(self.head_start as usize).take(8);
+        head.rev().fold(0_u64, |word, byte| word << 8 | u64::from(*byte)).wrapping_mul(self.factor)
     }
 
     /// Returns the value for a key as it is stored: that of its longest prefix for its database, or else for all.
@@ -81,7 +92,7 @@ impl<T> PrefixMap<T> {
 
     #[inline(never)]
     fn search(&self, key: &[u8]) -> Option<&T> {
-        (self.may_have(key) && self.exact_heads.contains(&self.head_of(key))).then_some(())?;
+        (self.may_have(key) && self.exact_heads.contains(&self.hash_of(key))).then_some(())?;
         let (database, name) = Database::split(key);
         self.own.get(&database).and_then(|own| longest(own, key)).or_else(|| longest(&self.common, name))
     }
@@ -95,21 +106,6 @@ impl<T> PrefixMap<T> {
     /// Returns the prefixes, as keys are stored, and their values.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &T)> {
         self.common.iter().chain(self.own.values().flatten()).map(|(prefix, value)| (&**prefix, value))
-    }
-}
-
-/// Returns the first eight bytes, or fewer and zeros.
-#[inline(always)]
-fn word_of(key: &[u8]) -> u64 {
-    if let Some(head) = key.first_chunk() {
-        return u64::from_le_bytes(*head);
-    }
-    // The parts overlap in equal bytes.
-    match (key.first_chunk(), key.last_chunk()) {
-        (Some(first), Some(last)) => {
-            u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (key.len() - 4))
-        }
-        _ => key.iter().rev().fold(0, |head, byte| head << 8 | u64::from(*byte)),
     }
 }
 
@@ -134,7 +130,8 @@ impl<T> Default for PrefixMap<T> {
             firsts: [false; 256],
             heads: Vec::new(),
             head_start: 0,
-            head_mask: 0,
+            shortest: 0,
+            factor: 0,
             exact_heads: HashSet::default(),
         }
     }
