@@ -180,13 +180,15 @@ impl Collection {
         self.head.settle_expiry();
     }
 
-    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp.
+    /// Returns whether the source has no expiry because it has forgotten the key that had one with this stamp. The
+    /// original of a copy may also have learned that from another region.
     fn has_ended_there(&self, stamp: Stamp, piece: &Content<'_>, witness: &impl Witness) -> bool {
         let is_last = matches!(piece.extent, Extent::Whole { to: None, .. });
         let is_creation = piece.is_small_creation() && piece.head.born > self.head.born;
         let is_known = || is_creation || is_last && (witness.is_copy() || witness.source_has_seen(stamp));
         let is_dropped = stamp.time <= piece.head.dropped && !self.members.view().is_empty() && !witness.is_copy();
-        stamp <= piece.head.gone && !is_dropped && is_known()
+        let is_copied = witness.is_copy() && is_last && piece.head.latest.covers(stamp);
+        is_copied || stamp <= piece.head.gone && !is_dropped && is_known()
     }
 
     /// Returns whether an expiry with this stamp has been here, and may have ended with a key that is forgotten.
