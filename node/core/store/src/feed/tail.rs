@@ -238,6 +238,8 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
         let mut overwriting = BTreeSet::new();
         // For each collection, the least time and the first position of its items. It is sent once, at the end.
         let mut collections = BTreeMap::new();
+        // The same for those that are sent whole. The consumer applies a large one in steps, which would divide the run.
+        let mut regained = BTreeMap::new();
         for (position, item) in stripe.log.items_of(slot, positions) {
             // A piece ends between two changes, unless a single change is too large.
             let most = if last.replace(item.stamp()) == last { 2 * RUN_BYTES_MAX } else { RUN_BYTES_MAX };
@@ -263,12 +265,18 @@ impl<E: FnMut(&FeedItem<'_>) -> usize> Hold<'_, E> {
                 }
                 Subject::Fill(at) => self.bytes += context.emit_filled(stripe, at, item.stamp(), &mut self.emit),
                 Subject::Regained(at) if context.scope == Scope::Everything => {
-                    let records = stripe.entries_at(at).filter(|entry| !entry.is_fill());
-                    records.for_each(|entry| self.send_entry(slot, entry, News::ALL));
+                    for entry in stripe.entries_at(at).filter(|entry| !entry.is_fill()) {
+                        if entry.is_collection() {
+                            regained.insert(entry.key(), entry);
+                        } else {
+                            self.send_entry(slot, entry, News::ALL);
+                        }
+                    }
                 }
                 Subject::Regained(_) | Subject::Flush | Subject::Reset(_) => {}
             }
         }
+        regained.into_values().for_each(|entry| self.send_entry(slot, entry, News::ALL));
         collections.into_values().for_each(|(entry, from, position)| self.send_recent(slot, entry, from, position));
         end
     }
