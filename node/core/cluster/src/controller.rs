@@ -93,15 +93,15 @@ pub struct Report {
     pub held: Option<Held>,
     /// The nodes that it suspects.
     pub suspects: Vec<(NodeId, Run)>,
-    /// Its failed replicas that have not [caught up](super::Followers::lagging). Versions up to 0.3.0 do not send this.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lagging: Vec<NodeId>,
     /// The successor, if the node is a primary that resigns. The node has given up its lease, and the successor's run
     /// has all its data.
     pub resigns_to: Option<(NodeId, Run)>,
     /// The snapshot that the node has found, until it holds data. Versions up to 0.2.0 do not send this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved: Option<Saved>,
+    /// Its failed replicas that have not [caught up](super::Followers::lagging). Versions up to 0.3.0 do not send this.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lagging: Vec<NodeId>,
 }
 
 /// A moment in a leader's term. Only that leader knows its time; for other nodes it is a token, and a greater one is
