@@ -52,7 +52,7 @@ fn removing_a_large_group_or_most_entries_leaves_the_rest_as_it_was() {
     let others_are_whole = [
         ("XPENDING s g", "[3000, '1-0', '3000-0', [['ann', '1500'], ['bob', '1500']]]"),
         ("XPENDING s h", "[3000, '1-0', '3000-0', [['ann', '1500'], ['bob', '1500']]]"),
-        ("XPENDING s h 2800 + 1 bob", "[['2901-0', 'bob', 0, 1]]"),
+        ("XPENDING s h 2801 + 1 bob", "[['2901-0', 'bob', 0, 1]]"),
     ];
     server.gives(&[("XGROUP DESTROY s gg", "1"), ("XGROUP CREATE s gg $", "OK"), ("XLEN s", "3000")]);
     server.gives(&[("XPENDING s gg - + 9", "[]"), ("XGROUP CREATECONSUMER s gg ann", "1")]);
