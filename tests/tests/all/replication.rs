@@ -68,13 +68,12 @@ fn a_limited_link_skips_overwritten_values() {
             let status: redis::Value = a.run(&["REGION", "STATUS"])?;
             Ok(format!("{status:?}").contains("200000").then_some(()))
         })?;
+        let text: String = (0..BYTES).map(|_| char::from(rand::random_range(b' '..=b'~'))).collect();
         let mut connection = a.connect()?;
-        let mut last = String::new();
-        for _ in 0..WRITES {
-            last = (0..BYTES).map(|_| char::from(rand::random_range(b' '..=b'~'))).collect();
-            redis::cmd("SET").arg("key").arg(&last).exec(&mut connection)?;
+        for number in 1..=WRITES {
+            redis::cmd("SET").arg("key").arg(format!("{number}{text}")).exec(&mut connection)?;
         }
-        b.until_result(&["GET", "key"], &Some(last))?;
+        b.until_result(&["GET", "key"], &Some(format!("{WRITES}{text}")))?;
         let sent = a.metric("meridian_link_bytes_total{from=\"a\",to=\"b\",kind=\"wire\"}")?;
         ensure!(sent > BYTES as f64 / 2.0 && sent < (WRITES * BYTES) as f64 / 4.0, "{sent} bytes were sent");
         Ok(())
