@@ -249,7 +249,6 @@ fn report() -> Report {
         after: None,
         held: None,
         suspects: vec![(node(1), Run(1))],
-        lagging: Vec::new(),
         resigns_to: None,
         saved: None,
     }

@@ -84,7 +84,6 @@ impl Region {
                         after: None,
                         held,
                         suspects: vec![],
-                        lagging: Vec::new(),
                         resigns_to: None,
                         saved: None,
                     },

@@ -21,7 +21,6 @@ fn requests_of_the_first_version_keep_their_bytes() {
         after: None,
         held: None,
         suspects: Vec::new(),
-        lagging: Vec::new(),
         resigns_to: Some((node, run)),
         saved: None,
     };

@@ -33,9 +33,6 @@
 //! its replicas if the primary is the suspect or is silent. (If only primaries counted, they could never agree in a
 //! region of two, nor after half of them are lost.)
 //!
-//! It has recovered when it reports and no shard suspects it. A replica also has to catch up first, unless its primary
-//! must be replaced: a failover to a replica that counts as healthy keeps all that a home has acknowledged.
-//!
 //! # Duties of the shell
 //! - It appends a command to the log only in the [`term`](Controller::term) in which the controller returned it.
 //! - It calls [`handle_outcome`](Controller::handle_outcome) only for commands whose fate is known. A command that
@@ -99,9 +96,6 @@ pub struct Report {
     /// The snapshot that the node has found, until it holds data. Versions up to 0.2.0 do not send this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved: Option<Saved>,
-    /// Its failed replicas that have not [caught up](super::Followers::lagging). Versions up to 0.3.0 do not send this.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lagging: Vec<NodeId>,
 }
 
 /// A moment in a leader's term. Only that leader knows its time; for other nodes it is a token, and a greater one is
@@ -154,8 +148,6 @@ pub struct Controller {
     reports: BTreeMap<NodeId, Received>,
     /// The nodes that hold no data according to their last report.
     empty: BTreeSet<NodeId>,
-    /// For each failed node, the epoch of the first map here in which it has failed.
-    failed: BTreeMap<NodeId, Epoch>,
     /// When the primary of each shard was last granted a lease.
     granted: BTreeMap<ShardId, Grant>,
     /// A command that was returned to the shell and whose outcome is not known yet.
@@ -186,8 +178,8 @@ struct Grant {
 impl Controller {
     /// Returns a controller of a node that does not lead.
     pub fn new(options: ControllerOptions) -> Self {
-        let (reports, empty, failed, granted) = Default::default();
-        Self { options, map: ClusterMap::new(), leads: None, reports, empty, failed, granted, pending: None }
+        let (reports, granted) = (BTreeMap::new(), BTreeMap::new());
+        Self { options, map: ClusterMap::new(), leads: None, reports, empty: BTreeSet::new(), granted, pending: None }
     }
 
     /// Records that this node has begun to lead in this term, or does not lead any more. Leases that a former leader
@@ -208,8 +200,6 @@ impl Controller {
             self.map.clone_from(map);
             self.reports.retain(|node, _| map.node(*node).is_some());
             self.empty.retain(|node| map.node(*node).is_some());
-            let failed = map.nodes().filter(|(_, node)| node.health == Health::Failed);
-            self.failed = failed.map(|(id, _)| (id, self.failed.get(&id).copied().unwrap_or(map.epoch()))).collect();
         }
     }
 
@@ -322,19 +312,10 @@ impl Controller {
                 Health::Up if votes > self.map.shards().len() / 2 => {
                     Some(MapCommand::Failed { node: id, run: node.run })
                 }
-                Health::Failed if votes == 0 && answers() && !self.lags(now, id) => {
-                    Some(MapCommand::Recovered { node: id, run: node.run })
-                }
+                Health::Failed if votes == 0 && answers() => Some(MapCommand::Recovered { node: id, run: node.run }),
                 _ => None,
             }
         })
-    }
-
-    /// Returns whether a failed node has a primary that reports, and has not vouched for it since the failure.
-    fn lags(&self, now: Duration, id: NodeId) -> bool {
-        let vouches = |report: &Report| Some(&report.epoch) >= self.failed.get(&id) && !report.lagging.contains(&id);
-        let shard = self.map.shard_of(id).map(|(_, shard)| shard).filter(|shard| !self.must_be_replaced(shard));
-        shard.and_then(|shard| self.fresh(now, shard.primary)).is_some_and(|report| !vouches(report))
     }
 
     /// Returns whether a shard suspects a run of a node.

@@ -49,7 +49,6 @@ impl Region {
             after: Some(Moment { term: TERM, at: self.now }),
             held: None,
             suspects: Vec::new(),
-            lagging: Vec::new(),
             resigns_to: None,
             saved: None,
         }
@@ -362,25 +361,6 @@ fn one_shard_of_two_is_not_a_majority() {
         region.says(report);
     }
     assert_eq!(region.poll(), None);
-}
-
-#[test]
-fn failed_replica_recovers_when_its_primary_vouches_for_it_or_is_silent() {
-    for is_silent in [false, true] {
-        let mut region = Region::new(1, 1);
-        let unaware = region.report(0, 1);
-        region.apply(&failed(1));
-        for report in [unaware, Report { lagging: vec![node(1)], ..region.report(0, 1) }] {
-            region.says(report);
-            let answer = region.report(1, 1);
-            region.says(answer);
-            assert_eq!(region.poll(), None);
-        }
-        region.wait(if is_silent { 700 } else { 0 });
-        let report = region.report(is_silent.into(), 1);
-        region.says(report);
-        region.applies(&MapCommand::Recovered { node: node(1), run: Run(1) });
-    }
 }
 
 #[test]

@@ -33,15 +33,6 @@ pub struct Follower {
     pub heard: Duration,
     /// While it has failed by the map: when it had last acknowledged something before that.
     pub heard_before_failure: Option<Duration>,
-    /// While it has failed by the map and follows again: a moment since which this node has waited for it.
-    pub awaited_since: Option<Duration>,
-}
-
-impl Follower {
-    /// Returns whether it has acknowledged something since it failed, and not longer than `patience` before `now`.
-    fn is_back(&self, now: Duration, patience: Duration) -> bool {
-        self.heard_before_failure.is_some_and(|last| self.heard > last) && now < self.heard + patience
-    }
 }
 
 /// The end of a batch that ended in a watermark: what a follower has once it has acknowledged the batch.
@@ -129,22 +120,12 @@ impl Followers {
         is_loading: impl Fn(NodeId) -> bool,
     ) -> bool {
         let may_succeed = |(node, follower): (NodeId, &Follower)| {
-            map.node(node).is_some_and(|it| it.health == Health::Up || follower.is_back(moment, 2 * lease))
+            let is_back = follower.heard_before_failure.is_some_and(|last| follower.heard > last)
+                && moment < follower.heard + 2 * lease;
+            map.node(node).is_some_and(|it| it.health == Health::Up || is_back)
                 && (follower.until > Time::ZERO || !is_loading(node))
         };
         self.0.values().any(|follower| follower.as_of >= moment) || !self.iter().any(may_succeed)
-    }
-
-    /// Returns the failed replicas that may lack what this node has acknowledged without them. The map must not count
-    /// them as recovered yet. Call it for each report.
-    pub fn lagging(&mut self, now: Duration, map: &ClusterMap, lease: Duration) -> Vec<NodeId> {
-        self.follow_map(map);
-        let lags = |(node, follower): (&NodeId, &mut Follower)| {
-            follower.awaited_since = follower.is_back(now, lease).then(|| follower.awaited_since.unwrap_or(now));
-            let has_caught_up = follower.awaited_since.is_some_and(|since| follower.as_of >= since);
-            (follower.heard_before_failure.is_some() && !has_caught_up).then_some(*node)
-        };
-        self.0.iter_mut().filter_map(lags).collect()
     }
 
     /// Returns how many followers are connected and have acknowledged something within `lag_max`.

@@ -340,11 +340,8 @@ impl NodeAgent {
 
     pub(super) fn make_report(&self) -> Report {
         let AgentParts { cluster, founder, suspects, shared, .. } = &self.parts;
-        let (held, now, lease) = (shared.held(), self.now(), self.parts.server.config.cluster.lease);
-        cluster.change(|sequencer| {
-            let lagging = self.followers().lock().lagging(now, sequencer.map(), lease);
-            sequencer.report(founder.clone(), held, (suspects.now(), lagging))
-        })
+        let held = shared.held();
+        cluster.change(|sequencer| sequencer.report(founder.clone(), held, suspects.now()))
     }
 
     /// Sends a report to the leader. Returns none if there is no leader, or if it does not answer.

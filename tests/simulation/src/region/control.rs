@@ -198,8 +198,7 @@ impl Region {
         let process = &mut self.processes[index];
         let now = process.clock.at(self.now);
         let (node, held) = (process.node.clone(), process.held(now));
-        let lagging = process.followers.lagging(now.monotonic, process.sequencer.map(), self.lease);
-        let report = process.sequencer.report(node, (held, process.progress.saved()), (suspects, lagging));
+        let report = process.sequencer.report(node, (held, process.progress.saved()), suspects);
         self.send(index, self.raft.leader, What::Reported(Box::new(report), now.monotonic));
     }
 

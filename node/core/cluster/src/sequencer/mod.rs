@@ -273,7 +273,7 @@ impl Sequencer {
         &mut self,
         node: Founder,
         (held, saved): (Option<Held>, Option<Saved>),
-        (suspects, lagging): (Vec<(NodeId, Run)>, Vec<NodeId>),
+        suspects: Vec<(NodeId, Run)>,
     ) -> Report {
         self.reports += 1;
         Report {
@@ -283,7 +283,6 @@ impl Sequencer {
             after: self.tenure.moment(),
             held,
             suspects,
-            lagging,
             resigns_to: self.tenure.resigns_to(),
             saved,
         }

@@ -198,7 +198,7 @@ fn primary_hands_over_when_its_replica_has_everything() {
     let mut node = Node::primary();
     let told = node.resign();
     node.call(|sequencer, node| sequencer.handle_outcome(node, told, Outcome::Done));
-    assert_eq!(node.sequencer.report(founder(), (None, None), Default::default()).resigns_to, Some((id(1), RUN)));
+    assert_eq!(node.sequencer.report(founder(), (None, None), Vec::new()).resigns_to, Some((id(1), RUN)));
     assert_eq!(node.after(Duration::ZERO), None, "the map has not changed yet");
     node.call(|sequencer, node| sequencer.handle_map(node, Arc::new(promoted())));
     assert_eq!(node.after(Duration::ZERO), Some(Ok(())));
@@ -226,7 +226,7 @@ fn primary_continues_if_the_map_does_not_change_in_time() {
     node.call(|sequencer, node| sequencer.handle_outcome(node, told, Outcome::Done));
     assert_eq!(node.after(SUCCESSION_MAX), Some(Err(Declined::NotAgreed)));
     assert_eq!(
-        (node.sequencer.report(founder(), (None, None), Default::default()).resigns_to, node.routes()),
+        (node.sequencer.report(founder(), (None, None), Vec::new()).resigns_to, node.routes()),
         (None, Route::Here)
     );
 }
