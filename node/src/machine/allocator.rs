@@ -11,6 +11,8 @@
 
 #![allow(unsafe_code, reason = "mimalloc has no safe interface for its settings")]
 
+use std::sync::Mutex;
+
 use libmimalloc_sys::{mi_collect, mi_option_set, mi_option_t};
 
 #[global_allocator]
@@ -74,6 +76,9 @@ pub(crate) fn begin_with_small_pages() {
 /// Left alone, mimalloc does that a second later in whichever thread frees something next. That may be a worker that
 /// holds a stripe, for milliseconds; in an idle process it is none.
 pub(crate) fn give_back() {
+    // While one thread purges, mimalloc lets all others return without doing so.
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = TURN.lock();
     // SAFETY: any thread may call this at any time. It touches only memory that is free.
     unsafe { mi_collect(true) }
 }
